@@ -1,6 +1,7 @@
 //! rtpengine as the peer: its userspace daemon with one thread, set up through its control protocol (bencode on UDP).
 
 use anyhow::{Context, Result, bail};
+use sip_agent::sdp;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
@@ -64,10 +65,10 @@ impl Control {
         codec: &str,
     ) -> Result<SocketAddr> {
         let (id, flag) = (pair("call-id", &name(call)) + &pair("from-tag", "a"), format!("codec-transcode-{codec}"));
-        let (command, sdp) = (pair("command", "offer"), pair("sdp", &talk::sdp(caller, "8 PCMA/8000")));
+        let (command, sdp) = (pair("command", "offer"), pair("sdp", &sdp::audio(caller, sdp::PCMA)));
         let offer = self.ask(&format!("d{id}{command}{sdp}5:flagsl{}:{flag}ee", flag.len()))?;
         let (command, sdp) =
-            (pair("command", "answer"), pair("sdp", &talk::sdp(callee, talk::offered(&offer, codec)?)));
+            (pair("command", "answer"), pair("sdp", &sdp::audio(callee, talk::offered(&offer, codec)?)));
         talk::media_address(&self.ask(&format!("d{id}{command}{sdp}{}e", pair("to-tag", "b")))?)
     }
 

@@ -74,7 +74,7 @@ fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, c
     let node = Node::new(binary, folder.path(), options.core)?;
     let process = node.start()?;
     node.apply(tables)?;
-    let targets = (0..calls).map(|call| parties.call(node.sip(), call, NUMBER, codec)).collect::<Result<Vec<_>>>()?;
+    let targets = (0..calls).map(|_| parties.call(node.sip(), NUMBER, codec)).collect::<Result<Vec<_>>>()?;
     let talked = parties.talk(&process, &targets, options.seconds);
     process.kill();
     Ok(checked("tandem", codec.unwrap_or("announcement"), talked?))

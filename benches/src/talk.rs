@@ -3,12 +3,12 @@
 //! The callers send PCMA. The callees return each packet as it is, so they support any codec. Each side has one socket
 //! for all its calls, which the switch's port tells apart.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
 use audio_codec::pcmu::PcmuDecoder;
 use audio_codec::{Decoder as _, Encoder as _};
+use sip_agent::{DialogId, Endpoint, Flow, Message, Script, UserAgent, sdp};
 use std::collections::HashSet;
-use std::fmt::Write as _;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
@@ -23,6 +23,8 @@ const BURST: usize = 50;
 const POLL: Duration = Duration::from_micros(50);
 /// The least that a packet takes of a socket's receive buffer, with the kernel's overhead.
 const QUEUED_PACKET_BYTES: usize = 768;
+/// How long a call may take to be answered.
+const TIMEOUT: Duration = Duration::from_secs(6);
 /// The time before the measurement starts.
 const SETTLE: Duration = Duration::from_secs(1);
 
@@ -36,15 +38,6 @@ pub(crate) fn speech() -> Vec<i16> {
     samples
 }
 
-/// The SDP of a party that receives at `address`. `format` is a payload type and its encoding, as in `a=rtpmap`.
-pub(crate) fn sdp(address: SocketAddr, format: &str) -> String {
-    let (ip, port, number) = (address.ip(), address.port(), format.split(' ').next().unwrap_or_default());
-    format!(
-        "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=audio {port} RTP/AVP {number}\r\n\
-         a=rtpmap:{format}\r\n"
-    )
-}
-
 /// The `a=rtpmap` value of a codec in an offer.
 pub(crate) fn offered<'s>(offer: &'s str, codec: &str) -> Result<&'s str> {
     let mut formats = offer.lines().filter_map(|line| line.strip_prefix("a=rtpmap:"));
@@ -53,9 +46,7 @@ pub(crate) fn offered<'s>(offer: &'s str, codec: &str) -> Result<&'s str> {
 
 /// Where the sender of some SDP receives RTP.
 pub(crate) fn media_address(sdp: &str) -> Result<SocketAddr> {
-    let after = |prefix| sdp.lines().find_map(|line| line.strip_prefix(prefix)?.split(' ').next());
-    let (ip, port) = after("c=IN IP4 ").zip(after("m=audio ")).with_context(|| format!("no audio in {sdp}"))?;
-    Ok(SocketAddr::new(ip.parse()?, port.parse()?))
+    sdp::media_address(sdp).with_context(|| format!("no audio in {sdp}"))
 }
 
 /// The result of talking for a while.
@@ -91,17 +82,13 @@ impl Talked {
 
 /// The callers and the callees.
 pub(crate) struct Parties {
-    sip: [UdpSocket; 2],
+    caller: UserAgent<()>,
+    callee: UserAgent<Callee>,
     rtp: [UdpSocket; 2],
 }
 
 impl Parties {
     pub(crate) fn bind() -> Result<Self> {
-        let sip = |address| -> Result<UdpSocket> {
-            let socket = UdpSocket::bind(address)?;
-            socket.set_read_timeout(Some(Duration::from_secs(3)))?;
-            Ok(socket)
-        };
         let rtp = |address: SocketAddr| -> Result<UdpSocket> {
             let socket = UdpSocket::bind((address.ip(), 4000))?;
             socket2::SockRef::from(&socket).set_recv_buffer_size(8 << 20)?;
@@ -109,7 +96,10 @@ impl Parties {
             Ok(socket)
         };
         let (caller, callee) = ends();
-        Ok(Self { sip: [sip(caller)?, sip(callee)?], rtp: [rtp(caller)?, rtp(callee)?] })
+        let rtp = [rtp(caller)?, rtp(callee)?];
+        let script = Callee { media: rtp[1].local_addr()?, codec: None };
+        let callee = UserAgent::start(Endpoint::bind(callee, "callee")?, script);
+        Ok(Self { caller: UserAgent::start(Endpoint::bind(caller, "caller")?, ()), callee, rtp })
     }
 
     /// Where the callers and the callees receive RTP.
@@ -119,28 +109,13 @@ impl Parties {
 
     /// Places a call at a node, and returns where the caller sends its RTP. The callee answers with `codec`; without
     /// one, the node answers itself.
-    pub(crate) fn call(&self, node: SocketAddr, call: usize, number: &str, codec: Option<&str>) -> Result<SocketAddr> {
-        let ((caller, callee), media) = (ends(), self.media()?);
-        let request = |method: &str, uri: &str, to: &str, body: &str| {
-            let head = format!(
-                "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/UDP {caller};branch=z9hG4bK{method}{call}\r\n\
-                 Max-Forwards: 70\r\nFrom: <sip:+442071230000@{caller}>;tag=a\r\nTo: {to}\r\nCall-ID: talk-{call}\r\n\
-                 CSeq: 1 {method}\r\n"
-            );
-            self.sip[0].send_to(finish(&head, caller, body).as_bytes(), node)
-        };
-        let uri = format!("sip:{number}@{node}");
-        request("INVITE", &uri, &format!("<{uri}>"), &sdp(media[0], "8 PCMA/8000"))?;
-        if let Some(codec) = codec {
-            let (invite, mut head) = (receive(&self.sip[1], "INVITE ")?, "SIP/2.0 200 OK\r\n".to_owned());
-            for (name, tag) in [("Via", ""), ("From", ""), ("To", ";tag=b"), ("Call-ID", ""), ("CSeq", "")] {
-                write!(head, "{name}: {}{tag}\r\n", header(&invite, name))?;
-            }
-            self.sip[1].send_to(finish(&head, callee, &sdp(media[1], offered(&invite, codec)?)).as_bytes(), node)?;
-        }
-        let answer = receive(&self.sip[0], "SIP/2.0 200")?;
-        request("ACK", header(&answer, "Contact").split(['<', '>']).nth(1).unwrap_or(&uri), header(&answer, "To"), "")?;
-        media_address(&answer)
+    pub(crate) fn call(&self, node: SocketAddr, number: &str, codec: Option<&str>) -> Result<SocketAddr> {
+        self.callee.with(|_, callee| callee.codec = codec.map(str::to_owned));
+        let offer = sdp::audio(self.media()?[0], sdp::PCMA);
+        let id = self.caller.with(|endpoint, ()| endpoint.call("+442071230000", number, Flow::udp(node), &offer));
+        let response = self.caller.final_response(id, TIMEOUT).context("a call got no final response")?;
+        ensure!(response.code == Some(200), "a call with codec {codec:?} was rejected: {}", response.text);
+        media_address(response.body())
     }
 
     /// Sends speech to each of `targets`, evenly spread over the packet time, and measures the switch for `seconds`.
@@ -199,21 +174,17 @@ fn unread(targets: &[SocketAddr]) -> Result<usize> {
     Ok(std::fs::read_to_string("/proc/net/udp")?.lines().filter_map(backlog).sum())
 }
 
-fn finish(head: &str, own: SocketAddr, sdp: &str) -> String {
-    let kind = if sdp.is_empty() { "" } else { "Content-Type: application/sdp\r\n" };
-    format!("{head}Contact: <sip:{own}>\r\n{kind}Content-Length: {}\r\n\r\n{sdp}", sdp.len())
+/// Answers with one codec, and rejects an offer without it.
+struct Callee {
+    media: SocketAddr,
+    codec: Option<String>,
 }
 
-fn header<'m>(message: &'m str, name: &str) -> &'m str {
-    message.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
-}
-
-/// The next message that begins with `start`.
-fn receive(socket: &UdpSocket, start: &str) -> Result<String> {
-    let (mut buffer, mut message) = ([0; 4096], String::new());
-    while !message.starts_with(start) {
-        let length = socket.recv(&mut buffer).with_context(|| format!("no {start} arrived after: {message}"))?;
-        message = String::from_utf8_lossy(&buffer[..length]).into_owned();
+impl Script for Callee {
+    fn on_offer(&mut self, endpoint: &mut Endpoint, id: DialogId, request: &Message) {
+        match self.codec.as_ref().and_then(|codec| offered(request.body(), codec).ok()) {
+            Some(format) => endpoint.respond(id, 200, &sdp::audio(self.media, format)),
+            None => endpoint.respond(id, 488, ""),
+        }
     }
-    Ok(message)
 }

@@ -3,12 +3,11 @@
 
 use anyhow::{Context, Result, bail};
 use load::Progress;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-use socket2::{Domain, Socket, Type};
+use rustls::ClientConfig;
+use sip_agent::transport::{connect_tls, frame_length, tls_config};
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -32,8 +31,6 @@ const BESIDE: f64 = 50.0;
 /// The number of client threads that open connections.
 const CLIENTS: u64 = 10;
 
-type Stream = StreamOwned<ClientConnection, TcpStream>;
-
 /// A node that speaks TLS, and what it is known by.
 struct Tested {
     process: Process,
@@ -56,26 +53,7 @@ fn start(options: &Options, folder: &Path, media: &str) -> Result<Option<Tested>
     let process = node.start()?;
     let (caller, callee) = ends();
     node.apply(&node::tables(media, caller, callee))?;
-    let mut roots = RootCertStore::empty();
-    roots.add(certificate.der().clone())?;
-    let clients = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let clients = clients.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
-    Ok(Some(Tested { process, clients: Arc::new(clients) }))
-}
-
-/// Connects from an address of its own.
-fn connect(from: Ipv4Addr, clients: &Arc<ClientConfig>) -> Result<Stream> {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-    socket.bind(&SocketAddr::from((from, 0)).into())?;
-    let node: SocketAddr = TLS.parse()?;
-    socket.connect(&node.into())?;
-    let (mut socket, name) = (TcpStream::from(socket), ServerName::from(node.ip()));
-    socket.set_nodelay(true)?;
-    let mut connection = ClientConnection::new(Arc::clone(clients), name)?;
-    while connection.is_handshaking() {
-        connection.complete_io(&mut socket)?;
-    }
-    Ok(StreamOwned::new(connection, socket))
+    Ok(Some(Tested { process, clients: tls_config(&certificate_file)? }))
 }
 
 /// Proxies the callers' datagrams over one connection, in both directions, until `stops`. Signals `ready` once
@@ -86,8 +64,7 @@ fn speak_for(
     ready: &mpsc::Sender<()>,
     stops: &AtomicBool,
 ) -> Result<()> {
-    let std::net::IpAddr::V4(ip) = caller.ip() else { bail!("the caller has an IPv4 address") };
-    let mut stream = connect(ip, clients)?;
+    let mut stream = connect_tls(caller.ip(), TLS.parse()?, clients)?;
     stream.sock.set_nonblocking(true)?;
     let callers = UdpSocket::bind(TLS)?;
     callers.set_nonblocking(true)?;
@@ -111,7 +88,7 @@ fn speak_for(
             Ok(length) => {
                 is_idle = false;
                 heard.extend_from_slice(&piece[..length]);
-                while let Some(length) = message(&heard) {
+                while let Some(length) = frame_length(&heard) {
                     callers.send_to(&heard[..length], caller)?;
                     heard.drain(..length);
                 }
@@ -124,17 +101,6 @@ fn speak_for(
         }
     }
     Ok(())
-}
-
-/// The length of the first message, if it is complete. A keepalive counts as a message.
-fn message(heard: &[u8]) -> Option<usize> {
-    if heard.starts_with(b"\r\n") {
-        return Some(2);
-    }
-    let head = heard.windows(4).position(|end| end == b"\r\n\r\n")? + 4;
-    let text = std::str::from_utf8(&heard[..head]).ok()?;
-    let length = text.lines().find_map(|line| line.strip_prefix("Content-Length:")?.trim().parse::<usize>().ok());
-    Some(head + length.unwrap_or(0)).filter(|whole| *whole <= heard.len())
 }
 
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
@@ -212,6 +178,7 @@ fn cost(tested: &Tested, seconds: u64, is_tls: bool) -> Result<f64> {
 /// Runs calls with audio while connections are opened. Returns the number of impaired calls, the shortfall in
 /// connections per second, and the node's CPU use in percent.
 fn storm(tested: &Tested, seconds: u64) -> Result<[f64; 3]> {
+    let server: SocketAddr = TLS.parse()?;
     let (stops, made) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
         let (stops, made) = (&stops, &made);
@@ -235,7 +202,10 @@ fn storm(tested: &Tested, seconds: u64) -> Result<[f64; 3]> {
                     }
                     // As many sources as customers would have.
                     let from = Ipv4Addr::new(127, 78, client as u8, (number % 250 + 1) as u8);
-                    made.fetch_add(u64::from(connect(from, &tested.clients).is_ok()), Ordering::Relaxed);
+                    made.fetch_add(
+                        u64::from(connect_tls(from.into(), server, &tested.clients).is_ok()),
+                        Ordering::Relaxed,
+                    );
                 }
             });
         }
@@ -253,17 +223,4 @@ fn storm(tested: &Tested, seconds: u64) -> Result<[f64; 3]> {
         let harmed = (report.failed + report.still_open + report.held_back + again) as f64;
         Ok([harmed, (CONNECTIONS as f64 * 0.99 - made / passed).max(0.0), busy])
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::message;
-
-    #[test]
-    fn messages_are_distinguished_by_their_length() {
-        let text = b"SIP/2.0 200 OK\r\nContent-Length: 3\r\n\r\nabcSIP/2.0";
-        assert_eq!(message(text), Some(text.len() - 7));
-        assert_eq!(message(&text[..text.len() - 8]), None);
-        assert_eq!(message(b"\r\nSIP"), Some(2));
-    }
 }

@@ -1,13 +1,13 @@
 //! SIPREC, judged by what an external recorder receives. `peers/siprec.rs` has a third-party recorder.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use primitives::clock::Wall;
-use sip::{Builder, Message, Method, Name};
+use sip_agent::{DialogId, Endpoint, Message, Script, UserAgent};
 use srtp::{Keys, Progress, Suite, Unprotector};
+use tests::agent::endpoint;
 use tests::audio::G711::{Pcma, Pcmu};
 use tests::audio::{self, G711};
 use tests::handset::Options;
@@ -23,6 +23,7 @@ const TARGET: u8 = 21;
 const RECORDER: u8 = 30;
 const MEDIA_PORTS: [u16; 2] = [6000, 6002];
 
+#[derive(Clone)]
 struct Packet {
     at: Instant,
     sequence: u16,
@@ -32,13 +33,14 @@ struct Packet {
 
 #[derive(Default)]
 struct Received {
+    sockets: Vec<UdpSocket>,
     requests: Vec<Message>,
     streams: [Vec<Packet>; 2],
     openers: Vec<Unprotector>,
 }
 
 /// A recorder that accepts every session with PCMA, and with SRTP if keys are offered.
-struct Recorder(Arc<Mutex<Received>>);
+struct Recorder(UserAgent<Received>);
 
 impl Recorder {
     fn start(lab: &Lab) -> Self {
@@ -47,36 +49,20 @@ impl Recorder {
             socket.set_nonblocking(true).expect("a socket option");
             socket
         };
-        let (sip, media, received) = (bind(PORT), MEDIA_PORTS.map(bind), Arc::new(Mutex::new(Received::default())));
-        let (weak, here) = (Arc::downgrade(&received), SocketAddr::new(lab.host(RECORDER), PORT));
-        std::thread::spawn(move || {
-            let mut buffer = vec![0; 65_536];
-            while let Some(received) = weak.upgrade() {
-                std::thread::sleep(Duration::from_millis(4));
-                let mut received = received.lock().unwrap_or_else(PoisonError::into_inner);
-                while let Ok((length, from)) = sip.recv_from(&mut buffer) {
-                    let request = Message::parse(buffer[..length].to_vec().into()).expect("a SIP message");
-                    if let Some(response) = received.serve(request, here) {
-                        sip.send_to(&response, from).expect("loopback");
-                    }
-                }
-                for (stream, socket) in media.iter().enumerate() {
-                    while let Ok(length) = socket.recv(&mut buffer) {
-                        received.store(stream, &mut buffer[..length]);
-                    }
-                }
-            }
-        });
-        Self(received)
+        let received = Received { sockets: MEDIA_PORTS.map(bind).into(), ..Received::default() };
+        Self(UserAgent::start(endpoint(lab, RECORDER, PORT, "recorder"), received))
     }
 
-    fn received(&self) -> MutexGuard<'_, Received> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn streams(&self) -> [Vec<Packet>; 2] {
+        self.0.with(|_, received| received.streams.clone())
     }
 
-    fn bodies(&self, method: Method) -> Vec<String> {
-        let text = |request: &Message| String::from_utf8_lossy(&request.body()).into_owned();
-        self.received().requests.iter().filter(|request| request.method() == method).map(text).collect()
+    fn requests(&self) -> Vec<Message> {
+        self.0.with(|_, received| received.requests.clone())
+    }
+
+    fn bodies(&self, method: &str) -> Vec<String> {
+        self.requests().iter().filter(|request| request.is_request(method)).map(|it| it.body().to_owned()).collect()
     }
 
     /// Waits until the two streams carry the tones of these hosts.
@@ -84,8 +70,8 @@ impl Recorder {
     fn wait_for(&self, hosts: [u8; 2]) {
         let began = Instant::now();
         let carries = |stream: usize| {
-            let received = self.received();
-            let recent = received.streams[stream].iter().filter(|packet| packet.at >= began);
+            let streams = self.streams();
+            let recent = streams[stream].iter().filter(|packet| packet.at >= began);
             let samples: Vec<i16> = recent.flat_map(|packet| packet.samples.iter().copied()).collect();
             samples.last_chunk::<1600>().is_some_and(|last| audio::tone_share(last, tone_of(hosts[stream])) > 0.9)
         };
@@ -93,9 +79,12 @@ impl Recorder {
     }
 }
 
-impl Received {
-    fn serve(&mut self, request: Message, here: SocketAddr) -> Option<bytes::Bytes> {
-        let offer = String::from_utf8_lossy(&request.sdp().unwrap_or_default()).into_owned();
+impl Script for Received {
+    const TICK: Duration = Duration::from_millis(4);
+
+    fn on_offer(&mut self, endpoint: &mut Endpoint, id: DialogId, request: &Message) {
+        let here = endpoint.sockets.address();
+        let offer = if request.body().contains("m=audio ") { request.body() } else { "" };
         let keys: Vec<&str> = offer.lines().filter(|line| line.starts_with("a=crypto:")).collect();
         let section = |stream: usize| {
             let direction = if offer.contains("a=inactive") { "inactive" } else { "recvonly" };
@@ -112,16 +101,24 @@ impl Received {
                 .map(|keys| Unprotector::new(&keys, &Progress::default(), Wall(0)))
                 .collect();
         }
-        let response =
-            Builder::response(&request, 200, None, "srs").header(Name::Contact, format_args!("<sip:{here}>"));
-        let response =
-            (request.method() != Method::Ack).then(|| response.finish_with("application/sdp", answer.as_bytes()));
-        if self.requests.iter().all(|known| known.bytes() != request.bytes()) {
-            self.requests.push(request);
-        }
-        response
+        endpoint.respond(id, 200, &answer);
     }
 
+    fn on_message(&mut self, _: &mut Endpoint, _: Option<DialogId>, request: &Message) {
+        self.requests.push(request.clone());
+    }
+
+    fn on_tick(&mut self, _: &mut Endpoint) {
+        let mut buffer = [0; 2048];
+        for stream in 0..self.sockets.len() {
+            while let Ok(length) = self.sockets[stream].recv(&mut buffer) {
+                self.store(stream, &mut buffer[..length]);
+            }
+        }
+    }
+}
+
+impl Received {
     fn store(&mut self, stream: usize, packet: &mut [u8]) {
         let length =
             self.openers.get_mut(stream).map_or(Some(packet.len()), |unprotector| unprotector.open_rtp(packet).ok());
@@ -172,7 +169,7 @@ fn metadata(body: &str) -> &str {
 /// Pauses or resumes the recording of the call that the recorder's metadata names.
 #[track_caller]
 fn set_paused(url: &str, recorder: &Recorder, is_paused: bool) {
-    let body = recorder.bodies(Method::Invite).remove(0);
+    let body = recorder.bodies("INVITE").remove(0);
     let call = body.split_once("</call>").and_then(|(before, _)| before.rsplit('>').next()).expect("the call's ID");
     let (url, body) = (format!("{url}/api/v1/calls/{call}/recording"), format!("{{\"paused\": {is_paused}}}"));
     assert_eq!(tests::node::send("PATCH", &url, "application/json", &body), (204, String::new()));
@@ -190,22 +187,22 @@ fn a_recorder_receives_each_leg_as_one_stream_through_hold_pause_and_transfer() 
     recorder.wait_for([CALLER, CALLEE]);
 
     set_paused(&node.url(), &recorder, true);
-    wait_until("the streams are inactive", WAIT, || recorder.bodies(Method::Invite).concat().contains("a=inactive"));
+    wait_until("the streams are inactive", WAIT, || recorder.bodies("INVITE").concat().contains("a=inactive"));
     // The parties still hear each other, and the recorder has time to read what was in flight.
     caller.wait_tone(tone_of(CALLEE));
-    let paused = recorder.received().streams.each_ref().map(Vec::len);
+    let paused = recorder.streams().each_ref().map(Vec::len);
     callee.wait_tone(tone_of(CALLER));
-    assert_eq!(recorder.received().streams.each_ref().map(Vec::len), paused);
+    assert_eq!(recorder.streams().each_ref().map(Vec::len), paused);
     set_paused(&node.url(), &recorder, false);
     recorder.wait_for([CALLER, CALLEE]);
 
     assert_eq!(callee.transfer("4421123456"), 202);
     recorder.wait_for([CALLER, TARGET]);
-    let last = recorder.bodies(Method::Invite).pop().unwrap_or_default();
+    let last = recorder.bodies("INVITE").pop().unwrap_or_default();
     assert!(metadata(&last).contains("4421123456") && last.contains("<disassociate-time>"), "{last}");
     assert_eq!(caller.hang_up(), 200);
-    wait_until("the session ends", WAIT, || recorder.bodies(Method::Bye).len() == 1);
-    for stream in &recorder.received().streams {
+    wait_until("the session ends", WAIT, || recorder.bodies("BYE").len() == 1);
+    for stream in &recorder.streams() {
         assert!(stream.iter().all(|packet| packet.ssrc == stream[0].ssrc));
         assert!(stream.windows(2).all(|pair| pair[1].sequence == pair[0].sequence.wrapping_add(1)));
     }
@@ -234,18 +231,18 @@ fn an_encrypted_recording_session_continues_when_its_site_is_killed() {
         let audible: Vec<_> = stream.iter().filter(|packet| audio::peak(&packet.samples) > 1_000).collect();
         audible.windows(2).map(|pair| pair[1].at - pair[0].at).max().unwrap_or_default()
     };
-    let (lost, heard) = (recorder.received().streams.each_ref().map(gap), caller.longest_gap(killed));
+    let (lost, heard) = (recorder.streams().each_ref().map(gap), caller.longest_gap(killed));
     report(&format!("silence for the caller: {heard:.2?}; missing from the two recorded streams: {lost:.2?}"));
     assert!(lost.iter().all(|lost| *lost < heard + Duration::from_secs(5)), "{lost:?}");
 
     assert_eq!(caller.hang_up(), 200);
-    wait_until("the session ends", WAIT, || recorder.bodies(Method::Bye).len() == 1);
-    let invites = recorder.bodies(Method::Invite);
+    wait_until("the session ends", WAIT, || recorder.bodies("BYE").len() == 1);
+    let invites = recorder.bodies("INVITE");
     assert_eq!(metadata(&invites[0]), metadata(&invites[1]));
     let keys: BTreeSet<_> =
         invites.iter().flat_map(|body| body.lines()).filter(|line| line.contains("inline:")).collect();
     assert_eq!(keys.len(), 4, "each node has its own key for each stream");
-    assert_eq!(recorder.received().requests.iter().map(Message::call_id).collect::<BTreeSet<_>>().len(), 1);
+    assert_eq!(recorder.requests().iter().map(Message::call_id).collect::<BTreeSet<_>>().len(), 1);
 }
 
 #[test]
@@ -261,7 +258,7 @@ fn a_recorder_that_is_down_is_counted_and_joins_the_call_when_it_returns() {
     callee.wait_tone(tone_of(CALLER));
 
     let (recorder, returned) = (Recorder::start(&lab), Instant::now());
-    wait_until("a new session", 5 * WAIT, || !recorder.bodies(Method::Invite).is_empty());
+    wait_until("a new session", 5 * WAIT, || !recorder.bodies("INVITE").is_empty());
     recorder.wait_for([CALLER, CALLEE]);
     report(&format!("recording began {:.2?} after the recorder returned", returned.elapsed()));
     assert_eq!(caller.hang_up(), 200);

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use tests::browser::{share_of, tone};
-use tests::datagram::{Datagrams, media_address, rtp};
+use tests::datagram::{Datagrams, media_address, parse, rtp};
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Baresip, Browser, Lab, Node, Page, Tool, node};
@@ -108,20 +108,13 @@ fn it_plays_early_media_and_takes_the_answer_of_another_fork() {
     let invite = carrier.receive_start("INVITE", Duration::from_secs(40)).expect("the carrier is called");
     // Formats that browsers reject are offered next to PCMU.
     let respond = |status: &str, tag: &str, ptime: u8| {
-        let copied = invite
-            .lines()
-            .filter(|line| ["Via:", "From:", "Call-ID:", "CSeq:"].iter().any(|name| line.starts_with(name)));
-        let to = invite.lines().find(|line| line.starts_with("To:")).expect("a To header");
-        let (host, copied) = (lab.host(GATEWAY), copied.collect::<Vec<_>>().join("\r\n"));
+        let host = lab.host(GATEWAY);
         let sdp = format!(
             "v=0\r\no=- 1 1 IN IP4 {host}\r\ns=-\r\nc=IN IP4 {host}\r\nt=0 0\r\nm=audio 6000 RTP/AVP 0 2 80\r\n\
              a=rtpmap:80 telephone-event/8000\r\na=fmtp:99 x\r\na=ptime:{ptime}\r\n"
         );
-        let rest = format!("Contact: <sip:{host}>\r\nContent-Type: application/sdp\r\nContent-Length: {}", sdp.len());
-        carrier.send(
-            &node.sip(),
-            format!("SIP/2.0 {status}\r\n{copied}\r\n{to};tag={tag}\r\n{rest}\r\n\r\n{sdp}").as_bytes(),
-        );
+        let response = parse(invite.as_bytes()).response(&format!("{status}\r\nContact: <sip:{host}>"), tag, &sdp);
+        carrier.send(&node.sip(), response.as_bytes());
     };
     let relay = media_address(&invite).expect("an offer").to_string();
     // A square wave of 1,000 Hz, until `_playing` is dropped.

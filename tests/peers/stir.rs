@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::cell::Cell;
 use std::process::Command;
 use std::time::Duration;
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{Datagrams, parse, request};
 use tests::need::{Tool, has};
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
@@ -66,14 +66,12 @@ impl<'lab> Exchange<'lab> {
         let mut outcome = Outcome { invites: Vec::new(), response: String::new() };
         wait_until("the final response", SOON, || {
             for peer in [&self.pbx, &self.carrier] {
-                while let Some(text) =
-                    peer.receive(Duration::from_millis(5)).and_then(|bytes| String::from_utf8(bytes).ok())
-                {
-                    if text.starts_with("INVITE") {
-                        peer.send(&sip, response(&text, answer).as_bytes());
-                        outcome.invites.push(text);
-                    } else if text.contains(&id) && !text.starts_with("SIP/2.0 1") {
-                        outcome.response = text;
+                while let Some(received) = peer.receive(Duration::from_millis(5)).as_deref().map(parse) {
+                    if received.is_request("INVITE") {
+                        peer.send(&sip, received.response(answer, "1", "").as_bytes());
+                        outcome.invites.push(received.text);
+                    } else if received.call_id() == id && received.code >= Some(200) {
+                        outcome.response = received.text;
                     }
                 }
             }
@@ -94,16 +92,6 @@ impl<'lab> Exchange<'lab> {
         });
         found
     }
-}
-
-fn response(invite: &str, status: &str) -> String {
-    let is_copied =
-        |line: &&str| ["Via:", "From:", "To:", "Call-ID:", "CSeq:"].iter().any(|name| line.starts_with(name));
-    let copy = |line: &str| [line, if line.starts_with("To:") { ";tag=1" } else { "" }, "\r\n"].concat();
-    format!(
-        "SIP/2.0 {status}{}Content-Length: 0\r\n\r\n",
-        invite.lines().filter(is_copied).map(copy).collect::<String>()
-    )
 }
 
 impl Outcome {

@@ -1,42 +1,32 @@
 //! A user agent with many calls on one socket: it places calls at any node, answers all that come, and speaks within a
 //! dialog through whichever node a test names.
 //!
-//! It is quick rather than complete: it answers at once, sends nothing twice, and no audio flows. What it reads and writes
-//! shares no line with the switch.
+//! It answers at once, and no audio flows. It retransmits a request until the test stops waiting for the response.
 
-pub mod digest;
 mod echo;
-mod legs;
-pub(crate) mod message;
 mod pacer;
 
 pub use echo::Echo;
 pub use pacer::{Pacer, Waits};
+pub use sip_agent::digest;
 
 use crate::Lab;
-use legs::{Leg, Legs, State};
-use message::{Message, request, response};
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::thread::JoinHandle;
+use sip_agent::{DialogId, Endpoint, Flow, Message, Script, State, UserAgent, sdp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+/// The number that calls come from.
+pub(crate) const CALLER: &str = "+442071230000";
 /// How long a request other than an INVITE may take.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// How soon a call is hung up once more.
 const AGAIN: Duration = Duration::from_millis(500);
 /// The last line of the SDP of a call that is on hold (RFC 3264 §8.4).
 const HELD: &str = "a=inactive\r\n";
-/// The interval at which the thread checks whether it should stop.
-const LOOK: Duration = Duration::from_millis(50);
 
 /// A user agent. It falls silent when it is dropped.
-pub struct Agent {
-    line: Arc<Line>,
-    thread: Option<JoinHandle<()>>,
-}
+pub struct Agent(UserAgent<Calls>);
 
 /// The results of calls that were offered together.
 #[derive(Clone, Debug, Default)]
@@ -52,19 +42,10 @@ pub struct Offered {
 impl Agent {
     /// Listens at host number `host`.
     pub fn bind(lab: &Lab, host: u8, port: u16) -> Self {
-        let socket = UdpSocket::bind((lab.host(host), port)).expect("the lab's addresses are free");
-        socket.set_read_timeout(Some(LOOK)).expect("a time-out can be set");
-        let address = socket.local_addr().expect("a bound socket has an address");
-        let line = Arc::new(Line {
-            socket,
-            address,
-            legs: Legs::default(),
-            counter: AtomicU32::new(1),
-            ended: AtomicBool::new(false),
-        });
-        let heard = Arc::clone(&line);
-        let thread = std::thread::spawn(move || heard.listen());
-        Self { line, thread: Some(thread) }
+        let mut endpoint = endpoint(lab, host, port, "agent");
+        // Tests name a call by its Call-ID, whichever node has answered it.
+        endpoint.keeps_last_fork = true;
+        Self(UserAgent::start(endpoint, Calls::default()))
     }
 
     /// Sends an INVITE to a node; its Call-ID.
@@ -78,34 +59,27 @@ impl Agent {
     }
 
     fn place(&self, node: &str, called: &str, direction: &str) -> String {
-        let line = &self.line;
-        let id = line.name("call");
-        let node: SocketAddr = node.parse().expect("an address");
-        let leg = Leg {
-            local: format!("<sip:+442071230000@{}>;tag={}", line.address, line.name("tag")),
-            remote: format!("<sip:{called}@{node}>"),
-            target: format!("sip:{called}@{node}"),
-            through: node,
-            branch: line.name("z9hG4bK"),
-            ..Leg::default()
-        };
-        let invite = request("INVITE", &leg, &id, line.address, &format!("{}{direction}", line.sdp()));
-        line.legs.put(&id, leg);
-        line.send(&invite, node);
-        id
+        self.0.with(|endpoint, calls| {
+            let id = endpoint.call(CALLER, called, udp(node), &(silent_sdp(endpoint) + direction));
+            calls.dialogs.insert(endpoint[id].call_id.clone(), id);
+            endpoint[id].call_id.clone()
+        })
     }
 
     /// Waits until each of these calls has its final answer, at most for `limit`.
     pub fn settle(&self, calls: Vec<String>, limit: Duration) -> Offered {
-        let legs = &self.line.legs;
-        legs.wait(limit, |legs| calls.iter().all(|id| legs.get(id).is_none_or(|leg| leg.state != State::Offered)));
+        let ids: Vec<DialogId> = calls.iter().map(|call| self.dialog(call)).collect();
+        self.0.wait(limit, |endpoint, _| ids.iter().all(|id| endpoint[*id].state != State::Early));
         let mut offered = Offered::default();
-        for id in calls {
-            match legs.with(&id, |leg| leg.state) {
-                Some(State::Refused(code)) => *offered.refused.entry(code).or_default() += 1,
-                Some(State::Answered | State::Ended) => offered.answered.push(id),
-                Some(State::Offered) | None => offered.open += 1,
-            }
+        for (call, id) in calls.into_iter().zip(ids) {
+            self.0.with(|endpoint, _| match endpoint[id].state {
+                State::Failed(code) => *offered.refused.entry(code).or_default() += 1,
+                State::Confirmed | State::Ended => offered.answered.push(call),
+                State::Early => {
+                    endpoint.stop_retransmitting(id);
+                    offered.open += 1;
+                }
+            });
         }
         offered
     }
@@ -122,19 +96,19 @@ impl Agent {
 
     /// Sends BYE for a call to a node; does not wait.
     pub fn hang_up(&self, call: &str, node: &str) {
-        self.line.within(call, "BYE", node.parse().expect("an address"));
+        self.request(call, "BYE", "", Some(node));
     }
 
     /// Hangs up every call that is up, each through the node that it came by last, and again while its BYE is not answered: that
     /// node may die meanwhile. Whether all have ended within `limit`.
     pub fn hang_up_all(&self, limit: Duration) -> bool {
-        let (legs, deadline) = (&self.line.legs, Instant::now() + limit);
+        let deadline = Instant::now() + limit;
         loop {
-            for (call, node) in legs.up() {
-                self.line.within(&call, "BYE", node);
+            for call in self.0.with(|_, calls| calls.up.clone()) {
+                self.request(&call, "BYE", "", None);
             }
             let left = deadline.saturating_duration_since(Instant::now());
-            if legs.wait(left.min(AGAIN), |legs| legs.values().all(|leg| leg.state != State::Answered)) {
+            if self.talks(0, left.min(AGAIN)) {
                 return true;
             }
             if left.is_zero() {
@@ -145,218 +119,123 @@ impl Agent {
 
     /// Sends a request within a call through a node; the code of its final answer and how long that took.
     pub fn ask(&self, call: &str, method: &str, node: &str) -> Option<(u16, Duration)> {
-        let (began, cseq) = (Instant::now(), self.line.within(call, method, node.parse().expect("an address")));
-        let (code, at, _) = self.line.legs.reply(call, cseq, TIMEOUT)?;
-        Some((code, at.duration_since(began)))
+        let began = Instant::now();
+        let response = self.0.final_response(self.request(call, method, "", Some(node)), TIMEOUT)?;
+        Some((response.code?, response.arrived - began))
     }
 
     /// Asks a node to join the parties of two calls (RFC 5589 §7); the code of the answer.
     pub fn join(&self, call: &str, other: &str, node: &str) -> Option<u16> {
-        let tag = |text: &str| text.split_once(";tag=").map(|(_, tag)| tag.to_owned()).unwrap_or_default();
-        let legs = &self.line.legs;
-        let (theirs, ours) = legs.with(other, |leg| (tag(&leg.remote), tag(&leg.local)))?;
-        let named = format!("{other}%3Bto-tag%3D{theirs}%3Bfrom-tag%3D{ours}");
-        legs.with(call, |leg| leg.more = format!("Refer-To: <sip:other@{node}?Replaces={named}>\r\n"));
-        let code = self.ask(call, "REFER", node).map(|(code, _)| code);
-        legs.with(call, |leg| leg.more.clear());
-        code
+        let replaced = self.dialog(other);
+        let (theirs, ours) = (self.0.with(|endpoint, _| endpoint[replaced].remote_tag.clone())?, replaced.tag());
+        let header =
+            format!("Refer-To: <sip:other@{node}?Replaces={other}%3Bto-tag%3D{theirs}%3Bfrom-tag%3D{ours}>\r\n");
+        self.0.final_response(self.request(call, "REFER", &header, Some(node)), TIMEOUT)?.code
     }
 
     /// Hangs up one of the calls that are up.
     pub fn hang_up_one(&self) {
-        if let Some((call, node)) = self.line.legs.up().into_iter().next() {
-            self.line.within(&call, "BYE", node);
+        if let Some(call) = self.0.with(|_, calls| calls.up.first().cloned()) {
+            self.request(&call, "BYE", "", None);
         }
     }
 
     /// Registers a line of the tables at a node, with this agent as its contact; the code of the final answer, 0 for none.
     pub fn register(&self, node: &str, user: &str, password: &str) -> u16 {
-        let line = &self.line;
-        let (id, node) = (line.name("register"), node.parse().expect("an address"));
-        let address = format!("<sip:{user}@{node}>");
-        let leg = Leg {
-            local: format!("{address};tag={}", line.name("tag")),
-            remote: address,
-            target: format!("sip:{node}"),
-            through: node,
-            more: "Expires: 600\r\n".to_owned(),
-            ..Leg::default()
-        };
-        line.legs.put(&id, leg);
-        let mut code = 0;
-        // One challenge, and a second one for an expired nonce.
-        for _ in 0..3 {
-            let cseq = line.within(&id, "REGISTER", node);
-            let Some((answered, _, text)) = line.legs.reply(&id, cseq, TIMEOUT) else { return 0 };
-            code = answered;
-            let Some(challenge) =
-                (code == 401).then(|| Message::of(&text).and_then(|reported| reported.challenge())).flatten()
-            else {
-                break;
-            };
-            let credentials = digest::answer(challenge, user, password, "REGISTER", &format!("sip:{node}"));
-            line.legs.with(&id, |leg| leg.more = format!("Expires: 600\r\nAuthorization: {credentials}\r\n"));
-        }
-        code
+        let id = self.0.with(|endpoint, _| {
+            let id = endpoint.open_registration(user, node, password, udp(node));
+            endpoint.request(id, "REGISTER", "Expires: 600\r\n", "");
+            id
+        });
+        let response = self.0.final_response(id, TIMEOUT);
+        self.0.with(|endpoint, _| endpoint.remove(id));
+        response.and_then(|response| response.code).unwrap_or(0)
     }
 
     /// Calls that are up here now.
     pub fn talking(&self) -> usize {
-        self.line.legs.up().len()
+        self.0.with(|_, calls| calls.up.len())
     }
 
     /// The most calls that were up here at once since this was last asked.
     pub fn most(&self) -> usize {
-        self.line.legs.most()
+        self.0.with(|_, calls| std::mem::replace(&mut calls.most, calls.up.len()))
     }
 
     /// Whether so many calls are up here within `limit`.
     pub fn talks(&self, calls: usize, limit: Duration) -> bool {
-        self.line.legs.wait(limit, |legs| legs.values().filter(|leg| leg.state == State::Answered).count() == calls)
+        self.0.wait(limit, |_, script| script.up.len() == calls)
     }
 
     /// Forgets all calls, those as well whose node has died.
     pub fn forget(&self) {
-        self.line.legs.clear();
-    }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        self.line.ended.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
-}
-
-/// The socket and what is known of its calls.
-struct Line {
-    socket: UdpSocket,
-    address: SocketAddr,
-    legs: Legs,
-    counter: AtomicU32,
-    ended: AtomicBool,
-}
-
-impl Line {
-    /// A name that no other agent or call has.
-    fn name(&self, what: &str) -> String {
-        let (ip, port) = (self.address.ip(), self.address.port());
-        format!("{what}-{ip}-{port}-{}", self.counter.fetch_add(1, Ordering::Relaxed))
-    }
-
-    fn send(&self, text: &str, to: SocketAddr) {
-        // A node that is gone takes nothing; the test sees that there is no answer.
-        let _ = self.socket.send_to(text.as_bytes(), to);
-    }
-
-    fn sdp(&self) -> String {
-        sdp(self.address.ip())
-    }
-
-    /// Sends a request within a call; its CSeq.
-    fn within(&self, call: &str, method: &str, node: SocketAddr) -> u32 {
-        let branch = self.name("z9hG4bK");
-        let body = if method == "INVITE" { self.sdp() } else { String::new() };
-        let sent = self.legs.with(call, |leg| {
-            leg.cseq += 1;
-            leg.branch = branch;
-            (leg.cseq, request(method, leg, call, self.address, &body))
+        self.0.with(|endpoint, calls| {
+            std::mem::take(&mut calls.dialogs).into_values().for_each(|id| endpoint.remove(id));
+            calls.up.clear();
         });
-        let (cseq, text) = sent.unwrap_or_else(|| panic!("no call {call}"));
-        self.send(&text, node);
-        cseq
     }
 
-    fn listen(&self) {
-        let mut buffer = vec![0; 65_536];
-        while !self.ended.load(Ordering::Relaxed) {
-            let Ok((length, from)) = self.socket.recv_from(&mut buffer) else { continue };
-            let at = Instant::now();
-            let text = String::from_utf8_lossy(&buffer[..length]).into_owned();
-            match Message::of(&text) {
-                Some(message) if message.code.is_some() => self.answered(&message, at),
-                Some(message) => self.asked(&message, from),
-                None => {}
-            }
-        }
+    fn dialog(&self, call: &str) -> DialogId {
+        self.0.with(|_, calls| calls.dialogs.get(call).copied()).unwrap_or_else(|| panic!("no call {call}"))
     }
 
-    /// A request.
-    fn asked(&self, message: &Message<'_>, from: SocketAddr) {
-        let id = message.header("Call-ID");
-        let body = match message.method {
-            "INVITE" if message.text.contains(HELD) => format!("{}{HELD}", self.sdp()),
-            "INVITE" => self.sdp(),
-            _ => String::new(),
-        };
-        let code = match message.method {
-            "ACK" => return,
-            "INVITE" if message.header("To").contains(";tag=") => {
-                // Another node may have the call now. One that is over is known no more.
-                let moved = self.legs.with(id, |leg| {
-                    message.contact().clone_into(&mut leg.target);
-                    leg.through = from;
-                    leg.state != State::Ended
-                });
-                if moved == Some(true) { 200 } else { 481 }
-            }
-            "INVITE" => {
-                let is_known = self.legs.with(id, |_| ()).is_some();
-                if !is_known {
-                    let local = format!("{};tag={}", message.header("To"), self.name("tag"));
-                    let remote = message.header("From").to_owned();
-                    let target = message.contact().to_owned();
-                    let leg = Leg { local, remote, target, through: from, state: State::Answered, ..Leg::default() };
-                    self.legs.put(id, leg);
-                }
-                200
-            }
-            "BYE" => self.legs.with(id, |leg| leg.state = State::Ended).map_or(481, |()| 200),
-            _ => 200,
-        };
-        let local = self.legs.with(id, |leg| leg.local.clone()).unwrap_or_else(|| message.header("To").to_owned());
-        self.send(&response(message, code, &local, self.address, &body), from);
-    }
-
-    /// A response.
-    fn answered(&self, message: &Message<'_>, at: Instant) {
-        let (id, code) = (message.header("Call-ID"), message.code.unwrap_or(0));
-        let Some((cseq, method)) = message.cseq() else { return };
-        if code < 200 {
-            return;
-        }
-        let ack = self.legs.with(id, |leg| {
-            if method == "BYE" && code < 300 {
-                leg.state = State::Ended;
-            }
-            if method == "INVITE" && code < 300 {
-                message.header("To").clone_into(&mut leg.remote);
-                message.contact().clone_into(&mut leg.target);
-            }
-            leg.replies.insert(cseq, (code, at, message.text.to_owned()));
-            let first = method == "INVITE" && leg.state == State::Offered;
-            if first {
-                leg.state = if code < 300 { State::Answered } else { State::Refused(code) };
-            }
-            (method == "INVITE").then(|| {
-                // An ACK of a refusal belongs to the INVITE's transaction, one of a 2xx is its own (RFC 3261 §17.1.1.3).
-                let branch = if code < 300 { self.name("z9hG4bK") } else { leg.branch.clone() };
-                let acked = Leg { branch, cseq, remote: message.header("To").to_owned(), ..leg.for_ack() };
-                (request("ACK", &acked, id, self.address, ""), leg.through)
-            })
+    /// Sends a request in a call, by default to the node that has the call. It supersedes earlier requests.
+    fn request(&self, call: &str, method: &str, headers: &str, node: Option<&str>) -> DialogId {
+        let id = self.dialog(call);
+        self.0.with(|endpoint, _| {
+            let body = if method == "INVITE" { silent_sdp(endpoint) } else { String::new() };
+            endpoint.stop_retransmitting(id);
+            endpoint.request_on(node.map_or(endpoint[id].flow, udp), id, method, headers, &body);
         });
-        if let Some(Some((ack, to))) = ack {
-            self.send(&ack, to);
+        id
+    }
+}
+
+/// Answers every call, and counts the established ones.
+#[derive(Default)]
+struct Calls {
+    /// The latest dialog of each Call-ID.
+    dialogs: BTreeMap<String, DialogId>,
+    /// The Call-IDs of the established calls.
+    up: BTreeSet<String>,
+    /// The peak size of `up`.
+    most: usize,
+}
+
+impl Script for Calls {
+    fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {
+        self.dialogs.insert(invite.call_id().to_owned(), id);
+        self.on_offer(endpoint, id, invite);
+    }
+
+    fn on_offer(&mut self, endpoint: &mut Endpoint, id: DialogId, request: &Message) {
+        let direction = if request.body().contains(HELD) { HELD } else { "" };
+        let body = if request.method == "INVITE" { silent_sdp(endpoint) + direction } else { String::new() };
+        endpoint.respond(id, 200, &body);
+    }
+
+    fn on_message(&mut self, endpoint: &mut Endpoint, _: Option<DialogId>, message: &Message) {
+        let call = message.call_id();
+        if self.dialogs.get(call).is_some_and(|id| endpoint[*id].state == State::Confirmed) {
+            self.up.insert(call.to_owned());
+            self.most = self.most.max(self.up.len());
+        } else {
+            self.up.remove(call);
         }
     }
 }
 
-/// SDP with an audio port that is not open.
-fn sdp(ip: IpAddr) -> String {
-    format!(
-        "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=audio 40000 RTP/AVP 8\r\n\
-         a=rtpmap:8 PCMA/8000\r\n"
-    )
+/// An endpoint at host number `host`, for a test with its own [`Script`].
+pub fn endpoint(lab: &Lab, host: u8, port: u16, user: &str) -> Endpoint {
+    Endpoint::bind(SocketAddr::new(lab.host(host), port), user).expect("the lab's addresses are free")
+}
+
+/// The UDP flow to a node's SIP address.
+pub fn udp(node: &str) -> Flow {
+    Flow::udp(node.parse().expect("an address"))
+}
+
+/// SDP with PCMA at a port that is not open.
+pub fn silent_sdp(endpoint: &Endpoint) -> String {
+    sdp::audio(SocketAddr::new(endpoint.sockets.address().ip(), 40_000), sdp::PCMA)
 }

@@ -1,7 +1,10 @@
 //! A bare UDP socket, for what no decent user agent sends: malformed messages, floods, RTP at the wrong moment.
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
+
+use sip_agent::Message;
+pub use sip_agent::sdp::media_address;
 
 use crate::Lab;
 
@@ -32,14 +35,15 @@ impl Datagrams {
         Some(buffer)
     }
 
-    /// The first datagram that starts with `start`, if one comes within `limit`.
+    /// The first SIP message that starts with `start`, if one comes within `limit`. Panics if it is malformed.
     pub fn receive_start(&self, start: &str, limit: Duration) -> Option<String> {
         let deadline = Instant::now() + limit;
         loop {
             let left = deadline.checked_duration_since(Instant::now())?;
             let text = String::from_utf8_lossy(&self.receive(left)?).into_owned();
             if text.starts_with(start) {
-                return Some(text);
+                // A 400 repeats the headers of a malformed request (RFC 3261 §8.2.6.2).
+                return Some(if text.starts_with("SIP/2.0 400 ") { text } else { parse(text.as_bytes()).text });
             }
         }
     }
@@ -53,6 +57,12 @@ impl Datagrams {
     pub fn address(&self) -> SocketAddr {
         self.socket.local_addr().expect("a bound socket has an address")
     }
+}
+
+/// Parses a message from a node, and panics if it is malformed.
+#[track_caller]
+pub fn parse(bytes: &[u8]) -> Message {
+    Message::parse(bytes).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// A well-formed request without a body, as a starting point for all that is not.
@@ -79,11 +89,4 @@ pub fn rtp(sequence: u16, ssrc: u32, fill: u8) -> Vec<u8> {
     packet.extend_from_slice(&ssrc.to_be_bytes());
     packet.resize(12 + 160, fill);
     packet
-}
-
-/// Where the first audio stream of a message's SDP wants its RTP.
-pub fn media_address(message: &str) -> Option<SocketAddr> {
-    let address: IpAddr = message.lines().find_map(|line| line.strip_prefix("c=IN IP4 "))?.trim().parse().ok()?;
-    let port = message.lines().find_map(|line| line.strip_prefix("m=audio "))?.split(' ').next()?.parse().ok()?;
-    Some(SocketAddr::new(address, port))
 }

@@ -3,24 +3,24 @@
 //! It sends a steady tone and keeps every packet that it receives, so a test can ask what the party heard and when. It
 //! follows its call to another node after a takeover. Its SIP messages are logged to `handset-HOST.sip`.
 
-mod dialog;
+mod script;
 mod stream;
 
 pub use stream::Received;
 
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use sip_agent::{State, UserAgent};
+
 use crate::Lab;
+use crate::agent::{endpoint, udp};
 use crate::audio::{self, G711};
 use crate::process::{holds_within, wait_until};
-use dialog::Line;
+use script::Line;
+use stream::Stream;
 
 /// How long a response or a sound may take. It covers a takeover on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// How often the handset's thread polls its sockets and timers.
-const TICK: Duration = Duration::from_millis(4);
 
 /// A way to send digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,31 +56,23 @@ impl Options {
 }
 
 /// A running handset. It falls silent when it is dropped.
-pub struct Handset(Arc<Mutex<Line>>);
+pub struct Handset(UserAgent<Line>);
 
 impl Handset {
     /// Listens for SIP on `port` at host number `host`.
     pub fn bind(lab: &Lab, host: u8, port: u16, options: Options) -> Self {
-        let log = lab.path(&format!("handset-{host}.sip"));
-        let line = Arc::new(Mutex::new(Line::new(SocketAddr::new(lab.host(host), port), options, &log)));
-        let weak = Arc::downgrade(&line);
-        std::thread::spawn(move || {
-            while let Some(line) = weak.upgrade() {
-                line.lock().unwrap_or_else(PoisonError::into_inner).poll();
-                drop(line);
-                std::thread::sleep(TICK);
-            }
-        });
-        Self(line)
+        let mut endpoint = endpoint(lab, host, port, "handset");
+        endpoint.sockets.log_to(&lab.path(&format!("handset-{host}.sip"))).expect("the lab's directory is writable");
+        Self(UserAgent::start(endpoint, Line::new(Stream::new(lab.host(host), options))))
     }
 
-    fn line(&self) -> MutexGuard<'_, Line> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn stream<R>(&self, work: impl FnOnce(&mut Stream) -> R) -> R {
+        self.0.with(|_, line| work(&mut line.stream))
     }
 
     /// Sends an INVITE and does not wait. The previous call and its audio are forgotten.
     pub fn dial(&self, node: &str, number: &str) {
-        self.line().dial(node.parse().expect("an address"), number);
+        self.0.with(|endpoint, line| line.dial(endpoint, udp(node), number));
     }
 
     /// Places a call and returns the code of its final response.
@@ -100,50 +92,61 @@ impl Handset {
 
     /// The codes of the responses to its latest request.
     pub fn responses(&self) -> Vec<u16> {
-        self.line().responses.clone()
+        self.0.with(|endpoint, line| {
+            line.call.iter().flat_map(|id| &endpoint[*id].responses).filter_map(|response| response.code).collect()
+        })
     }
 
     /// Waits until it rings, and answers.
     #[track_caller]
     pub fn answer(&self) {
-        wait_until("the handset rings", TIMEOUT, || self.line().answer());
+        wait_until("the handset rings", TIMEOUT, || self.0.with(|endpoint, line| line.answer(endpoint)));
     }
 
     /// Whether a call is established.
     pub fn is_talking(&self) -> bool {
-        self.line().is_talking
+        self.0.with(|endpoint, line| line.state(endpoint)) == Some(State::Confirmed)
     }
 
     /// The text of each request of this method that it has received, without retransmissions.
     pub fn requests(&self, method: &str) -> Vec<String> {
-        self.line().requests.iter().filter(|text| text.starts_with(method)).cloned().collect()
+        self.0.with(|_, line| {
+            line.requests
+                .iter()
+                .filter(|request| request.method == method)
+                .map(|request| request.text.clone())
+                .collect()
+        })
     }
 
     /// Sends a request in the call, and returns the code of the final response. An INVITE carries an offer.
     #[track_caller]
     fn request(&self, method: &str, headers: &str, body: &str) -> u16 {
-        self.line().request(method, headers, body);
+        self.0.with(|endpoint, line| {
+            let body = if method == "INVITE" { &line.stream.describe(None) } else { body };
+            endpoint.request(line.call.expect("there is a call"), method, headers, body);
+        });
         self.final_response()
     }
 
     /// Hangs up. Returns the code of the response, as do the other requests.
     #[track_caller]
     pub fn hang_up(&self) -> u16 {
-        self.line().is_talking = false;
+        self.0.with(|endpoint, line| endpoint[line.call.expect("there is a call")].state = State::Ended);
         self.request("BYE", "", "")
     }
 
     /// Holds the call with `a=sendonly`, or resumes it.
     #[track_caller]
     pub fn set_hold(&self, holds: bool) -> u16 {
-        self.line().stream.holds = holds;
+        self.stream(|stream| stream.holds = holds);
         self.request("INVITE", "", "")
     }
 
     /// Offers another codec in a re-INVITE.
     #[track_caller]
     pub fn change_codec(&self, codec: G711) -> u16 {
-        self.line().stream.options.codec = codec;
+        self.stream(|stream| stream.options.codec = codec);
         self.request("INVITE", "", "")
     }
 
@@ -155,19 +158,19 @@ impl Handset {
 
     /// Sends these samples once, instead of its tone.
     pub fn play_audio(&self, samples: &[i16]) {
-        self.line().stream.play_audio(samples);
+        self.stream(|stream| stream.play_audio(samples));
     }
 
     /// Presses each key for 100 ms, by all `methods` at once, and returns after the pause that follows the last one.
     #[track_caller]
     pub fn press(&self, keys: &str, methods: &[Dtmf]) {
         for key in keys.chars() {
-            self.line().stream.press(key, methods);
+            self.stream(|stream| stream.press(key, methods));
             if methods.contains(&Dtmf::Info) {
                 let body = format!("Signal={key}\r\nDuration=100\r\n");
                 assert_eq!(self.request("INFO", "Content-Type: application/dtmf-relay\r\n", &body), 200);
             }
-            wait_until("the key is released", TIMEOUT, || self.line().stream.is_idle());
+            wait_until("the key is released", TIMEOUT, || self.stream(|stream| stream.is_idle()));
         }
     }
 
@@ -175,7 +178,7 @@ impl Handset {
     pub fn digits(&self, method: Dtmf) -> String {
         let signal = |text: &String| text.split_once("Signal=")?.1.trim_start().chars().next();
         match method {
-            Dtmf::Events => self.line().stream.event_digits(),
+            Dtmf::Events => self.stream(|stream| stream.event_digits()),
             Dtmf::Info => self.requests("INFO").iter().filter_map(signal).collect(),
             Dtmf::Tones => audio::tone_digits(&self.heard()),
         }
@@ -183,19 +186,20 @@ impl Handset {
 
     /// The RTP packets that it has received in this call, decrypted.
     pub fn packets(&self) -> Vec<Received> {
-        self.line().stream.received.clone()
+        self.stream(|stream| stream.received.clone())
     }
 
     /// The audio that it has received in this call, at 8 kHz. Packets in another codec than its own are left out.
     pub fn heard(&self) -> Vec<i16> {
-        self.line().stream.received.iter().flat_map(|packet| packet.samples.iter().copied()).collect()
+        self.stream(|stream| stream.received.iter().flat_map(|packet| packet.samples.iter().copied()).collect())
     }
 
     /// The audio that has arrived since a moment.
     pub fn heard_since(&self, since: Instant) -> Vec<i16> {
-        let line = self.line();
-        let recent = line.stream.received.iter().filter(|packet| packet.at >= since);
-        recent.flat_map(|packet| packet.samples.iter().copied()).collect()
+        self.stream(|stream| {
+            let recent = stream.received.iter().filter(|packet| packet.at >= since);
+            recent.flat_map(|packet| packet.samples.iter().copied()).collect()
+        })
     }
 
     /// Waits until 200 ms of audio that arrives from now on satisfy `is_right`.

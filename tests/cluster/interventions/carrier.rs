@@ -1,13 +1,11 @@
 //! A carrier for test calls. The last digit of the called number selects how it behaves; by default it echoes.
 
-use std::collections::HashSet;
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use sip_agent::{DialogId, Endpoint, Message, Script, State, UserAgent, sdp};
 use tests::Lab;
+use tests::agent::endpoint;
 
 /// Sends noise, and RTCP that reports our stream with two packets lost.
 pub(super) const REPORTS: char = '1';
@@ -20,92 +18,68 @@ pub(super) const BUSY: char = '4';
 pub(super) const RINGS: char = '5';
 /// The time until it rings, and from then until it answers.
 pub(super) const DELAY: Duration = Duration::from_millis(200);
-/// The interval at which its threads check whether to stop.
-const LOOK: Duration = Duration::from_millis(50);
 
-pub(super) struct Carrier {
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+pub(super) struct Carrier(Vec<Call>);
+
+struct Call {
+    id: DialogId,
+    behaviour: char,
+    /// The next response, and when it is due.
+    next: Option<(u16, Instant)>,
+    media: SocketAddr,
+    /// RTP and RTCP.
+    sockets: [UdpSocket; 2],
 }
 
 impl Carrier {
-    pub(super) fn start(lab: &Lab, host: u8, port: u16) -> Self {
-        let (socket, stop) = (bind(SocketAddr::new(lab.host(host), port)), Arc::new(AtomicBool::new(false)));
-        let stops = Arc::clone(&stop);
-        Self { stop, thread: Some(thread::spawn(move || serve(&socket, &stops))) }
+    pub(super) fn start(lab: &Lab, host: u8, port: u16) -> UserAgent<Self> {
+        UserAgent::start(endpoint(lab, host, port, "carrier"), Self(Vec::new()))
     }
 }
 
-impl Drop for Carrier {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.take().map(JoinHandle::join);
+impl Script for Carrier {
+    const TICK: Duration = Duration::from_millis(2);
+
+    fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {
+        let behaviour = invite.text.split('@').next().and_then(|start| start.chars().last()).expect("a number");
+        endpoint.respond(id, 100, "");
+        if behaviour == BUSY {
+            return endpoint.respond(id, 486, "");
+        }
+        let (ip, port) =
+            (endpoint.sockets.address().ip(), 30_000 + 2 * u16::try_from(self.0.len()).expect("few calls"));
+        let sockets = [port, port + 1].map(|port| UdpSocket::bind((ip, port)).expect("free"));
+        sockets[0].set_nonblocking(true).expect("settable");
+        self.0.push(Call {
+            id,
+            behaviour,
+            next: Some((180, invite.arrived + DELAY)),
+            media: (ip, port).into(),
+            sockets,
+        });
     }
-}
 
-fn bind(address: SocketAddr) -> UdpSocket {
-    let socket = UdpSocket::bind(address).expect("free");
-    socket.set_read_timeout(Some(LOOK)).expect("settable");
-    socket
-}
-
-fn serve(sip: &UdpSocket, stop: &AtomicBool) {
-    let (mut buffer, mut seen) = ([0; 4096], HashSet::new());
-    thread::scope(|scope| {
-        while !stop.load(Ordering::Relaxed) {
-            let Ok((length, node)) = sip.recv_from(&mut buffer) else { continue };
-            let request = String::from_utf8_lossy(&buffer[..length]).into_owned();
-            match request.split(' ').next() {
-                Some("INVITE") if seen.insert(request.clone()) => {
-                    let port = 30_000 + 2 * u16::try_from(seen.len()).expect("few calls");
-                    scope.spawn(move || take_call(sip, node, &request, port, stop));
+    fn on_tick(&mut self, endpoint: &mut Endpoint) {
+        let now = Instant::now();
+        for call in &mut self.0 {
+            match call.next.take_if(|(_, due)| *due <= now) {
+                Some((180, _)) => {
+                    endpoint.respond(call.id, 180, "");
+                    call.next = (call.behaviour != RINGS).then_some((200, now + DELAY));
                 }
-                Some("CANCEL") => {
-                    respond(sip, node, &request, 200, "");
-                    respond(sip, node, &request.replace(" CANCEL\r", " INVITE\r"), 487, "");
-                }
-                Some("BYE" | "OPTIONS") => respond(sip, node, &request, 200, ""),
-                _ => {}
+                Some((code, _)) => endpoint.respond(call.id, code, &sdp::audio(call.media, sdp::PCMU)),
+                None if call.behaviour != MUTE && endpoint[call.id].state == State::Confirmed => send_media(call),
+                None => {}
             }
         }
-    });
+    }
 }
 
-fn respond(sip: &UdpSocket, node: SocketAddr, request: &str, code: u16, sdp: &str) {
-    let mut response = format!("SIP/2.0 {code} Status\r\n");
-    for line in request
-        .lines()
-        .filter(|line| ["Via:", "From:", "To:", "Call-ID:", "CSeq:"].iter().any(|name| line.starts_with(name)))
-    {
-        let tag = if line.starts_with("To:") && !line.contains(";tag=") { ";tag=carrier" } else { "" };
-        response += &format!("{line}{tag}\r\n");
-    }
-    let (own, kind) =
-        (sip.local_addr().expect("bound"), if sdp.is_empty() { "" } else { "Content-Type: application/sdp\r\n" });
-    response += &format!("Contact: <sip:{own}>\r\n{kind}Content-Length: {}\r\n\r\n{sdp}", sdp.len());
-    sip.send_to(response.as_bytes(), node).expect("sent");
-}
-
-fn take_call(sip: &UdpSocket, node: SocketAddr, invite: &str, port: u16, stop: &AtomicBool) {
-    let behaviour = invite.split('@').next().and_then(|start| start.chars().last()).expect("a number");
-    respond(sip, node, invite, 100, "");
-    if behaviour == BUSY {
-        return respond(sip, node, invite, 486, "");
-    }
-    thread::sleep(DELAY);
-    respond(sip, node, invite, 180, "");
-    if behaviour == RINGS {
-        return;
-    }
-    thread::sleep(DELAY);
-    let ip = sip.local_addr().expect("bound").ip();
-    let [rtp, rtcp] = [port, port + 1].map(|port| bind(SocketAddr::new(ip, port)));
-    let sdp = format!("v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=audio {port} RTP/AVP 0\r\n");
-    respond(sip, node, invite, 200, &sdp);
+/// Sends one packet for each one that has arrived.
+fn send_media(call: &Call) {
+    let ([rtp, rtcp], behaviour, port) = (&call.sockets, call.behaviour, call.media.port());
     let mut buffer = [0; 2048];
-    // Each packet received paces one that is sent.
-    while behaviour != MUTE && !stop.load(Ordering::Relaxed) {
-        let Ok((length, relay)) = rtp.recv_from(&mut buffer) else { continue };
+    while let Ok((length, relay)) = rtp.recv_from(&mut buffer) {
         let (packet, own) = (&mut buffer[..length], u32::from(port).to_be_bytes());
         let heard = packet[8..12].to_vec();
         packet[8..12].copy_from_slice(&own);

@@ -4,7 +4,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use sip_agent::Message;
 use tests::Lab;
+use tests::datagram::parse;
 use tests::process::holds_within;
 
 use super::{LRN, WAIT};
@@ -20,7 +22,7 @@ pub(super) enum Server {
 
 /// A query that has not been answered.
 pub(super) enum Query<'s> {
-    Sip(&'s UdpSocket, SocketAddr, String),
+    Sip(&'s UdpSocket, SocketAddr, Message),
     Http(TcpStream),
     Enum(&'s UdpSocket, SocketAddr, Vec<u8>),
 }
@@ -73,7 +75,7 @@ impl Server {
             Self::Sip(socket) => {
                 let start = format!("INVITE sip:+{number}@");
                 let (from, invite) = receive(socket, limit, |bytes| bytes.starts_with(start.as_bytes()))?;
-                Some(Query::Sip(socket, from, String::from_utf8(invite).expect("text")))
+                Some(Query::Sip(socket, from, parse(&invite)))
             }
             Self::Http(listener) => {
                 let asks = |stream: &TcpStream| {
@@ -99,7 +101,7 @@ impl Server {
 
     /// Whether the node sends a SIP request with this method.
     pub(super) fn receives(&self, method: &str) -> bool {
-        matches!(self, Self::Sip(socket) if receive(socket, WAIT, |bytes| bytes.starts_with(method.as_bytes())).is_some())
+        matches!(self, Self::Sip(socket) if receive(socket, WAIT, |bytes| parse(bytes).is_request(method)).is_some())
     }
 }
 
@@ -137,10 +139,6 @@ impl Query<'_> {
     /// Sends a SIP response. `head` is its status, and any further header lines.
     pub(super) fn respond(&self, head: &str) {
         let Self::Sip(socket, to, invite) = self else { return };
-        let is_copied =
-            |line: &&str| ["Via:", "From:", "To:", "Call-ID:", "CSeq:"].iter().any(|name| line.starts_with(name));
-        let tagged = |line: &str| [line, if line.starts_with("To:") { ";tag=1\r\n" } else { "\r\n" }].concat();
-        let copied: String = invite.lines().filter(is_copied).map(tagged).collect();
-        socket.send_to(format!("SIP/2.0 {head}\r\n{copied}Content-Length: 0\r\n\r\n").as_bytes(), to).expect("sent");
+        socket.send_to(invite.response(head, "1", "").as_bytes(), to).expect("sent");
     }
 }

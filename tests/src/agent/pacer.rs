@@ -2,30 +2,27 @@
 //!
 //! The schedule never waits for a response, so a stalled node affects every call placed during the stall.
 
-use super::legs::Leg;
-use super::message::{Message, request};
+use super::{CALLER, endpoint, silent_sdp, udp};
 use crate::Lab;
 use crate::process::{report, sleep_until};
-use std::collections::{BTreeMap, HashMap};
+use sip_agent::{DialogId, Endpoint, Flow, Message, Script, UserAgent};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// How many of the slowest calls are listed.
 const SLOWEST: usize = 24;
-/// Capacity preallocated for calls. Growing it takes milliseconds, during which no response would be read.
-const CALLS: usize = 20_000;
-/// How often a thread checks whether it should stop.
-const LOOK: Duration = Duration::from_millis(50);
 
 /// Places calls until it is dropped.
 pub struct Pacer {
-    line: Arc<Line>,
-    threads: Vec<JoinHandle<()>>,
+    agent: Arc<UserAgent<Calls>>,
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
 }
 
 /// How long INVITEs waited for their first response of any kind.
@@ -63,34 +60,28 @@ impl fmt::Display for Waits {
 impl Pacer {
     /// One call every `every` from this host and port, at each node in turn.
     pub fn start(lab: &Lab, from: (u8, u16), nodes: &[String], called: &str, every: Duration) -> Self {
-        let socket = UdpSocket::bind((lab.host(from.0), from.1)).expect("the lab's addresses are free");
-        socket.set_read_timeout(Some(LOOK)).expect("a time-out can be set");
-        let address = socket.local_addr().expect("a bound socket has an address");
-        let (ended, calls) = (AtomicBool::new(false), Mutex::new(HashMap::with_capacity(CALLS)));
-        let line = Arc::new(Line { socket, address, ended, calls });
-        let nodes: Vec<SocketAddr> = nodes.iter().map(|node| node.parse().expect("an address")).collect();
-        let (places, hears, called) = (Arc::clone(&line), Arc::clone(&line), called.to_owned());
-        let threads = vec![
-            std::thread::spawn(move || {
-                go_first();
-                places.place(&nodes, &called, every);
-            }),
-            std::thread::spawn(move || {
-                go_first();
-                hears.hear();
-            }),
-        ];
-        Self { line, threads }
+        let endpoint = endpoint(lab, from.0, from.1, "agent");
+        let (nodes, called) = (Vec::from_iter(nodes.iter().map(|node| udp(node))), called.to_owned());
+        // Both threads inherit the priority of this one.
+        let starting = std::thread::spawn(move || {
+            go_first();
+            let (agent, stop) =
+                (Arc::new(UserAgent::start(endpoint, Calls::default())), Arc::new(AtomicBool::new(false)));
+            let (caller, stopped) = (Arc::clone(&agent), Arc::clone(&stop));
+            let thread = std::thread::spawn(move || place(&caller, &nodes, &called, every, &stopped));
+            Self { agent, stop, thread: Some(thread) }
+        });
+        starting.join().expect("the threads start")
     }
 
     /// The calls that were placed between two moments.
     pub fn between(&self, from: Instant, to: Instant) -> Waits {
-        let calls = self.line.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let calls = self.agent.with(|_, calls| calls.0.clone());
         let mut waits = Waits::default();
         for call in calls.values().filter(|call| call.sent >= from && call.sent < to) {
             let waited = call.waited.unwrap_or_else(|| call.sent.elapsed());
             waits.waits.push(waited);
-            waits.slowest.push((call.sent, call.leg.through, waited));
+            waits.slowest.push((call.sent, call.node, waited));
             waits.open += usize::from(call.waited.is_none());
             waits.late = waits.late.max(call.late);
             if let Some(code) = call.code {
@@ -106,8 +97,8 @@ impl Pacer {
 
 impl Drop for Pacer {
     fn drop(&mut self) {
-        self.line.ended.store(true, Ordering::Relaxed);
-        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+        self.stop.store(true, Ordering::Relaxed);
+        self.thread.take().map(JoinHandle::join);
     }
 }
 
@@ -126,15 +117,13 @@ fn go_first() {
     }
 }
 
-struct Line {
-    socket: UdpSocket,
-    address: SocketAddr,
-    ended: AtomicBool,
-    calls: Mutex<HashMap<String, Call>>,
-}
+/// Times each call, and hangs up when it is answered.
+#[derive(Default)]
+struct Calls(BTreeMap<DialogId, Call>);
 
+#[derive(Clone)]
 struct Call {
-    leg: Leg,
+    node: SocketAddr,
     sent: Instant,
     /// After the moment that the schedule has.
     late: Duration,
@@ -144,71 +133,30 @@ struct Call {
     code: Option<u16>,
 }
 
-impl Line {
-    fn place(&self, nodes: &[SocketAddr], called: &str, every: Duration) {
-        let (began, own) = (Instant::now(), self.address);
-        for (number, node) in (0..).zip(nodes.iter().cycle()) {
-            let due = began + every * number;
-            sleep_until(due);
-            let late = due.elapsed();
-            if self.ended.load(Ordering::Relaxed) {
-                return;
-            }
-            let id = format!("paced-{number}-{own}");
-            let leg = Leg {
-                local: format!("<sip:+442071230000@{own}>;tag=paced-{number}"),
-                remote: format!("<sip:{called}@{node}>"),
-                target: format!("sip:{called}@{node}"),
-                through: *node,
-                branch: format!("z9hG4bKpaced-{number}"),
-                ..Leg::default()
-            };
-            let invite = request("INVITE", &leg, &id, own, &super::sdp(own.ip()));
-            let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
-            let sent = Instant::now();
-            calls.insert(id, Call { leg, sent, late, waited: None, code: None });
-            // One that is not sent is one that is not answered.
-            let _ = self.socket.send_to(invite.as_bytes(), node);
+impl Script for Calls {
+    fn on_message(&mut self, endpoint: &mut Endpoint, id: Option<DialogId>, message: &Message) {
+        let (Some(id), Some(code), "INVITE") = (id, message.code, &*message.method) else { return };
+        let Some(call) = self.0.get_mut(&id) else { return };
+        call.waited.get_or_insert(message.arrived - call.sent);
+        call.code = (code >= 200).then_some(code);
+        if code / 100 == 2 {
+            endpoint.request(id, "BYE", "", "");
         }
     }
+}
 
-    fn hear(&self) {
-        let mut buffer = vec![0; 65_536];
-        while !self.ended.load(Ordering::Relaxed) {
-            let Ok((length, _)) = self.socket.recv_from(&mut buffer) else { continue };
-            let at = Instant::now();
-            let text = String::from_utf8_lossy(&buffer[..length]).into_owned();
-            if let Some(message) = Message::of(&text) {
-                self.heard(&message, at);
-            }
-        }
-    }
-
-    fn heard(&self, message: &Message<'_>, at: Instant) {
-        let (Some(code), id) = (message.code, message.header("Call-ID")) else { return };
-        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
-        let (Some(call), Some((1, "INVITE"))) = (calls.get_mut(id), message.cseq()) else { return };
-        call.waited.get_or_insert(at - call.sent);
-        if code < 200 {
+fn place(agent: &UserAgent<Calls>, nodes: &[Flow], called: &str, every: Duration, stop: &AtomicBool) {
+    let began = Instant::now();
+    for (number, node) in (0..).zip(nodes.iter().cycle()) {
+        let due = began + every * number;
+        sleep_until(due);
+        let late = due.elapsed();
+        if stop.load(Ordering::Relaxed) {
             return;
         }
-        call.code = Some(code);
-        let remote = message.header("To").to_owned();
-        let ack = Leg { remote: remote.clone(), cseq: 1, ..call.leg.for_ack() };
-        let send = |text: String| drop(self.socket.send_to(text.as_bytes(), call.leg.through));
-        if code >= 300 {
-            return send(request("ACK", &Leg { branch: call.leg.branch.clone(), ..ack }, id, self.address, ""));
-        }
-        let target = message.contact().to_owned();
-        let within = |what: &str, cseq| Leg {
-            branch: format!("{}-{what}", call.leg.branch),
-            target: target.clone(),
-            local: call.leg.local.clone(),
-            remote: remote.clone(),
-            cseq,
-            ..call.leg.for_ack()
-        };
-        send(request("ACK", &within("ack", 1), id, self.address, ""));
-        send(request("BYE", &within("bye", 2), id, self.address, ""));
+        agent.with(|endpoint, calls| {
+            let id = endpoint.call(CALLER, called, *node, &silent_sdp(endpoint));
+            calls.0.insert(id, Call { node: node.remote, sent: endpoint[id].sent, late, waited: None, code: None });
+        });
     }
 }

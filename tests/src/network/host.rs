@@ -8,7 +8,6 @@ use std::os::fd::AsRawFd as _;
 use std::panic::resume_unwind;
 use std::process::Command;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 use crate::Lab;
 use crate::process::Process;
@@ -40,11 +39,6 @@ impl Host {
             work()
         };
         std::thread::scope(|scope| scope.spawn(inside).join()).unwrap_or_else(|panic| resume_unwind(panic))
-    }
-
-    /// Starts a thread on this host.
-    pub(super) fn spawn(&self, work: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
-        self.enter(|| std::thread::spawn(work))
     }
 
     /// Runs a shell script on this host and returns its output. Panics if any of its commands fails.

@@ -1,38 +1,27 @@
 //! A SIP peer for failover tests: a trunk, phone or PBX over UDP, TCP, TLS or WebSocket, with RTP.
 //!
-//! Unlike [`crate::Agent`] it retransmits, keeps a registration, and records when audio arrives, so a test can judge a
+//! Unlike [`crate::Agent`] it keeps a registration and records when audio arrives, so a test can judge a
 //! call as its parties experience it. It shares no code with the switch. Its SIP messages are logged to `NAME.sip`.
 
-mod dialogs;
 mod media;
 mod registration;
-mod sockets;
+mod script;
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+pub use sip_agent::Transport;
+use sip_agent::{Endpoint, UserAgent};
 
 use super::Host;
 use crate::Lab;
 use crate::process::wait_until;
-use dialogs::UserAgent;
+use crate::tables::PORT;
 use registration::Registration;
-use sockets::Sockets;
+use script::Calls;
 
-/// How often the peer's thread polls its sockets and timers.
-const TICK: Duration = Duration::from_millis(20);
-
-/// How a peer sends SIP. Nodes listen on port 5060 (UDP, TCP), 5061 (TLS) and 8080 (WebSocket).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the names of the protocols")]
-pub enum Transport {
-    Udp,
-    Tcp,
-    Tls,
-    WebSocket,
-}
+/// The SIP domain of all peers.
+const DOMAIN: &str = "tandem.example";
 
 /// What a registered peer does when its server fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +41,7 @@ pub struct Profile {
     pub name: String,
     /// Its own address. A TCP peer with port 5060 accepts connections there and names it in its Contact.
     pub address: SocketAddr,
-    /// How it sends SIP.
+    /// How it sends SIP. Nodes listen on port 5060 (UDP, TCP), 5061 (TLS) and 8080 (WebSocket).
     pub transport: Transport,
     /// The nodes that it knows, the preferred one first.
     pub servers: Vec<Ipv4Addr>,
@@ -104,79 +93,58 @@ impl Call {
     }
 }
 
-struct State {
-    agent: UserAgent,
-    registration: Option<Registration>,
-}
-
 /// A running peer. It answers every call, and stops without a BYE when it is dropped.
 pub struct Peer {
     host: Host,
-    state: Arc<Mutex<State>>,
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    agent: UserAgent<Calls>,
 }
 
 impl Peer {
     /// Starts a peer on a host. Over TLS it trusts the CA of the lab's nodes.
     pub fn start(lab: &Lab, host: &Host, profile: &Profile) -> Self {
-        let agent = UserAgent::new(profile, host.enter(|| Sockets::bind(lab, profile)));
-        let registration = profile.recovery.map(|recovery| Registration::new(profile, recovery));
-        let (state, stop) = (Arc::new(Mutex::new(State { agent, registration })), Arc::new(AtomicBool::new(false)));
-        let (shared, stopped) = (Arc::clone(&state), Arc::clone(&stop));
-        let thread = host.spawn(move || {
-            while !stopped.load(Ordering::Relaxed) {
-                std::thread::sleep(TICK);
-                let State { agent, registration } = &mut *shared.lock().unwrap_or_else(PoisonError::into_inner);
-                agent.poll();
-                if let Some(registration) = registration {
-                    registration.poll(agent);
-                }
+        let (log, ca) = (lab.path(&format!("{}.sip", profile.name)), lab.path("certs/ca.pem"));
+        let agent = host.enter(|| {
+            let mut endpoint = Endpoint::bind(profile.address, &profile.name).expect("the peer's address is free");
+            endpoint.routes_by_contact = true;
+            endpoint.sockets.log_to(&log).expect("the lab's directory is writable");
+            if profile.transport == Transport::Tcp && profile.address.port() == PORT {
+                endpoint.sockets.listen().expect("the peer's address is free");
             }
+            let registration = profile.recovery.map(|recovery| Registration::new(&mut endpoint, profile, recovery, ca));
+            UserAgent::start(endpoint, Calls::new(&profile.name, registration))
         });
-        Self { host: host.clone(), state, stop, thread: Some(thread) }
+        Self { host: host.clone(), agent }
     }
 
     /// Registers at its preferred server and waits for the 200. A trunk does nothing.
     #[track_caller]
     pub fn register(&self) {
-        self.state().registration.iter_mut().for_each(Registration::restart);
+        self.agent.with(|_, calls| calls.registration.iter_mut().for_each(Registration::restart));
         wait_until("the peer is registered", Duration::from_secs(20), || self.is_registered());
     }
 
     /// Whether it believes that it is registered. A trunk always does.
     pub fn is_registered(&self) -> bool {
-        self.state().registration.as_ref().is_none_or(Registration::is_registered)
+        self.agent.with(|_, calls| calls.registration.as_ref().is_none_or(Registration::is_registered))
     }
 
     /// Calls a number through the server at which it is registered; a trunk uses `server`. The callee rings for `ring`.
     pub fn dial(&self, label: &str, number: &str, server: Ipv4Addr, ring: Duration) {
-        self.host.enter(|| self.state().agent.invite(label, number, server, ring));
+        self.host.enter(|| self.agent.with(|endpoint, calls| calls.dial(endpoint, label, number, server, ring)));
     }
 
     /// Sends BYE on every established leg of a call.
     pub fn hang_up(&self, label: &str) {
-        self.state().agent.hang_up(label);
+        self.agent.with(|endpoint, calls| calls.hang_up(endpoint, label));
     }
 
     /// The legs of a call, oldest first. A callee has several if the switch placed the call again.
     pub fn legs(&self, label: &str) -> Vec<Call> {
-        self.state().agent.calls().filter(|call| call.label == label).cloned().collect()
+        self.agent.with(|_, calls| calls.labelled(label).cloned().collect())
     }
 
     /// Whether a leg of this call [has audio](Call::has_audio).
     pub fn hears(&self, label: &str) -> bool {
-        self.state().agent.calls().any(|call| call.label == label && call.has_audio())
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the peer's thread has not panicked")
-    }
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.take().map(JoinHandle::join);
+        self.agent.with(|_, calls| calls.labelled(label).any(Call::has_audio))
     }
 }

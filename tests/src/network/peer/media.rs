@@ -3,6 +3,8 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
+use sip_agent::sdp;
+
 /// The packet interval: five times the usual one, to spare the CPU that the nodes need.
 pub(super) const INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes of G.711 in one interval.
@@ -28,21 +30,12 @@ impl Media {
 
     /// The local SDP, which never changes.
     pub(super) fn sdp(&self) -> String {
-        let local = self.local();
-        format!(
-            "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=audio {port} RTP/AVP 8\r\n\
-             a=rtpmap:8 PCMA/8000\r\n",
-            ip = local.ip(),
-            port = local.port()
-        )
+        sdp::audio(self.local(), sdp::PCMA)
     }
 
     /// Sends to the address in the SDP of a message from now on, if it has one.
     pub(super) fn follow(&mut self, message: &str) {
-        let field = |prefix| message.lines().find_map(|line| line.strip_prefix(prefix)?.split_whitespace().next());
-        if let Some((ip, port)) = field("c=IN IP4 ").zip(field("m=audio ")) {
-            self.remote = format!("{ip}:{port}").parse().ok();
-        }
+        self.remote = sdp::media_address(message).or(self.remote);
     }
 
     /// Sends a packet if one is due; returns whether one has arrived from the other party.

@@ -1,14 +1,18 @@
 //! A peer's registration: connecting, registering, keep-alives, and failing over as its [`Recovery`] prescribes.
 
+use std::io;
 use std::net::Ipv4Addr;
-use std::thread::JoinHandle;
+use std::path::PathBuf;
+use std::thread::{JoinHandle, spawn};
 use std::time::{Duration, Instant};
 
-use super::dialogs::UserAgent;
-use super::sockets::{Connection, Flow};
-use super::{Profile, Recovery, Transport};
+use sip_agent::{Connection, DialogId, Endpoint, Flow};
+
+use super::{DOMAIN, Profile, Recovery, Transport};
 use crate::tables::PORT;
 
+/// How long a keep-alive or a REGISTER may stay unanswered.
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between keep-alives.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The pause before the next server is tried after a failed attempt.
@@ -18,7 +22,7 @@ enum Phase {
     Idle,
     /// An attempt is due at this time.
     Waiting(Instant),
-    Connecting(JoinHandle<anyhow::Result<Connection>>),
+    Connecting(JoinHandle<io::Result<Connection>>),
     Registering,
     /// The next keep-alive is due at this time.
     Registered(Instant),
@@ -32,12 +36,17 @@ pub(super) struct Registration {
     /// An index into `servers`.
     current: usize,
     phase: Phase,
+    /// Shared by REGISTER and the keep-alives.
+    dialog: DialogId,
+    /// The certificate that it trusts over TLS.
+    ca: PathBuf,
 }
 
 impl Registration {
-    pub(super) fn new(profile: &Profile, recovery: Recovery) -> Self {
+    pub(super) fn new(endpoint: &mut Endpoint, profile: &Profile, recovery: Recovery, ca: PathBuf) -> Self {
+        let dialog = endpoint.open_registration(&profile.name, DOMAIN, &profile.name, Flow::udp(profile.address));
         let (servers, transport) = (profile.servers.clone(), profile.transport);
-        Self { servers, transport, recovery, current: 0, phase: Phase::Idle }
+        Self { servers, transport, recovery, current: 0, phase: Phase::Idle, dialog, ca }
     }
 
     /// Starts over at the preferred server.
@@ -50,39 +59,56 @@ impl Registration {
         matches!(self.phase, Phase::Registered(_) | Phase::Probing)
     }
 
-    pub(super) fn poll(&mut self, agent: &mut UserAgent) {
-        let (now, server, was_registered) = (Instant::now(), self.servers[self.current], self.is_registered());
-        let is_closed = agent.outbound.is_some_and(|flow| !agent.sockets.is_open(flow));
-        self.phase = match (std::mem::replace(&mut self.phase, Phase::Idle), agent.registrar_status.take()) {
-            (Phase::Waiting(due), _) if due <= now => {
-                if let Some(flow) = agent.outbound.take() {
-                    agent.sockets.close(flow);
-                }
-                if self.transport == Transport::Udp {
-                    register(agent, Flow::Udp((server, PORT).into()), server)
-                } else {
-                    Phase::Connecting(agent.sockets.connect(server))
-                }
-            }
+    pub(super) fn poll(&mut self, endpoint: &mut Endpoint) {
+        let (now, was_registered, dialog) = (Instant::now(), self.is_registered(), &endpoint[self.dialog]);
+        let status = dialog.final_response().map_or((now >= dialog.sent + TIMEOUT).then_some(408), |it| it.code);
+        let is_closed = endpoint.outbound.is_some_and(|flow| !endpoint.sockets.is_open(flow));
+        self.phase = match (std::mem::replace(&mut self.phase, Phase::Idle), status) {
+            (Phase::Waiting(due), _) if due <= now => self.connect(endpoint),
             (Phase::Connecting(thread), _) if thread.is_finished() => match thread.join().expect("it does not panic") {
                 Ok(connection) => {
-                    let flow = agent.sockets.add(connection);
-                    register(agent, flow, server)
+                    let flow = endpoint.sockets.add(connection);
+                    self.register(endpoint, flow)
                 }
-                Err(_) => self.fail(was_registered),
+                Err(_) => self.fail(endpoint, was_registered),
             },
-            (Phase::Registering | Phase::Registered(_) | Phase::Probing, _) if is_closed => self.fail(was_registered),
+            (Phase::Registering | Phase::Registered(_) | Phase::Probing, _) if is_closed => {
+                self.fail(endpoint, was_registered)
+            }
             (Phase::Registering | Phase::Probing, Some(200)) => Phase::Registered(now + KEEP_ALIVE),
-            (Phase::Registering | Phase::Probing, Some(_)) => self.fail(was_registered),
+            (Phase::Registering | Phase::Probing, Some(_)) => self.fail(endpoint, was_registered),
             (Phase::Registered(due), _) if due <= now && self.recovery == Recovery::NextServer => {
-                agent.ask_registrar("OPTIONS", server);
+                endpoint.request(self.dialog, "OPTIONS", "", "");
                 Phase::Probing
             }
             (phase, _) => phase,
         };
     }
 
-    fn fail(&mut self, was_registered: bool) -> Phase {
+    fn connect(&self, endpoint: &mut Endpoint) -> Phase {
+        if let Some(flow) = endpoint.outbound.take() {
+            endpoint.sockets.close(flow);
+        }
+        let (own, server, ca) = (endpoint.sockets.address().ip(), self.servers[self.current], self.ca.clone());
+        Phase::Connecting(match self.transport {
+            Transport::Udp => return self.register(endpoint, Flow::udp((server, PORT).into())),
+            Transport::Tcp => spawn(move || Connection::tcp(own, (server, PORT).into())),
+            Transport::Tls => spawn(move || Connection::tls(own, (server, 5061).into(), &ca)),
+            Transport::WebSocket => spawn(move || Connection::websocket(own, (server, 8080).into())),
+        })
+    }
+
+    fn register(&self, endpoint: &mut Endpoint, flow: Flow) -> Phase {
+        endpoint.outbound = Some(flow);
+        endpoint[self.dialog].flow = flow;
+        endpoint[self.dialog].target = format!("sip:{}", flow.remote.ip());
+        endpoint.stop_retransmitting(self.dialog);
+        endpoint.request(self.dialog, "REGISTER", "Expires: 3600\r\n", "");
+        Phase::Registering
+    }
+
+    fn fail(&mut self, endpoint: &mut Endpoint, was_registered: bool) -> Phase {
+        endpoint.stop_retransmitting(self.dialog);
         let pause = match self.recovery {
             Recovery::Never if was_registered => return Phase::Idle,
             Recovery::Never => NEXT_SERVER,
@@ -94,10 +120,4 @@ impl Registration {
         };
         Phase::Waiting(Instant::now() + if was_registered { Duration::ZERO } else { pause })
     }
-}
-
-fn register(agent: &mut UserAgent, flow: Flow, server: Ipv4Addr) -> Phase {
-    agent.outbound = Some(flow);
-    agent.ask_registrar("REGISTER", server);
-    Phase::Registering
 }
