@@ -33,7 +33,7 @@ pub(crate) enum Fault {
     KillTwo,
     /// kill -9 of a node and of the one that keeps the most of its calls, at once. Three nodes in the one site that is called.
     KillBoth,
-    /// Every node is killed with -9 and started again, one after the other, without waiting for the cluster to stand.
+    /// Every node is killed with -9 and started again, one after the other, as soon as all calls are replicated again.
     Storm,
 }
 
@@ -43,8 +43,8 @@ const PHONE: u8 = 130;
 const LARGE: &str = "fra";
 /// How long a node is paused or a link is cut.
 const LASTS: Duration = Duration::from_secs(10);
-/// In a restart storm: from the kill of a node to its start, and from there to the kill of the next.
-const STORM: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
+/// In a restart storm, the time from the kill of a node to its start.
+const DOWNTIME: Duration = Duration::from_millis(500);
 /// The timeout for all calls to be replicated again.
 const PROTECT_LIMIT: Duration = Duration::from_secs(30);
 /// A node looks at all of its calls once in so long.
@@ -109,8 +109,8 @@ impl Fault {
         let leader = cluster.leader().expect("somebody leads");
         let follower = cluster.other_than(&leader).name().to_owned();
         match self {
-            Self::KillFollower => kill(cluster, follower),
-            Self::KillLeader => kill(cluster, leader),
+            Self::KillFollower => partners.between_setups(|| kill(cluster, follower)),
+            Self::KillLeader => partners.between_setups(|| kill(cluster, leader)),
             Self::Pause => {
                 let calls = calls(cluster, &follower);
                 cluster.pause(&follower);
@@ -133,14 +133,14 @@ impl Fault {
                 FaultImpact { carried: carried + roll(cluster, Some(&former())), ..FaultImpact::default() }
             }
             Self::Ending => FaultImpact { carried: end_each(cluster), ..FaultImpact::default() },
-            Self::KillSuccessor => kill_successor(cluster, follower),
+            Self::KillSuccessor => kill_successor(cluster, partners, follower),
             Self::KillTwo => {
-                let first = kill(cluster, follower);
+                let first = partners.between_setups(|| kill(cluster, follower));
                 wait_protected(cluster, first.carried);
                 let second = cluster.other_than(&leader).name().to_owned();
-                first.and(kill(cluster, second))
+                first.and(partners.between_setups(|| kill(cluster, second)))
             }
-            Self::KillBoth => kill_both(cluster, &leader),
+            Self::KillBoth => partners.between_setups(|| kill_both(cluster, &leader)),
             Self::Storm => FaultImpact { carried: storm(cluster, partners), ..FaultImpact::default() },
         }
     }
@@ -188,8 +188,8 @@ fn running<'c>(cluster: &'c Cluster<'_>) -> impl Iterator<Item = &'c Member> {
 
 /// Kills a node, and then its main successor during the takeover. The calls that the successor has just taken, and its
 /// own calls whose standby was the first node, may not be replicated yet: at most a quarter of its calls.
-fn kill_successor(cluster: &mut Cluster<'_>, first: String) -> FaultImpact {
-    let first = kill(cluster, first);
+fn kill_successor(cluster: &mut Cluster<'_>, partners: &Partners, first: String) -> FaultImpact {
+    let first = partners.between_setups(|| kill(cluster, first));
     let mut successor = None;
     wait_until("somebody takes calls over", PROTECT_LIMIT, || {
         let most = running(cluster).map(|member| (taken(member), member.name())).max();
@@ -241,19 +241,27 @@ fn wait_protected(cluster: &Cluster<'_>, carried: u64) {
 
 /// Kills and starts each node in turn; how many calls they carried.
 fn storm(cluster: &mut Cluster<'_>, partners: &Partners) -> u64 {
-    let names = names(cluster);
     let mut carried = 0;
-    for (index, name) in names.iter().enumerate() {
-        carried += calls(cluster, name);
-        // A call is lost if its node dies between the 100 Trying and the first checkpoint, which is a documented
-        // limitation. Calls go to the nodes in turn, so this node has no such call when the next one gets its own.
-        partners.wait_for_call_to((index + 1) % names.len(), names.len());
-        cluster.kill(name);
-        sleep_until(Instant::now() + STORM.0);
-        cluster.restart(name);
-        sleep_until(Instant::now() + STORM.1);
+    for name in names(cluster) {
+        carried += partners.between_setups(|| kill(cluster, name.clone())).carried;
+        sleep_until(Instant::now() + DOWNTIME);
+        cluster.restart(&name);
+        wait_for_leader(cluster, &name);
+        // Until then, the next node may have the only copy of a call.
+        wait_protected(cluster, 0);
+        wait_until("the calls from before the restart to have an owner", PROTECT_LIMIT, || {
+            let pending = ["tandem_cdr_undecided", "tandem_takeover_waiting"];
+            running(cluster).all(|member| pending.iter().all(|metric| member.metric(metric, "") == 0.0))
+        });
     }
     carried
+}
+
+/// A node can be ready a moment before it has links to the others.
+#[track_caller]
+fn wait_for_leader(cluster: &Cluster<'_>, name: &str) {
+    let knows_leader = || cluster.member(name).status().is_some_and(|status| status["leader"].is_string());
+    wait_until("the node to know the leader", PROTECT_LIMIT, knows_leader);
 }
 
 /// The executable of an earlier release.
@@ -319,9 +327,7 @@ fn bring_back(cluster: &mut Cluster<'_>, names: &[String]) {
         for command in commands.lines().map(str::trim) {
             cluster.type_at(name, command, &[]);
             if command.starts_with("systemctl start") {
-                // A node can be ready a moment before it has links to the others.
-                let knows_leader = || cluster.member(name).status().is_some_and(|status| status["leader"].is_string());
-                wait_until("the node to know the leader", PROTECT_LIMIT, knows_leader);
+                wait_for_leader(cluster, name);
             }
         }
     }

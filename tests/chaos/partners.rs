@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use load::{NumberRange, Options, Progress, Report, Snapshot};
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
-use tests::process::wait_until;
+use tests::process::{holds_within, wait_until};
 use tests::{Cluster, Lab};
 
 /// How long a run may take at all.
@@ -57,6 +57,7 @@ impl Partners {
         options.audio = true;
         options.failover = Some(Duration::from_millis(500));
         options.retries_503 = true;
+        options.logs_calls = true;
         options.caller_numbers = NumberRange { first: "+442071230100".into(), count: 100 };
         options.called_numbers = NumberRange { first: "+447700900000".into(), count: 10_000 };
         let progress = Arc::new(Progress::default());
@@ -73,14 +74,15 @@ impl Partners {
         self.progress.snapshot()
     }
 
-    /// Returns just after a new call has been sent to the node at `index`, out of `nodes`.
-    #[track_caller]
-    pub(crate) fn wait_for_call_to(&self, index: usize, nodes: usize) {
-        let before = self.snapshot().offered;
-        wait_until("a new call to the node", Duration::from_secs(10), || {
-            let offered = self.snapshot().offered;
-            offered > before && (offered - 1) % nodes as u64 == index as u64
-        });
+    /// Injects a fault while every call is ringing or answered. A call is lost if its node dies between the 100 Trying
+    /// and the first checkpoint, which is a documented limitation.
+    pub(crate) fn between_setups<T>(&self, fault: impl FnOnce() -> T) -> T {
+        self.progress.pause();
+        // A call that never rings is left to the verdict, which names it.
+        holds_within(Duration::from_secs(10), || self.progress.is_paused());
+        let result = fault();
+        self.progress.resume();
+        result
     }
 
     /// Hangs up the open calls, and returns the peers' reports.

@@ -1,13 +1,13 @@
 //! The peers' measurements and the nodes' CDRs, as a row of the result table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::faults::{Fault, FaultImpact};
 use crate::partners::Size;
 use load::Report;
-use tests::Cluster;
 use tests::cluster::Member;
 use tests::process::report;
+use tests::{Cdr, Cluster};
 
 /// The pauses that are allowed, at the median and at p99, in milliseconds.
 const GAPS: (u64, u64) = (1_500, 3_000);
@@ -21,8 +21,8 @@ pub(crate) struct Verdict {
     name: &'static str,
     met: FaultImpact,
     heard: Report,
-    /// The callers' Call-IDs that have a final CDR. A call that got a 503 has one from each node that it tried.
-    callers: BTreeSet<String>,
+    /// The final CDRs by the caller's Call-ID. A call that got a 503 has one from each node that it tried.
+    callers: BTreeMap<String, Vec<Cdr>>,
     /// Final records by call, as text.
     finals: BTreeMap<String, Vec<String>>,
     answered: usize,
@@ -46,7 +46,7 @@ impl Verdict {
                 self.refused.push(format!("{call} {code} `{why}` {} to {}", row.started, row.ended));
             }
             self.finals.entry(row.call_id.clone()).or_default().push(format!("{row:?}"));
-            self.callers.insert(row.ingress_call_id);
+            self.callers.entry(row.ingress_call_id.clone()).or_default().push(row);
         }
     }
 
@@ -76,6 +76,29 @@ impl Verdict {
     fn twins(&self) -> String {
         let twins = self.finals.values().filter(|rows| rows.len() > 1).flatten();
         twins.map(|row| format!("{row}\n")).collect()
+    }
+
+    /// Every call that failed, has no final CDR or disagrees with its CDRs, with the messages that its party received.
+    fn suspects(&self) -> String {
+        let mut lines = Vec::new();
+        for (call_id, log) in &self.heard.calls {
+            let rows = self.callers.get(call_id).map(Vec::as_slice).unwrap_or_default();
+            let answered = rows.iter().filter(|row| row.is_answered()).count();
+            let mut problems = log.problems.clone();
+            if log.is_caller && rows.is_empty() {
+                problems.push("no final CDR".to_owned());
+            }
+            if answered != log.answers {
+                problems.push(format!("{} answers, but {answered} answered CDRs", log.answers));
+            }
+            if !problems.is_empty() {
+                let party = if log.is_caller { "caller" } else { "callee" };
+                lines.push(format!("{party} {call_id}: {}\n", problems.join("; ")));
+                lines.extend(log.received.iter().map(|message| format!("    {message}\n")));
+                lines.extend(rows.iter().map(|row| format!("    {row:?}\n")));
+            }
+        }
+        lines.concat()
     }
 
     fn lost(&self) -> u64 {
@@ -121,8 +144,8 @@ impl Verdict {
         let heard = &self.heard;
         let why = || {
             let (failures, callees, refused) = (&heard.failures, &heard.callee.failures, self.refused.join("\n"));
-            let twins = self.twins();
-            format!("{}: {failures:?}, {callees:?}\n{heard}\n{refused}\n{twins}{}", self.name, cluster.logs())
+            let calls = self.suspects() + &self.twins();
+            format!("{}: {failures:?}, {callees:?}\n{heard}\n{refused}\n{calls}{}", self.name, cluster.logs())
         };
         let at_risk = self.met.at_risk;
         assert!(heard.answered > 0 && heard.still_open <= at_risk, "{}", why());
