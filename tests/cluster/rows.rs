@@ -1,9 +1,9 @@
 //! Table rows as REST resources on three nodes: retries across a leader change, SIP domains, imports and speed.
 
 use serde_json::{Value, json};
-use std::net::UdpSocket;
+use sip_agent::{DialogId, Endpoint, Flow, Message, Script, UserAgent};
 use std::time::{Duration, Instant};
-use tests::agent::digest;
+use tests::agent::{endpoint, silent_sdp, udp};
 use tests::cluster::{ALPHA, CARRIER_PORT, Member, PBX};
 use tests::process::{report, wait_until};
 use tests::{Agent, Cluster, Lab};
@@ -75,70 +75,57 @@ fn import_takes_no_row_of_another_account_unless_asked_to(lab: &Lab, cluster: &C
     assert_eq!(expect(200, at, "GET numbers/+442071230000", Value::Null)["account"], "beta");
 }
 
-/// A phone in a SIP domain, which sends requests and answers one digest challenge.
+/// A phone in a SIP domain.
 struct Phone {
-    socket: UdpSocket,
-    node: String,
+    agent: UserAgent<Inbox>,
+    node: Flow,
     domain: &'static str,
+}
+
+/// Keeps the text of every message. It lets calls ring, and accepts re-INVITEs.
+struct Inbox(Vec<String>);
+
+impl Script for Inbox {
+    fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, _: &Message) {
+        endpoint.respond(id, 180, "");
+    }
+
+    fn on_offer(&mut self, endpoint: &mut Endpoint, id: DialogId, _: &Message) {
+        endpoint.respond(id, 200, &silent_sdp(endpoint));
+    }
+
+    fn on_message(&mut self, _: &mut Endpoint, _: Option<DialogId>, message: &Message) {
+        self.0.push(message.text.clone());
+    }
 }
 
 impl Phone {
     fn new(lab: &Lab, host: u8, node: &Member, domain: &'static str) -> Self {
-        let socket = UdpSocket::bind((lab.host(host), 5060)).expect("a free address");
-        socket.set_read_timeout(Some(WAIT)).expect("a timeout");
-        Self { socket, node: node.sip(), domain }
-    }
-
-    /// The last headers and the body of an INVITE.
-    fn offer(&self) -> String {
-        let ip = self.socket.local_addr().expect("an address").ip();
-        let sdp = format!("v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=audio 4000 RTP/AVP 0\r\n");
-        format!("Content-Type: application/sdp\r\nContent-Length: {}\r\n\r\n{sdp}", sdp.len())
-    }
-
-    /// Acknowledges a 200 to the second attempt of an INVITE.
-    fn acknowledge(&self, answer: &str) {
-        let is_of_dialog = |line: &&str| ["From:", "To:", "Call-ID:"].iter().any(|name| line.starts_with(name));
-        let dialog = answer.lines().filter(is_of_dialog).collect::<Vec<_>>().join("\r\n");
-        let (node, here) = (&self.node, self.socket.local_addr().expect("an address"));
-        let ack = format!(
-            "ACK sip:{node} SIP/2.0\r\nVia: SIP/2.0/UDP {here};branch=z9hG4bKack\r\nMax-Forwards: 70\r\n{dialog}\r\n\
-             CSeq: 2 ACK\r\nContent-Length: 0\r\n\r\n"
-        );
-        self.socket.send_to(ack.as_bytes(), node.as_str()).expect("it is sent");
+        let agent = UserAgent::start(endpoint(lab, host, 5060, "phone"), Inbox(Vec::new()));
+        Self { agent, node: udp(&node.sip()), domain }
     }
 
     /// Waits for a message that starts with `start` and contains `part`.
     #[track_caller]
-    fn receive(&self, start: &str, part: &str) -> String {
-        let mut buffer = [0; 4096];
-        loop {
-            let length = self.socket.recv(&mut buffer).unwrap_or_else(|_| panic!("no {start} with {part}"));
-            let text = String::from_utf8_lossy(&buffer[..length]);
-            if text.starts_with(start) && text.contains(part) && !text.starts_with("SIP/2.0 100") {
-                return text.into_owned();
-            }
-        }
+    fn receive(&self, start: &str, part: &str) {
+        let fits = |text: &String| text.starts_with(start) && text.contains(part);
+        assert!(self.agent.wait(WAIT, |_, inbox| inbox.0.iter().any(fits)), "no {start} with {part}");
     }
 
-    /// Sends a request with credentials. Returns the challenge and the CSeq header of the second attempt.
-    #[track_caller]
-    fn request(&self, method: &str, (from, to): (&str, &str), password: &str, rest: &str) -> (String, String) {
-        let (domain, here) = (self.domain, self.socket.local_addr().expect("an address"));
-        let uri = if method == "REGISTER" { format!("sip:{domain}") } else { format!("sip:{to}@{domain}") };
-        let id = format!("{method}-{from}-{to}-{domain}-{}", password.len());
-        let send = |cseq: u32, authorization: &str| {
-            let text = format!(
-                "{method} {uri} SIP/2.0\r\nVia: SIP/2.0/UDP {here};branch=z9hG4bK{id}-{cseq}\r\nMax-Forwards: 70\r\n\
-                 From: <sip:{from}@{domain}>;tag=1\r\nTo: <sip:{to}@{domain}>\r\nCall-ID: {id}\r\n\
-                 CSeq: {cseq} {method}\r\nContact: <sip:{from}@{here}>\r\n{authorization}{rest}"
-            );
-            self.socket.send_to(text.as_bytes(), &self.node).expect("it is sent");
-        };
-        send(1, "");
-        let challenge = self.receive("SIP/2.0 401", &id);
-        send(2, &format!("Authorization: {}\r\n", digest::answer(&challenge, from, password, method, &uri)));
-        (challenge, format!("CSeq: 2 {method}"))
+    /// Sends a request, and returns its From tag. Without a password it answers no challenge.
+    fn request(&self, method: &str, (from, to): (&str, &str), password: Option<&str>, headers: &str) -> String {
+        let domain = self.domain;
+        self.agent.with(|endpoint, _| {
+            let id = endpoint.open(&format!("sip:{from}@{domain}"), &format!("sip:{to}@{domain}"), self.node);
+            endpoint[id].user = Some(from.to_owned());
+            endpoint[id].credentials = password.map(|password| (from.to_owned(), password.to_owned()));
+            if method == "REGISTER" {
+                endpoint[id].target = format!("sip:{domain}");
+            }
+            let body = if method == "INVITE" { silent_sdp(endpoint) } else { String::new() };
+            endpoint.request(id, method, headers, &body);
+            id.tag()
+        })
     }
 }
 
@@ -161,23 +148,26 @@ fn two_customers_both_have_a_reception() {
     expect(201, at, "POST users?account=zeta", json!({ "name": "sales@zeta.test", "password": PASSWORD }));
     cluster.wait_revision(at.own_revision(), WAIT);
     let phone = |host, node: usize, domain| Phone::new(&lab, host, &cluster.members()[node], domain);
-    let (own, empty) = (("reception", "reception"), "Content-Length: 0\r\n\r\n");
+    let own = ("reception", "reception");
     let customers =
         [(130, "acme.test", "asterisk", ["old", PASSWORD]), (131, "zeta.test", "zeta.test", [PASSWORD, "old"])];
     let receptions = customers.map(|(host, domain, realm, [password, others])| {
         let reception = phone(host, 0, domain);
-        reception.receive("SIP/2.0 403", &reception.request("REGISTER", own, others, empty).1);
-        let (challenge, cseq) = reception.request("REGISTER", own, password, empty);
-        assert!(challenge.contains(&format!("realm=\"{realm}\"")), "{challenge}");
-        reception.receive("SIP/2.0 200", &cseq);
+        reception.request("REGISTER", own, None, "");
+        reception.receive("SIP/2.0 401", &format!("realm=\"{realm}\""));
+        reception.receive("SIP/2.0 403", &reception.request("REGISTER", own, Some(others), ""));
+        reception.receive("SIP/2.0 200", &reception.request("REGISTER", own, Some(password), ""));
         reception
     });
     for (reception, host) in receptions.iter().zip([132, 133]) {
         let sales = phone(host, 1, reception.domain);
-        sales.request("SUBSCRIBE", ("sales", "reception"), PASSWORD, &format!("Event: dialog\r\n{empty}"));
+        sales.request("SUBSCRIBE", ("sales", "reception"), Some(PASSWORD), "Event: dialog\r\n");
+        // The second request is the one with credentials.
+        sales.receive("SIP/2.0 2", "CSeq: 2 SUBSCRIBE");
         sales.receive("NOTIFY", &format!("entity=\"sip:reception@{}\"", reception.domain));
-        sales.request("INVITE", ("sales", "reception"), PASSWORD, &sales.offer());
+        sales.request("INVITE", ("sales", "reception"), Some(PASSWORD), "");
         reception.receive("INVITE sip:reception@", "sip:sales@");
+        sales.receive("SIP/2.0 1", "CSeq: 2 INVITE");
     }
 }
 
@@ -191,9 +181,9 @@ fn call_of_a_user_in_a_domain_is_taken_over() {
     expect(201, at, "POST users?account=acme", json!({ "name": "sales@acme.test", "password": PASSWORD }));
     cluster.wait_revision(at.own_revision(), WAIT);
     let sales = Phone::new(&lab, 130, at, "acme.test");
-    let (_, cseq) = sales.request("INVITE", ("sales", "+442079460000"), PASSWORD, &sales.offer());
-    sales.acknowledge(&sales.receive("SIP/2.0 200", &cseq));
-    // The challenged INVITE is listed too, because this phone does not acknowledge the 401.
+    sales.request("INVITE", ("sales", "+442079460000"), Some(PASSWORD), "");
+    sales.receive("SIP/2.0 200", "CSeq: 2 INVITE");
+    // The challenged INVITE may be listed too.
     let call = |at: &Member| {
         let calls = send(at, "GET calls", None, &Value::Null).1["calls"].as_array().cloned().unwrap_or_default();
         calls.into_iter().find(|call| call["answered"].is_string()).unwrap_or_default()

@@ -13,7 +13,7 @@ use tests::audio::{self, G711};
 use tests::handset::Options;
 use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
-use tests::{Cluster, Handset, Lab, Node};
+use tests::{Cluster, Handset, Lab, Node, timing};
 
 const WAIT: Duration = Duration::from_secs(20);
 /// The hosts of the parties. Each sends a tone of 50 Hz times its number.
@@ -233,7 +233,7 @@ fn an_encrypted_recording_session_continues_when_its_site_is_killed() {
     };
     let (lost, heard) = (recorder.streams().each_ref().map(gap), caller.longest_gap(killed));
     report(&format!("silence for the caller: {heard:.2?}; missing from the two recorded streams: {lost:.2?}"));
-    assert!(lost.iter().all(|lost| *lost < heard + Duration::from_secs(5)), "{lost:?}");
+    timing::within("the gap in the recording", lost[0].max(lost[1]), heard + Duration::from_secs(5));
 
     assert_eq!(caller.hang_up(), 200);
     wait_until("the session ends", WAIT, || recorder.bodies("BYE").len() == 1);

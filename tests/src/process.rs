@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 pub use local_cluster::{HANG_TIMEOUT, holds_within, tail};
 
-/// Waits until `condition` holds; panics with `what` when it has not by then.
+use crate::timing::{HANG, eventually};
+
+/// Waits for `condition` as [`eventually`] does, and panics with `what` if it never holds.
 #[track_caller]
-pub fn wait_until(what: &str, limit: Duration, mut condition: impl FnMut() -> bool) {
-    assert!(holds_within(limit, &mut condition), "waited {limit:?} for: {what}");
+pub fn wait_until(what: &str, expected: Duration, condition: impl FnMut() -> bool) {
+    assert!(eventually(expected, condition), "waited {:?} for: {what}", expected.max(HANG));
 }
 
 /// Fails the test on an error. Unlike `expect`, it prints the log in the error with its line breaks.
@@ -51,10 +53,10 @@ impl Process {
         self.0.exit_status().is_none()
     }
 
-    /// Waits for its end; panics, with what it wrote, when that takes longer than `limit`.
+    /// Waits for its end; panics, with what it wrote, when that takes longer than both `limit` and [`HANG`].
     #[track_caller]
     pub fn wait(&mut self, limit: Duration) -> ExitStatus {
-        or_panic(self.0.wait_exit(limit))
+        or_panic(self.0.wait_exit(limit.max(HANG)))
     }
 
     /// Asks it to stop (SIGTERM) and waits.

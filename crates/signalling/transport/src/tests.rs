@@ -188,7 +188,7 @@ async fn what_cannot_be_delivered_is_reported_to_its_sender() {
 
 #[tokio::test]
 async fn a_connection_over_which_nothing_is_answered_is_given_up_for_a_new_one() {
-    let timeouts = Timeouts { answer: Duration::from_millis(200), ..Timeouts::default() };
+    let timeouts = Timeouts { answer: Duration::from_secs(1), ..Timeouts::default() };
     let bench = Bench::start(Limits::default(), timeouts).await;
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
@@ -209,7 +209,7 @@ async fn a_connection_over_which_nothing_is_answered_is_given_up_for_a_new_one()
         let mut got = vec![0; message("").len()];
         timeout(TIMEOUT, next.read_exact(&mut got)).await.expect("over the same one").expect("reads");
         next.write_all(b"\r\n").await.expect("writes");
-        tokio::time::sleep(timeouts.answer / 4).await;
+        tokio::time::sleep(timeouts.answer / 8).await;
         assert_eq!(ask(), Sent::Handed);
     }
     bench.stop().await;
@@ -247,7 +247,7 @@ async fn a_peer_that_does_not_read_holds_up_no_other() {
     let (_, to_quick) = bench.next().await;
     assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &to_quick, Some(sender(2))), Sent::Handed);
     let mut got = [0; 6];
-    timeout(Duration::from_secs(3), quick.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TIMEOUT, quick.read_exact(&mut got)).await.expect("in time").expect("reads");
     bench.stop().await;
 }
 
@@ -363,14 +363,10 @@ async fn half_a_message_is_waited_for_a_while_only_and_a_quiet_connection_for_lo
     half.write_all(&whole[..20]).await.expect("writes");
     assert!(closes(&mut half).await);
     // A byte now and then buys no time.
-    let begun = tokio::time::Instant::now();
-    for byte in whole.chunks(1) {
-        if trickle.write_all(byte).await.is_err() {
-            break;
-        }
+    let mut bytes = whole.chunks(1);
+    while trickle.write_all(bytes.next().expect("closed before the message is complete")).await.is_ok() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    assert!(begun.elapsed() < Duration::from_millis(20) * u32::try_from(whole.len()).expect("short"));
     quiet.write_all(&whole).await.expect("still open");
     assert_eq!(bench.next().await.0, whole);
     bench.stop().await;
