@@ -2,16 +2,16 @@
 # to tandem or cargo with ARGS: make run ARGS="--exit", make test ARGS="-p sip".
 SHELL := /bin/sh
 ENV := . scripts/build-env
-# The environment for all targets that compile tests. It uses clippy-driver, so one build both compiles and lints.
-TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help console fuzz run test test-long kernel api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help console fuzz run test test-long variations timing kernel api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
 	@echo 'make test          run the CI tests, including those with real user agents'
 	@echo 'make test-long     run all long suites in turn; with BEFORE=FILE also the upgrade test'
+	@echo 'make variations    run the load tests and fault variations that make test leaves out'
+	@echo 'make timing        run the real-time tests one at a time on a release build, and enforce their targets'
 	@echo 'make api           check the HTTP API against its OpenAPI document with Schemathesis'
 	@echo 'make console       perform all tasks of the web console in Chromium'
 	@echo 'make network       test the failover matrix and deployment guides in network namespaces (needs root)'
@@ -22,7 +22,7 @@ help:
 	@echo 'make deny          check the licences and sources of dependencies'
 	@echo 'make oldest        check the build with the minimum supported Rust version'
 	@echo 'make fix           format the code and apply automatic lint fixes'
-	@echo 'make release       build an optimised executable, in a quarter of the time of make dist'
+	@echo 'make release       build an optimised executable, without link-time optimisation'
 	@echo 'make dist          build the shipped executable with full LTO; BOLT=1 adds profile-guided layout'
 	@echo 'make bench         compare capacity with Kamailio and rtpengine'
 	@echo 'make speech        score speech through each codec pair between real user agents, with PESQ'
@@ -38,18 +38,17 @@ help:
 	@echo 'make deb           build and test the Debian package, and write it to the target directory'
 	@echo 'make load          send 200 CPS from SIPp for 60 s through a release build'
 
-# Uses the demo profile, which builds much faster than the release profile.
 run:
 	@scripts/install build
-	@$(ENV); cargo build --profile demo -p tandem
-	@$(ENV); exec "$$CARGO_TARGET_DIR/demo/tandem" demo $(ARGS)
+	@$(ENV); cargo build
+	@$(ENV); exec "$$CARGO_TARGET_DIR/debug/tandem" demo $(ARGS)
 
 release:
 	@scripts/install build kernel
 	@$(ENV); cargo build --release -p tandem --features kafka,kernel
 
 # The executable that is shipped and benchmarked, with link-time optimisation across all crates and, with BOLT=1, a
-# profile-guided code layout. It takes four times as long to build.
+# profile-guided code layout.
 dist:
 	@scripts/install build dist
 	@$(ENV); scripts/dist "$$CARGO_TARGET_DIR/laid-out/tandem"
@@ -59,27 +58,41 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = kernel api console network sinks siprec incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = variations timing kernel api console network sinks siprec incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
 	test -z "$$failed" || { echo "make test-long: failed:$$failed" >&2; exit 1; }
 
+# The complement of the default filter in .config/nextest.toml, and the full sizes of the mesh and Raft tests.
+variations: release
+	@scripts/install test
+	@$(ENV); MESH_SEEDS=40 TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem" \
+	scripts/test --ignore-default-filter -E 'not default() | package(mesh) & test(chaos)' $(ARGS)
+	@$(ENV); cargo test --release -p raft-store -- --ignored --test-threads 1
+
+# Run it on an otherwise idle machine.
+TIMED_TESTS = package(/^(tests|load|relay|switch|transport)$$/) - binary_id(tests::sim)
+timing: release
+	@scripts/install test
+	@$(ENV); NEXTEST_TEST_THREADS=1 TANDEM_TEST_TIMING=1 TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem" \
+	scripts/test --ignore-default-filter -E '$(TIMED_TESTS)' $(ARGS)
+
 # `make test` runs the same tests on the userspace path.
 KERNEL_TESTS = binary_id(tests::chaos) | binary_id(tests::cluster) & test(/^(calls|media_services|menus|recording|siprec|streams|uplink)::/) | binary_id(tests::peers) & test(/^(basic|browser|encryption|media|phones|pjsua|strangers|transfer)/)
 kernel:
 	@scripts/install build test
-	@TANDEM_TEST_KERNEL=1 scripts/test -E '$(KERNEL_TESTS)' $(ARGS)
+	@TANDEM_TEST_KERNEL=1 scripts/test --ignore-default-filter -E '$(KERNEL_TESTS)' $(ARGS)
 
 api:
 	@scripts/install build kernel api
-	@$(TEST_ENV); cargo build --workspace --bin tandem --test start && scripts/check-api "$$CARGO_TARGET_DIR/debug/tandem" $(ARGS)
+	@$(ENV); cargo build --workspace --bin tandem --test start && scripts/check-api "$$CARGO_TARGET_DIR/debug/tandem" $(ARGS)
 
 # Prints the table of docs/operate/failover.md. FAILURES='Drain,Site down' selects columns. `--test start` builds the executable.
 network:
 	@scripts/install build test network
-	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
-	cargo test --workspace --test start --test network -- --ignored --nocapture --test-threads 1 $(ARGS)
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	TANDEM_TEST_TIMING=1 cargo test --workspace --test start --test network -- --ignored --nocapture --test-threads 1 $(ARGS)
 
 # Runs one simulation per seed, on all cores, in an optimised build. A failing seed prints the violation.
 SEEDS ?= 1000
@@ -87,13 +100,12 @@ sim:
 	@scripts/install build kernel
 	@$(ENV); SEEDS=$(SEEDS) cargo test --profile simulation -p tests --test sim -- --many $(ARGS)
 
-# This and the test targets always select the whole workspace. Cargo resolves features per package selection, so each
-# different selection would recompile the dependencies.
 check:
-	@scripts/install build kernel
+	@scripts/install build kernel lint
 	@$(ENV); scripts/timed 'format' cargo fmt --all --check
-	@$(TEST_ENV); scripts/timed 'layering' cargo test --workspace --test layering
-	@scripts/timed 'compilation and lint' scripts/lint
+	@$(ENV); scripts/timed 'layering' cargo test -p layering
+	@$(ENV); scripts/timed 'clippy' cargo clippy --workspace --all-targets -- -D warnings
+	@scripts/timed 'Python lint' scripts/lint-python
 
 # Checks the licences and sources of dependencies against deny.toml.
 deny:
@@ -119,7 +131,7 @@ speech: release
 
 load: release
 	@scripts/install test
-	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
 	cargo test --workspace --test peers -- --ignored --nocapture sixty_seconds
 
 # Kills nodes during 1,000 calls with audio, and prints each failover requirement with its measured value.
@@ -132,50 +144,50 @@ failover: release
 upgrade:
 	@scripts/install build test
 	@test -x "$(BEFORE)" || { echo 'make upgrade: set BEFORE=FILE to the executable of an earlier release' >&2; exit 2; }
-	@$(TEST_ENV); export TANDEM_BEFORE="$(abspath $(BEFORE))"; \
+	@$(ENV); export TANDEM_BEFORE="$(abspath $(BEFORE))"; \
 	cargo test --workspace --test chaos -- --ignored --nocapture an_upgrade $(ARGS)
 
 # Keeps calls from third-party softphones on hold for ten minutes.
 week:
 	@scripts/install build test week
-	@$(TEST_ENV); cargo test --workspace --test peers -- --ignored --nocapture week:: $(ARGS)
+	@$(ENV); cargo test --workspace --test peers -- --ignored --nocapture week:: $(ARGS)
 
 # Uses the benchmarks' peers, Kamailio and rtpengine, as a SIPREC recorder.
 siprec:
 	@scripts/install build test bench
-	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test peers -- --ignored --nocapture siprec:: $(ARGS)
 
 # The cluster tests that are too long for `make test`. `--test start` builds the executable.
 cluster:
 	@scripts/install build test
-	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test cluster -- --ignored --nocapture --test-threads 1 --skip figure_ $(ARGS)
 
 # All tasks of the console in Chromium. TASKS=a,b selects tasks by part of their name.
 console:
 	@scripts/install build test
-	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test console -- --ignored --nocapture daily_tasks $(ARGS)
 
 # TANDEM_PICTURES=DIR keeps pictures of the dashboards.
 incidents:
 	@scripts/install build test deploy network
-	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test operations -- --ignored --nocapture incidents:: $(ARGS)
 
 # The sink tests that need large peers or take minutes.
 sinks:
 	@scripts/install build test sinks
-	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --features tandem/kafka --test start --test sinks -- --ignored --nocapture --test-threads 1 --skip figure_ $(ARGS)
 
 # Measures a release build. Run it on an otherwise idle machine.
 figures: release
 	@scripts/install test sinks
-	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
-	cargo test --workspace --test cluster --test fraud --test sinks -- --include-ignored --nocapture --test-threads 1 figure_ two_milliseconds $(ARGS)
-	@$(TEST_ENV); cargo test --release -p stir -- --ignored --nocapture figure_
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
+	TANDEM_TEST_TIMING=1 cargo test --workspace --test cluster --test fraud --test sinks -- --include-ignored --nocapture --test-threads 1 figure_ two_milliseconds $(ARGS)
+	@$(ENV); cargo test --release -p stir -- --ignored --nocapture figure_
 
 fuzz:
 	@scripts/install build

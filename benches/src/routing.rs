@@ -1,4 +1,4 @@
-//! Measures routing: the lookup in a plan of a million prefixes (criterion, in the `routing` crate), loading that plan
+//! Measures routing: the lookup in a plan of a million prefixes (in the `routing` crate), loading that plan
 //! from disk, and how long an INVITE waits while a change is applied.
 
 use anyhow::{Context, Result, bail};

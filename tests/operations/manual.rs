@@ -126,8 +126,8 @@ fn built_clone(lab: &Lab) -> PathBuf {
         }
     }
     let cargo = lab.path("cargo");
-    let built = "mkdir -p target/demo && ln -s \"$(command -v tandem)\" target/demo/tandem";
-    let script = format!("#!/bin/sh\n[ \"$*\" = 'build --profile demo -p tandem' ] && {built}\n");
+    let built = "mkdir -p target/debug && ln -s \"$(command -v tandem)\" target/debug/tandem";
+    let script = format!("#!/bin/sh\n[ \"$*\" = 'build' ] && {built}\n");
     fs::write(&cargo, script).expect("the lab's folder is writable");
     fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).expect("it is ours");
     clone
@@ -162,5 +162,5 @@ fn a_demo_that_is_asked_to_stop_takes_its_nodes_along() {
     let begin = format!("cd {}\n{{ {run}\n}} >/tmp/demo.log 2>&1 &\n", clone.display());
     let output = typed(&lab, &format!("{begin}{ENDED}{path}command -v tandem"));
     assert!(output.contains("one cluster after") && output.contains("0 processes left, 0 folders"), "{output}");
-    assert!(output.trim_end().ends_with("clone/target/demo/tandem"), "{output}");
+    assert!(output.trim_end().ends_with("clone/target/debug/tandem"), "{output}");
 }

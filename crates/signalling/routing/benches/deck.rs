@@ -1,10 +1,9 @@
 //! A deck of a million rates and as many ported numbers: how long they are read, loaded, changed, packed, and how fast a
 //! number finds its rate.
 //!
-//! `cargo bench -p routing --bench deck`. Times but criterion's are those that the thread computed.
+//! `cargo bench -p routing --bench deck`. Times are the thread's CPU time.
 #![allow(clippy::print_stdout, missing_docs, reason = "a benchmark reports on its standard output")]
 
-use criterion::{Criterion, criterion_group, criterion_main};
 use importer::{Deleted, List, Ported as PortedFile, RateList, RateOptions, Rates};
 use primitives::clock::Wall;
 use routing::{Touched, View};
@@ -202,23 +201,12 @@ fn best_round(view: &View, numbers: &[Prefix]) -> f64 {
     (0..20).map(|_| round()).fold(f64::INFINITY, f64::min)
 }
 
-fn bench(c: &mut Criterion) {
+fn main() {
     let prices = prices();
     let numbers = numbers(&prices);
     let tables = whole_decks(&prices);
     whole_ported();
     let view = View::build(&tables, 1);
     println!("the rate of a number, best of 20 rounds: {:.0} ns", best_round(&view, &numbers));
-    let mut at = 0;
-    let mut next = || {
-        at = (at + 1) % numbers.len();
-        numbers[at]
-    };
-    c.bench_function("the rate of a number among 1,000,000", |b| {
-        b.iter(|| view.price("d", black_box(next()), Wall(NEW_YEAR)).expect("a rate"));
-    });
     ported_in_no_order();
 }
-
-criterion_group!(benches, bench);
-criterion_main!(benches);

@@ -1,10 +1,9 @@
 //! A plan of a million prefixes: how long it loads, how much it weighs, and how fast a number finds its route.
 //!
-//! Criterion gives the mean. We measure the percentiles by reading the clock around each lookup, so they include the
+//! We measure the percentiles by reading the clock around each lookup, so they include the
 //! clock's own cost, which is printed too.
 #![allow(clippy::print_stdout, missing_docs, reason = "a benchmark reports on its standard output")]
 
-use criterion::{Criterion, criterion_group, criterion_main};
 use primitives::clock::Wall;
 use routing::index::PrefixIndex;
 use routing::{Origin, Query, View};
@@ -119,7 +118,7 @@ fn timed<T>(what: &str, work: impl FnOnce() -> T) -> T {
     done
 }
 
-fn bench(c: &mut Criterion) {
+fn main() {
     let prefixes = prefixes();
     let numbers = numbers(&prefixes);
     let index = timed("build the index of 1,000,000 prefixes", || {
@@ -158,14 +157,4 @@ fn bench(c: &mut Criterion) {
         black_box(plan(number));
     });
 
-    let mut at = 0;
-    let mut next = || {
-        at = (at + 1) % numbers.len();
-        &numbers[at]
-    };
-    c.bench_function("longest prefix of 1,000,000", |b| b.iter(|| index.longest(Prefix::leading(black_box(next())))));
-    c.bench_function("plan a call by 1,000,000", |b| b.iter(|| plan(black_box(next()))));
 }
-
-criterion_group!(benches, bench);
-criterion_main!(benches);
