@@ -1,5 +1,6 @@
 //! Logs go to standard error, and command output to standard output.
 
+mod aliases;
 mod lazy_spans;
 mod writer;
 
@@ -95,7 +96,7 @@ fn filter(wanted: &str) -> (Box<dyn Layer<Registry> + Send + Sync>, bool) {
 fn directives(wanted: &str) -> String {
     let general = wanted.split(',').filter_map(|part| part.trim().parse::<LevelFilter>().ok()).next_back();
     let quieter = LIBRARIES.iter().filter(|(_, level)| general.is_some_and(|general| *level < general));
-    quieter.map(|(library, level)| format!("{library}={level},")).collect::<String>() + wanted
+    quieter.map(|(library, level)| format!("{library}={level},")).collect::<String>() + &aliases::resolve(wanted)
 }
 
 #[cfg(test)]
