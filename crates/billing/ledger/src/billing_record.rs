@@ -1,4 +1,4 @@
-//! Billing records: invoices, credit notes and re-ratings. The `billing` crate defines their content.
+//! Billing records: invoices, credit notes and re-ratings. The `invoicing` crate defines their content.
 
 use schema::Name;
 use serde::{Deserialize, Serialize};

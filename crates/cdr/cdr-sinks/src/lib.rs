@@ -1,5 +1,5 @@
 //! External destinations for CDRs: PostgreSQL, ClickHouse, Kafka and signed HTTP batches. Each is a [`cdr::Sink`] that
-//! the `records` crate feeds from the CDR log. The two databases can also answer searches and totals, as [`SqlStore`].
+//! the `cdr-log` crate feeds from the CDR log. The two databases can also answer searches and totals, as [`SqlStore`].
 
 mod batch;
 mod clickhouse;

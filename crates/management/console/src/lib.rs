@@ -1,6 +1,6 @@
 //! The web console and the customer portal: HTML pages that every node renders and serves at `/`.
 //!
-//! Like the REST API, the console is a client of [`control`] and [`tables`], and has the same roles. A page is a function
+//! Like the REST API, the console is a client of [`control`] and [`raft_store`], and has the same roles. A page is a function
 //! from a request context to a response (`page.rs`), built from the components in `ui.rs`, `list.rs` and `change.rs`.
 
 mod access;

@@ -1,4 +1,4 @@
-//! Derives, exports and compares rate decks, and writes rate notices. The `pricing` crate does the calculations.
+//! Derives, exports and compares rate decks, and writes rate notices. The `sell-decks` crate does the calculations.
 
 mod request;
 mod sheet;

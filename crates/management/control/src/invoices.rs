@@ -1,4 +1,4 @@
-//! Statements, invoices and re-rating: takes the snapshots that the `billing` crate computes from, and commits its
+//! Statements, invoices and re-rating: takes the snapshots that the `invoicing` crate computes from, and commits its
 //! results through Raft.
 
 use crate::ControlPlane;

@@ -1,4 +1,4 @@
-//! Reads a partner's uploaded CDR file and compares it with the CDR store. The `reconcile` crate does the comparison.
+//! Reads a partner's uploaded CDR file and compares it with the CDR store. The `cdr-reports` crate does the comparison.
 
 use crate::cdr_search::problem;
 use crate::reports::{complete_until, times, timezone, with_store};

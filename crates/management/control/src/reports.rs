@@ -1,4 +1,4 @@
-//! Serves reports from the CDR store. The `reports` crate does the calculations.
+//! Serves reports from the CDR store. The `cdr-reports` crate does the calculations.
 
 use crate::ControlPlane;
 use crate::cdr_search::{problem, switched_off};

@@ -6,7 +6,7 @@
 //! side's negotiated SDP parameters, and get statistics when the call ends.
 //!
 //! The packet path has no actors, locks or allocations; tapped RTCP adds only the cost of the tap. Sessions that
-//! need transcoding or another media service run the `engine` crate on separate threads. Plain RTP can be handed to
+//! need transcoding or another media service run the `transcoder` crate on separate threads. Plain RTP can be handed to
 //! the kernel through the `fastpath` crate. This crate never parses SDP or depends on calls.
 
 mod command;
