@@ -9,10 +9,12 @@
 
 mod actor_handle;
 mod now;
+mod spawn;
 mod task;
 
 pub use actor_handle::ActorHandle;
 pub use now::{now, see_clocks_through, until_tick};
+pub use spawn::spawn;
 pub use task::{Task, Work, tasked};
 
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};

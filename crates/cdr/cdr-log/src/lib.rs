@@ -447,7 +447,7 @@ impl Actor for Cdrs {
             Tick::Book => {
                 state.handle.feeds.lock().iter().filter_map(Weak::upgrade).for_each(|feed| feed.publish(&outbox));
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
-                tokio::spawn(async move {
+                supervise::spawn(async move {
                     let next = handle.book(ledger.as_deref()).await;
                     // If the actor has stopped, the charges are posted at shutdown.
                     myself.send_after(next, || Tick::Book);
@@ -460,7 +460,7 @@ impl Actor for Cdrs {
             Tick::Export => {
                 state.exports = true;
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
-                tokio::spawn(async move {
+                supervise::spawn(async move {
                     // Where possible, post rows to the ledger before exporting them.
                     handle.book_in_time(ledger.as_deref()).await;
                     let exported = apart(outbox, |outbox| {

@@ -75,7 +75,7 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
         return;
     }
     let (records, cluster) = (records.clone(), Arc::clone(cluster));
-    tokio::spawn(async move {
+    supervise::spawn(async move {
         for (node, copy) in left {
             let name = copy.origin.node.clone();
             let booked = booked_of(&*cluster, node);

@@ -149,7 +149,7 @@ impl Handle {
             Message::Part(part) => self.receive_part(cluster, from, part, reply),
             Message::LetGo(mark) => {
                 let outbox = Arc::clone(&self.outbox);
-                tokio::spawn(async move {
+                supervise::spawn(async move {
                     match apart(outbox, move |outbox| outbox.let_go(from, mark)).await {
                         Ok(Ok(mark)) => reply(encode(&mark)),
                         Ok(Err(error)) => {
@@ -186,7 +186,7 @@ impl Handle {
         let origin = Origin { node: (*member.name).into(), site: (*member.site).into() };
         let name = origin.node.clone();
         let outbox = Arc::clone(&self.outbox);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             match apart(outbox, move |outbox| outbox.keep(from, origin, part)).await {
                 Ok(Ok(mark)) => reply(encode(&mark)),
                 Ok(Err(error)) => {

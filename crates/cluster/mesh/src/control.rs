@@ -387,7 +387,7 @@ impl Control {
                     "cluster: this node is the Raft leader, but its tables differ from those of most nodes; transferring leadership"
                 );
                 self.agreement = Agreement::default();
-                tokio::spawn(async move { tables.hand_over().await });
+                supervise::spawn(async move { tables.hand_over().await });
                 false
             }
         }

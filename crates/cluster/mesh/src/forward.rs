@@ -65,7 +65,7 @@ fn forward(core: &Core, envelope: Envelope, ends: Forwarding, (kind, body): (u32
         Some(reply) => link.ask(envelope, kind, body).map(|question| {
             let timeout = Duration::from_millis(ends.timeout_ms.into()).min(MAX_TIMEOUT);
             // The link limits its pending requests, which also bounds these tasks.
-            tokio::spawn(async move {
+            supervise::spawn(async move {
                 if let Ok(answer) = question.answer(timeout).await {
                     reply.send(answer);
                 }

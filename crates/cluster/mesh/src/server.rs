@@ -95,7 +95,7 @@ impl Mesh for Service {
         let (replies, outgoing) = queue::queue(CONTROL);
         let opening = control_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ControlReply { frame: Some(opening) }, 0);
-        tokio::spawn(until_replaced(incarnation, replaced, control(Arc::clone(&self.0), from, stream, replies)));
+        supervise::spawn(until_replaced(incarnation, replaced, control(Arc::clone(&self.0), from, stream, replies)));
         Ok(Response::new(Answers(outgoing)))
     }
 

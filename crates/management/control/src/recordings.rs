@@ -69,7 +69,7 @@ pub async fn pause(
 
 async fn audit(auditor: Auditor, action: String) {
     // The task continues after the timeout, and if the client disconnects.
-    let _ = timeout(AUDIT_WAIT, tokio::spawn(async move { auditor.record(&action).await })).await;
+    let _ = timeout(AUDIT_WAIT, supervise::spawn(async move { auditor.record(&action).await })).await;
 }
 
 impl Recording {

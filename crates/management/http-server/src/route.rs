@@ -86,11 +86,16 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         handler: impl Handler<T, S>,
     ) -> Self {
         let filter = MethodFilter::try_from(method.clone()).unwrap_or(MethodFilter::GET);
+        Self::with_router(method, path.into(), summary.into(), on(filter, handler))
+    }
+
+    /// The part of [`Self::new`] that need not be compiled for each handler.
+    fn with_router(method: Method, path: String, summary: String, handler: MethodRouter<S>) -> Self {
         Self {
             statuses: vec![if method == Method::DELETE { StatusCode::NO_CONTENT } else { StatusCode::OK }],
             method,
-            path: path.into(),
-            summary: summary.into(),
+            path,
+            summary,
             scope: Some(Scope::Read),
             for_accounts: false,
             for_customers: false,
@@ -101,7 +106,7 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
             response_headers: Vec::new(),
             timeout: TIMEOUT,
             body_max: BODY_MAX,
-            handler: on(filter, handler),
+            handler,
         }
     }
 

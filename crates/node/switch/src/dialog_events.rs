@@ -93,7 +93,7 @@ impl DialogEvents {
         if open.contains_key(subscription.tag()) {
             return;
         }
-        let task = tokio::spawn(Arc::clone(self).notify(Arc::clone(&subscription))).abort_handle();
+        let task = supervise::spawn(Arc::clone(self).notify(Arc::clone(&subscription))).abort_handle();
         open.insert(subscription.tag().into(), (subscription, task));
         drop(open);
         self.asked.notify_one();

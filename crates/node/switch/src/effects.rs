@@ -274,7 +274,7 @@ impl CallEffects {
         }
         let Some(me) = me else { return Performed::Answer(Input::DeliveryChecked(None)) };
         let cluster = Arc::clone(&self.outlet.cluster);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let original = deliveries::query_peers(cluster, &delivery).await.then_some(delivery.caller);
             me.cast(CallMessage::Input(Box::new(Input::DeliveryChecked(original))));
         });
@@ -424,7 +424,7 @@ impl CallEffects {
             return Performed::Answer(Input::EgressAcquired { attempt, result });
         }
         let (effects, me) = (Arc::clone(self), me.clone());
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let (hops, why) = match effects.trunks.locate(&trunk, &gateways, seed).await {
                 Ok(hops) => (hops, Refused::Unresolvable),
                 Err(why) => (Hops::new(), why),
@@ -442,7 +442,7 @@ impl CallEffects {
             return Performed::Answer(Input::EgressAcquired { attempt, result });
         }
         let (effects, me) = (Arc::clone(self), me.clone());
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let hops = registrations::find(&effects.registrar, &aor).await;
             effects.answer(&me, attempt, &target, hops, Refused::NotRegistered);
         });
@@ -452,7 +452,7 @@ impl CallEffects {
     /// Connects an attempt to the service of a stream. The call answers the leg itself once that has succeeded.
     fn at_stream(&self, me: &CallRef, attempt: u32, name: schema::Name) -> Performed {
         let (streams, me) = (Arc::clone(&self.streams), me.clone());
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let is_connected = streams.connect(&me, attempt, &name).await;
             let result = is_connected.then(|| [Hop::to_announcement()].into()).ok_or(Refused::NoService);
             me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
@@ -464,7 +464,7 @@ impl CallEffects {
     /// its call.
     fn seek(&self, me: CallRef, absent: Absent) {
         let registrar = Arc::clone(&self.registrar);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             if let Some(flow) = registrations::returned(&registrar, &absent).await {
                 me.cast(CallMessage::Input(Box::new(Input::Returned { mark: absent.mark, flow })));
             }

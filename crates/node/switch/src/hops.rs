@@ -41,7 +41,7 @@ pub(crate) async fn find(
         None => {
             let (resolver, gateway, proxy) = (resolver.clone(), gateway.clone(), proxy.cloned());
             // Resolve concurrently, so that a dead name server costs the call only one timeout.
-            Search::Asked(tokio::spawn(async move { look_up(&resolver, &gateway, proxy.as_ref(), seed).await }))
+            Search::Asked(supervise::spawn(async move { look_up(&resolver, &gateway, proxy.as_ref(), seed).await }))
         }
     };
     let searches: Vec<Search> = gateways.iter().map(search).collect();

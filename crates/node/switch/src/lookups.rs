@@ -45,7 +45,7 @@ impl Lookups {
         let decision = server.client.lock().decide(supervise::now().mono, &request);
         let outcome = match decision {
             Decision::Query => {
-                tokio::spawn(async move {
+                supervise::spawn(async move {
                     let outcome = server.query(&request).await.map_or_else(Outcome::Failed, Outcome::Answered);
                     reply(server.counted(outcome));
                 });
@@ -53,7 +53,7 @@ impl Lookups {
             }
             Decision::Probe => {
                 let server = Arc::clone(&server);
-                tokio::spawn(async move { server.query(&request).await });
+                supervise::spawn(async move { server.query(&request).await });
                 Outcome::Failed(Failure::BreakerOpen)
             }
             Decision::Skip => Outcome::Failed(Failure::BreakerOpen),

@@ -111,7 +111,7 @@ impl Media {
         }
         if let Some(effect::Unknown { host: Some(host), port }) = media_update.unknown.clone() {
             let (media, side, source) = (self.clone(), side(media_update.side), media_update.host);
-            tokio::spawn(async move { media.locate(session, side, (host, port), source).await });
+            supervise::spawn(async move { media.locate(session, side, (host, port), source).await });
         }
     }
 

@@ -167,9 +167,9 @@ impl Node {
         let (root, ended) = spawned.map_err(|error| refusal().map_or_else(|| error.into(), Error::Mesh))?;
         let is_witness = options.mesh.as_ref().is_some_and(|mesh| mesh.witness);
         let beside = [
-            tokio::spawn(uplink::watch(Arc::clone(&parts.calls), options.data_dir.clone(), is_witness)),
-            tokio::spawn(shutdown::take_part(Arc::clone(&parts.calls), options.data_dir.clone())),
-            tokio::spawn(shutdown::yield_unrecorded(Arc::clone(&parts.calls), options.data_dir.clone())),
+            supervise::spawn(uplink::watch(Arc::clone(&parts.calls), options.data_dir.clone(), is_witness)),
+            supervise::spawn(shutdown::take_part(Arc::clone(&parts.calls), options.data_dir.clone())),
+            supervise::spawn(shutdown::yield_unrecorded(Arc::clone(&parts.calls), options.data_dir.clone())),
         ];
         Ok(Self { parts, root, ended, beside, options, registrations, events, receiver, claim })
     }

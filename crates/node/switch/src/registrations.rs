@@ -225,7 +225,7 @@ impl Registrations {
             }
             (wire::Message::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
                 let registrar = Arc::clone(&self.registrar);
-                tokio::spawn(async move {
+                supervise::spawn(async move {
                     placed::gather(&registrar, &aor).await;
                     reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode());
                 });

@@ -297,7 +297,7 @@ impl Replication {
             Some((stream, _)) => Arc::clone(stream),
             None => Arc::new(Stream::new(node)),
         };
-        let task = tokio::spawn(stream::run(Arc::clone(here), Arc::clone(&stream)));
+        let task = supervise::spawn(stream::run(Arc::clone(here), Arc::clone(&stream)));
         streams.insert(node, (Arc::clone(&stream), task.abort_handle()));
         self.streams.store(Arc::new(streams));
         stream

@@ -52,7 +52,7 @@ impl Repositories {
     /// Fetches the URLs into the service's cache, and then calls `done`. Calls that need the same URL share a download.
     pub(crate) fn fetch(self: &Arc<Self>, urls: Vec<Arc<str>>, done: impl FnOnce() + Send + 'static) {
         let downloads: Vec<_> = urls.into_iter().filter_map(|url| self.download(url)).collect();
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             for mut download in downloads {
                 let _closed = download.changed().await;
             }

@@ -53,7 +53,7 @@ impl CallEffects {
             return Some(Reply::Located(self.trunks.guide(&trunk, hops).into_vec()));
         }
         let effects = Arc::clone(self);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let hops = effects.trunks.locate(&trunk, &gateways, seed).await.unwrap_or_default();
             me.cast(CallMessage::Input(Box::new(Input::Siprec(Box::new(Reply::Located(hops.into_vec()))))));
         });

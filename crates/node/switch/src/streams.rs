@@ -62,7 +62,7 @@ impl Streams {
         let Ok(connection) = connected.inspect_err(warn) else { return false };
         let (this, actor, key) = (Arc::clone(self), me.actor.clone(), (me.actor.get_id(), attempt));
         self.unused.lock().insert(key, connection);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let _timed_out = actor.wait(Some(UNUSED_TIMEOUT)).await;
             let unused = this.unused.lock().remove(&key);
             if let Some(connection) = unused {
@@ -102,7 +102,7 @@ impl Streams {
         self.relay.command_engine(media, EngineCommand::PlayLive { to: side(party), playout: Some(playout) });
         self.running.lock().insert(id, Running { media, party, inputs, stop });
         let this = Arc::clone(self);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let run = async {
                 let end = match session.run().await {
                     Outcome::Finished => StreamEnd::Finished,

@@ -58,7 +58,7 @@ impl Takeover {
     /// ended too.
     pub(crate) fn announce_hangup(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
         let here = Arc::clone(here);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let message = Message::Over { calls: vec![id] }.encode();
             let (me, mut reported) = (here.cluster.me(), BTreeSet::new());
             for _ in 0..OVER_TRIES {

@@ -27,7 +27,7 @@ impl ClusterRuntime {
         let (began, beat) = (Instant::now(), Arc::new(AtomicU64::new(0)));
         let now_ms = move || u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let beating = Arc::downgrade(&beat);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             while beating.upgrade().map(|beat| beat.store(now_ms(), Ordering::Relaxed)).is_some() {
                 tokio::time::sleep(supervise::until_tick(hung / BEATS)).await;
             }

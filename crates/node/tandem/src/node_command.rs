@@ -258,14 +258,14 @@ async fn serve(
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
-    let renewing = tokio::spawn(renewal.run(hangup));
+    let renewing = supervise::spawn(renewal.run(hangup));
     let (server, opening) = listener.early(recorder);
     let address = server.address();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let server = tokio::spawn(server.serve(async move {
+    let server = supervise::spawn(server.serve(async move {
         let _ = stopped.await;
     }));
-    let logged = tokio::spawn(logging::watch());
+    let logged = supervise::spawn(logging::watch());
     let mut node = tokio::select! {
         started = Node::start(options) => started?,
         () = signals.next() => {
@@ -278,13 +278,13 @@ async fn serve(
     let recordings = recordings.map_err(|(key, what)| anyhow::anyhow!("{key}: {what}"))?;
     let history = control.start_history(config.records.file_every())?;
     let sinks = start_sinks(config, &node, &control)?;
-    tokio::spawn(Arc::clone(&control).run_events());
+    supervise::spawn(Arc::clone(&control).run_events());
     let traces = control.keep_traces(config.ladder.disk_options(&config.node.data_dir))?;
     open_http(opening, config, &control, &node.parts().tables);
-    let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
-    let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
-    let fraud = tokio::spawn(Arc::clone(&control).run_fraud());
-    let schedules = tokio::spawn(control::schedules::run(node.parts().tables.clone()));
+    let publishing = supervise::spawn(control::publish(Arc::clone(node.parts())));
+    let accounts = supervise::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
+    let fraud = supervise::spawn(Arc::clone(&control).run_fraud());
+    let schedules = supervise::spawn(control::schedules::run(node.parts().tables.clone()));
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
     if let Some(ended) = until_signalled(&mut node, &mut signals, &drain_seconds).await {

@@ -77,7 +77,7 @@ fn watch(limit: Duration, end: impl FnOnce() + Send + 'static) -> std::io::Resul
     let beat = Beat::default();
     let mut watch = Watch::new(limit, Instant::now());
     let (beating, pause) = (beat.clone(), watch.pause());
-    tokio::spawn(async move {
+    supervise::spawn(async move {
         loop {
             beating.0.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(pause / 4).await;

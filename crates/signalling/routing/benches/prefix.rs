@@ -156,5 +156,4 @@ fn main() {
     percentiles("a whole call planned", &numbers, |number| {
         black_box(plan(number));
     });
-
 }

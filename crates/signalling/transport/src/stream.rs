@@ -175,7 +175,7 @@ async fn accept(transports: Arc<Transports>, index: usize, streams: ActorRef<Spa
                 socket::stream(&stream, remote);
                 let flow = Flow::new(listener.transport, listener.local, remote);
                 if transports.options.balancers.iter().any(|balancer| balancer.holds(remote.ip())) {
-                    tokio::spawn(accept_balanced(Arc::clone(&transports), streams.clone(), (stream, flow, permit)));
+                    supervise::spawn(accept_balanced(Arc::clone(&transports), streams.clone(), (stream, flow, permit)));
                 } else if streams.cast(Spawn::Accepted(stream, flow, permit)).is_err() {
                     return "its actor is gone".to_owned();
                 }

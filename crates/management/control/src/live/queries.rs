@@ -39,7 +39,7 @@ impl<K: QueryResponder> Answering<K> {
             return send(Answer::refused("has too many pending queries"));
         };
         let knows = Arc::clone(&self.knows);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let answer = match Question::decode(&question) {
                 Ok(question) => knows.answer(question).await,
                 Err(why) => {

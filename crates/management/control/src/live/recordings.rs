@@ -39,7 +39,7 @@ impl Control {
         });
         let store = Store::new(config, data_dir, copier)?;
         self.parts.calls.record_to(Arc::clone(&store));
-        Ok(tokio::spawn(store.maintain()))
+        Ok(supervise::spawn(store.maintain()))
     }
 
     /// Lists a call's objects on all nodes and in the bucket.

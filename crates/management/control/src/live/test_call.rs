@@ -33,7 +33,7 @@ impl Control {
         let busy = || Problem::new(429, format!("this node is placing {} test calls", TestCalls::MOST));
         let ticket = ticket.ok_or_else(|| busy().hint("wait until one has ended"))?;
         // In a task of its own, so that the call is hung up even if the client disconnects.
-        let call = tokio::spawn(async move { agent.call(ticket.call_id(), &script).await });
+        let call = supervise::spawn(async move { agent.call(ticket.call_id(), &script).await });
         let joined = call.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?;
         let (id, mut report) = joined.map_err(failed)?;
         report.passed = (report.audio.as_ref())

@@ -55,7 +55,7 @@ pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
 /// Counts the calls of this node that depend on `node`, and replies.
 pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, reply: Reply) {
     let here = Arc::clone(here);
-    tokio::spawn(async move {
+    supervise::spawn(async move {
         // Calls queued for takeover may all have come from that node.
         let waiting = here.takeover.waiting() as u64;
         let mut sum = Dependents { calls: waiting, in_progress: waiting };

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// Delivers a message from a separate task, because the sending call is locked while it processes its input.
 pub(crate) fn send(here: &Arc<Calls>, bytes: Bytes) {
     let here = Arc::clone(here);
-    tokio::spawn(async move { deliver(&here, bytes, &[]) });
+    supervise::spawn(async move { deliver(&here, bytes, &[]) });
 }
 
 /// Delivers a message to its call. `tried` lists the nodes that have already forwarded it.

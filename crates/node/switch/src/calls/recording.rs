@@ -31,7 +31,7 @@ impl Media {
     pub(crate) fn record(&self, id: CallId, me: CallRef, accounts: Vec<String>) {
         let (Some(session), media) = (me.slot.media(), self.clone()) else { return };
         let on_loss = Arc::new(move || _ = me.cast(CallMessage::Input(Box::new(Input::RecordingLost))));
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             // A node may take a call a moment before its storage is set up.
             let mut recorder = Arc::clone(media.recordings.wait().await).recorder(id.to_string(), accounts, on_loss);
             media.relay.listen(session, relay::Purpose::Recording, Some(Box::new(move |frame| recorder.hear(frame))));

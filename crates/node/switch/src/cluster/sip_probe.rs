@@ -80,7 +80,7 @@ mod tests {
         let probe = Probe(Arc::new(System));
         let there = UdpSocket::bind("127.0.75.1:0").await.expect("free");
         let address = there.local_addr().expect("bound").to_string();
-        let answering = tokio::spawn(async move {
+        let answering = supervise::spawn(async move {
             let mut buffer = [0; 2048];
             let (_, from) = there.recv_from(&mut buffer).await.expect("asked");
             there.send_to(b"SIP/2.0 503 Busy\r\n\r\n", from).await.expect("answers");

@@ -116,7 +116,7 @@ impl Credit {
             return None;
         }
         let tables = self.tables.clone();
-        Some(Entering { requests, ended: tokio::spawn(async move { tables.money(entries).await }) })
+        Some(Entering { requests, ended: supervise::spawn(async move { tables.money(entries).await }) })
     }
 
     fn entered(&self, requests: &[(Arc<Wallet>, CreditRequest)], entered: Result<(), raft_store::Error>) {

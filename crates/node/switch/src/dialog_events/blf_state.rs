@@ -84,7 +84,7 @@ impl DialogEvents {
     pub(crate) fn answer(self: &Arc<Self>, question: &[u8], reply: Option<Reply>) -> bool {
         let (Some(lines), Some(reply)) = (body::decode(question), reply) else { return false };
         let events = Arc::clone(self);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             // Without a response, the other node keeps using the last one for a while.
             if let Some(blf_states) = events.of_calls(lines).await {
                 reply.send(body::encode(&blf_states));

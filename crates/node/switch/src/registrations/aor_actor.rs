@@ -159,7 +159,7 @@ impl State {
             idle.abort();
         }
         let myself = myself.clone();
-        self.idle = Some(tokio::spawn(async move {
+        self.idle = Some(supervise::spawn(async move {
             tokio::time::sleep(IDLE).await;
             let _ = myself.cast(Act::Sleep);
         }));

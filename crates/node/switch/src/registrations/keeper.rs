@@ -59,7 +59,7 @@ impl Keeper {
         }
         let Ok(turn) = Arc::clone(&self.moving).try_lock_owned() else { return };
         let (keeper, registrar) = (Arc::clone(self), Arc::clone(registrar));
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             keeper.perform(&registrar, todo).await;
             drop(turn);
         });
@@ -86,7 +86,7 @@ impl Keeper {
             return;
         }
         let registrar = Arc::clone(registrar);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let mut sends = JoinSet::new();
             for (node, lacks) in missed {
                 let registrar = Arc::clone(&registrar);

@@ -152,7 +152,7 @@ impl Claims {
         self.give(here, replicated, incarnation, due);
         if !doubtful.is_empty() && self.asking.lock().insert(incarnation) {
             let here = Arc::clone(here);
-            tokio::spawn(async move {
+            supervise::spawn(async move {
                 let last = last_copies(&here, incarnation, doubtful).await;
                 here.takeover.claims.give(&here, &here.cluster.replicated(), incarnation, last);
                 here.takeover.claims.asking.lock().remove(&incarnation);
@@ -190,7 +190,7 @@ impl Claims {
         }
         if !others.is_empty() && self.handing.lock().insert(incarnation) {
             let here = Arc::clone(here);
-            tokio::spawn(async move {
+            supervise::spawn(async move {
                 for (successor, calls) in others {
                     hand_on(&here, incarnation, successor, calls).await;
                 }
@@ -323,7 +323,7 @@ impl Claims {
             return;
         }
         let here = Arc::clone(here);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let claims = &here.takeover.claims;
             loop {
                 let now = supervise::now().mono;

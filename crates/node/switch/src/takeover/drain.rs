@@ -37,7 +37,7 @@ impl Drain {
             return;
         }
         let here = Arc::clone(here);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             move_all(&here).await;
             here.takeover.drain.is_moving.store(false, Ordering::Release);
         });

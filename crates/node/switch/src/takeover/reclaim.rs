@@ -171,7 +171,7 @@ impl Reclaim {
         self.is_running.store(true, Ordering::Release);
         self.is_due.store(false, Ordering::Release);
         let here = Arc::clone(here);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let (reclaim, mut pause) = (&here.takeover.reclaim, FIRST_PAUSE);
             while reclaim.round(&here).await {
                 tokio::time::sleep(pause).await;
@@ -273,7 +273,7 @@ fn send(here: &Arc<Calls>, mut teardowns: Vec<StoredTeardown>) {
         return;
     }
     let outlet = Arc::clone(&here.effects.outlet);
-    tokio::spawn(async move {
+    supervise::spawn(async move {
         for pause in std::iter::once(Duration::ZERO).chain(REPEATS) {
             tokio::time::sleep(pause).await;
             for StoredTeardown { bytes, to } in &teardowns {

@@ -63,7 +63,7 @@ impl Records {
             *next = Some(now + AGAIN);
         }
         let here = Arc::clone(here);
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             if let Err(error) = decide(&here).await {
                 tracing::error!(%error, "takeover: failed to finalise the CDRs of calls from before this node was restarted or fenced");
             }

@@ -52,7 +52,7 @@ impl Trunks {
             (Some(Message::KeepDrained), _) => self.cluster.reach.is_kept_drained.store(true, Ordering::Relaxed),
             (Some(Message::Probe(targets)), Some(reply)) => {
                 let prober = self.prober.clone();
-                tokio::spawn(async move {
+                supervise::spawn(async move {
                     if any_answers(&prober, targets).await {
                         reply.send(Bytes::new());
                     }

@@ -181,7 +181,7 @@ impl State {
             timer.abort();
         }
         let (pause, myself) = (deadline.since(now) + Duration::from_millis(1), myself.clone());
-        let timer = tokio::spawn(async move {
+        let timer = supervise::spawn(async move {
             tokio::time::sleep(pause).await;
             let _ = myself.cast(Ask::Look);
         });
@@ -197,7 +197,7 @@ impl State {
                 gateway::Effect::Ping => {
                     let (prober, row, myself) = (self.trunks.prober.clone(), gateway.row().clone(), myself.clone());
                     let trunk = Arc::clone(&self.trunk);
-                    tokio::spawn(async move {
+                    supervise::spawn(async move {
                         let shown = prober.ping(Some(&trunk), &row).await;
                         let _ = myself.cast(Ask::Pinged(row.address, shown));
                     });
@@ -226,7 +226,7 @@ impl State {
                 registration::Effect::Register { expires, .. } => {
                     let (trunks, trunk, myself) = (Arc::clone(&self.trunks), Arc::clone(&self.trunk), myself.clone());
                     let (gate, mut credentials) = (Arc::clone(&self.gate), self.credentials.clone());
-                    tokio::spawn(async move {
+                    supervise::spawn(async move {
                         let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
                         if let registration::Answer::Accepted { .. } = answer {
                             // Do this before notifying the actor, since the next call may already be arriving.

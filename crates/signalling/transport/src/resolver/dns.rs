@@ -130,7 +130,7 @@ impl Dns {
         match self.memory.look(question, Instant::now()) {
             Look::Ask { old, done, asking } => {
                 let (dns, question) = (self.clone(), question.clone());
-                tokio::spawn(async move {
+                supervise::spawn(async move {
                     let reply = dns.servers.ask(&question.0, question.1).await;
                     dns.note(&question, reply);
                     drop(asking);

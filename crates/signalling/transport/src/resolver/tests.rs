@@ -37,7 +37,7 @@ impl Server {
         let address = socket.local_addr().expect("bound");
         let (asked, behaviour) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(Behaviour::Well)));
         let (noted, now) = (Arc::clone(&asked), Arc::clone(&behaviour));
-        tokio::spawn(async move {
+        supervise::spawn(async move {
             let mut buffer = [0; 2048];
             while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
                 let Some(question) = Message::from_vec(&buffer[..length]).ok() else { continue };
@@ -45,7 +45,7 @@ impl Server {
                 noted.lock().push(format!("{} {}", query.query_type, name_of(query)));
                 let Some(reply) = reply(&zone, question.metadata.id, query, *now.lock()) else { continue };
                 let (socket, late) = (Arc::clone(&socket), name_of(query).contains("late."));
-                tokio::spawn(async move {
+                supervise::spawn(async move {
                     if late {
                         tokio::time::sleep(LATE).await;
                     }
