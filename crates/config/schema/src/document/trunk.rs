@@ -14,6 +14,7 @@ use crate::rows::{
     Trunk, WithoutLeader,
 };
 use crate::rows::{EarlyMedia, Hold, LateOffer, Login, Prack};
+use primitives::codec::CONVERTIBLE;
 use primitives::codec::{NAMES, NO_DIGITS, codec_name};
 use rustc_hash::FxHashSet;
 
@@ -60,12 +61,9 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
     if row.codecs.iter().all(|codec| codec == NO_DIGITS) && !row.codecs.is_empty() {
         fields.wrong("codecs", "the list allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
     }
-    let is_convertible = |codec: &String| {
-        primitives::codec::CONVERTIBLE.contains(&codec.as_str()) || row.licensed_codecs.contains(codec)
-    };
+    let is_convertible = |codec: &String| CONVERTIBLE.contains(&codec.as_str()) || row.licensed_codecs.contains(codec);
     if !row.codecs.is_empty() && !row.codecs.iter().any(is_convertible) {
-        let hint =
-            format!("add one of {} to `codecs`, or set `licensed_codecs`", primitives::codec::CONVERTIBLE.join(", "));
+        let hint = format!("add one of {} to `codecs`, or set `licensed_codecs`", CONVERTIBLE.join(", "));
         if row.transcode {
             fields.wrong("transcode", "none of the trunk's codecs can be transcoded", &hint);
         } else if row.dtmf == Some(Dtmf::Inband) {
@@ -126,7 +124,7 @@ fn licensed_codec(value: &Value<'_>) -> Read<String> {
             hint: format!(
                 "write one of {}; {} are always enabled",
                 primitives::codec::LICENSED.join(", "),
-                primitives::codec::CONVERTIBLE.join(", ")
+                CONVERTIBLE.join(", ")
             ),
         }
     })

@@ -155,6 +155,11 @@ impl Rates {
         self.plain.len() + self.qualified.len()
     }
 
+    /// Whether there are no rates.
+    pub const fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     /// All rates, ordered by prefix.
     pub fn iter(&self) -> impl Iterator<Item = Price> + '_ {
         merged(self.plain.iter(), self.qualified.iter())
