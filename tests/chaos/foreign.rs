@@ -96,6 +96,8 @@ impl<'lab> Sites<'lab> {
         wait_until("the calls are up and have a copy", LIMIT, || {
             carrier.metric("tandem_relay_sessions", "") == f64::from(calls)
                 && carrier.metric("tandem_calls_unprotected", "") == 0.0
+                && self.cluster.members().iter().map(|node| node.metric("tandem_checkpoints_kept", "")).sum::<f64>()
+                    >= f64::from(calls)
         });
     }
 

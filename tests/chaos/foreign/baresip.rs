@@ -2,7 +2,8 @@
 
 use super::{CALLEES, CALLERS, LIMIT, NUMBERS, PAUSE_MS, Sites};
 use std::time::{Duration, Instant};
-use tests::process::{report, wait_until};
+use tests::process::wait_until;
+use tests::timing;
 use tests::{Baresip, Lab, audio};
 
 /// Audio that is compared, after the call has moved, in seconds: one packet that baresip's own clock finds too late costs 335 samples,
@@ -51,7 +52,7 @@ fn assert_hears(agent: &Baresip, seed: u32) {
 
 #[track_caller]
 fn wait_all(what: &str, agents: &mut [Baresip], mut holds: impl FnMut(&mut Baresip) -> bool) {
-    let hold = tests::process::holds_within(LIMIT, || agents.iter_mut().all(&mut holds));
+    let hold = timing::eventually(LIMIT, || agents.iter_mut().all(&mut holds));
     assert!(hold, "{what}\n{}", agents.iter().map(Baresip::account).collect::<String>());
 }
 
@@ -77,8 +78,8 @@ fn baresip_goes_on_with_another_node_as_caller_and_as_callee() {
         since.is_some_and(|since| since.elapsed() > Duration::from_secs(COMPARED_S as u64 + 1))
     });
     let pauses: Vec<u128> = parties.iter().map(|party| party.pause.as_millis()).collect();
-    report(&format!("baresip: audio paused for {pauses:?} ms"));
-    assert!(pauses.iter().all(|pause| *pause <= u128::from(PAUSE_MS)), "{pauses:?}");
+    let is_short = pauses.iter().all(|pause| *pause <= u128::from(PAUSE_MS));
+    timing::target(is_short, &format!("baresip: audio paused for {pauses:?} ms"));
     let mut agents: Vec<Baresip> = parties.into_iter().map(|party| party.agent).collect();
     for (agent, seed) in agents.iter().zip([SEEDS[2], SEEDS[3], SEEDS[0], SEEDS[1]]) {
         assert_hears(agent, seed);

@@ -5,7 +5,8 @@ use super::baresip::Party;
 use super::{CALLEES, CALLERS, LIMIT, NUMBERS, Sites, WSS};
 use std::time::{Duration, Instant};
 use tests::browser::{share_of, tone};
-use tests::process::{holds_within, report, wait_until};
+use tests::process::{holds_within, wait_until};
+use tests::timing;
 use tests::{Baresip, Browser, Cdr, Lab, Tool};
 
 const BROWSER: u8 = 40;
@@ -76,11 +77,10 @@ fn outlive(
     assert!(goes_on, "{}\n{}\n{}", browser.state(), telephone.agent.account(), sites.cluster.logs());
     assert_both_hear(browser, &telephone.agent);
     let pauses = [telephone.pause.as_secs_f64() * 1_000.0, browser.silence_ms()];
-    report(&format!(
-        "browser: the telephone heard nothing for {:.0} ms, the browser for {:.0} ms",
-        pauses[0], pauses[1]
-    ));
-    assert!(pauses.iter().all(|pause| *pause <= limit), "{pauses:?}\n{}", sites.cluster.logs());
+    timing::target(
+        pauses.iter().all(|pause| *pause <= limit),
+        &format!("browser: the telephone heard nothing for {:.0} ms, the browser for {:.0} ms", pauses[0], pauses[1]),
+    );
     assert!(browser.state().starts_with("Connected"), "{}", browser.state());
     telephone.agent
 }

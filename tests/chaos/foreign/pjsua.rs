@@ -5,7 +5,7 @@ use serde_json::json;
 use std::net::SocketAddr;
 use tests::Lab;
 use tests::pjsua::{self, ALICE_NUMBER, BOB_NUMBER, CALLEE_SEED, CALLER_SEED, Phones};
-use tests::process::report;
+use tests::timing;
 
 /// Host number of what stands in front of the sites.
 const INGRESS: u8 = 32;
@@ -70,8 +70,8 @@ fn outlive(lab: &Lab, mut sites: Sites<'_>, more: &[&str], pause_ms: u64) {
     assert_eq!(seen["moved"], json!([1, 1, 1, 1]), "re-INVITEs of each party: {seen}");
     assert!(!seen["moved_to"].to_string().contains(&dead), "by the dead: {seen}");
     let pauses = seen["pause_ms"].as_array().expect("a list");
-    report(&format!("pjsua2: audio paused for {pauses:?} ms"));
-    assert!(pauses.iter().all(|pause| pause.as_u64().is_some_and(|ms| ms <= pause_ms)), "{seen}");
+    let is_short = pauses.iter().all(|pause| pause.as_u64().is_some_and(|ms| ms <= pause_ms));
+    timing::target(is_short, &format!("pjsua2: audio paused for {pauses:?} ms"));
     for (caller, callee) in [("alice", "bob"), ("bob", "alice")] {
         pjsua::assert_heard(lab, &format!("heard-by-{callee}-called-by-{caller}"), CALLER_SEED, 2);
         pjsua::assert_heard(lab, &format!("heard-by-{caller}-calling-{callee}"), CALLEE_SEED, 2);

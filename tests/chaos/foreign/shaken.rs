@@ -1,8 +1,8 @@
 //! pjsua with DTLS-SRTP, as caller and as callee, and baresip with keys of either kind: they are those of the node that dies.
 
 use super::{CALLEES, CALLERS, LIMIT, NUMBERS, PAUSE_MS, Sites};
-use std::time::{Duration, Instant};
-use tests::process::{holds_within, report, sleep_until, wait_until};
+use tests::process::wait_until;
+use tests::timing::{self, eventually};
 use tests::{Baresip, Lab, Telephone, Tool, audio};
 
 /// Audio that is compared, after the call has moved, in seconds.
@@ -39,29 +39,22 @@ fn keys_out_of_a_handshake_outlive_the_node_that_made_it() {
     let phones = [&calling, &called];
     let accounts = || phones.map(Telephone::account).concat();
     let hear = || phones.iter().all(|phone| audio::peak(&phone.heard()) > 500);
-    let talk = holds_within(2 * LIMIT, || hear() && callee.heard() > 8_000 && caller.heard() > 8_000);
+    let talk = eventually(2 * LIMIT, || hear() && callee.heard() > 8_000 && caller.heard() > 8_000);
     assert!(talk, "all talk and hear\n{}\n{}", accounts(), sites.cluster.logs());
     let offers = [callee.offers(), caller.offers()];
     sites.kill(2);
     wait_until("another node goes on", 2 * LIMIT, || callee.offers() > offers[0] && caller.offers() > offers[1]);
-    // By then every party has been re-invited, and has sent audio for a while.
     let before = [callee.heard(), caller.heard()];
-    sleep_until(Instant::now() + Duration::from_secs(COMPARED_S as u64 + 2));
     for (agent, before) in [&callee, &caller].into_iter().zip(before) {
         // Nothing is played that its keys do not open. Two bytes a sample.
-        let heard = agent.heard() - before;
-        assert!(
-            heard > (2 * COMPARED_S * audio::RATE) as u64,
-            "{heard}\n{}\n{}",
-            agent.account(),
-            sites.cluster.logs()
-        );
+        let hears = eventually(LIMIT, || agent.heard() - before > (2 * COMPARED_S * audio::RATE) as u64);
+        assert!(hears, "{}\n{}", agent.account(), sites.cluster.logs());
     }
     for (phone, seed) in phones.into_iter().zip(SEEDS) {
         let spoken: Vec<i16> = audio::long_speech(seed, 120).into_iter().map(Baresip::as_heard).collect();
         let mut found = None;
         // A telephone that gets no processor for a moment leaves words out; with wrong keys there would never be any.
-        let is_back = holds_within(LIMIT, || {
+        let is_back = eventually(LIMIT, || {
             let heard = phone.heard();
             let last = audio::compare(&spoken, &heard[heard.len().saturating_sub(COMPARED_S * audio::RATE)..]);
             let is_exact = last.samples > 2 * audio::RATE && last.exact >= 0.9;
@@ -69,9 +62,8 @@ fn keys_out_of_a_handshake_outlive_the_node_that_made_it() {
             is_exact
         });
         let pause = pause_ms(&phone.heard());
-        report(&format!("pjsua with DTLS-SRTP: audio paused for {pause} ms"));
-        let is_well = is_back && pause as u64 <= PAUSE_MS;
-        assert!(is_well, "{found:?} after {pause} ms\n{}\n{}", phone.account(), sites.cluster.logs());
+        timing::target(pause as u64 <= PAUSE_MS, &format!("pjsua with DTLS-SRTP: audio paused for {pause} ms"));
+        assert!(is_back, "{found:?} after {pause} ms\n{}\n{}", phone.account(), sites.cluster.logs());
     }
     callee.hang_up();
     caller.hang_up();

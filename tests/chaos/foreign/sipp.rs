@@ -4,6 +4,7 @@
 use super::{CALLEES, CALLERS, NUMBERS, Sites};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tests::datagram::{Datagrams, request};
 use tests::process::wait_until;
 use tests::sipp::{Done, Running};
 use tests::{Lab, Sipp};
@@ -26,6 +27,11 @@ fn moved_to(done: &Done) -> Vec<String> {
 fn sipp_goes_on_with_another_node_as_caller_and_as_callee() {
     let lab = Lab::alone();
     let mut sites = Sites::start(&lab);
+    // A standby that has received no SIP for a while probes the gateways, and SIPp would count that as one of its calls.
+    let peer = Datagrams::bind(&lab, CALLERS[0], 5070);
+    for node in sites.cluster.sip() {
+        peer.send(&node, request("OPTIONS", &node, peer.address(), "uplink").as_bytes());
+    }
     let callees = [
         Sipp::new(&lab, CALLEES[0], "callee_moved").serve(CALLS),
         Sipp::new(&lab, CALLEES[1], "callee_moved_hangs_up").set("talk", TALK).serve(CALLS),

@@ -207,7 +207,9 @@ fn on_answer(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>)
     let crossed = call.state == State::Cancelling;
     call.dialog.remote = message.to.into();
     call.dialog.establish(message, true);
-    cx.tally.rescued += u64::from(call.dialog.next_hop.ip() != placed);
+    // A late answer from a node that the call has failed over from is no takeover.
+    let is_latest = *base_of(message) == *call.dialog.branch;
+    cx.tally.rescued += u64::from(is_latest && call.dialog.next_hop.ip() != placed);
     call.state = State::Established;
     call.retry = None;
     call.due = match cx.options.hangup {
