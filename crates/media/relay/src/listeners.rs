@@ -26,6 +26,10 @@ impl Listeners {
         self.0.extend(listener.map(|listener| (purpose, listener)));
     }
 
+    pub(crate) fn has_only(&self, purpose: Purpose) -> bool {
+        self.0.iter().all(|(known, _)| *known == purpose)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -329,6 +329,7 @@ impl Worker {
 
     fn close(&mut self, now: Instant, id: SessionId) {
         if let Some(mut slot) = self.slots.remove(id) {
+            slot.flush_frames();
             self.tally.lost += slot.session.take_lost();
             if let Some(event) = slot.session.poll_unheard(now, SHORTEST_JUDGED) {
                 (slot.events)(event);

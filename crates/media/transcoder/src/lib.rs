@@ -191,6 +191,12 @@ impl Engine {
         self.tap.as_mut()?.poll_frame(now, self.plan.is_paused)
     }
 
+    /// The tap's next buffered frame, even if it is not due. Call it until it returns `None` before the tap stops, which
+    /// would discard up to a second of audio.
+    pub fn flush_frame(&mut self) -> Option<Frame> {
+        self.tap.as_mut()?.flush_frame(self.plan.is_paused)
+    }
+
     /// When [`Self::handle_timeout`] or [`Self::poll_frame`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Instant {

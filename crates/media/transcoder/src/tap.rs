@@ -158,6 +158,12 @@ impl Tap {
         })
     }
 
+    /// The next frame, without waiting until it is due, as long as any audio is buffered.
+    pub(crate) fn flush_frame(&mut self, is_paused: bool) -> Option<Frame> {
+        let has_audio = self.channels.iter().any(|channel| !channel.waiting.is_empty());
+        if has_audio { self.poll_frame(self.poll_timeout(), is_paused) } else { None }
+    }
+
     fn elapsed(&self) -> Duration {
         Duration::from_micros(self.next * SAMPLE_MICROS)
     }

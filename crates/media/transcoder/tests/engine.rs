@@ -454,6 +454,17 @@ fn channel(frames: &[transcoder::Frame], leg: usize) -> Vec<i16> {
 }
 
 #[test]
+fn flushing_the_tap_returns_the_audio_that_is_not_due_yet() {
+    let (tone, mut rest) = (waves(&[440.0], 8000.0, 1000), Vec::new());
+    let due = tapped(&packets(&tone), 990, |engine, ms| {
+        if ms == 989 {
+            rest.extend(std::iter::from_fn(|| engine.flush_frame()));
+        }
+    });
+    assert!(!rest.is_empty() && channel(&[due, rest].concat(), 0) == linear(&ulaw(&tone)));
+}
+
+#[test]
 fn tap_places_streams_by_the_clock_and_absorbs_jitter_and_loss() {
     let tone = waves(&[440.0], 8000.0, 1000);
     let mut sent = packets(&tone);

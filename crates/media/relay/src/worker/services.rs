@@ -103,7 +103,10 @@ impl Worker {
         let Some(slot) = self.slots.by_id(id) else { return };
         let mut load = self.load;
         match command {
-            EngineCommand::Configure(None) => slot.service = None,
+            EngineCommand::Configure(None) => {
+                slot.flush_frames();
+                slot.service = None;
+            }
             EngineCommand::Configure(Some(plan)) => match &mut slot.service {
                 Some(service) => service.engine.set_plan(plan),
                 None => {
@@ -132,6 +135,9 @@ impl Worker {
         (purpose, listener): (Purpose, Option<Listener>),
     ) {
         let Some(slot) = self.slots.by_id(id) else { return };
+        if listener.is_none() && slot.listeners.as_ref().is_some_and(|listeners| listeners.has_only(purpose)) {
+            slot.flush_frames();
+        }
         slot.listeners.get_or_insert_default().set(purpose, listener);
         slot.listeners.take_if(|listeners| listeners.is_empty());
         if let Some(service) = &mut slot.service {
@@ -185,6 +191,12 @@ impl Slot {
     fn deliver_frames(&mut self, now: Instant) {
         let Self { service: Some(service), listeners: Some(listeners), .. } = self else { return };
         std::iter::from_fn(|| service.engine.poll_frame(now)).for_each(|frame| listeners.deliver(&frame));
+    }
+
+    /// Delivers the audio that is still buffered, because the tap is about to stop.
+    pub(super) fn flush_frames(&mut self) {
+        let Self { service: Some(service), listeners: Some(listeners), .. } = self else { return };
+        std::iter::from_fn(|| service.engine.flush_frame()).for_each(|frame| listeners.deliver(&frame));
     }
 
     /// Gives an accepted packet to the engine. Returns `false` if it belongs to another stream and must be forwarded.
