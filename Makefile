@@ -58,7 +58,7 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = variations timing kernel api console network sinks siprec incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = variations timing deploy-check kernel api console network sinks siprec incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \

@@ -40,6 +40,7 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     let node = cluster.other_than(&cluster.leader().expect("somebody leads"));
     node.put_tables("[[deck]]\nname = \"many\"\ncurrency = \"EUR\"\n").expect("a deck");
     node.import_rates("many", &deck(5_000)).expect("rates");
+    cluster.wait_revision(node.revision(), EVERYWHERE);
     let whole = done(node.cli(&["export"]));
     let path = lab.path("tables.backup");
     let file = path.to_string_lossy();
@@ -52,7 +53,7 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     // Rows come, change and go.
     let other = "[[account]]\nname = \"new\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"\n\
                  [[deck]]\nname = \"many\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"44\"\nrate = \"1\"\n";
-    node.put_tables(other).expect("a change");
+    cluster.wait_revision(node.put_tables(other).expect("a change"), EVERYWHERE);
     let (changed, revision) = (done(node.cli(&["export"])), node.own_revision());
     assert_ne!(changed, whole);
     let output = done(node.cli(&["restore", &file, "--dry-run"]));
@@ -67,6 +68,7 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     assert!(done(node.cli(&["restore", &file])).contains("nothing to change"));
     // The restore can itself be rolled back.
     done(node.cli(&["rollback", &revision.to_string()]));
+    cluster.wait_revision(revision + 2, EVERYWHERE);
 
     // One byte of a rate.
     let mut bytes = fs::read(&path).expect("readable");

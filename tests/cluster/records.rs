@@ -18,7 +18,7 @@ const WAIT: Duration = Duration::from_secs(4);
 /// Rows of a removed node become files after all others have been asked.
 const WRITTEN: Duration = Duration::from_secs(40);
 /// The rows of a node that is lost wait so long for a file: time to lose some of them.
-const KEPT_S: u32 = 5;
+const KEPT_S: u32 = 10;
 /// Calls of one round.
 const ROUND: usize = 20;
 /// The node that does not come back.
@@ -113,12 +113,10 @@ fn lose_the_disk(then: impl FnOnce(&mut Cluster<'_>)) {
     let _phone = registered(&lab, &cluster);
     let before = tables(cluster.member(LOST));
     let (lost, mut answered, mut over) = (cluster.member(LOST).sip(), HashSet::new(), 0);
-    wait_until("some of its records are in a file", WRITTEN, || {
-        let (calls, ended) = round(&pbx, &lost);
-        answered.extend(calls);
-        over += ended.len();
-        !cluster.member(LOST).cdrs().is_empty()
-    });
+    let (calls, ended) = round(&pbx, &lost);
+    answered.extend(calls);
+    over += ended.len();
+    wait_until("its first CDRs are in files", WRITTEN, || cluster.member(LOST).cdrs().len() >= over);
     // These end after the file was written, and before the next one is.
     let (calls, unwritten) = round(&pbx, &lost);
     answered.extend(calls);

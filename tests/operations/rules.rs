@@ -19,17 +19,17 @@ pub(crate) fn passes(program: impl AsRef<Path>, words: &[&str]) -> String {
     printed.into_owned()
 }
 
-/// Rules and their tests, alerts, dashboards, unit, chart, scripts.
+/// Rules, alerts, dashboards, unit, chart, scripts.
 #[test]
 fn what_is_deployed_is_valid_by_the_tools_of_those_who_run_it() {
-    let output = passes(root().join("scripts/check-deploy"), &["--available"]);
+    let output = passes(root().join("scripts/check-deploy"), &["--quick"]);
     // helm is in no package of Debian; the chart is rendered without it.
     let missing = output.lines().filter_map(|line| line.strip_prefix("check-deploy: not here "));
     for what in missing.filter(|what| !what.starts_with("(helm)")) {
         lacks(what);
     }
     let is_tried = |what: &str| output.lines().any(|line| line.starts_with("check-deploy: ok") && line.contains(what));
-    for (tool, what) in [("promtool", "tests of the rules"), ("systemd-analyze", "tandem.service")] {
+    for (tool, what) in [("promtool", "rules"), ("systemd-analyze", "tandem.service")] {
         assert!(is_tried(what) || program(tool).is_none(), "{tool} is here, and was not asked for {what}: {output}");
     }
 }

@@ -37,7 +37,9 @@ fn no_record_of_an_answered_call_is_lost() {
     let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "2000"]).load(100_000, RATE);
     let caller = caller.limit(Duration::from_secs(100)).call(&node.sip(), "441234");
     wait_until("calls have come and gone", Duration::from_secs(30), || {
-        called(&caller.logged(), "BYE").len() >= 2 * RATE
+        let log = caller.logged();
+        let over = called(&log, "BYE").len();
+        over >= 2 * RATE && called(&log, "ANSWERED").len() >= over + RATE * 3 / 2
     });
     let ended = node.metric("tandem_call_duration_seconds_count", "trunk=\"alpha\"") as usize;
     node.kill();
