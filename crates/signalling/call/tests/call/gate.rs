@@ -236,8 +236,9 @@ impl Case {
             });
         }
         // The local carrier redirects only once.
-        for _ in 0..3_000 {
-            world.run_for(Duration::from_millis(1));
+        let step_ms = if self.flow == Flow::CarrierRedirect { 1 } else { 100 };
+        for _ in 0..3_000 / step_ms {
+            world.run_for(Duration::from_millis(step_ms));
             if !world.node.rows.is_empty() {
                 world.agents[LOCAL_CARRIER].script = Script::default();
             }
