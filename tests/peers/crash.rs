@@ -36,14 +36,17 @@ fn no_record_of_an_answered_call_is_lost() {
         Sipp::new(&lab, GATEWAY, "callee_load").load(100_000, RATE).limit(Duration::from_secs(100)).serve(100_000);
     let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "2000"]).load(100_000, RATE);
     let caller = caller.limit(Duration::from_secs(100)).call(&node.sip(), "441234");
-    wait_until("calls have come and gone", Duration::from_secs(30), || {
+    let mut ended = 0;
+    wait_until("calls have come and gone", Duration::from_secs(60), || {
+        ended = node.metric("tandem_call_duration_seconds_count", "trunk=\"alpha\"") as usize;
         let log = caller.logged();
         let over = called(&log, "BYE").len();
         over >= 2 * RATE && called(&log, "ANSWERED").len() >= over + RATE * 3 / 2
     });
-    let ended = node.metric("tandem_call_duration_seconds_count", "trunk=\"alpha\"") as usize;
-    node.kill();
+    // On a busy machine the node's low-priority threads take seconds to exit, in which the caller would end every call.
+    node.signal("KILL");
     let log = caller.kill().logged();
+    node.kill();
     callee.kill();
     let (answered, over) = (called(&log, "ANSWERED"), called(&log, "BYE"));
     let open: HashSet<&str> = answered.difference(&over).copied().collect();

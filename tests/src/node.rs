@@ -123,6 +123,11 @@ impl<'lab> Node<'lab> {
         self.launcher.kill();
     }
 
+    /// Sends a signal, such as `KILL`, without waiting for its effect.
+    pub fn signal(&self, name: &str) {
+        self.launcher.process().expect("the node is started").signal(name);
+    }
+
     /// Stops it as an operator would; panics if it does not end well.
     #[track_caller]
     pub fn stop(mut self) {
