@@ -257,10 +257,11 @@ fn storm(cluster: &mut Cluster<'_>, partners: &Partners) -> u64 {
     carried
 }
 
-/// A node can be ready a moment before it has links to the others.
+/// A node can be ready, and remember the last leader, before it has links to the others.
 #[track_caller]
 fn wait_for_leader(cluster: &Cluster<'_>, name: &str) {
-    let knows_leader = || cluster.member(name).status().is_some_and(|status| status["leader"].is_string());
+    let knows_leader =
+        || cluster.member(name).status().is_some_and(|status| status["leader"].is_string() && status["quorum"] == true);
     wait_until("the node to know the leader", PROTECT_LIMIT, knows_leader);
 }
 
