@@ -201,7 +201,7 @@ impl RateList {
     /// operations that a staged import supports.
     #[must_use]
     pub fn into_staged(mut self, tables: &Tables) -> Self {
-        if let Some(deck) = tables.decks().get(&self.deck).filter(|_| self.superseded.len() > 0) {
+        if let Some(deck) = tables.decks().get(&self.deck).filter(|_| !self.superseded.is_empty()) {
             let mut rates = deck.body().clone();
             std::mem::take(&mut self.superseded)
                 .iter()
