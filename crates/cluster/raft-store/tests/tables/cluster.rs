@@ -179,7 +179,7 @@ async fn all_nodes_stop_at_once_and_go_on_from_their_folders() {
 }
 
 /// More than goes into one message, on its way to the leader and from it to the others.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_large_change_travels_in_parts_and_is_one_revision() {
     let fleet = Fleet::new(3, false).await;
     let follower = fleet.follower().await;
