@@ -38,9 +38,10 @@ help:
 	@echo 'make deb           build and test the Debian package, and write it to the target directory'
 	@echo 'make load          send 200 CPS from SIPp for 60 s through a release build'
 
+# Naming a test target gives the dependencies the features that they have in `make test`, which then reuses this build.
 run:
-	@scripts/install build
-	@$(ENV); cargo build
+	@scripts/install build kernel
+	@$(ENV); cargo build --workspace --bin tandem --test start
 	@$(ENV); exec "$$CARGO_TARGET_DIR/debug/tandem" demo $(ARGS)
 
 release:
