@@ -5,6 +5,7 @@ use crate::Error;
 use crate::outcome::Answer;
 use crate::priority::LowPriority;
 use crate::replica::{Load, Received, Replica};
+use crate::shared::{blocking, blocking_urgent};
 use futures_util::{Stream, StreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -39,23 +40,21 @@ impl Machine {
 
     async fn apply_all(&self, entries: Vec<(Id, Load)>) -> io::Result<Vec<Answer>> {
         let replica = Arc::clone(&self.0);
-        on_blocking(&self.0, move || replica.apply(entries)).await
+        let is_urgent = entries.iter().any(|(_, load)| load.is_urgent());
+        let job = move || {
+            let _low = (!is_urgent && replica.engine.blocks()).then(LowPriority::begin);
+            replica.apply(entries)
+        };
+        blocking_urgent(&self.0, job).await.map_err(io::Error::other)
     }
 }
 
-/// Runs a job on a blocking thread, or inline for in-memory storage.
+/// [`blocking`] with the error type of openraft's storage traits.
 pub(super) async fn on_blocking<T: Send + 'static>(
     replica: &Replica,
     job: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> io::Result<T> {
-    if !replica.engine.blocks() {
-        return job().map_err(io::Error::other);
-    }
-    let at_low_priority = move || {
-        let _low = LowPriority::begin();
-        job()
-    };
-    tokio::task::spawn_blocking(at_low_priority).await.map_err(io::Error::other)?.map_err(io::Error::other)
+    blocking(replica, job).await.map_err(io::Error::other)
 }
 
 impl RaftStateMachine<Types> for Machine {

@@ -23,6 +23,12 @@ pub(crate) enum Load {
 }
 
 impl Load {
+    /// Whether a failover waits for this entry. It is then applied at normal priority, because the surviving nodes are
+    /// busiest at that time.
+    pub(crate) const fn is_urgent(&self) -> bool {
+        matches!(self, Self::Blank | Self::Members(_) | Self::Command(Command::Cluster { .. }))
+    }
+
     /// Whether applying this log entry reads data that earlier entries wrote to the store.
     fn reads_the_store(&self) -> bool {
         let Self::Command(command) = self else { return false };
