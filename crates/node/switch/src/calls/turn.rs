@@ -209,7 +209,11 @@ impl Turn<'_> {
         match message {
             CallMessage::Sip { bytes, flow } => {
                 self.asked = true;
+                let after_takeover = (self.call.takeovers() > 0).then(|| bytes.clone());
                 self.receive(now, bytes, flow);
+                if let Some(bytes) = after_takeover.filter(|_| self.call.is_ended_by_party()) {
+                    self.here.takeover.reclaim.note_hangup(self.id, bytes);
+                }
             }
             CallMessage::Timer => self.on_timer(now),
             CallMessage::Input(input) => {

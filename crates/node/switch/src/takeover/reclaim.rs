@@ -152,6 +152,20 @@ impl Reclaim {
         self.connected.lock().recent.insert(call, call_ids.map(leg));
     }
 
+    /// Records the leg of `message` as reached if it is a BYE or the response to one. This covers a party that hangs up
+    /// before the takeover has connected both.
+    pub(crate) fn note_hangup(&self, call: CallId, message: Bytes) {
+        let Some(bye) = sip::Message::parse(message).ok().filter(|it| it.method() == sip::Method::Bye) else {
+            return;
+        };
+        let (mut connected, closed) = (self.connected.lock(), leg(bye.call_id()));
+        match connected.get(call) {
+            None => connected.recent.insert(call, [closed; 2]),
+            Some([first, second]) if first == second => connected.recent.insert(call, [first, closed]),
+            Some(_) => None,
+        };
+    }
+
     /// Starts asking the other members about this node's calls, if the owner of any is undecided and this node has a
     /// lease.
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
@@ -415,14 +429,29 @@ mod tests {
         assert_eq!(TakeoverStatus::of(&[Some(Ended), None]), TakeoverStatus::Undecided);
     }
 
+    fn bye(call_id: &str) -> Bytes {
+        Bytes::from(format!(
+            "BYE sip:b@192.0.2.2 SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
+                 To: <sip:b@h>;tag=2\r\nCall-ID: {call_id}\r\nCSeq: 2 BYE\r\nContent-Length: 0\r\n\r\n"
+        ))
+    }
+
+    #[test]
+    fn no_second_bye_goes_to_a_party_that_hung_up_during_the_takeover() {
+        let (reclaim, call) = (Reclaim::default(), CallId::of_bits(1));
+        let due = || {
+            let status = reclaim.connected.lock().get(call).map_or(TakeoverStatus::Over, TakeoverStatus::Connected);
+            ["caller", "callee"].map(|party| is_due(&bye(party), status))
+        };
+        reclaim.note_hangup(call, bye("caller"));
+        assert_eq!(due(), [false, true]);
+        reclaim.note_hangup(call, bye("callee"));
+        reclaim.note_hangup(call, bye("caller"));
+        assert_eq!(due(), [false, false]);
+    }
+
     #[test]
     fn a_bye_goes_only_to_a_leg_that_the_new_owner_does_not_have() {
-        let bye = |call_id: &str| {
-            Bytes::from(format!(
-                "BYE sip:b@192.0.2.2 SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
-                 To: <sip:b@h>;tag=2\r\nCall-ID: {call_id}\r\nCSeq: 2 BYE\r\nContent-Length: 0\r\n\r\n"
-            ))
-        };
         let called_again = TakeoverStatus::Connected(["caller", "second callee"].map(leg));
         assert!(!is_due(&bye("caller"), called_again) && is_due(&bye("first"), called_again));
         assert!(is_due(&bye("caller"), TakeoverStatus::Over) && !is_due(&bye("first"), TakeoverStatus::Taken));
