@@ -28,8 +28,12 @@ const USUAL: &str = "info";
 /// Maximum log levels of libraries, unless they are named explicitly. ractor opens an unused span around every actor
 /// poll. openraft reports an unreachable peer several times per second, which the mesh logs once. stun_types and
 /// rtc_dtls warn about any packet from unknown senders. rskafka logs every connection attempt, and the sink reports
-/// the failure itself.
-const LIBRARIES: [(&str, LevelFilter); 6] = [
+/// the failure itself. The gRPC stack logs every frame at DEBUG.
+const LIBRARIES: [(&str, LevelFilter); 10] = [
+    ("h2", LevelFilter::WARN),
+    ("hyper", LevelFilter::WARN),
+    ("tonic", LevelFilter::WARN),
+    ("tower", LevelFilter::WARN),
     ("ractor", LevelFilter::WARN),
     ("hickory_resolver", LevelFilter::WARN),
     ("openraft", LevelFilter::ERROR),
@@ -111,6 +115,7 @@ mod tests {
         for wanted in ["info", "debug", "debug,switch=trace"] {
             assert!(is_logged(wanted, "switch::node", tracing::Level::INFO), "{wanted}");
             assert!(!is_logged(wanted, "openraft::core", tracing::Level::WARN), "{wanted}");
+            assert!(!is_logged(wanted, "h2::codec", tracing::Level::DEBUG), "{wanted}");
             assert!(is_logged(wanted, "ractor", tracing::Level::WARN), "{wanted}");
         }
         assert!(is_logged("info,openraft=debug", "openraft::core", tracing::Level::DEBUG));
