@@ -126,7 +126,7 @@ fn a_node_with_an_unread_log_carries_calls_and_counts_the_lost_lines() {
     let program = lab.write("tandem-unread", &script);
     std::fs::set_permissions(&program, Permissions::from_mode(0o755)).expect("it is ours");
     cluster.install(UNREAD, Some(&program));
-    cluster.set_variable(UNREAD, "TANDEM_LOG", "trace");
+    cluster.set_variable(UNREAD, "TANDEM_LOG", "trace,h2=trace");
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
 

@@ -127,7 +127,7 @@ fn built_clone(lab: &Lab) -> PathBuf {
     }
     let cargo = lab.path("cargo");
     let built = "mkdir -p target/debug && ln -s \"$(command -v tandem)\" target/debug/tandem";
-    let script = format!("#!/bin/sh\n[ \"$*\" = 'build' ] && {built}\n");
+    let script = format!("#!/bin/sh\n[ \"$1\" = build ] && {built}\n");
     fs::write(&cargo, script).expect("the lab's folder is writable");
     fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).expect("it is ours");
     clone
