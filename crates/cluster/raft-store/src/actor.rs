@@ -1,10 +1,11 @@
 //! The actor in front of Raft: starts and stops it, recovers it after a failed write, and submits proposals batch by
 //! batch. Blocking work runs on a blocking thread, so it never delays a call.
 
+use crate::blocking::blocking;
 use crate::command::RequestId;
 use crate::renewal::Renewal;
 use crate::replica::Replica;
-use crate::shared::{Message, Queued, Request, Shared, blocking};
+use crate::shared::{Message, Queued, Request, Shared};
 use crate::stall_detector::StallDetector;
 use crate::sweep::Sweep;
 use crate::{identity, leader};

@@ -2,11 +2,12 @@
 
 use crate::Error;
 use crate::ask::Ask;
+use crate::blocking::blocking;
 use crate::command::RequestId;
 use crate::envelope::{self, EncodedRequest, Envelope};
 use crate::outcome::{Answer, Outcome, Reply};
 use crate::raft::{read_frame, write_frame};
-use crate::shared::{Shared, blocking};
+use crate::shared::Shared;
 use crate::{IdempotencyKey, RaftCall, leader};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

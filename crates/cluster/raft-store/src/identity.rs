@@ -1,7 +1,8 @@
 //! The identity of a data directory: written once and checked on every use.
 
 use crate::ask::Ask;
-use crate::shared::{Shared, blocking};
+use crate::blocking::blocking;
+use crate::shared::Shared;
 use crate::store::{self, Batch, Engine, Family};
 use crate::{Error, Identity, client, raft};
 use placement::{Cluster, ClusterChange, Member, NodeId, Outcome};

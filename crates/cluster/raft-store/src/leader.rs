@@ -2,6 +2,7 @@
 
 use crate::Error;
 use crate::ask::Ask;
+use crate::blocking::blocking;
 use crate::command::{Command, Made, RequestId};
 use crate::compatibility::{
     all_can_apply, all_keep_incidents, all_keep_logins, all_keep_tokens, may_join_with, may_join_with_blocks,
@@ -12,7 +13,7 @@ use crate::outcome::{Outcome, Reply};
 use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
 use crate::plan::{NewRevision, Plan, Planned, plan};
 use crate::raft::Running;
-use crate::shared::{Answered, Message, Queued, Request, Shared, blocking};
+use crate::shared::{Answered, Message, Queued, Request, Shared};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};

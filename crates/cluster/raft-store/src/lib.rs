@@ -8,6 +8,7 @@
 mod actor;
 mod ask;
 pub mod backup;
+mod blocking;
 mod client;
 mod command;
 mod compatibility;

@@ -4,8 +4,9 @@
 //! acknowledged may be lost with its log, so it does not vote until it has caught up. Its identity and vote are kept.
 
 use crate::ask::Ask;
+use crate::blocking::blocking;
 use crate::replica::{RENEWING_KEY, Replica};
-use crate::shared::{Shared, blocking};
+use crate::shared::Shared;
 use crate::store::{self, Batch, Engine, Family, HEAD_KEY, Head};
 use crate::{Error, backup, client, raft};
 use std::fs::File;

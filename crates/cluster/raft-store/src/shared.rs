@@ -2,10 +2,10 @@
 
 use crate::Error;
 use crate::ask::Ask;
+use crate::blocking::blocking;
 use crate::command::RequestId;
 use crate::envelope::Parts;
 use crate::outcome::Reply;
-use crate::priority::LowPriority;
 use crate::raft::{Core, Running};
 use crate::replica::Replica;
 use crate::{Identity, Leadership, Options, Transport, raft_types};
@@ -193,33 +193,4 @@ impl Shared {
             self.core.leadership.send_modify(|leadership| (leadership.leader, leadership.me) = (None, false));
         }
     }
-}
-
-/// Runs a job at low priority on a blocking thread, or inline for in-memory storage. A panic becomes an error of that
-/// job only.
-pub(crate) async fn blocking<T: Send + 'static>(
-    replica: &Replica,
-    job: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
-    let has_thread = replica.engine.blocks();
-    blocking_urgent(replica, move || {
-        let _low = has_thread.then(LowPriority::begin);
-        job()
-    })
-    .await
-}
-
-/// [`blocking`] at normal priority.
-pub(crate) async fn blocking_urgent<T: Send + 'static>(
-    replica: &Replica,
-    job: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
-    if !replica.engine.blocks() {
-        return job();
-    }
-    // With the job's type erased, tokio's task code is compiled once rather than for every caller.
-    let (send, result) = tokio::sync::oneshot::channel();
-    let job: Box<dyn FnOnce() + Send> = Box::new(move || drop(send.send(job())));
-    tokio::task::spawn_blocking(job).await.map_err(|stopped| Error::Fault(stopped.to_string()))?;
-    result.await.map_err(|stopped| Error::Fault(stopped.to_string()))?
 }

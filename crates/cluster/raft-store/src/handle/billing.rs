@@ -2,7 +2,7 @@
 
 use super::Handle;
 use crate::Error;
-use crate::shared::blocking;
+use crate::blocking::blocking;
 use ledger::BillingRecord;
 use std::sync::Arc;
 

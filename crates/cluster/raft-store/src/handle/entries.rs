@@ -1,8 +1,8 @@
 //! The handle's operations on monthly fees and ledger entries.
 
 use super::Handle;
+use crate::blocking::blocking;
 use crate::replica::entries::keep_newest;
-use crate::shared::blocking;
 use crate::{Error, limits};
 use ledger::credit::{Calendar, Day};
 use ledger::{Change, LedgerEntry, Payment, Position, Renewal, Subscriptions};

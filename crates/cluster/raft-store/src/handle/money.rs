@@ -3,8 +3,8 @@
 use super::Handle;
 use crate::ask::Ask;
 use crate::backup::Statement;
+use crate::blocking::blocking;
 use crate::compatibility::{all_can_apply, all_keep_the_ledger};
-use crate::shared::blocking;
 use crate::{Error, client};
 use ledger::credit::{Books, Entry};
 use ledger::{Change, Ledger, Outcome, Payment};

@@ -3,9 +3,9 @@
 use super::Handle;
 use crate::Revision;
 use crate::Signature;
+use crate::blocking::blocking;
 use crate::proposal::{Applied, Proposal};
 use crate::replica::Replica;
-use crate::shared::blocking;
 use crate::{Error, limits, overtaken};
 use routing::View;
 use schema::Change;

@@ -2,10 +2,10 @@
 
 use super::{Entry, Id, Members, Types};
 use crate::Error;
+use crate::blocking::{blocking, blocking_urgent};
 use crate::outcome::Answer;
 use crate::priority::LowPriority;
 use crate::replica::{Load, Received, Replica};
-use crate::shared::{blocking, blocking_urgent};
 use futures_util::{Stream, StreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::{EntryResponder, RaftStateMachine};
