@@ -7,12 +7,12 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use std::collections::BTreeSet;
 
-const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../proto");
 const RELEASED: &str = include_str!("../../../../../proto/tandem/v1/released.txt");
 
 #[test]
 fn nothing_that_was_released_has_changed() {
-    let files = protox::compile(["tandem/v1/mesh.proto"], [PROTO]).expect("it compiles");
+    let files = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+    let files: prost_types::FileDescriptorSet = prost::Message::decode(&files[..]).expect("valid descriptors");
     let now: BTreeSet<String> = files.file.iter().flat_map(lines).collect();
     let released: BTreeSet<String> = RELEASED.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
     let lost: Vec<_> = released.difference(&now).collect();
