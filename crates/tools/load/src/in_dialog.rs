@@ -31,8 +31,11 @@ pub(crate) fn on_request(
     // If we respond late, the new owner also retransmits its re-INVITE through the socket of the previous one.
     let is_retransmission = method == "INVITE" && is_repeated(call, message);
     // A node that takes over uses higher CSeq numbers than all before, even if the call returns to an earlier node.
-    let comes_back = method == "INVITE" && message.cseq > call.heard_cseq;
-    if method != "ACK" && call.left.contains(&source.ip()) && !comes_back && !is_retransmission {
+    // That node is the owner again whether or not we accept its re-INVITE.
+    if method == "INVITE" && message.cseq > call.heard_cseq {
+        call.left.retain(|left| *left != source.ip());
+    }
+    if method != "ACK" && call.left.contains(&source.ip()) && !is_retransmission {
         cx.tally.stale += 1;
         cx.tally.log(cx.options, message.call_id, |log| log.problems.push(format!("{method} from a former owner")));
     }

@@ -53,6 +53,18 @@ fn retransmission_through_the_former_owner_is_not_stale_but_its_own_request_is()
 }
 
 #[test]
+fn a_former_owner_that_takes_over_an_ended_call_is_its_owner_again() {
+    calling(|call, cx| {
+        respond(call, cx, 200, "kept");
+        reinvite(call, cx, "kept", 2, 2);
+        assert_eq!(call.left[..], [host(1).ip()]);
+        call.state = crate::call::State::Ended;
+        reinvite(call, cx, "kept", 3, 1);
+        assert!(call.left.is_empty(), "its BYE would count as stale");
+    });
+}
+
+#[test]
 fn a_482_fails_only_a_call_that_has_not_failed_over() {
     calling(|call, cx| {
         respond(call, cx, 482, "loop");
