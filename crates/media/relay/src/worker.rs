@@ -92,7 +92,7 @@ impl Worker {
             if now.since(std::mem::replace(&mut last_round, now)) > STALL && self.handle.shared.lease.has_ended() {
                 self.skip_backlog(now, &mut buffer);
             }
-            // Commands first, so that a packet sent after an update was queued sees that update.
+            // Commands first, so that they apply to the packets of this round. One queued later waits for the next.
             if ready.tokens().any(|token| token == Token::WAKEUP) {
                 self.shard().queue.wakeup.clear();
                 self.handle_commands(now);

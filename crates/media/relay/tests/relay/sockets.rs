@@ -383,13 +383,17 @@ fn the_rtcp_port_is_closed_while_rtcp_is_multiplexed() {
     let set_mux = |rtcp_mux| {
         let update = Update { rtcp_mux, ..Update::new(0, Side::A, call.parties[0].local_addr().ok()) };
         relay.handle().update(call.id, update).expect("queued");
-        // The worker handles a command before any later packet.
-        call.send_media(Side::A, &rtp(1, b"audio"));
     };
     assert!(!is_free());
     set_mux(true);
-    assert!(is_free());
+    until("the port is closed", is_free);
+    call.send_media(Side::A, &rtp(1, b"audio"));
     set_mux(false);
-    party().send_to(b"not RTCP", (call.local[0].ip(), call.local[0].port() + 1)).expect("sent");
-    until("the port is read again", || relay.handle().gauges().dropped(Reason::Malformed) == 1);
+    // Probe with datagrams, because binding the port could take it from the worker.
+    let probe = party();
+    until("the port is read again", || {
+        probe.send_to(b"not RTCP", (call.local[0].ip(), call.local[0].port() + 1)).expect("sent");
+        relay.handle().gauges().dropped(Reason::Malformed) > 0
+    });
+    call.send_media(Side::A, &rtp(2, b"audio"));
 }
