@@ -150,6 +150,16 @@ impl Document {
         source.append_to(found);
     }
 
+    /// A document of rows that come from no file, and that names the tables `kinds`. Its warnings have no locations.
+    #[must_use]
+    pub fn of_rows(rows: Vec<Row>, kinds: BTreeSet<Kind>) -> Self {
+        let mut document = Self { kinds, ..Self::default() };
+        let nowhere = SourceLine { file: Path::new("").into(), line: 0 };
+        rows.into_iter().for_each(|row| document.rows.add(row, nowhere.clone(), Vec::new()));
+        document.rows.settle();
+        document
+    }
+
     /// The rows that the document lists, in key order.
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
         self.rows.iter()
@@ -174,7 +184,7 @@ impl Document {
 
     /// The location of a row's field, or of the row itself if the field is not written.
     pub(crate) fn place(&self, key: &RowKey, field: &str) -> Option<SourceLine> {
-        self.rows.place(key, field)
+        self.rows.place(key, field).filter(|place| place.line > 0)
     }
 
     fn read_tables(&mut self, source: &Source, tables: &DeTable<'_>) {

@@ -20,6 +20,7 @@ mod export;
 pub mod hours;
 pub mod import_options;
 pub mod notation;
+pub mod phone;
 pub mod qualifier;
 pub mod resource;
 pub mod revision;

@@ -1,6 +1,5 @@
 //! Reads single TOML values: type and range checks, and their error messages.
 
-use crate::country::may_be_block;
 use crate::digits::{BadDigits, Prefix};
 use crate::rows::{Currency, Destination, Name, check_words, is_name, split_host_port};
 use rust_decimal::Decimal;
@@ -139,6 +138,9 @@ pub(super) fn currency(value: &Value<'_>) -> Read<Currency> {
 pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
     let text = text(value)?;
     let bare: String = text.split_whitespace().collect();
+    if let Some(number) = bare.strip_prefix("number:").and_then(crate::phone::read) {
+        return Ok(Destination::Number(number));
+    }
     match bare.parse() {
         Ok(destination) => Ok(destination),
         Err(_) if is_name(&bare) => {
@@ -155,13 +157,11 @@ pub(super) fn e164(value: &Value<'_>) -> Read<crate::digits::E164> {
         return problem(value, "the value is a list, but a row has only one number", "write a row for each");
     }
     let text = text(value)?;
-    // Strip the usual separators, but not brackets, which may hold a 0 that is not part of the number.
-    let bare = text.replace([' ', '-', '.', '\u{a0}'], "");
-    if let Ok(number) = bare.parse() {
-        if may_be_block(text, number) {
-            return problem(value, format!("{text:?} may be a block of numbers"), "write a row for each, in full");
-        }
+    if let Some(number) = crate::phone::read(text) {
         return Ok(number);
+    }
+    if crate::phone::without_separators(text).parse::<crate::digits::E164>().is_ok() {
+        return problem(value, format!("{text:?} may be a block of numbers"), "write a row for each, in full");
     }
     text.parse().or_else(|error: BadDigits| {
         problem(

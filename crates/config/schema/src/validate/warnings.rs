@@ -7,13 +7,10 @@ use crate::country::has_usual_length;
 use crate::digits::Prefix;
 use crate::document::{Document, nearest};
 use crate::row::{Row, RowKey};
-use crate::rows::{
-    Account, Billing, Cidr, Currency, Exchange, Ingress, Name, Number, Screen, Srtp, Transport, Trunk, User,
-};
+use crate::rows::{Account, Billing, Cidr, Currency, Exchange, Ingress, Number, Screen, Srtp, Transport, Trunk, User};
 use crate::tables::Tables;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// Maximum number of DIDs whose length is checked.
@@ -40,8 +37,6 @@ struct WarningKind {
 struct WarningKinds<'t> {
     after: &'t Tables,
     document: &'t Document,
-    /// Accounts with SIP users or trunks that place calls.
-    callers: BTreeSet<&'t Name>,
     found: Vec<WarningKind>,
 }
 
@@ -49,7 +44,7 @@ impl Tables {
     /// Returns the warnings for a document, one line per kind. `self` must already include the document.
     #[must_use]
     pub fn doubts(&self, document: &Document) -> Vec<String> {
-        let mut doubts = WarningKinds { after: self, document, callers: self.callers(), found: Vec::new() };
+        let mut doubts = WarningKinds { after: self, document, found: Vec::new() };
         let mut numbers = 0;
         for row in document.rows() {
             match row {
@@ -77,12 +72,6 @@ impl Tables {
         };
         doubts.found.into_iter().map(describe).collect()
     }
-
-    fn callers(&self) -> BTreeSet<&Name> {
-        let lines = self.users().values().filter_map(|line| line.account.as_ref());
-        let trunks = self.trunks().values().filter(|trunk| trunk.ingress.is_some());
-        lines.chain(trunks.filter_map(|trunk| trunk.account.as_ref())).collect()
-    }
 }
 
 impl WarningKinds<'_> {
@@ -101,7 +90,8 @@ impl WarningKinds<'_> {
         let is_held = row.billing == Billing::Prepaid || row.credit_limit.is_some() || row.daily_spend_limit.is_some();
         let of_trunks = || self.after.trunks().find(crate::tables::Term::Account(&row.name));
         let is_priced = || row.sell_deck.is_some() || of_trunks().any(|trunk| trunk.sell_deck().is_some());
-        if !is_held && self.callers.contains(&row.name) && is_priced() {
+        let has_users = self.after.users().find(crate::tables::Term::Account(&row.name)).next().is_some();
+        if !is_held && (has_users || of_trunks().any(|trunk| trunk.ingress.is_some())) && is_priced() {
             self.doubt("no limit", &key, "sell_deck", || {
                 "a stolen password or a compromised PBX could run up unlimited charges; set `daily_spend_limit` above its spend on a busy day".to_owned()
             });
