@@ -4,18 +4,29 @@
 //! [`Strategy`]. After more than [`INTENSITY`] restarts within [`WINDOW`], the supervisor itself fails and escalates to
 //! its own supervisor. The root supervisor ends the process, which systemd restarts.
 //!
+//! A [`Service`] is a loop beside the call path. It is restarted with backoff and never escalates. A node's [`Tree`]
+//! holds its services and its root supervisor.
+//!
 //! A [`Task`] is a background loop owned by an actor, and [`tasked`] creates an actor that only runs one. An [`ActorHandle`] is
 //! a handle to an actor that may be restarted.
 
 mod actor_handle;
+mod backlog;
 mod now;
+mod service;
 mod spawn;
+mod status;
 mod task;
+mod tree;
 
 pub use actor_handle::ActorHandle;
+pub use backlog::Backlog;
 pub use now::{now, see_clocks_through, until_tick};
-pub use spawn::spawn;
+pub use service::{Service, Shutdown, Sleeper, State};
+pub use spawn::{blocking, spawn};
+pub use status::{Activity, Inspect, Status};
 pub use task::{Task, Work, tasked};
+pub use tree::{Group, Tree};
 
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
 use std::collections::VecDeque;
@@ -29,6 +40,11 @@ pub const INTENSITY: usize = 3;
 pub const WINDOW: Duration = Duration::from_secs(60);
 /// How long a child may take to stop before it is killed.
 const STOP: Duration = Duration::from_secs(5);
+
+/// An actor's series of `tandem_actor_restarts_total`.
+pub fn restarts(actor: &str) -> metrics::Counter {
+    metrics::counter!("tandem_actor_restarts_total", "actor" => actor.to_owned())
+}
 
 /// What is restarted when a child fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,6 +61,7 @@ type Starting = Pin<Box<dyn Future<Output = Result<ActorCell, ActorProcessingErr
 pub struct Child {
     name: &'static str,
     start: Box<dyn Fn(ActorCell) -> Starting + Send + Sync>,
+    restarts: u64,
 }
 
 impl Child {
@@ -59,7 +76,7 @@ impl Child {
             let starting = start(supervisor);
             Box::pin(async move { starting.await.map_err(Into::into) })
         };
-        Self { name, start: Box::new(start) }
+        Self { name, start: Box::new(start), restarts: 0 }
     }
 }
 
@@ -83,18 +100,15 @@ pub struct Supervision {
     restarts: VecDeque<Instant>,
 }
 
-/// The supervisor's message type. It has no values, because a supervisor takes no messages.
-pub enum Never {}
-
 impl Actor for Supervisor {
-    type Msg = Never;
+    type Msg = Inspect;
     type State = Supervision;
     type Arguments = Plan;
 
-    async fn pre_start(&self, myself: ActorRef<Never>, plan: Plan) -> Result<Supervision, ActorProcessingErr> {
+    async fn pre_start(&self, myself: ActorRef<Inspect>, plan: Plan) -> Result<Supervision, ActorProcessingErr> {
         for child in &plan.children {
             // Export 0 from the start, because Prometheus does not see the first increase of a new series.
-            metrics::counter!("tandem_actor_restarts_total", "actor" => child.name).increment(0);
+            restarts(child.name).increment(0);
         }
         let mut state = Supervision { running: Vec::new(), restarts: VecDeque::new(), plan };
         state.running.resize(state.plan.children.len(), None);
@@ -107,9 +121,29 @@ impl Actor for Supervisor {
         Ok(state)
     }
 
+    async fn handle(
+        &self,
+        _: ActorRef<Inspect>,
+        inspect: Inspect,
+        state: &mut Supervision,
+    ) -> Result<(), ActorProcessingErr> {
+        let mut status = Status::new(state.plan.name, Activity::Running);
+        let children = state.plan.children.iter().zip(&state.running);
+        let children: Vec<_> =
+            children.filter_map(|(child, cell)| Some((child.name, child.restarts, cell.clone()?))).collect();
+        // In a task, so that waiting for a child never delays a restart.
+        spawn(async move {
+            for (name, restarts, cell) in children {
+                status.add_child(Status { restarts, ..Status::of(name, &cell).await });
+            }
+            inspect.reply(status);
+        });
+        Ok(())
+    }
+
     async fn handle_supervisor_evt(
         &self,
-        myself: ActorRef<Never>,
+        myself: ActorRef<Inspect>,
         event: SupervisionEvent,
         state: &mut Supervision,
     ) -> Result<(), ActorProcessingErr> {
@@ -122,7 +156,8 @@ impl Actor for Supervisor {
         let Some(index) = state.index_of(who) else { return Ok(()) };
         let name = state.plan.children[index].name;
         tracing::error!(actor = name, supervisor = state.plan.name, reason = %why, "supervisor: an actor exited unexpectedly; restarting it");
-        metrics::counter!("tandem_actor_restarts_total", "actor" => name).increment(1);
+        restarts(name).increment(1);
+        state.plan.children[index].restarts += 1;
         state.running[index] = None;
         if state.too_many_restarts() {
             return Err(format!("{}: {name} keeps failing", state.plan.name).into());
@@ -130,14 +165,14 @@ impl Actor for Supervisor {
         state.restart(index, &myself).await
     }
 
-    async fn post_stop(&self, _: ActorRef<Never>, state: &mut Supervision) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<Inspect>, state: &mut Supervision) -> Result<(), ActorProcessingErr> {
         state.stop_from(0).await;
         Ok(())
     }
 }
 
 impl Supervision {
-    async fn start(&mut self, index: usize, myself: &ActorRef<Never>) -> Result<(), ActorProcessingErr> {
+    async fn start(&mut self, index: usize, myself: &ActorRef<Inspect>) -> Result<(), ActorProcessingErr> {
         let child = &self.plan.children[index];
         let cell = (child.start)(myself.get_cell()).await?;
         self.running[index] = Some(cell);
@@ -157,7 +192,7 @@ impl Supervision {
         self.restarts.len() > INTENSITY
     }
 
-    async fn restart(&mut self, index: usize, myself: &ActorRef<Never>) -> Result<(), ActorProcessingErr> {
+    async fn restart(&mut self, index: usize, myself: &ActorRef<Inspect>) -> Result<(), ActorProcessingErr> {
         let last = match self.plan.strategy {
             Strategy::OneForOne => index,
             Strategy::RestForOne => {
@@ -211,7 +246,7 @@ mod tests {
 
     async fn tree(
         strategy: Strategy,
-    ) -> (ActorRef<Never>, mpsc::Receiver<(&'static str, ActorRef<Fail>)>, Arc<AtomicUsize>) {
+    ) -> (ActorRef<Inspect>, mpsc::Receiver<(&'static str, ActorRef<Fail>)>, Arc<AtomicUsize>) {
         let (starts, started) = mpsc::channel(64);
         let count = Arc::new(AtomicUsize::new(0));
         let child = |name: &'static str| {
@@ -247,6 +282,9 @@ mod tests {
         assert_eq!(next(&mut started).await.0, "b");
         assert_eq!(next(&mut started).await.0, "c");
         assert_eq!(cells[0].get_status(), ActorStatus::Running);
+        let status = Status::of("test", &supervisor.get_cell()).await;
+        let restarts: Vec<_> = status.children.iter().map(|child| (child.name.as_str(), child.restarts)).collect();
+        assert_eq!(restarts, [("a", 0), ("b", 1), ("c", 0)]);
         supervisor.stop_and_wait(None, None).await.expect("stops");
     }
 

@@ -61,7 +61,7 @@ use crate::core::Core;
 use ractor::{Actor, ActorCell, ActorRef};
 use raft_store::Transport;
 use std::sync::Arc;
-use supervise::{Child, Never, Plan, Strategy, Supervisor, tasked};
+use supervise::{Child, Inspect, Plan, Strategy, Supervisor, tasked};
 
 /// The mesh before it runs. The tables are opened with its transport, and it is then spawned with the tables.
 pub struct Mesh {
@@ -137,7 +137,7 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::spawn`].
-    pub async fn spawn_alone(&self) -> Result<ActorRef<Never>, ractor::SpawnErr> {
+    pub async fn spawn_alone(&self) -> Result<ActorRef<Inspect>, ractor::SpawnErr> {
         Actor::spawn(None, Supervisor, self.plan()).await.map(|(actor, _)| actor)
     }
 

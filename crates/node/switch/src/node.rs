@@ -114,7 +114,7 @@ impl Default for Environment {
 /// A running node.
 pub struct Node {
     parts: Arc<Parts>,
-    root: ActorRef<crate::supervise::Never>,
+    root: ActorRef<crate::supervise::Inspect>,
     ended: JoinHandle<()>,
     /// Background tasks outside the supervision tree: undraining after a restart, and draining while CDRs cannot be
     /// stored or the uplink is lost.

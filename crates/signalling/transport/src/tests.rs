@@ -8,7 +8,7 @@ mod web;
 use super::*;
 use ractor::ActorRef;
 use std::time::Duration;
-use supervise::{Never, Supervisor};
+use supervise::{Inspect, Supervisor};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::mpsc;
@@ -42,7 +42,7 @@ struct Bench {
     transports: Arc<Transports>,
     received: mpsc::UnboundedReceiver<(Bytes, Flow)>,
     unreachable: mpsc::UnboundedReceiver<Sender>,
-    root: ActorRef<Never>,
+    root: ActorRef<Inspect>,
 }
 
 impl Bench {

@@ -9,7 +9,7 @@ use raft_store::Storage;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use supervise::{Child, Never, Plan, Strategy, Supervisor};
+use supervise::{Child, Inspect, Plan, Strategy, Supervisor};
 
 /// The timeout for any step, in virtual time.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
@@ -28,7 +28,7 @@ pub(crate) struct Node {
     pub(crate) socket: Socket,
     pub(crate) clock: Clock,
     pub(crate) address: String,
-    root: ActorRef<Never>,
+    root: ActorRef<Inspect>,
 }
 
 /// Stores one-way messages, answers a request with its body reversed, and rejects an empty one. Checkpoint requests are

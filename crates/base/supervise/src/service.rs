@@ -1,0 +1,243 @@
+//! Services: loops beside the call path that are restarted after a panic, with backoff and without limit.
+//!
+//! A service's failure never escalates, because no service is worth the calls that a restart of the node would end.
+
+use crate::status::{Activity, Inspect, Status};
+use crate::task::Task;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use std::pin::Pin;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
+use tokio::time::{Instant, timeout};
+
+/// The delay before the first restart. It doubles with each further panic.
+const FIRST_DELAY: Duration = Duration::from_millis(100);
+/// The longest delay before a restart.
+const LONGEST_DELAY: Duration = Duration::from_secs(10);
+/// A run that has lasted this long resets the delay.
+const STABLE: Duration = Duration::from_secs(60);
+
+/// A service's state. The next run gets it as a panic has left it.
+pub type State<S> = OwnedMutexGuard<S>;
+
+type Body = dyn Fn(Shutdown) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
+
+/// The declaration of a service, for [`crate::Tree::start`]. A service that returns has finished, and is not restarted.
+#[must_use = "a service runs only once it is started in a tree"]
+pub struct Service {
+    name: String,
+    body: Arc<Body>,
+    grace: Duration,
+    queued: Option<Box<dyn Fn() -> u64 + Send + Sync>>,
+}
+
+impl Service {
+    /// A task that is cancelled at shutdown.
+    pub fn new<S, R>(name: &str, state: S, run: fn(State<S>) -> R) -> Self
+    where
+        S: Send + 'static,
+        R: Future<Output = ()> + Send + 'static,
+    {
+        Self::graceful(name, Duration::ZERO, state, move |state, shutdown| async move {
+            tokio::select! {
+                biased;
+                () = shutdown.requested() => {}
+                () = run(state) => {}
+            }
+        })
+    }
+
+    /// A task that ends by itself at shutdown, and is cancelled if that takes longer than `grace`.
+    pub fn graceful<S, F, R>(name: &str, grace: Duration, state: S, run: F) -> Self
+    where
+        S: Send + 'static,
+        F: FnOnce(State<S>, Shutdown) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = ()> + Send + 'static,
+    {
+        let state = Arc::new(Mutex::new(state));
+        let body: Arc<Body> = Arc::new(move |shutdown| {
+            let (state, run) = (Arc::clone(&state), run.clone());
+            Box::pin(async move {
+                let state = state.lock_owned().await;
+                run(state, shutdown).await;
+            })
+        });
+        Self { name: name.to_owned(), body, grace, queued: None }
+    }
+
+    /// Blocking work on its own thread; the closure's captures are its state. Shutdown waits for at most `grace`.
+    pub fn thread(name: &str, grace: Duration, run: impl FnMut(&Sleeper) + Send + 'static) -> Self {
+        Self::graceful(name, grace, Thread { name: name.to_owned(), run: Box::new(run) }, run_thread)
+    }
+
+    /// A thread that calls `round` again after each pause that it returns. Shutdown does not wait for a round.
+    pub fn repeating(name: &str, mut round: impl FnMut() -> Duration + Send + 'static) -> Self {
+        Self::thread(name, Duration::ZERO, move |sleeper| while sleeper.sleep(round()) {})
+    }
+
+    /// Reports the length of the service's input queue in [`Status::queued`]. `length` must not block.
+    pub fn with_queue(self, length: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { queued: Some(Box::new(length)), ..self }
+    }
+}
+
+/// Makes a run panic. The channel that carries it is closed to request a shutdown.
+struct InjectedPanic;
+
+/// The shutdown signal of a [graceful](Service::graceful) service.
+pub struct Shutdown(oneshot::Receiver<InjectedPanic>);
+
+impl Shutdown {
+    /// Completes when the service must end.
+    ///
+    /// # Panics
+    /// After [`crate::Tree::inject_panics`].
+    pub async fn requested(self) {
+        assert!(self.0.await.is_err(), "injected panic");
+    }
+}
+
+/// The interruptible sleep of a service's [thread](Service::thread).
+pub struct Sleeper(mpsc::Receiver<InjectedPanic>);
+
+impl Sleeper {
+    /// Sleeps for `pause` and returns `true`, or returns `false` as soon as the service must end.
+    ///
+    /// # Panics
+    /// After [`crate::Tree::inject_panics`].
+    #[must_use]
+    pub fn sleep(&self, pause: Duration) -> bool {
+        match self.0.recv_timeout(pause) {
+            Ok(InjectedPanic) => panic!("injected panic"),
+            Err(error) => error == mpsc::RecvTimeoutError::Timeout,
+        }
+    }
+}
+
+struct Thread {
+    name: String,
+    run: Box<dyn FnMut(&Sleeper) + Send>,
+}
+
+async fn run_thread(mut thread: State<Thread>, shutdown: Shutdown) {
+    let ((interrupt, interrupted), (done, ended)) = (mpsc::sync_channel(1), oneshot::channel());
+    let started = std::thread::Builder::new().name(thread.name.clone()).spawn(move || {
+        (thread.run)(&Sleeper(interrupted));
+        let _ = done.send(());
+    });
+    started.expect("failed to start the thread of a service");
+    let forward = async move {
+        if let Ok(panic) = shutdown.0.await {
+            let _ = interrupt.try_send(panic);
+        }
+        drop(interrupt);
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        () = forward => {}
+        ended = ended => if ended.is_err() {
+            // Unlike `panic!`, this does not log the thread's panic a second time.
+            std::panic::resume_unwind(Box::new(()));
+        }
+    }
+}
+
+/// The actor that owns one service and restarts it.
+pub(crate) struct ServiceActor;
+
+pub(crate) enum Message {
+    Ended { has_panicked: bool },
+    Restart,
+    InjectPanic,
+    Inspect(Inspect),
+}
+
+pub(crate) struct Supervised {
+    service: Service,
+    run: Run,
+    activity: Activity,
+    delay: Duration,
+    restarts: u64,
+}
+
+/// One run of a service's body.
+struct Run {
+    task: Task,
+    signal: Option<oneshot::Sender<InjectedPanic>>,
+    began: Instant,
+}
+
+impl Run {
+    fn start(service: &Service, actor: ActorRef<Message>) -> Self {
+        let (signal, shutdown) = oneshot::channel();
+        let body = (service.body)(Shutdown(shutdown));
+        let body = async move {
+            body.await;
+            String::new()
+        };
+        // A task also ends when the runtime shuts down, which is no failure.
+        let ended = move |_| drop(actor.cast(Message::Ended { has_panicked: std::thread::panicking() }));
+        Self { task: Task::spawn(body, ended), signal: Some(signal), began: Instant::now() }
+    }
+}
+
+impl Supervised {
+    fn schedule_restart(&mut self, myself: &ActorRef<Message>) {
+        let doubled = (self.delay * 2).clamp(FIRST_DELAY, LONGEST_DELAY);
+        self.delay = if self.run.began.elapsed() >= STABLE { FIRST_DELAY } else { doubled };
+        (self.activity, self.restarts) = (Activity::Restarting, self.restarts + 1);
+        let actor = self.service.name.as_str();
+        tracing::error!(actor, delay = ?self.delay, "supervisor: a service panicked; restarting it");
+        crate::restarts(actor).increment(1);
+        myself.send_after(self.delay, || Message::Restart);
+    }
+
+    fn status(&self) -> Status {
+        let queued = self.service.queued.as_ref().map(|length| length());
+        Status { restarts: self.restarts, queued, ..Status::new(&self.service.name, self.activity) }
+    }
+}
+
+impl Actor for ServiceActor {
+    type Msg = Message;
+    type State = Supervised;
+    type Arguments = Service;
+
+    async fn pre_start(&self, myself: ActorRef<Message>, service: Service) -> Result<Supervised, ActorProcessingErr> {
+        crate::restarts(&service.name).increment(0);
+        let run = Run::start(&service, myself);
+        Ok(Supervised { service, run, activity: Activity::Running, delay: Duration::ZERO, restarts: 0 })
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Message>,
+        message: Message,
+        state: &mut Supervised,
+    ) -> Result<(), ActorProcessingErr> {
+        match message {
+            Message::Ended { has_panicked: true } => state.schedule_restart(&myself),
+            Message::Ended { has_panicked: false } => state.activity = Activity::Finished,
+            Message::Restart => (state.run, state.activity) = (Run::start(&state.service, myself), Activity::Running),
+            Message::InjectPanic => _ = state.run.signal.take().map(|signal| signal.send(InjectedPanic)),
+            Message::Inspect(inspect) => inspect.reply(state.status()),
+        }
+        Ok(())
+    }
+
+    async fn post_stop(&self, myself: ActorRef<Message>, state: &mut Supervised) -> Result<(), ActorProcessingErr> {
+        let grace = state.service.grace;
+        if !grace.is_zero() {
+            // A service that waits for its restart may still have work to deliver.
+            if state.activity == Activity::Restarting {
+                state.run = Run::start(&state.service, myself);
+            }
+            state.run.signal = None;
+            let _ = timeout(grace, state.run.task.ended()).await;
+        }
+        state.run.task.stop().await;
+        Ok(())
+    }
+}

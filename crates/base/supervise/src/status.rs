@@ -1,0 +1,84 @@
+//! Snapshots of a running supervision tree.
+
+use ractor::ActorCell;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// How long an actor may take to report. A supervisor does not while it restarts a child.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What an actor is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Activity {
+    /// It is running.
+    Running,
+    /// It has failed, and waits for its restart.
+    Restarting,
+    /// It has completed its work, or has none on this node.
+    Finished,
+    /// It did not report in time.
+    Unresponsive,
+}
+
+/// An actor of the tree, or all sibling actors of one name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Status {
+    /// The name, as in `tandem_actor_restarts_total`.
+    pub name: String,
+    /// What it is doing.
+    pub activity: Activity,
+    /// The number of siblings with this name.
+    pub instances: u64,
+    /// The number of unnamed actors that it supervises, such as calls.
+    pub workers: u64,
+    /// Its restarts since its supervisor started.
+    pub restarts: u64,
+    /// The length of a service's input queue, if it reports one.
+    pub queued: Option<u64>,
+    /// Its named children, in starting order.
+    pub children: Vec<Status>,
+}
+
+impl Status {
+    pub(crate) fn new(name: &str, activity: Activity) -> Self {
+        let name = name.to_owned();
+        Self { name, activity, instances: 1, workers: 0, restarts: 0, queued: None, children: Vec::new() }
+    }
+
+    /// The status of a supervisor or of any other actor that is no service.
+    pub(crate) async fn of(name: &str, cell: &ActorCell) -> Self {
+        if cell.is_message_type_of::<Inspect>() != Some(true) {
+            return Self { workers: cell.get_children().len() as u64, ..Self::new(name, Activity::Running) };
+        }
+        let status = Inspect::ask(|inspect| drop(cell.send_message(inspect))).await;
+        Self { name: name.to_owned(), ..status.unwrap_or_else(|| Self::new(name, Activity::Unresponsive)) }
+    }
+
+    pub(crate) fn add_child(&mut self, child: Self) {
+        match self.children.iter_mut().find(|known| known.name == child.name && known.activity == child.activity) {
+            Some(known) => {
+                known.instances += child.instances;
+                known.workers += child.workers;
+                known.restarts += child.restarts;
+                child.children.into_iter().for_each(|below| known.add_child(below));
+            }
+            None => self.children.push(child),
+        }
+    }
+}
+
+/// A request for an actor's [`Status`], and the only message of a [`crate::Supervisor`].
+pub struct Inspect(oneshot::Sender<Status>);
+
+impl Inspect {
+    pub(crate) async fn ask(send: impl FnOnce(Self)) -> Option<Status> {
+        let (reply, status) = oneshot::channel();
+        send(Self(reply));
+        tokio::time::timeout(TIMEOUT, status).await.ok()?.ok()
+    }
+
+    pub(crate) fn reply(self, status: Status) {
+        // The requester may have timed out.
+        let _ = self.0.send(status);
+    }
+}

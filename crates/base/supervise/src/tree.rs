@@ -1,0 +1,76 @@
+//! The top of a node's supervision tree: its services, and the supervisor of the call path beside them.
+
+use crate::service::{Message, Service, ServiceActor};
+use crate::status::{Inspect, Status};
+use arc_swap::ArcSwap;
+use ractor::{Actor, ActorCell, ActorRef};
+use std::sync::Arc;
+
+/// A handle to the top-level actors of one node. They fail and restart independently of each other.
+#[derive(Clone, Default)]
+pub struct Tree(Arc<ArcSwap<Vec<Branch>>>);
+
+#[derive(Clone)]
+enum Branch {
+    Service(ActorRef<Message>),
+    Supervisor(&'static str, ActorCell),
+}
+
+/// Services that were started together. Dropping the group leaves them running.
+pub struct Group(Vec<ActorRef<Message>>);
+
+impl Tree {
+    /// Starts services in order.
+    pub async fn start(&self, services: Vec<Service>) -> Group {
+        let mut actors = Vec::new();
+        for service in services {
+            let (actor, _) = Actor::spawn(None, ServiceActor, service).await.expect("its `pre_start` cannot fail");
+            self.add(&Branch::Service(actor.clone()));
+            actors.push(actor);
+        }
+        Group(actors)
+    }
+
+    /// Adds a running supervisor. The caller stops it, and handles its failure.
+    pub fn attach(&self, name: &'static str, supervisor: ActorCell) {
+        self.add(&Branch::Supervisor(name, supervisor));
+    }
+
+    fn add(&self, branch: &Branch) {
+        self.0.rcu(|branches| branches.iter().chain([branch]).cloned().collect::<Vec<_>>());
+    }
+
+    /// The top-level actors in starting order, without the services that were stopped.
+    pub async fn status(&self) -> Vec<Status> {
+        let mut all = Vec::new();
+        for branch in self.0.load_full().iter() {
+            all.extend(match branch {
+                Branch::Service(actor) => Inspect::ask(|inspect| drop(actor.cast(Message::Inspect(inspect)))).await,
+                Branch::Supervisor(name, cell) => Some(Status::of(name, cell).await),
+            });
+        }
+        all
+    }
+
+    /// For tests: makes every running service panic, a task at its current `await` and a thread at its next sleep.
+    pub fn inject_panics(&self) {
+        for branch in self.0.load().iter() {
+            if let Branch::Service(actor) = branch {
+                let _ = actor.cast(Message::InjectPanic);
+            }
+        }
+    }
+}
+
+impl Group {
+    /// Stops the services one by one, in the reverse of their starting order.
+    pub async fn stop(self) {
+        for actor in self.0.into_iter().rev() {
+            // This fails only if the actor has stopped already.
+            let _ = actor.stop_and_wait(None, None).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
