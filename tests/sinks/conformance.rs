@@ -6,7 +6,6 @@ use cdr::{Cdr, Column, Dimension, Filter, MemoryStore, Order, Outcome, Period, S
 use cdr_sinks::SinkConfig;
 use primitives::clock::Wall;
 use std::time::Duration;
-use tests::process::wait_until;
 use tests::{Lab, Tool};
 
 const HOUR: u64 = 3_600_000;
@@ -156,14 +155,10 @@ fn the_embedded_store_conforms() {
     let options = cdr_store::Options { folder: lab.path("history"), is_on: true, keep_days: None, mask_days: None };
     let store = cdr_store::History::new(options, Box::new(Alone));
     let files = cdr_store::CsvFiles { folder: lab.dir().to_owned(), escape: cdr_log::csv_cell };
-    store.start(files, || Some(Wall(START))).expect("starts");
+    for (_, mut job) in store.jobs(files, || Some(Wall(START))) {
+        job();
+    }
     check(&mut store.clone(), &store);
-    // RocksDB aborts if a thread uses it while the process exits. A node avoids that with `_exit`.
-    drop(store);
-    wait_until("the history's threads have ended", Duration::from_secs(20), || {
-        let threads = std::fs::read_dir("/proc/self/task").expect("Linux").flatten();
-        !threads.filter_map(|thread| std::fs::read(thread.path().join("comm")).ok()).any(|name| name == b"history\n")
-    });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! affects neither calls nor other sinks.
 
 use crate::csv_file::{self, Line};
-use crate::error::{Error, failed};
+use crate::error::Error;
 use crate::finished::{Finished, Origin};
 use crate::outbox::Outbox;
 use crate::outbox::reader::Reader;
@@ -13,8 +13,9 @@ use primitives::clock::Wall;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use supervise::{Service, Sleeper};
 
 /// The [name](FeedOptions::name) under which the embedded CDR store is fed. No configured sink may have it.
 pub const STORE_SINK: &str = "store";
@@ -37,13 +38,9 @@ pub struct FeedOptions {
     pub interval: Duration,
 }
 
-/// A running feed. Dropping it delivers the last rows and stops its thread, which blocks for at most two seconds. The
-/// cursor stays until [`Handle::remove_sinks`].
+/// A handle to a feed's progress.
 pub struct Feed {
     progress: Arc<Progress>,
-    stop: SyncSender<()>,
-    /// Disconnects when the thread has ended.
-    ended: Mutex<Receiver<()>>,
 }
 
 /// How far a sink has been fed.
@@ -52,6 +49,8 @@ pub(crate) struct Progress {
     started: Wall,
     /// The first row that the sink does not have, and [`Feed::complete_until`].
     position: Mutex<(u64, Option<Wall>)>,
+    /// The last published lag, which can be read while the log is blocked on its disk.
+    lag_rows: AtomicU64,
 }
 
 impl Feed {
@@ -63,14 +62,6 @@ impl Feed {
     }
 }
 
-impl Drop for Feed {
-    fn drop(&mut self) {
-        // Either fails only if the thread has ended or hangs in its sink. The next process resumes from the cursor.
-        let _ = self.stop.send(());
-        let _ = self.ended.get_mut().recv_timeout(LAST_ROWS);
-    }
-}
-
 impl Progress {
     /// Publishes the lag. The feed's own thread cannot, because it may be blocked in its sink.
     pub(crate) fn publish(&self, outbox: &Outbox) {
@@ -79,6 +70,7 @@ impl Progress {
             let state = outbox.state();
             (state.log.next_row().saturating_sub(cursor), state.beyond_replica(cursor))
         };
+        self.lag_rows.store(rows, Ordering::Relaxed);
         let behind = supervise::now().wall.0.saturating_sub(complete_until.unwrap_or(self.started).0);
         let seconds = if rows == 0 { 0.0 } else { count(behind) / 1_000.0 };
         metrics::gauge!("tandem_cdr_sink_lag_rows", "sink" => self.name.clone()).set(count(rows));
@@ -88,23 +80,20 @@ impl Progress {
 }
 
 impl Handle {
-    /// Starts a thread that writes every finished row to `sink` at least once, in log order, including the rows
-    /// inherited from removed nodes. A new sink starts with the rows that are not in a CSV file yet.
+    /// Declares the service that writes every finished row to `sink` at least once, in log order, including the rows
+    /// inherited from removed nodes. A new sink starts with the rows that are not in a CSV file yet. Stopping the
+    /// service delivers the last rows, for at most two seconds. The cursor stays until [`Handle::remove_sinks`].
     ///
     /// # Errors
-    /// [`Error::Storage`] if the cursor cannot be stored or the thread does not start.
-    pub fn feed(&self, options: FeedOptions, sink: Box<dyn Sink>) -> Result<Feed, Error> {
-        let feeder = Feeder::open(Arc::clone(&self.outbox), options, sink)?;
+    /// [`Error::Storage`] if the cursor cannot be stored.
+    pub fn feed(&self, options: FeedOptions, sink: Box<dyn Sink>) -> Result<(Service, Feed), Error> {
+        let mut feeder = Feeder::open(Arc::clone(&self.outbox), options, sink)?;
         let progress = Arc::clone(&feeder.progress);
-        let ((stop, stopped), (running, ended)) = (mpsc::sync_channel(1), mpsc::sync_channel(0));
-        let thread = std::thread::Builder::new().name(format!("cdr-{}", progress.name));
-        let run = move || {
-            feeder.run(&stopped);
-            drop(running);
-        };
-        thread.spawn(run).map_err(failed)?;
         self.feeds.lock().push(Arc::downgrade(&progress));
-        Ok(Feed { progress, stop, ended: Mutex::new(ended) })
+        let feed = Feed { progress: Arc::clone(&progress) };
+        let service =
+            Service::thread(&format!("sink:{}", progress.name), LAST_ROWS, move |sleeper| feeder.run(sleeper));
+        Ok((service.with_queue(move || progress.lag_rows.load(Ordering::Relaxed)), feed))
     }
 
     /// Deletes the cursors of the sinks whose names `is_removed` selects, so that no rows are kept for them.
@@ -165,11 +154,12 @@ impl Feeder {
         let (name, started) = (options.name.clone(), supervise::now().wall);
         // Alerts see an increase only in a counter that exists beforehand.
         metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => name.clone()).increment(0);
-        let progress = Arc::new(Progress { name, started, position: Mutex::new((cursor, None)) });
+        let progress =
+            Arc::new(Progress { name, started, position: Mutex::new((cursor, None)), lag_rows: AtomicU64::new(0) });
         Ok(Self { outbox, options, sink, reader: Reader::at(cursor), progress, goal: None, ahead: None })
     }
 
-    fn run(mut self, stopped: &Receiver<()>) {
+    fn run(&mut self, sleeper: &Sleeper) {
         let (sink, mut retry) = (self.options.name.clone(), None::<Duration>);
         loop {
             let pause = match self.deliver() {
@@ -185,7 +175,7 @@ impl Feeder {
                     *retry.insert(retry.map_or(FIRST_RETRY, |last| (last * 2).min(LONGEST_RETRY)))
                 }
             };
-            if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+            if !sleeper.sleep(pause) {
                 break;
             }
         }

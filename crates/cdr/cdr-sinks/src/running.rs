@@ -3,8 +3,9 @@
 use crate::config::{Kind, SinkConfig};
 use crate::store::{Members, SqlStore};
 use cdr_log::{Feed, FeedOptions, STORE_SINK};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
+use supervise::Service;
 
 /// How long rows are collected into a batch. ClickHouse recommends about one insert per second.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -24,56 +25,47 @@ pub struct StoreOptions {
     pub members: Members,
 }
 
-/// A node's running sinks. Dropping them delivers the last rows, which blocks for a moment.
+/// A node's sinks.
 pub struct Sinks {
-    _feeds: Vec<Arc<Feed>>,
-    store: Option<Arc<SqlStore>>,
+    /// The services that feed them.
+    pub services: Vec<Service>,
+    /// The store on the searched sink, if there is one.
+    pub store: Option<Arc<SqlStore>>,
 }
 
 impl Sinks {
-    /// Starts feeding the sinks, and deletes the cursors of those that are no longer configured.
+    /// Opens the sinks, and deletes the cursors of those that are no longer configured.
     ///
     /// # Errors
     /// A sink's settings are invalid, or the CDR log cannot be written. An unreachable destination is no error.
-    pub fn start(
+    pub fn open(
         log: &cdr_log::Handle,
         sinks: &[SinkConfig],
         mut searched: Option<StoreOptions>,
     ) -> Result<Self, String> {
         let is_removed = |name: &str| name != STORE_SINK && sinks.iter().all(|sink| sink.name() != name);
         log.remove_sinks(is_removed).map_err(|error| error.to_string())?;
-        let (mut feeds, mut store) = (Vec::new(), None);
+        let (mut services, mut store) = (Vec::new(), None);
         for sink in sinks {
             let searched = searched.take_if(|searched| searched.sink == sink.name());
             let batch_rows = if sink.kind == Kind::Http { HTTP_BATCH_ROWS } else { BATCH_ROWS };
             let options = FeedOptions { name: sink.name().to_owned(), batch_rows, interval: INTERVAL };
-            let feed = log.feed(options, sink.open()?);
-            let feed = Arc::new(feed.map_err(|error| error.to_string())?);
+            let (service, feed) = log.feed(options, sink.open()?).map_err(|error| error.to_string())?;
+            services.push(service);
             if let Some(StoreOptions { node, members, .. }) = searched {
-                let (store, feed) =
-                    (Arc::clone(store.insert(Arc::new(sink.open_store(members)?))), Arc::downgrade(&feed));
-                let thread = std::thread::Builder::new().name("cdr-progress".to_owned());
-                thread.spawn(move || report_progress(&store, &node, &feed)).map_err(|error| error.to_string())?;
+                let store = Arc::clone(store.insert(Arc::new(sink.open_store(members)?)));
+                services.push(Service::repeating("sink_progress", move || report_progress(&store, &node, &feed)));
             }
-            feeds.push(feed);
         }
-        Ok(Self { _feeds: feeds, store })
-    }
-
-    /// The store on the searched sink, if there is one.
-    #[must_use]
-    pub fn store(&self) -> Option<Arc<dyn cdr::Store>> {
-        self.store.clone().map(|store| store as _)
+        Ok(Self { services, store })
     }
 }
 
-/// Reports the feed's progress to the database until the feed is dropped.
-fn report_progress(store: &SqlStore, node: &str, feed: &Weak<Feed>) {
-    while let Some(until) = feed.upgrade().map(|feed| feed.complete_until()) {
-        if let Some(Err(error)) = until.map(|until| store.report_progress(node, until)) {
-            // The feed itself reports an outage.
-            tracing::debug!(%error, "cdr: failed to report this node's progress to the CDR database");
-        }
-        std::thread::sleep(PROGRESS_INTERVAL);
+/// Reports the feed's progress to the database, and returns the pause until the next report.
+fn report_progress(store: &SqlStore, node: &str, feed: &Feed) -> Duration {
+    if let Some(Err(error)) = feed.complete_until().map(|until| store.report_progress(node, until)) {
+        // The feed itself reports an outage.
+        tracing::debug!(%error, "cdr: failed to report this node's progress to the CDR database");
     }
+    PROGRESS_INTERVAL
 }

@@ -72,7 +72,7 @@ struct Progress {
 }
 
 impl History {
-    /// Creates a node's history. It stays incomplete until [`History::start`].
+    /// Creates a node's history. It stays incomplete until its [`History::jobs`] run.
     #[must_use]
     pub fn new(options: Options, cluster: Box<dyn Cluster>) -> Self {
         if !options.is_on {

@@ -1,4 +1,4 @@
-//! The Raft leader's account duties: posting opening balances and fees, and sending low-balance alerts.
+//! The Raft leader's account duties: posting opening balances and sending low-balance alerts.
 
 use crate::Sample;
 use crate::live::Control;
@@ -27,19 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before a failed low-balance alert is sent again.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// Posts opening balances and fees, and sends low-balance alerts, until the node stops. Posting never waits for an
-/// alert's webhook, because calls wait for the opening balance.
-pub async fn watch(tables: Handle, control: Arc<Control>) {
-    let quality = crate::ControlPlane::quality(&*control);
-    tokio::join!(
-        open(&tables),
-        crate::fees::post(&tables),
-        warn(&tables, &control),
-        crate::vendors::watch(&tables, &quality.exhausted)
-    );
-}
-
-async fn open(tables: &Handle) {
+/// Posts the opening balances of new accounts while this node leads.
+pub(crate) async fn open(tables: &Handle) {
     let mut ticks = tokio::time::interval(EVERY);
     loop {
         ticks.tick().await;
@@ -51,7 +40,8 @@ async fn open(tables: &Handle) {
     }
 }
 
-async fn warn(tables: &Handle, control: &Control) {
+/// Sends low-balance alerts while this node leads.
+pub(crate) async fn warn(tables: &Handle, control: &Control) {
     let mut ticks = tokio::time::interval(LOOK);
     let mut warnings = Warnings::default();
     loop {

@@ -26,9 +26,7 @@ pub(crate) async fn post(tables: &Handle) {
             continue;
         }
         if wanted.revision != view.revision {
-            let counted = tokio::task::spawn_blocking(move || Subscriptions::of(view.tables(), view.revision));
-            let Ok(counted) = counted.await else { continue };
-            wanted = counted;
+            wanted = supervise::blocking(move || Subscriptions::of(view.tables(), view.revision)).await;
         }
         match tables.post_fees(&wanted, now).await {
             Ok(()) => done = Some(round),

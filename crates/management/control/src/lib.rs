@@ -3,7 +3,7 @@
 //! The HTTP server is its client. It makes no call decisions, and no call ever waits for it.
 
 pub mod accounts;
-pub mod balances;
+mod balances;
 pub mod cdr_search;
 pub mod columns;
 pub mod decks;
@@ -29,7 +29,7 @@ pub mod recordings;
 pub mod reports;
 pub mod rows;
 pub mod sample;
-pub mod schedules;
+mod schedules;
 mod simulate;
 mod vendors;
 pub mod visible;
@@ -37,7 +37,7 @@ pub mod workbook;
 
 pub use cdr_store::Options as HistoryOptions;
 pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
-pub use live::{Control, TraceWriter, publish};
+pub use live::{Control, ServiceOptions, Services};
 pub use machine::Machine;
 pub use memory::{address_space, upload_memory};
 pub use plane::{Answer, ControlPlane, Recording, RunningCosts};

@@ -20,6 +20,7 @@ mod registered;
 mod rejections;
 mod restore;
 mod samples;
+mod services;
 mod spending;
 mod test_call;
 mod traces;
@@ -42,7 +43,7 @@ use switch::Node;
 use switch::Parts;
 use tokio::time::Instant;
 
-pub use traces::TraceWriter;
+pub use services::{ServiceOptions, Services};
 
 /// The cluster's live state, as seen from this node.
 pub struct Control {
@@ -65,11 +66,6 @@ impl Control {
         let local = Arc::new(Local::new(node, events::open(node)?, history));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine, external_store: OnceLock::new() })
-    }
-
-    /// Answers CDR searches and reports from `store` instead of the embedded store. Only the first call has an effect.
-    pub fn use_cdr_store(&self, store: Arc<dyn cdr::Store>) {
-        self.external_store.get_or_init(|| store);
     }
 
     /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
@@ -413,7 +409,7 @@ impl ControlPlane for Control {
 }
 
 /// Updates, once per second, the gauges that are not updated on change.
-pub async fn publish(parts: Arc<Parts>) {
+async fn publish(parts: &Parts) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {
         ticks.tick().await;

@@ -23,7 +23,7 @@ const AUTHOR: &str = "scheduler";
 const ERROR_BYTES: usize = 256;
 
 /// Runs the schedules until the node stops, and removes each `disabled_until` that has passed.
-pub async fn run(tables: Handle) {
+pub(crate) async fn run(tables: &Handle) {
     let mut ticks = tokio::time::interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -31,7 +31,7 @@ pub async fn run(tables: Handle) {
         let leads = tables.leadership().borrow().me;
         if leads
             && tables.is_whole()
-            && let Err(error) = run_due(&tables, supervise::now().wall).await
+            && let Err(error) = run_due(tables, supervise::now().wall).await
         {
             tracing::warn!(%error, "scheduler: failed to commit a change; retrying");
         }

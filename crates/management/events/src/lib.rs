@@ -30,7 +30,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+use supervise::Service;
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// How long events are kept, and so how long a webhook delivery is retried.
@@ -47,6 +49,8 @@ const STARTUP: Duration = Duration::from_secs(10);
 const SWEEP: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for another to copy its last events.
 const LAST_COPY: Duration = Duration::from_secs(1);
+/// The name of the service in the supervision tree.
+const SERVICE: &str = "events";
 
 /// A failure of the event log.
 #[derive(Debug, thiserror::Error)]
@@ -122,8 +126,12 @@ impl Events {
         }))
     }
 
-    /// Replicates, delivers and deletes events until [`Events::stop`].
-    pub async fn run(self: Arc<Self>) {
+    /// The service that replicates, delivers and deletes events until [`Events::stop`].
+    pub fn service(self: &Arc<Self>) -> Service {
+        Service::new(SERVICE, Arc::clone(self), |events| Arc::clone(&events).run())
+    }
+
+    async fn run(self: Arc<Self>) {
         let mut stopping = self.stopping.subscribe();
         tokio::select! {
             () = replication::follow(&self) => {}
@@ -270,6 +278,16 @@ impl Events {
             }
             metrics::gauge!("tandem_event_log_bytes").set(self.log.bytes() as f64);
             metrics::gauge!("tandem_event_streams").set(self.streams.load(Ordering::Relaxed) as f64);
+        }
+    }
+}
+
+/// Removes the tasks that have ended, and counts those that panicked. The caller restarts each on its own, so that one
+/// webhook or peer does not interrupt the others.
+fn reap(tasks: &mut JoinSet<()>) {
+    while let Some(ended) = tasks.try_join_next() {
+        if ended.is_err_and(|error| error.is_panic()) {
+            supervise::restarts(SERVICE).increment(1);
         }
     }
 }

@@ -100,7 +100,7 @@ pub(crate) async fn follow(events: &Arc<Events>) {
         let peers = events.cluster.peers();
         running.iter().filter(|(node, _)| !peers.contains(node)).for_each(|(_, task)| task.abort());
         running.retain(|_, task| !task.is_finished());
-        while tasks.try_join_next().is_some() {}
+        crate::reap(&mut tasks);
         events.reachable.lock().retain(|node, _| peers.contains(node));
         for node in peers {
             running.entry(node).or_insert_with(|| tasks.spawn(follow_one(Arc::clone(events), node)));

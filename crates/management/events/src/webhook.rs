@@ -39,7 +39,7 @@ pub(crate) async fn supervise(events: &Arc<Events>) {
         let ours: Vec<_> = all.iter().filter(|webhook| events.cluster.delivers(&webhook.name)).collect();
         running.values().filter(|(webhook, _)| !ours.contains(&webhook)).for_each(|(_, task)| task.abort());
         running.retain(|_, (_, task)| !task.is_finished());
-        while tasks.try_join_next().is_some() {}
+        crate::reap(&mut tasks);
         for webhook in ours {
             running.entry(webhook.name.to_string()).or_insert_with(|| {
                 let sender = Sender::new(Arc::clone(events), Arc::clone(webhook), Arc::clone(&slots));
@@ -93,7 +93,7 @@ impl Sender {
             };
             while let Some(result) = finished.take().or_else(|| self.requests.try_join_next()) {
                 // A request panicked. The supervisor starts over from the stored position.
-                let Ok((number, attempt)) = result else { return };
+                let Ok((number, attempt)) = result else { return supervise::restarts(crate::SERVICE).increment(1) };
                 self.finish(number, attempt);
             }
         }

@@ -140,7 +140,12 @@ impl Listener {
         let (opened, open) = watch::channel(None);
         let opening = PendingServer { opened, recorder: recorder.clone(), guard: Arc::clone(&guard) };
         let front = Front { open, guard, https, requests: Arc::new(Semaphore::new(REQUESTS)) };
-        (Server { listener, listen, front, recorder }, opening)
+        let listening = Some(Listening {
+            listener: BoundedListener::new(listener, IDLE),
+            connections: JoinSet::new(),
+            ending: GracefulShutdown::new(),
+        });
+        (Server { listening, listen, front, recorder }, opening)
     }
 }
 
@@ -176,10 +181,18 @@ struct Routers {
 
 /// An HTTP server that is ready to serve.
 pub struct Server {
-    listener: TcpListener,
+    /// `None` once the server has stopped.
+    listening: Option<Listening>,
     listen: SocketAddr,
     front: Front,
     recorder: Recorder,
+}
+
+/// The port and the open connections.
+struct Listening {
+    listener: BoundedListener,
+    connections: JoinSet<()>,
+    ending: GracefulShutdown,
 }
 
 impl Server {
@@ -190,19 +203,21 @@ impl Server {
     }
 
     /// Serves until `stop` completes, then allows in-flight responses up to two seconds.
-    pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) {
-        let Self { listener, front, recorder, .. } = self;
-        let (listener, mut connections, ending) =
-            (BoundedListener::new(listener, IDLE), JoinSet::new(), GracefulShutdown::new());
+    ///
+    /// After a panic it can be called again: the port stays bound, and open connections are served meanwhile.
+    pub async fn serve(&mut self, stop: impl Future<Output = ()> + Send + 'static) {
+        let Some(Listening { listener, connections, ending }) = &mut self.listening else { return };
         tokio::select! {
-            () = welcome(&listener, &mut connections, &front, &ending) => {}
-            () = upkeep(recorder) => {}
+            () = welcome(listener, connections, &self.front, ending) => {}
+            () = upkeep(self.recorder.clone()) => {}
             () = stop => {}
         }
+        let Some(Listening { listener, connections, ending }) = self.listening.take() else { return };
         drop(listener);
         if timeout(LAST_ANSWERS, ending.shutdown()).await.is_err() {
             tracing::debug!("http: the node is shutting down; aborting the responses that are still in progress");
         }
+        drop(connections);
     }
 }
 

@@ -54,6 +54,12 @@ impl Feed {
         }
     }
 
+    /// The number of waiting reports.
+    #[must_use]
+    pub fn queued(&self) -> usize {
+        self.waiting.lock().len()
+    }
+
     /// Removes and returns the waiting reports, oldest first.
     #[must_use]
     pub fn take(&self) -> Vec<Report> {

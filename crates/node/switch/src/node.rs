@@ -18,7 +18,7 @@ use crate::random;
 use crate::registrations::{self, Contacts, Registrar, Registrations};
 use crate::replication::store::Store;
 use crate::shutdown;
-use crate::supervise::{Child, Plan, Strategy, Supervisor};
+use crate::supervise::{Child, Group, Inspect, Plan, Strategy, Supervisor, Tree};
 use crate::transport::resolver::Resolver;
 use crate::transport::stall::Stall;
 use crate::transport::{self, Inbox, Transports};
@@ -114,11 +114,11 @@ impl Default for Environment {
 /// A running node.
 pub struct Node {
     parts: Arc<Parts>,
-    root: ActorRef<crate::supervise::Inspect>,
+    root: ActorRef<Inspect>,
     ended: JoinHandle<()>,
-    /// Background tasks outside the supervision tree: undraining after a restart, and draining while CDRs cannot be
-    /// stored or the uplink is lost.
-    beside: [JoinHandle<()>; 3],
+    tree: Tree,
+    /// The services that drain the node and return it to service.
+    drains: Group,
     options: Options,
     registrations: Registrations,
     events: Arc<DialogEvents>,
@@ -134,6 +134,14 @@ impl Node {
     /// # Errors
     /// [`Error`] names the component and the cause.
     pub async fn start(options: Options) -> Result<Self, Error> {
+        Self::start_in(Tree::default(), options).await
+    }
+
+    /// As [`Node::start`], in a tree that already has services.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_in(tree: Tree, options: Options) -> Result<Self, Error> {
         let claim = Claim::new(&options.data_dir)?;
         let transports = Transports::bind(options.sip.clone(), &*options.environment.net)?;
         let locals = locals(&transports, &options.media.local);
@@ -160,18 +168,23 @@ impl Node {
         receiver.open(Arc::clone(&parts.calls), Arc::clone(&dispatcher), registrations.clone());
         let events = Arc::clone(&dispatcher.events);
         let names = (options.name.clone(), options.site.clone());
-        let plan = tree(&parts, names, &registrations, dispatcher, others);
+        let plan = call_path(&parts, names, &registrations, dispatcher, others);
         // The cluster's refusal surfaces as a generic actor failure, so report the refusal itself.
         let refusal = || parts.cluster.mesh().and_then(mesh::Handle::refusal);
         let spawned = Actor::spawn(None, Supervisor, plan).await;
         let (root, ended) = spawned.map_err(|error| refusal().map_or_else(|| error.into(), Error::Mesh))?;
         let is_witness = options.mesh.as_ref().is_some_and(|mesh| mesh.witness);
-        let beside = [
-            supervise::spawn(uplink::watch(Arc::clone(&parts.calls), options.data_dir.clone(), is_witness)),
-            supervise::spawn(shutdown::take_part(Arc::clone(&parts.calls), options.data_dir.clone())),
-            supervise::spawn(shutdown::yield_unrecorded(Arc::clone(&parts.calls), options.data_dir.clone())),
-        ];
-        Ok(Self { parts, root, ended, beside, options, registrations, events, receiver, claim })
+        tree.attach("node", root.get_cell());
+        let mut drains = shutdown::services(&parts.calls, &options.data_dir);
+        drains.insert(0, uplink::service(&parts.calls, &options.data_dir, is_witness));
+        let drains = tree.start(drains).await;
+        Ok(Self { parts, root, ended, tree, drains, options, registrations, events, receiver, claim })
+    }
+
+    /// The supervision tree.
+    #[must_use]
+    pub const fn tree(&self) -> &Tree {
+        &self.tree
     }
 
     /// Sets the handler for other nodes' queries about this node's live state.
@@ -233,7 +246,7 @@ impl Node {
 
     /// Ends every call with a BYE and a CDR, waits at most `timeout` for them, and stops the supervision tree.
     pub async fn stop(self, timeout: Duration) {
-        self.beside.iter().for_each(JoinHandle::abort);
+        self.drains.stop().await;
         self.parts.calls.stopping.store(true, Ordering::Relaxed);
         calls::hangup_all(&self.parts.calls, "shutdown");
         let deadline = tokio::time::Instant::now() + timeout;
@@ -266,8 +279,7 @@ async fn contacts(options: &Options) -> Result<Contacts, Error> {
         return Ok(Contacts::default());
     }
     let folder = options.data_dir.join("registrations");
-    let opened = tokio::task::spawn_blocking(move || Contacts::open(&folder)).await;
-    opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+    supervise::blocking(move || Contacts::open(&folder)).await
 }
 
 /// The node's configuration tables, and the mesh (connections to the other nodes) that replicates them.
@@ -463,8 +475,8 @@ fn tables_child(keeper: raft_store::Tables, mesh: Option<mesh::Service>) -> Chil
     })
 }
 
-/// The supervision tree. Children start in dependency order, and a failure restarts all later ones.
-fn tree(
+/// The call path's branch of the tree. Children start in dependency order, and a failure restarts all later ones.
+fn call_path(
     parts: &Arc<Parts>,
     names: (String, String),
     registrations: &Registrations,

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use supervise::Service;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The marker file for a node that is draining only to shut down.
@@ -95,26 +96,39 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     }
 }
 
+/// The services that undrain the node after a restart, and drain it while it cannot store CDRs.
+pub(crate) fn services(here: &Arc<Calls>, data_dir: &Path) -> Vec<Service> {
+    let undrain = Service::new("undrain", (Arc::clone(here), data_dir.to_owned()), |state| async move {
+        let (here, data_dir) = &*state;
+        take_part(here, data_dir).await;
+    });
+    let storage = Service::new("cdr_storage", (Arc::clone(here), data_dir.to_owned(), false), |mut state| async move {
+        let (here, data_dir, has_yielded) = &mut *state;
+        yield_unrecorded(here, data_dir, has_yielded).await;
+    });
+    vec![undrain, storage]
+}
+
 /// Runs for the node's lifetime. Drains the node whenever it cannot store CDRs, and returns it to service when storage
 /// recovers.
-pub(crate) async fn yield_unrecorded(here: Arc<Calls>, data_dir: PathBuf) {
-    let (mut has_yielded, mut seconds) = (false, 0);
+async fn yield_unrecorded(here: &Calls, data_dir: &Path, has_yielded: &mut bool) {
+    let mut seconds = 0;
     loop {
         sleep(AGAIN).await;
-        let is_due = here.effects.records.stores() == has_yielded;
+        let is_due = here.effects.records.stores() == *has_yielded;
         seconds = if is_due { seconds + 1 } else { 0 };
         if seconds < SURE || here.stopping.load(Ordering::Relaxed) {
             continue;
         }
         seconds = 0;
-        if has_yielded {
-            undrain(&here, &data_dir.join(MARK)).await;
-            has_yielded = false;
-        } else if !is_draining(&here) && begin(&here, &data_dir).await {
+        if *has_yielded {
+            undrain(here, &data_dir.join(MARK)).await;
+            *has_yielded = false;
+        } else if !is_draining(here) && begin(here, data_dir).await {
             tracing::error!(
                 "drain: CDRs cannot be stored; moving this node's calls to other nodes until storage recovers"
             );
-            has_yielded = true;
+            *has_yielded = true;
         }
     }
 }
@@ -125,10 +139,10 @@ pub(crate) fn is_draining(here: &Calls) -> bool {
 }
 
 /// Undrains the node at startup if it was drained for shutdown.
-pub(crate) async fn take_part(here: Arc<Calls>, data_dir: PathBuf) {
+async fn take_part(here: &Calls, data_dir: &Path) {
     let mark = data_dir.join(MARK);
     if mark.exists() {
-        undrain(&here, &mark).await;
+        undrain(here, &mark).await;
     }
 }
 

@@ -14,10 +14,11 @@ use placement::NodeId;
 use schema::Transport;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use supervise::Service;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// How often the monitor checks for received traffic.
@@ -41,14 +42,18 @@ struct Observed {
 
 /// Monitors whether SIP peers can reach this node, until the node stops. A standalone node and a witness have nothing
 /// to watch.
-pub(crate) async fn watch(here: Arc<Calls>, data_dir: PathBuf, is_witness: bool) {
+pub(crate) fn service(here: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> Service {
     metrics::gauge!("tandem_uplink_lost").set(0.0);
-    if here.cluster.mesh().is_none() || is_witness {
-        return;
-    }
     let observed = Mutex::new(Observed { uplink: Uplink::new(supervise::now().mono), recent: VecDeque::new() });
-    let monitor = Monitor { here: &here, observed: &observed, packets: 0, checks: 0 };
-    tokio::join!(biased; monitor.run(), report(&here, &observed), drain_while_lost(&here, &data_dir));
+    // The uplink's state and `is_own_drain` survive a panic, because the node would otherwise stay drained.
+    let state = (Arc::clone(here), data_dir.to_owned(), is_witness, observed, false);
+    Service::new("uplink", state, |mut state| async move {
+        let (here, data_dir, is_witness, observed, is_own_drain) = &mut *state;
+        if here.cluster.mesh().is_some() && !*is_witness {
+            let monitor = Monitor { here, observed, packets: here.effects.media.relay.gauges().packets, checks: 0 };
+            tokio::join!(biased; monitor.run(), report(here, observed), drain_while_lost(here, data_dir, is_own_drain));
+        }
+    })
 }
 
 struct Monitor<'a> {
@@ -221,9 +226,8 @@ async fn report(here: &Calls, observed: &Mutex<Observed>) {
 
 /// Drains the node while SIP peers cannot reach it. Compares the wanted with the actual state on every tick, because
 /// rejoining the cluster ends a drain.
-async fn drain_while_lost(here: &Calls, data_dir: &Path) {
+async fn drain_while_lost(here: &Calls, data_dir: &Path, is_own_drain: &mut bool) {
     let is_kept_drained = &here.cluster.reach.is_kept_drained;
-    let mut is_own_drain = false;
     loop {
         sleep(supervise::until_tick(TICK)).await;
         if here.stopping.load(Ordering::Relaxed) {
@@ -233,15 +237,15 @@ async fn drain_while_lost(here: &Calls, data_dir: &Path) {
         // Never drain the last node in service: its uplink may come back, and no other node could take the calls.
         let has_relief = replicated.members().values().any(|member| member.id != me && member.carries());
         let is_wanted = here.cluster.has_lost_uplink() && has_relief;
-        if is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(&mut is_own_drain) {
+        if is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(is_own_drain) {
             shutdown::keep_drained(data_dir);
         } else if is_wanted && !shutdown::is_draining(here) && here.cluster.holds_lease(supervise::now().mono) {
             // Set this first, because a request that times out may still be committed.
-            is_own_drain = true;
+            *is_own_drain = true;
             shutdown::begin(here, data_dir).await;
-        } else if !is_wanted && is_own_drain && here.effects.records.stores() {
+        } else if !is_wanted && *is_own_drain && here.effects.records.stores() {
             shutdown::end_drain(here, data_dir).await;
-            is_own_drain = false;
+            *is_own_drain = false;
         }
     }
 }

@@ -11,8 +11,7 @@ use crate::watchdog;
 use anyhow::Context as _;
 use clap::Args;
 use cli::output::print_line;
-use control::Control;
-use control::Machine;
+use control::{Control, Machine, ServiceOptions, Services};
 use http_server::{Listener, PendingServer, Recorder};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -21,6 +20,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+use supervise::{Service, Tree};
 use switch::{Node, transport};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -258,54 +258,55 @@ async fn serve(
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
-    let renewing = supervise::spawn(renewal.run(hangup));
     let (server, opening) = listener.early(recorder);
     let address = server.address();
-    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let server = supervise::spawn(server.serve(async move {
-        let _ = stopped.await;
-    }));
-    let logged = supervise::spawn(logging::watch());
+    let http = Service::graceful("http", TIMEOUT, server, |mut server, shutdown| async move {
+        server.serve(shutdown.requested()).await;
+    });
+    let tree = Tree::default();
+    let process = tree.start(vec![http, renewal.service(hangup), Service::new("log", (), |_| logging::watch())]).await;
+    #[cfg(debug_assertions)]
+    tree.start(vec![panic_injection(&tree)?]).await;
     let mut node = tokio::select! {
-        started = Node::start(options) => started?,
+        started = Node::start_in(tree, options) => started?,
         () = signals.next() => {
             tracing::info!("shutdown: signal received before joining the cluster; exiting");
             return Ok(0);
         }
     };
     let control = Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir))?);
-    let recordings = control.start_recordings(&config.recording, &config.node.data_dir);
-    let recordings = recordings.map_err(|(key, what)| anyhow::anyhow!("{key}: {what}"))?;
-    let history = control.start_history(config.records.file_every())?;
-    let sinks = start_sinks(config, &node, &control)?;
-    supervise::spawn(Arc::clone(&control).run_events());
-    let traces = control.keep_traces(config.ladder.disk_options(&config.node.data_dir))?;
+    let services = Services::start(&node, &control, service_options(config)).await?;
     open_http(opening, config, &control, &node.parts().tables);
-    let publishing = supervise::spawn(control::publish(Arc::clone(node.parts())));
-    let accounts = supervise::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
-    let fraud = supervise::spawn(Arc::clone(&control).run_fraud());
-    let schedules = supervise::spawn(control::schedules::run(node.parts().tables.clone()));
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
     if let Some(ended) = until_signalled(&mut node, &mut signals, &drain_seconds).await {
+        services.stop(async {}).await;
         return ended;
     }
-    // While the other nodes can still fetch the last events.
-    control.events().stop().await;
-    // Delivers the last CDRs while the other nodes can still be reached.
-    tokio::task::spawn_blocking(move || drop(history)).await?;
-    node.stop(TIMEOUT).await;
-    tokio::task::spawn_blocking(move || drop((traces, sinks))).await?;
-    recordings.abort();
-    publishing.abort();
-    accounts.abort();
-    fraud.abort();
-    schedules.abort();
-    logged.abort();
-    renewing.abort();
-    let _ = stop.send(());
-    let _ = server.await;
+    services.stop(node.stop(TIMEOUT)).await;
+    process.stop().await;
     Ok(0)
+}
+
+fn service_options(config: &Config) -> ServiceOptions<'_> {
+    ServiceOptions {
+        recording: &config.recording,
+        sinks: &config.records.sink,
+        search_sink: config.records.search_sink.as_deref(),
+        traces: config.ladder.disk_options(&config.node.data_dir),
+    }
+}
+
+/// Makes every service panic on SIGUSR1, for tests. Release builds do not have it.
+#[cfg(debug_assertions)]
+fn panic_injection(tree: &Tree) -> std::io::Result<Service> {
+    let state = (tree.clone(), signal(SignalKind::user_defined1())?);
+    Ok(Service::new("panic_injection", state, |mut state| async move {
+        let (tree, signal) = &mut *state;
+        while signal.recv().await.is_some() {
+            tree.inject_panics();
+        }
+    }))
 }
 
 /// Starts serving the API and the console.
@@ -320,25 +321,6 @@ fn open_http(opening: PendingServer, config: &Config, control: &Arc<Control>, ta
         demo: std::env::var_os("TANDEM_DEMO_DIR").map(PathBuf::from),
     });
     opening.open(Arc::clone(control) as _, tables.clone(), imports, Some(pages));
-}
-
-/// Starts the CDR sinks, and points searches and reports at the one that `search_sink` names.
-fn start_sinks(config: &Config, node: &Node, control: &Control) -> anyhow::Result<cdr_sinks::Sinks> {
-    let (parts, own) = (Arc::downgrade(node.parts()), config.node.name.clone());
-    let members = Box::new(move || {
-        let cluster = parts.upgrade().map(|parts| parts.cluster.replicated()).unwrap_or_default();
-        let writers = cluster.members().values().filter(|member| !member.witness);
-        let names: Vec<String> = writers.map(|member| member.name.to_string()).collect();
-        if names.is_empty() { vec![own.clone()] } else { names }
-    });
-    let searched = config.records.search_sink.clone();
-    let searched = searched.map(|sink| cdr_sinks::StoreOptions { sink, node: config.node.name.clone(), members });
-    let sinks =
-        cdr_sinks::Sinks::start(&node.parts().cdr, &config.records.sink, searched).map_err(anyhow::Error::msg)?;
-    if let Some(store) = sinks.store() {
-        control.use_cdr_store(store);
-    }
-    Ok(sinks)
 }
 
 /// Waits for a signal, then for the drain to finish or time out. Returns `Some` if the node itself failed.

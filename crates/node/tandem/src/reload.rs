@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+use supervise::{Service, State};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use toml::{Table, Value};
 
@@ -148,15 +149,20 @@ impl Renewal {
         Arc::clone(&self.drain_seconds)
     }
 
-    /// Runs the reload loop for the lifetime of the node.
-    pub(crate) async fn run(mut self, Hangup { mut signal, had_terminal }: Hangup) {
+    /// The service that reloads for the lifetime of the node.
+    pub(crate) fn service(self, hangup: Hangup) -> Service {
+        Service::new("reload", (self, hangup), Self::run)
+    }
+
+    async fn run(mut state: State<(Self, Hangup)>) {
         let mut looks = tokio::time::interval(LOOK);
         loop {
+            let (_, Hangup { signal, had_terminal }) = &mut *state;
             let is_signalled = tokio::select! {
                 _ = looks.tick() => false,
                 _ = signal.recv() => true,
             };
-            if is_signalled && had_terminal {
+            if is_signalled && *had_terminal {
                 tokio::time::sleep(LAST_LIGHT).await;
                 if !has_terminal() {
                     tracing::info!("shutdown: stopping because the controlling terminal was closed");
@@ -164,21 +170,15 @@ impl Renewal {
                 }
             }
             // Reading files may block on a stalled disk.
-            let looking = tokio::task::spawn_blocking(move || {
+            let look = move || {
+                let (renewal, _) = &mut *state;
                 if is_signalled {
-                    self.read_again();
+                    renewal.read_again();
                 }
-                self.look(is_signalled);
-                self
-            });
-            match looking.await {
-                Ok(renewal) => self = renewal,
-                // The process is exiting.
-                Err(error) if error.is_cancelled() => return,
-                Err(error) => {
-                    return tracing::error!(%error, "the certificate watcher stopped; changed certificates are no longer loaded");
-                }
-            }
+                renewal.look(is_signalled);
+                state
+            };
+            state = supervise::blocking(look).await;
         }
     }
 

@@ -61,12 +61,13 @@ fn a_sink_resumes_after_an_outage_and_a_restart_and_rejected_rows_are_set_aside(
     assert_eq!((rejected["reason"].as_str(), rejected["cdr"]["id"].as_str()), (Some("no trunk"), Some(&*id(24))));
 }
 
-#[test]
-fn a_stopping_feed_delivers_its_last_rows() {
+#[tokio::test]
+async fn a_stopping_feed_delivers_its_last_rows() {
     let (dir, sink) = (tempfile::tempdir().expect("a folder"), Collector::default());
     let records = Handle::open(super::options(dir.path())).expect("opens");
-    let feed = records.feed(options(), Box::new(sink.clone())).expect("starts");
+    let (feed, _) = records.feed(options(), Box::new(sink.clone())).expect("opens");
+    let feed = supervise::Tree::default().start(vec![feed]).await;
     records.put(&Record::Close(Box::new(row(1, 1)))).expect("kept");
-    drop(feed);
+    feed.stop().await;
     assert_eq!(sink.ids().len(), 1);
 }

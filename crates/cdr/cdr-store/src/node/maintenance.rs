@@ -9,7 +9,6 @@ use crate::files::CsvFiles;
 use crate::wire::{DayCopy, Reply, Request, Status};
 use cdr::Sink as _;
 use primitives::clock::Wall;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The pause between two rounds of copying, and between two checks for retention.
@@ -25,31 +24,35 @@ const COMPLETE: &str = "complete_until";
 /// How far [`COMPLETE`] may lag, so that an idle node seldom writes.
 const SAVE_MS: u64 = 60_000;
 
+/// Does one round of a background job, and returns the pause until the next.
+type Job = Box<dyn FnMut() -> Duration + Send>;
+
 impl History {
-    /// Starts the background threads, which end when the last clone of the history is dropped. `fed_until` returns the
-    /// time before which this node's CDR log has been written to the history. That feed must be running already.
-    ///
-    /// # Errors
-    /// A thread cannot be started.
-    pub fn start(&self, files: CsvFiles, fed_until: impl Fn() -> Option<Wall> + Send + 'static) -> std::io::Result<()> {
+    /// The background jobs by name. The caller repeats each on its own thread, after the pause that it returns.
+    /// `fed_until` returns the time before which this node's CDR log has been written to the history. That feed's
+    /// cursor must exist already.
+    #[must_use]
+    pub fn jobs(
+        &self,
+        files: CsvFiles,
+        fed_until: impl Fn() -> Option<Wall> + Send + 'static,
+    ) -> [(&'static str, Job); 3] {
         self.0.progress.lock().starting_until = Some(Instant::now() + STARTING);
-        self.repeat("load CDR files", move |history| history.load(&files))?;
-        self.repeat("copy CDRs between nodes", move |history| history.synchronise(fed_until()))?;
-        self.repeat("apply retention", Self::retain)
+        [
+            ("history_load", self.job("load CDR files", move |history| history.load(&files))),
+            ("history_copy", self.job("copy CDRs between nodes", move |history| history.synchronise(fed_until()))),
+            ("history_retention", self.job("apply retention", Self::retain)),
+        ]
     }
 
-    fn repeat(&self, task: &'static str, work: impl Fn(&Self) -> Result<()> + Send + 'static) -> std::io::Result<()> {
-        let node = Arc::downgrade(&self.0);
-        let run = move || {
-            while let Some(result) = node.upgrade().map(|node| work(&Self(node))) {
-                if let Err(error) = &result {
-                    metrics::counter!("tandem_history_failures_total").increment(1);
-                    tracing::warn!(%error, "history: failed to {task}; retrying");
-                }
-                std::thread::sleep(if result.is_ok() { PAUSE } else { RETRY });
-            }
-        };
-        std::thread::Builder::new().name("history".to_owned()).spawn(run).map(drop)
+    fn job(&self, task: &'static str, work: impl Fn(&Self) -> Result<()> + Send + 'static) -> Job {
+        let history = self.clone();
+        Box::new(move || {
+            let Err(error) = work(&history) else { return PAUSE };
+            metrics::counter!("tandem_history_failures_total").increment(1);
+            tracing::warn!(%error, "history: failed to {task}; retrying");
+            RETRY
+        })
     }
 
     /// Loads the CSV files, unless that is done.

@@ -163,8 +163,10 @@ fn a_search_right_after_the_start_waits_for_the_first_round() {
         std::thread::sleep(Duration::from_millis(200));
         None
     };
-    lab.node(1).start(files, slow_feed).unwrap();
+    let jobs = lab.node(1).jobs(files, slow_feed);
+    let first_round = std::thread::spawn(move || jobs.map(|(_, mut job)| job()));
     assert_eq!(lab.found(1), rows);
+    first_round.join().unwrap();
 }
 
 #[test]

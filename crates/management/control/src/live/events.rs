@@ -12,6 +12,7 @@ use api::{Deliveries, Delivery, DeliveryFilter, Problem, show_time};
 use events::{Attempt, Events, Reply, Request};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
+use supervise::Service;
 use switch::{Node, Parts};
 
 /// Opens a node's event log.
@@ -20,6 +21,15 @@ pub(super) fn open(node: &Node) -> Result<Arc<Events>, events::Error> {
     let is_recording = Arc::clone(&parts.feed.is_on);
     let members = Members { peers: Peers::new(Arc::clone(&parts)), parts };
     Events::open(node.options().data_dir.join("events"), is_recording, Box::new(members))
+}
+
+/// The services that record and deliver events.
+pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
+    [
+        control.events().service(),
+        collector::service(&control.local),
+        Service::new("trunk_events", Arc::clone(control), |control| async move { trunks::watch(&control).await }),
+    ]
 }
 
 /// Whether this node reports the events that concern the whole cluster. The node that owns the first shard has that
@@ -58,15 +68,6 @@ impl Control {
     #[must_use]
     pub fn events(&self) -> &Arc<Events> {
         &self.local.events
-    }
-
-    /// Records and delivers events until [`Events::stop`].
-    pub async fn run_events(self: Arc<Self>) {
-        tokio::select! {
-            () = Arc::clone(self.events()).run() => {}
-            () = collector::run(&self.local) => {}
-            () = trunks::watch(&self) => {}
-        }
     }
 
     pub(super) async fn delivery_log(&self, filter: DeliveryFilter) -> Result<Deliveries, Problem> {

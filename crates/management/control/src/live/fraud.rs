@@ -14,6 +14,8 @@ use schema::EventType;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use supervise::{Backlog, Service};
+use switch::fraud_feed::Observed;
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// The interval of metering and of checking.
@@ -36,17 +38,26 @@ fn ticks(every: Duration) -> Interval {
     ticks
 }
 
-impl Control {
-    /// Runs fraud control until the node stops. Metering never waits for Raft, so calls are ended without a quorum too.
-    pub async fn run_fraud(self: Arc<Self>) {
-        tokio::join!(self.meter_calls(), self.detect_fraud(), self.keep_histories());
-    }
+/// The services of fraud control. Metering never waits for Raft, so calls are ended without a quorum too.
+pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
+    // A leg is reported only once, so a restarted service needs the same meter to see the calls that are up.
+    let metering = (Arc::clone(control), Meter::default(), Backlog::default());
+    [
+        Service::new("fraud_meter", metering, |mut state| async move {
+            let (control, meter, backlog) = &mut *state;
+            control.meter_calls(meter, backlog).await;
+        }),
+        Service::new("fraud_detector", Arc::clone(control), |control| async move { control.detect_fraud().await }),
+        Service::new("fraud_history", Arc::clone(control), |control| async move { control.keep_histories().await }),
+    ]
+}
 
-    async fn meter_calls(&self) {
-        let (mut ticks, mut meter, parts) = (ticks(EVERY), Meter::<CallId>::default(), &self.parts);
+impl Control {
+    async fn meter_calls(&self, meter: &mut Meter<CallId>, backlog: &mut Backlog<Observed>) {
+        let (mut ticks, parts) = (ticks(EVERY), &self.parts);
         loop {
             ticks.tick().await;
-            parts.fraud.take().into_iter().for_each(|(at, leg, observation)| meter.observe(at, leg, observation));
+            backlog.process(|| parts.fraud.take(), |(at, leg, observation)| meter.observe(at, leg, observation));
             meter.retain(|call| parts.calls.is_here(call));
             let view = parts.tables.view();
             for (call, _) in meter.legs().filter(|(_, leg)| view.blocks().ends(view.tables(), leg)) {

@@ -2,11 +2,12 @@
 
 use super::Control;
 use super::question::{Answer, HISTORY, Question};
-use cdr_log::{Feed, FeedOptions, STORE_SINK};
+use cdr_log::{FeedOptions, STORE_SINK};
 use cdr_store::{CsvFiles, History, Member, Options};
 use primitives::clock::Wall;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use supervise::Service;
 use switch::Parts;
 
 pub(super) fn open(parts: Arc<Parts>, site: String, options: Options) -> History {
@@ -55,22 +56,17 @@ impl cdr_store::Cluster for Members {
     }
 }
 
-impl Control {
-    /// Starts to write this node's CDRs to the history, until the result is dropped. `None` if the history is off.
-    /// Rows are written at least as often as CSV files are, which is every `file_every`.
-    ///
-    /// # Errors
-    /// The CDR log cannot be written, or a thread cannot be started.
-    pub fn start_history(&self, file_every: Duration) -> std::io::Result<Option<Arc<Feed>>> {
-        let (history, log) = (&self.local.history, &self.parts.cdr);
-        if !history.is_on() {
-            return log.remove_sinks(|name| name == STORE_SINK).map(|()| None).map_err(std::io::Error::other);
-        }
-        let interval = (file_every / 2).min(Duration::from_millis(500));
-        let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
-        let feed = Arc::new(log.feed(options, Box::new(history.clone())).map_err(std::io::Error::other)?);
-        let (files, running) = (CsvFiles { folder: log.folder(), escape: cdr_log::csv_cell }, Arc::downgrade(&feed));
-        history.start(files, move || running.upgrade()?.complete_until())?;
-        Ok(Some(feed))
+/// The services that maintain the history and write this node's CDRs to it; none if it is off. Rows are written at least
+/// as often as CSV files are, which is every `file_every`. Fails if the CDR log cannot be written.
+pub(super) fn services(control: &Control, file_every: Duration) -> Result<Vec<Service>, cdr_log::Error> {
+    let (history, log) = (&control.local.history, &control.parts.cdr);
+    if !history.is_on() {
+        return log.remove_sinks(|name| name == STORE_SINK).map(|()| Vec::new());
     }
+    let interval = (file_every / 2).min(Duration::from_millis(500));
+    let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
+    let (writer, feed) = log.feed(options, Box::new(history.clone()))?;
+    let files = CsvFiles { folder: log.folder(), escape: cdr_log::csv_cell };
+    let jobs = history.jobs(files, move || feed.complete_until()).map(|(name, job)| Service::repeating(name, job));
+    Ok(jobs.into_iter().chain([writer]).collect())
 }

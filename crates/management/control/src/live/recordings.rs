@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use supervise::Service;
 use switch::{Parts, PauseOutcome};
 
 /// How many nodes are asked in turn to store a copy.
@@ -23,15 +24,11 @@ const COPY_ATTEMPTS: usize = 2;
 const OBJECTS: usize = 100_000;
 
 impl Control {
-    /// Sets up this node's storage of recordings. The returned task uploads and expires them.
+    /// Sets up this node's storage of recordings. The returned service uploads and expires them.
     ///
     /// # Errors
     /// The invalid key of `[recording]`, and what is wrong with it.
-    pub fn start_recordings(
-        &self,
-        config: &Config,
-        data_dir: &Path,
-    ) -> Result<tokio::task::JoinHandle<()>, (&'static str, String)> {
+    pub(super) fn open_recordings(&self, config: &Config, data_dir: &Path) -> Result<Service, (&'static str, String)> {
         let (parts, site) = (Arc::downgrade(&self.parts), self.local.site.clone());
         let copier: ::recordings::Copier = Box::new(move |object| {
             let (parts, site) = (parts.upgrade(), site.clone());
@@ -39,7 +36,7 @@ impl Control {
         });
         let store = Store::new(config, data_dir, copier)?;
         self.parts.calls.record_to(Arc::clone(&store));
-        Ok(supervise::spawn(store.maintain()))
+        Ok(Service::new("recordings", store, |store| Arc::clone(&store).maintain()))
     }
 
     /// Lists a call's objects on all nodes and in the bucket.

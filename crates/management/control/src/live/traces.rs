@@ -1,14 +1,11 @@
 //! Writes the SIP traces of ended calls to disk, and reads them back. They are stored as the API's JSON, which every
 //! later release can read, unlike the format in memory.
 
-use super::Control;
 use super::local::Local;
 use call::CallId;
-use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
+use supervise::{Backlog, Service, Sleeper};
 use switch::trace::disk::{Disk, Options};
 use tokio::sync::Semaphore;
 
@@ -16,49 +13,32 @@ use tokio::sync::Semaphore;
 const WRITE_EVERY: Duration = Duration::from_millis(200);
 /// The interval at which old traces are deleted, and at which a failure is logged at most.
 const EXPIRE_EVERY: Duration = Duration::from_secs(60);
+/// How long a stopping node waits for the queued traces to be written.
+const LAST_TRACES: Duration = Duration::from_secs(10);
 
 /// Limits the blocking threads that scan the index files.
 static LOOKUPS: Semaphore = Semaphore::const_new(2);
 
-/// The thread that writes traces. Dropping this writes the queued ones and waits for the thread.
-pub struct TraceWriter {
-    stop: SyncSender<()>,
-    thread: Option<JoinHandle<()>>,
+/// Serves the traces that are on disk. The returned service adds those of the calls that end from now on.
+pub(super) fn service(local: Arc<Local>, options: Options) -> Service {
+    let (disk, mut backlog) = (local.parts.traces.keep_on_disk(options), Backlog::default());
+    Service::thread("traces", LAST_TRACES, move |sleeper| write(&local, &disk, &mut backlog, sleeper))
 }
 
-impl Drop for TraceWriter {
-    fn drop(&mut self) {
-        let _ = self.stop.try_send(());
-        let _ = self.thread.take().map(JoinHandle::join);
-    }
-}
-
-impl Control {
-    /// Keeps the traces of calls that end from now on on disk, and serves those that are already there.
-    ///
-    /// # Errors
-    /// The thread cannot be started.
-    pub fn keep_traces(&self, options: Options) -> io::Result<TraceWriter> {
-        let (disk, local) = (self.parts.traces.keep_on_disk(options), Arc::clone(&self.local));
-        let (stop, stopped) = sync_channel(1);
-        let thread = std::thread::Builder::new().name("traces".into()).spawn(move || write(&local, &disk, &stopped))?;
-        Ok(TraceWriter { stop, thread: Some(thread) })
-    }
-}
-
-fn write(local: &Local, disk: &Disk, stopped: &Receiver<()>) {
+fn write(local: &Local, disk: &Disk, backlog: &mut Backlog<CallId>, sleeper: &Sleeper) {
     let (mut expired, mut failure) = (None::<Instant>, None);
     loop {
-        let is_last = stopped.recv_timeout(WRITE_EVERY) != Err(RecvTimeoutError::Timeout);
-        for id in disk.take_waiting() {
+        let is_last = !sleeper.sleep(WRITE_EVERY);
+        let save = |id| {
             let written = local.part_of_call(id, None, true).map(|call| {
                 let json = serde_json::to_vec(&call)?;
                 disk.write(id, &json, SystemTime::now())
             });
             let result = if matches!(written, Some(Ok(()))) { "written" } else { "lost" };
             metrics::counter!("tandem_ladders_saved_total", "result" => result).increment(1);
-            failure = written.and_then(Result::err).or(failure);
-        }
+            failure = written.and_then(Result::err).or(failure.take());
+        };
+        backlog.process(|| disk.take_waiting(), save);
         if expired.is_none_or(|at| at.elapsed() >= EXPIRE_EVERY) {
             expired = Some(Instant::now());
             if let Some(error) = failure.take().or(disk.expire(SystemTime::now()).err()) {

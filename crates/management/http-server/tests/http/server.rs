@@ -244,13 +244,13 @@ impl TestServer {
         let (service, tables) =
             raft_store::Tables::open(&raft_store::Options::new(dir.path()), Arc::new(raft_store::Alone)).unwrap();
         let options = Options { listen: "127.0.0.1:0".parse().unwrap(), tokens, tls };
-        let (service, access, server) = runtime.block_on(async {
+        let (service, access, mut server) = runtime.block_on(async {
             let (service, _) = Actor::spawn(None, service, ()).await.unwrap();
             let listener = Listener::bind(&options).await.unwrap();
             (service.get_cell(), listener.access(), listener.server(control.clone(), tables.clone(), recorder))
         });
         let address = server.address();
-        runtime.spawn(server.serve(std::future::pending()));
+        runtime.spawn(async move { server.serve(std::future::pending()).await });
         Self { address, control, tables, token: None, account: None, access, service, runtime, _dir: dir }
     }
 

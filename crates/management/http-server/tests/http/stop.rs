@@ -14,11 +14,9 @@ fn it_stops_with_a_client_that_never_ends_its_request() {
     let (stop, notify) = tokio::sync::oneshot::channel::<()>();
     runtime.block_on(async {
         let listener = Listener::bind(&options).await.unwrap();
-        let server = listener.server(server.control.clone(), server.tables.clone(), recorder());
+        let mut server = listener.server(server.control.clone(), server.tables.clone(), recorder());
         let address = server.address();
-        let task = tokio::spawn(server.serve(async {
-            let _ = notify.await;
-        }));
+        let task = tokio::spawn(async move { server.serve(async { _ = notify.await }).await });
         let mut client = TcpStream::connect(address).unwrap();
         let request = "POST /api/v1/rollback HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
             content-length: 100\r\nexpect: 100-continue\r\n\r\n";

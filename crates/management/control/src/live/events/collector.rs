@@ -9,13 +9,13 @@ use crate::live::local::Local;
 use api::show_time;
 use cdr_log::Consumer;
 use events::{Event, RETENTION};
-use parking_lot::Mutex;
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
 use schema::EventType;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use supervise::{Backlog, Service, State};
 use switch::feed::{BindingChange, Report};
 
 /// The interval at which new events are collected. Each collection that finds an event takes one disk sync.
@@ -29,12 +29,21 @@ const CDRS: usize = 2000;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-pub(super) async fn run(local: &Arc<Local>) {
-    let collector = Arc::new(Mutex::new(Collector::new(Arc::clone(local))));
+pub(super) fn service(local: &Arc<Local>) -> Service {
+    let (state, feed) = ((Collector::new(Arc::clone(local)), Backlog::default()), Arc::clone(&local.parts.feed));
+    Service::new("event_collector", state, run).with_queue(move || feed.queued() as u64)
+}
+
+async fn run(mut state: State<(Collector, Backlog<Report>)>) {
+    let local = Arc::clone(&state.0.local);
     loop {
-        let collector = Arc::clone(&collector);
-        let collected = tokio::task::spawn_blocking(move || collector.lock().collect()).await;
-        let pause = match collected.unwrap_or_else(|error| Err(error.into())) {
+        let collect = move || {
+            let (collector, reports) = &mut *state;
+            (collector.collect(reports), state)
+        };
+        let collected;
+        (collected, state) = supervise::blocking(collect).await;
+        let pause = match collected {
             Ok(()) if local.events.is_recording() => EVERY,
             Ok(()) => supervise::until_tick(IDLE),
             Err(error) => {
@@ -54,16 +63,18 @@ struct Collector {
     first_row: u64,
     /// The table revision as of the last check at which events were not being recorded; `None` while recording.
     idle_revision: Option<u64>,
+    /// The events of the current collection. After a panic, the next collection publishes them first.
+    unpublished: Vec<Event>,
 }
 
 impl Collector {
     fn new(local: Arc<Local>) -> Self {
         let (cdrs, first_row) = (local.parts.cdr.consumer("events"), local.parts.cdr.next_row());
         let idle_revision = (!local.events.is_recording()).then(|| local.parts.tables.revision());
-        Self { local, cdrs, first_row, idle_revision }
+        Self { local, cdrs, first_row, idle_revision, unpublished: Vec::new() }
     }
 
-    fn collect(&mut self) -> Result<(), Failure> {
+    fn collect(&mut self, reports: &mut Backlog<Report>) -> Result<(), Failure> {
         let local = Arc::clone(&self.local);
         let (parts, events) = (&local.parts, &local.events);
         let (next_row, view) = (parts.cdr.next_row(), parts.tables.view());
@@ -79,14 +90,22 @@ impl Collector {
         if let Some(revision) = self.idle_revision.take() {
             events.set_revision(revision);
         }
+        events.publish(&self.unpublished)?;
+        self.unpublished.clear();
         // CDRs are read first and published last, so that they follow their calls' reports.
-        let (rows, reports) = (self.cdrs.read(CDRS)?, parts.feed.take());
-        let bindings = reports.iter().filter(|report| matches!(report, Report::Binding { .. })).count();
-        let mut found: Vec<Event> = reports.into_iter().flat_map(|report| self.reported(report)).collect();
-        found.extend(rows.iter().flat_map(|row| calls::implied(row, Stage::Written)));
-        events
-            .publish(&found)
-            .inspect_err(|_| metrics::counter!("tandem_events_lost_total").increment(bindings as u64))?;
+        let rows = self.cdrs.read(CDRS)?;
+        let written: Vec<Event> = rows.iter().flat_map(|row| calls::implied(row, Stage::Written)).collect();
+        let mut bindings = 0;
+        let convert = |report: Report| {
+            bindings += u64::from(matches!(report, Report::Binding { .. }));
+            let found = self.reported(report);
+            self.unpublished.extend(found);
+        };
+        reports.process(|| parts.feed.take(), convert);
+        self.unpublished.extend(written);
+        let published = events.publish(&self.unpublished);
+        self.unpublished = Vec::new();
+        published.inspect_err(|_| metrics::counter!("tandem_events_lost_total").increment(bindings))?;
         self.cdrs.commit()?;
         Ok(self.revisions(view.revision)?)
     }
