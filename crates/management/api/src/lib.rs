@@ -4,6 +4,7 @@
 //! derived from these types, so a doc comment here is also the description that API users read.
 
 mod accounts;
+mod actors;
 mod bans;
 mod billing;
 mod cdr;
@@ -37,6 +38,7 @@ pub use self::tables::{
     Applied, Apply, Attempt, Candidate, Charge, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
 };
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalance};
+pub use actors::{Actor, Actors};
 pub use bans::{Ban, Bans};
 pub use cluster::{Cluster, Drain, Member, Rescue, SipAddress, SipAddresses};
 pub use code::Code;

@@ -1,6 +1,7 @@
 //! The client commands, which use a running node's HTTP API.
 
 pub(crate) mod accounts;
+pub(crate) mod actors;
 mod arguments;
 pub(crate) mod backup;
 pub(crate) mod bans;

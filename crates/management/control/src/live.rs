@@ -1,5 +1,6 @@
 //! The API's backend for live state, aggregated from this node and all others that respond. It makes no call decisions.
 
+mod actors;
 mod aors;
 mod bans;
 mod cluster;
@@ -65,7 +66,8 @@ impl Control {
         let history = history::open(Arc::clone(&parts), node.options().site.clone(), options);
         let local = Arc::new(Local::new(node, events::open(node)?, history));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
-        Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine, external_store: OnceLock::new() })
+        let peers = Peers::new(Arc::clone(&parts));
+        Ok(Self { peers, parts, local, machine, external_store: OnceLock::new() })
     }
 
     /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
@@ -205,6 +207,10 @@ impl ControlPlane for Control {
             return Ok(());
         }
         Err("the node is joining the cluster".to_owned())
+    }
+
+    fn actors(&self) -> Answer<'_, api::Actors> {
+        Box::pin(async move { Ok(self.local.actors().await) })
     }
 
     fn rejections(&self) -> Answer<'_, api::Rejections> {

@@ -109,6 +109,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Recent webhook requests of all nodes, the newest first.
     fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries>;
 
+    /// This node's supervision tree.
+    fn actors(&self) -> Answer<'_, api::Actors> {
+        Box::pin(async { Ok(api::Actors::default()) })
+    }
+
     /// The sources that failed authentication on any node, the most recent first.
     fn rejections(&self) -> Answer<'_, api::Rejections> {
         Box::pin(async { Ok(api::Rejections::default()) })

@@ -42,6 +42,7 @@ pub(super) struct Local {
     pub(super) history: cdr_store::History,
     /// The counts of fraud control for the whole cluster.
     pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
+    pub(super) tree: supervise::Tree,
     pub(super) name: String,
     pub(super) site: String,
     started: String,
@@ -57,6 +58,7 @@ impl Local {
             events,
             history,
             fraud: parking_lot::Mutex::default(),
+            tree: node.tree().clone(),
             name: options.name.clone(),
             site: options.site.clone(),
             started: show_time(supervise::now().wall),

@@ -1,10 +1,10 @@
-//! Cluster routes: status, drain, node removal and rescue.
+//! Cluster routes: status, actors, drain, node removal and rescue.
 
 use super::{AppState, Route};
 use crate::request::Body;
 use api::Problem;
 use api::Scope;
-use api::{Cluster, Drain, Rescue};
+use api::{Actors, Cluster, Drain, Rescue};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
@@ -12,6 +12,7 @@ use axum::http::{Method, StatusCode};
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/cluster", "The cluster as this node sees it", cluster).response::<Cluster>(),
+        Route::new(Method::GET, "/api/v1/actors", "This node's supervision tree", actors).response::<Actors>(),
         Route::new(
             Method::POST,
             "/api/v1/cluster/drain",
@@ -42,6 +43,10 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn cluster(State(state): State<AppState>) -> Result<Json<Cluster>, Problem> {
     Ok(Json(state.control.cluster().await?))
+}
+
+async fn actors(State(state): State<AppState>) -> Result<Json<Actors>, Problem> {
+    Ok(Json(state.control.actors().await?))
 }
 
 async fn drain(State(state): State<AppState>, Body(asked): Body<Drain>) -> Result<Json<Drain>, Problem> {

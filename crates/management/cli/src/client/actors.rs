@@ -1,0 +1,24 @@
+//! `tandem actors`: shows a node's supervision tree.
+
+use super::Client;
+use super::lists::list;
+use std::process::ExitCode;
+
+/// Lists the actors, each indented below its supervisor.
+///
+/// # Errors
+/// The node is unreachable or rejects the request.
+pub(crate) fn run(client: &Client) -> anyhow::Result<ExitCode> {
+    let columns = [
+        ("ACTOR", "name"),
+        ("STATE", "state"),
+        ("INSTANCES", "instances"),
+        ("WORKERS", "workers"),
+        ("RESTARTS", "restarts"),
+        ("QUEUED", "queued"),
+    ];
+    list(client, "actors", &columns, "no actors", |row| {
+        let indent = "  ".repeat(row["depth"].as_u64().unwrap_or_default().min(16) as usize);
+        row["name"] = format!("{indent}{}", row["name"].as_str().unwrap_or_default()).into();
+    })
+}
