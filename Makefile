@@ -72,8 +72,8 @@ variations: release
 	scripts/test --ignore-default-filter -E 'not default() | package(mesh) & test(chaos)' $(ARGS)
 	@$(ENV); cargo test --release -p raft-store -- --ignored --test-threads 1
 
-# Run it on an otherwise idle machine.
-TIMED_TESTS = package(/^(tests|load|relay|switch|transport)$$/) - binary_id(tests::sim)
+# Run it on an otherwise idle machine. Panics can be injected only into a debug build.
+TIMED_TESTS = package(/^(tests|load|relay|switch|transport)$$/) - binary_id(tests::sim) - test(/^panics::/)
 timing: release
 	@scripts/install test
 	@$(ENV); NEXTEST_TEST_THREADS=1 TANDEM_TEST_TIMING=1 TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem" \

@@ -6,6 +6,7 @@
 mod circles;
 mod commands;
 mod dependencies;
+mod detached;
 mod links;
 mod metrics;
 mod modules;

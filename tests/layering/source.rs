@@ -80,7 +80,7 @@ fn find(code: &Code, word: &str) -> Option<usize> {
     Some(code.lines[code.text.find(word)?])
 }
 
-fn is_test_file(path: &Path) -> bool {
+pub(crate) fn is_test_file(path: &Path) -> bool {
     path.file_stem().is_some_and(|stem| stem == "tests" || stem.to_string_lossy().ends_with("_tests"))
         || path.components().any(|part| part.as_os_str() == "tests")
 }

@@ -5,6 +5,9 @@ mod conformance;
 mod delivery;
 mod figures;
 mod outage;
+// Only a debug build can inject panics.
+#[cfg(debug_assertions)]
+mod panics;
 mod receiver;
 mod rows;
 mod servers;

@@ -1,0 +1,102 @@
+//! A node starts no thread and no looping task outside its supervision tree, because a panic would end it unnoticed.
+//!
+//! A task counts as looping if its argument has `loop` or `while`, or calls an `async fn` of the same crate that has a
+//! `loop` and neither `break` nor `return`. The code that starts a node may spawn no task at all.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::source::{all_crates, crates, is_test_file, rust_files, sources_of};
+use crate::syntax::tokens;
+
+/// Code that does not run in a node, and the supervisors themselves.
+const EXEMPT: [&str; 4] = ["tools/", "management/cli/", "node/tandem/src/demo", "base/supervise/"];
+/// The code that starts a node. Its tasks come from other crates.
+const STARTUP: [&str; 3] = ["node/tandem/", "node/switch/src/node.rs", "management/control/src/live/services.rs"];
+
+/// The exceptions: file, number of spawns, and reason.
+const DETACHED: &[(&str, usize, &str)] = &[
+    ("cdr/cdr-log/src/feed.rs", 1, "a scoped thread that reads one batch"),
+    ("cluster/raft-store/src/priority.rs", 1, "a probe that is joined at once"),
+    ("cluster/raft-store/src/raft/writer.rs", 1, "Raft's log writer; without it, Raft's next write fails"),
+    ("media/relay/src/start.rs", 1, "a worker reports its exit to its actor"),
+    ("node/switch/src/registrations/keeper.rs", 1, "it waits for one round of requests"),
+    ("node/switch/src/replication.rs", 1, "the next checkpoint restarts a stream that has panicked"),
+    ("node/switch/src/takeover/claim.rs", 1, "it ends when no call waits for its takeover"),
+    ("node/switch/src/takeover/reclaim.rs", 1, "it ends when no call is left to reclaim"),
+    ("node/tandem/src/cluster_runtime.rs", 1, "a heartbeat that must depend on nothing but the runtime"),
+    ("node/tandem/src/watchdog.rs", 3, "it must work when the actors hang"),
+];
+
+fn words(source: &str) -> Vec<&str> {
+    tokens(source).into_iter().map(|token| token.text).collect()
+}
+
+/// The words from the first `open` up to the matching `close`.
+fn enclosed<'w, 's>(words: &'w [&'s str], open: &str, close: &str) -> &'w [&'s str] {
+    let (rest, mut depth) = (&words[words.iter().position(|word| *word == open).unwrap_or(words.len())..], 0);
+    let end = rest.iter().position(|word| {
+        depth += i32::from(*word == open) - i32::from(*word == close);
+        depth == 0
+    });
+    &rest[..end.unwrap_or(rest.len())]
+}
+
+fn endless_functions<'s>(words: &[&'s str]) -> BTreeSet<&'s str> {
+    let endless = |at: usize| {
+        let ["async", "fn", name, rest @ ..] = &words[at..] else { return None };
+        let body = enclosed(rest, "{", "}");
+        (body.contains(&"loop") && !body.contains(&"break") && !body.contains(&"return")).then_some(*name)
+    };
+    (0..words.len()).filter_map(endless).collect()
+}
+
+fn count_detached(words: &[&str], endless: &BTreeSet<&str>, is_startup: bool) -> usize {
+    let loops = |pair: &[&str]| matches!(pair[0], "loop" | "while") || pair[1] == "(" && endless.contains(pair[0]);
+    let is_detached = |at: &usize| match &words[*at..] {
+        ["thread", "::", "spawn" | "Builder", ..] => true,
+        ["tokio" | "task" | "supervise" | "runtime", "::" | ".", "spawn", rest @ ..] => {
+            is_startup || enclosed(rest, "(", ")").windows(2).any(loops)
+        }
+        _ => false,
+    };
+    (0..words.len()).filter(is_detached).count()
+}
+
+#[test]
+fn no_loop_runs_outside_the_supervision_tree() {
+    let mut found = BTreeMap::new();
+    for name in all_crates() {
+        let read = |path: std::path::PathBuf| {
+            let file = path.strip_prefix(crates()).ok().filter(|file| !is_test_file(file))?.to_str()?.to_owned();
+            let is_checked = !EXEMPT.iter().any(|start| file.starts_with(start));
+            is_checked.then(|| (file, std::fs::read_to_string(&path).expect("a source file is UTF-8")))
+        };
+        let sources: Vec<_> = rust_files(&sources_of(&name)).into_iter().filter_map(read).collect();
+        let files: Vec<_> = sources.iter().map(|(file, source)| (file, words(source))).collect();
+        let endless = files.iter().flat_map(|(_, words)| endless_functions(words)).collect();
+        for (file, words) in &files {
+            let count = count_detached(words, &endless, STARTUP.iter().any(|start| file.starts_with(start)));
+            found.extend((count > 0).then(|| ((*file).clone(), count)));
+        }
+    }
+    let stale: Vec<_> = DETACHED.iter().filter(|(file, count, _)| found.remove(*file) != Some(*count)).collect();
+    assert!(
+        found.is_empty() && stale.is_empty(),
+        "make these a `supervise::Service` or an actor's `Task`: {found:#?}\nthese exceptions do not match: {stale:#?}"
+    );
+}
+
+#[test]
+fn threads_and_looping_tasks_are_recognised() {
+    let endless =
+        endless_functions(&words("async fn run() { loop { tick().await } } async fn ask() { loop { break } }"));
+    for (source, expected) in [
+        ("std::thread::Builder::new().spawn(work)", 1),
+        ("tokio::spawn(async move { while let Some(job) = jobs.recv().await {} })", 1),
+        ("supervise::spawn(Arc::clone(&it).run())", 1),
+        ("supervise::spawn(ask()); loop {}", 0),
+        ("Task::spawn(run(), ended)", 0),
+    ] {
+        assert_eq!(count_detached(&words(source), &endless, false), expected, "{source}");
+    }
+}
