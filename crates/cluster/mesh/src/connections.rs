@@ -1,6 +1,7 @@
-//! Connections to other nodes: one per node, dialled on first use and again after a failure, over TLS if configured.
+//! Connections to other nodes: two per node, dialled on first use and again after a failure, over TLS if configured.
 //!
-//! Links, joins and Raft share the same connection. This module does not depend on the tables, so they can own it.
+//! Links, joins and Raft share one connection, and bulk data has the other. This module does not depend on the tables,
+//! so they can own it.
 
 use crate::Error;
 use crate::net::{Net, Stream};
@@ -31,7 +32,7 @@ const CONNECT: Duration = Duration::from_secs(2);
 /// An idle connection is pinged at this interval, and closed if it does not respond.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The flow control windows of a stream and of a whole connection. A snapshot transfer leaves room for other traffic.
+/// The flow control windows of a stream and of a whole connection. A busy stream leaves room for the others.
 pub(crate) const STREAM_WINDOW: u32 = 1 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
 /// The HTTP/2 frame size between nodes. Each frame costs a system call, and most batches of replicated call state fit
@@ -55,6 +56,16 @@ pub(crate) struct LocalIdentity {
 
 pub(crate) type Client = MeshClient<Channel>;
 
+/// Selects one of the two connections to a node. Separate streams would not suffice, because they share TCP's send
+/// buffer and wait for each other's retransmissions.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Traffic {
+    /// Everything that calls or failure detection wait for.
+    Urgent,
+    /// Stored data, such as a Raft snapshot.
+    Bulk,
+}
+
 /// All connections of this node.
 pub(crate) struct Connections {
     net: Arc<dyn Net>,
@@ -66,7 +77,7 @@ pub(crate) struct Connections {
     /// The members that are reachable at a different address from the one in the tables, each with the address in the
     /// tables and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
-    connections: Mutex<BTreeMap<(NodeId, String), Connection>>,
+    connections: Mutex<BTreeMap<(NodeId, String, Traffic), Connection>>,
     runtime: Option<tokio::runtime::Handle>,
 }
 
@@ -161,7 +172,7 @@ impl Connections {
             let advertised = known.get(node).map(|known| known.mesh.as_str());
             moved.get(node).map(|(_, there)| there.as_str()).or(advertised) == Some(address)
         };
-        self.connections.lock().retain(|(node, address), _| is_there(node, address));
+        self.connections.lock().retain(|(node, address, _), _| is_there(node, address));
         self.known.store(Arc::new(known));
     }
 
@@ -205,15 +216,20 @@ impl Connections {
         self.known.store(Arc::new(members.into_iter().map(|member| (member.node, member)).collect()));
     }
 
+    /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
+    pub(crate) fn reset_bulk(&self, node: NodeId) {
+        self.connections.lock().retain(|(to, _, traffic), _| (*to, *traffic) != (node, Traffic::Bulk));
+    }
+
     /// The connection to a node, at its known address or else at the given one.
-    pub(crate) fn to(&self, node: NodeId, address: &str) -> Result<Connection, Error> {
+    pub(crate) fn to(&self, node: NodeId, address: &str, traffic: Traffic) -> Result<Connection, Error> {
         let known = self.known.load();
         let known = known.get(&node);
         let moved = self.moved.lock().get(&node).map(|(_, there)| there.clone());
         let address = moved.as_deref().unwrap_or_else(|| known.map_or(address, |known| &known.mesh));
         let expected = known.map(|known| known.name.clone());
         let mut connections = self.connections.lock();
-        let key = (node, address.to_owned());
+        let key = (node, address.to_owned(), traffic);
         if let Some(connection) = connections.get(&key).filter(|connection| connection.expected == expected) {
             return Ok(connection.clone());
         }
@@ -330,7 +346,8 @@ pub(crate) struct Carrier(pub(crate) Arc<Connections>);
 
 impl Transport for Carrier {
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
-        let connection = self.0.to(to, address);
+        let traffic = if call == RaftCall::Snapshot { Traffic::Bulk } else { Traffic::Urgent };
+        let connection = self.0.to(to, address, traffic);
         let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body };
         Box::pin(async move {
             let mut connection = connection.map_err(|error| Unreachable(error.to_string()))?;

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-/// How many connections may be open, handshakes included. A member has one, two while it replaces a broken one.
+/// How many connections may be open, handshakes included. A member has two, and more while it replaces broken ones.
 const CONNECTIONS: usize = 512;
 /// The most streams per connection: control, messages and Raft RPCs.
 const STREAMS: u32 = 256;

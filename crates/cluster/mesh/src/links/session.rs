@@ -5,7 +5,7 @@
 
 use crate::admit::check_protocol;
 use crate::backoff::Backoff;
-use crate::connections::{Client, Connection};
+use crate::connections::{Client, Connection, Traffic};
 use crate::core::{Core, count_refused};
 use crate::event::Event;
 use crate::link::{Link, Session};
@@ -15,6 +15,7 @@ use crate::proto::{
 };
 use crate::queue::{self, CONTROL, MESSAGES};
 use placement::NodeId;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Code, Status, Streaming};
@@ -55,12 +56,24 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
         Err(why) => return why,
     };
     let Opened { session, control, messages, peer } = opened;
+    // The failure that ended the previous session may have left the bulk connection stalled.
+    core.connections.reset_bulk(link.node);
     link.open(Arc::clone(&session));
     tokio::select! {
         ended = read_control(core, link.node, peer, control) => explain(ended),
         ended = read_messages(&session, messages) => explain(ended),
         () = session.stuck.notified() => "the other node does not read the heartbeats sent to it".to_owned(),
+        never = connect_bulk(core, link.node) => match never {},
     }
+}
+
+/// Opens the bulk connection, so that its handshake does not count against the timeout of the first request.
+async fn connect_bulk(core: &Core, node: NodeId) -> Infallible {
+    if let Ok(connection) = core.connections.to(node, "", Traffic::Bulk) {
+        // After a failure, the first request dials again.
+        let _ = greet(core, node, &connection, &mut connection.client.clone()).await;
+    }
+    std::future::pending().await
 }
 
 fn explain(ended: Result<(), Status>) -> String {
@@ -76,7 +89,7 @@ struct Opened {
 }
 
 async fn open(core: &Arc<Core>, link: &Link) -> Result<Opened, String> {
-    let connection = core.connections.to(link.node, "").map_err(|error| error.to_string())?;
+    let connection = core.connections.to(link.node, "", Traffic::Urgent).map_err(|error| error.to_string())?;
     let mut client = connection.client.clone();
     let peer = greet(core, link.node, &connection, &mut client).await?;
     let (control, outgoing) = queue::queue(CONTROL);
