@@ -1,5 +1,5 @@
 //! Whole clusters in one process: real tables, real gRPC, in-memory connections and virtual time; TLS and TCP where it
-//! is about them. And the contract of the wire with what was released.
+//! is about them.
 
 mod detours;
 mod entry;
@@ -8,7 +8,6 @@ mod lab;
 mod messages;
 mod moves;
 mod placement;
-mod released;
 mod tls;
 mod voter_departure;
 mod wire;

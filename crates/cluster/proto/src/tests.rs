@@ -7,7 +7,7 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use std::collections::BTreeSet;
 
-const RELEASED: &str = include_str!("../../../../../proto/tandem/v1/released.txt");
+const RELEASED: &str = include_str!("../../../../proto/tandem/v1/released.txt");
 
 #[test]
 fn nothing_that_was_released_has_changed() {
@@ -54,10 +54,12 @@ fn message_lines(message: &DescriptorProto, lines: &mut Vec<String>) {
 fn field_line(message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
     let repeated = if field.label() == Label::Repeated { "repeated " } else { "" };
     let scalar = !matches!(field.r#type(), Type::Message | Type::Enum);
+    let label = if field.proto3_optional() { "optional " } else { repeated };
     let kind = if scalar { format!("{:?}", field.r#type()).to_lowercase() } else { field.type_name().to_owned() };
     let choice = field.oneof_index.and_then(|index| message.oneof_decl.get(usize::try_from(index).ok()?));
-    let choice = choice.map(|choice| format!(" in {}", choice.name())).unwrap_or_default();
-    format!("{}.{} = {}: {repeated}{kind}{choice}", message.name(), field.name(), field.number())
+    let choice =
+        choice.filter(|_| !field.proto3_optional()).map(|choice| format!(" in {}", choice.name())).unwrap_or_default();
+    format!("{}.{} = {}: {label}{kind}{choice}", message.name(), field.name(), field.number())
 }
 
 fn enum_lines(kind: &EnumDescriptorProto, lines: &mut Vec<String>) {

@@ -1,0 +1,18 @@
+//! The messages and methods of the inter-node services, generated from `proto/tandem/v1`. The `mesh` crate transports
+//! them.
+
+mod conversion;
+mod method;
+#[cfg(test)]
+mod tests;
+
+#[allow(missing_docs, clippy::all, clippy::wildcard_enum_match_arm, reason = "generated")]
+mod messages {
+    include!(concat!(env!("OUT_DIR"), "/tandem.v1.rs"));
+}
+
+pub use conversion::Convert;
+pub use messages::*;
+pub use method::{Method, Reply, Request};
+
+include!(concat!(env!("OUT_DIR"), "/convert.rs"));
