@@ -1,7 +1,8 @@
 //! A node starts no thread and no looping task outside its supervision tree, because a panic would end it unnoticed.
 //!
 //! A task counts as looping if its argument has `loop` or `while`, or calls an `async fn` of the same crate that has a
-//! `loop` and neither `break` nor `return`. The code that starts a node may spawn no task at all.
+//! `loop` and neither `break` nor `return`. An actor's worker may loop if it survives panics with
+//! `supervise::catch_panic`. The code that starts a node may spawn no task at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +20,6 @@ const DETACHED: &[(&str, usize, &str)] = &[
     ("cluster/raft-store/src/priority.rs", 1, "a probe that is joined at once"),
     ("cluster/raft-store/src/raft/writer.rs", 1, "Raft's log writer; without it, Raft's next write fails"),
     ("media/relay/src/start.rs", 1, "a worker reports its exit to its actor"),
-    ("node/switch/src/registrations/keeper.rs", 1, "it waits for one round of requests"),
-    ("node/switch/src/replication.rs", 1, "the next checkpoint restarts a stream that has panicked"),
-    ("node/switch/src/takeover/claim.rs", 1, "it ends when no call waits for its takeover"),
-    ("node/switch/src/takeover/reclaim.rs", 1, "it ends when no call is left to reclaim"),
     ("node/tandem/src/cluster_runtime.rs", 1, "a heartbeat that must depend on nothing but the runtime"),
     ("node/tandem/src/watchdog.rs", 3, "it must work when the actors hang"),
 ];
@@ -55,7 +52,8 @@ fn count_detached(words: &[&str], endless: &BTreeSet<&str>, is_startup: bool) ->
     let is_detached = |at: &usize| match &words[*at..] {
         ["thread", "::", "spawn" | "Builder", ..] => true,
         ["tokio" | "task" | "supervise" | "runtime", "::" | ".", "spawn", rest @ ..] => {
-            is_startup || enclosed(rest, "(", ")").windows(2).any(loops)
+            let task = enclosed(rest, "(", ")");
+            is_startup || task.windows(2).any(loops) && !task.contains(&"catch_panic")
         }
         _ => false,
     };
@@ -95,6 +93,7 @@ fn threads_and_looping_tasks_are_recognised() {
         ("tokio::spawn(async move { while let Some(job) = jobs.recv().await {} })", 1),
         ("supervise::spawn(Arc::clone(&it).run())", 1),
         ("supervise::spawn(ask()); loop {}", 0),
+        ("supervise::spawn(async { while catch_panic(kind, run()).await.is_none() {} })", 0),
         ("Task::spawn(run(), ended)", 0),
     ] {
         assert_eq!(count_detached(&words(source), &endless, false), expected, "{source}");

@@ -18,6 +18,7 @@ mod spawn;
 mod status;
 mod task;
 mod tree;
+mod workers;
 
 pub use actor_handle::ActorHandle;
 pub use backlog::Backlog;
@@ -27,11 +28,13 @@ pub use spawn::{blocking, spawn};
 pub use status::{Activity, Inspect, Status};
 pub use task::{Task, Work, tasked};
 pub use tree::{Group, Tree};
+pub use workers::{catch_panic, worker_failed};
 
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Maximum restarts within [`WINDOW`].
@@ -42,7 +45,7 @@ pub const WINDOW: Duration = Duration::from_secs(60);
 const STOP: Duration = Duration::from_secs(5);
 
 /// An actor's series of `tandem_actor_restarts_total`.
-pub fn restarts(actor: &str) -> metrics::Counter {
+fn restarts(actor: &str) -> metrics::Counter {
     metrics::counter!("tandem_actor_restarts_total", "actor" => actor.to_owned())
 }
 
@@ -62,6 +65,8 @@ pub struct Child {
     name: &'static str,
     start: Box<dyn Fn(ActorCell) -> Starting + Send + Sync>,
     restarts: u64,
+    workers: &'static [&'static str],
+    queued: Option<Arc<dyn Fn() -> u64 + Send + Sync>>,
 }
 
 impl Child {
@@ -76,7 +81,26 @@ impl Child {
             let starting = start(supervisor);
             Box::pin(async move { starting.await.map_err(Into::into) })
         };
-        Self { name, start: Box::new(start), restarts: 0 }
+        Self { name, start: Box::new(start), restarts: 0, workers: &[], queued: None }
+    }
+
+    /// Declares the kinds of workers whose [failures](worker_failed) count in this child's [`Status::restarts`].
+    #[must_use]
+    pub fn with_workers(self, workers: &'static [&'static str]) -> Self {
+        Self { workers, ..self }
+    }
+
+    /// Reports the messages that wait for the child or its workers in [`Status::queued`]. ractor does not count them.
+    /// `length` runs only when the tree is inspected, and must not wait for I/O.
+    #[must_use]
+    pub fn with_queue(self, length: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { queued: Some(Arc::new(length)), ..self }
+    }
+
+    fn status(&self, cell: ActorCell, timeout: Duration) -> impl Future<Output = Status> + Send + use<> {
+        let restarts = self.restarts + self.workers.iter().copied().map(workers::failures).sum::<u64>();
+        let (name, queued) = (self.name, self.queued.clone());
+        async move { Status { restarts, queued: queued.map(|length| length()), ..Status::of(name, &cell, timeout).await } }
     }
 }
 
@@ -108,7 +132,7 @@ impl Actor for Supervisor {
     async fn pre_start(&self, myself: ActorRef<Inspect>, plan: Plan) -> Result<Supervision, ActorProcessingErr> {
         for child in &plan.children {
             // Export 0 from the start, because Prometheus does not see the first increase of a new series.
-            restarts(child.name).increment(0);
+            child.workers.iter().chain([&child.name]).for_each(|name| restarts(name).increment(0));
         }
         let mut state = Supervision { running: Vec::new(), restarts: VecDeque::new(), plan };
         state.running.resize(state.plan.children.len(), None);
@@ -129,12 +153,15 @@ impl Actor for Supervisor {
     ) -> Result<(), ActorProcessingErr> {
         let mut status = Status::new(state.plan.name, Activity::Running);
         let children = state.plan.children.iter().zip(&state.running);
-        let children: Vec<_> =
-            children.filter_map(|(child, cell)| Some((child.name, child.restarts, cell.clone()?))).collect();
+        let children: Vec<_> = children
+            .filter_map(|(child, cell)| Some(spawn(child.status(cell.clone()?, inspect.child_timeout()))))
+            .collect();
         // In a task, so that waiting for a child never delays a restart.
         spawn(async move {
-            for (name, restarts, cell) in children {
-                status.add_child(Status { restarts, ..Status::of(name, &cell).await });
+            for child in children {
+                if let Ok(child) = child.await {
+                    status.add_child(child);
+                }
             }
             inspect.reply(status);
         });
@@ -222,7 +249,6 @@ impl Supervision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::sync::mpsc;
 
@@ -282,7 +308,7 @@ mod tests {
         assert_eq!(next(&mut started).await.0, "b");
         assert_eq!(next(&mut started).await.0, "c");
         assert_eq!(cells[0].get_status(), ActorStatus::Running);
-        let status = Status::of("test", &supervisor.get_cell()).await;
+        let status = Status::of("test", &supervisor.get_cell(), status::TIMEOUT).await;
         let restarts: Vec<_> = status.children.iter().map(|child| (child.name.as_str(), child.restarts)).collect();
         assert_eq!(restarts, [("a", 0), ("b", 1), ("c", 0)]);
         supervisor.stop_and_wait(None, None).await.expect("stops");

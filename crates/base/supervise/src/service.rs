@@ -196,7 +196,8 @@ impl Supervised {
 
     fn status(&self) -> Status {
         let queued = self.service.queued.as_ref().map(|length| length());
-        Status { restarts: self.restarts, queued, ..Status::new(&self.service.name, self.activity) }
+        let restarts = self.restarts + crate::workers::failures(&self.service.name);
+        Status { restarts, queued, ..Status::new(&self.service.name, self.activity) }
     }
 }
 

@@ -4,8 +4,8 @@ use ractor::ActorCell;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long an actor may take to report. A supervisor does not while it restarts a child.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a top-level actor may take to report. A supervisor does not while it restarts a child.
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(800);
 
 /// What an actor is doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,9 +31,9 @@ pub struct Status {
     pub instances: u64,
     /// The number of unnamed actors that it supervises, such as calls.
     pub workers: u64,
-    /// Its restarts since its supervisor started.
+    /// Its restarts since its supervisor started, and the failures of its workers.
     pub restarts: u64,
-    /// The length of a service's input queue, if it reports one.
+    /// The length of its mailbox or input queue, if it reports one.
     pub queued: Option<u64>,
     /// Its named children, in starting order.
     pub children: Vec<Status>,
@@ -46,11 +46,11 @@ impl Status {
     }
 
     /// The status of a supervisor or of any other actor that is no service.
-    pub(crate) async fn of(name: &str, cell: &ActorCell) -> Self {
+    pub(crate) async fn of(name: &str, cell: &ActorCell, timeout: Duration) -> Self {
         if cell.is_message_type_of::<Inspect>() != Some(true) {
             return Self { workers: cell.get_children().len() as u64, ..Self::new(name, Activity::Running) };
         }
-        let status = Inspect::ask(|inspect| drop(cell.send_message(inspect))).await;
+        let status = Inspect::ask(timeout, |inspect| drop(cell.send_message(inspect))).await;
         Self { name: name.to_owned(), ..status.unwrap_or_else(|| Self::new(name, Activity::Unresponsive)) }
     }
 
@@ -60,6 +60,7 @@ impl Status {
                 known.instances += child.instances;
                 known.workers += child.workers;
                 known.restarts += child.restarts;
+                known.queued = known.queued.zip(child.queued).map(|(known, more)| known + more);
                 child.children.into_iter().for_each(|below| known.add_child(below));
             }
             None => self.children.push(child),
@@ -68,13 +69,18 @@ impl Status {
 }
 
 /// A request for an actor's [`Status`], and the only message of a [`crate::Supervisor`].
-pub struct Inspect(oneshot::Sender<Status>);
+pub struct Inspect(oneshot::Sender<Status>, Duration);
 
 impl Inspect {
-    pub(crate) async fn ask(send: impl FnOnce(Self)) -> Option<Status> {
+    pub(crate) async fn ask(timeout: Duration, send: impl FnOnce(Self)) -> Option<Status> {
         let (reply, status) = oneshot::channel();
-        send(Self(reply));
-        tokio::time::timeout(TIMEOUT, status).await.ok()?.ok()
+        send(Self(reply, timeout));
+        tokio::time::timeout(timeout, status).await.ok()?.ok()
+    }
+
+    /// Shorter than the supervisor's own, so that a silent child does not hide its siblings.
+    pub(crate) fn child_timeout(&self) -> Duration {
+        self.1 / 2
     }
 
     pub(crate) fn reply(self, status: Status) {

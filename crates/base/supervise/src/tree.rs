@@ -1,7 +1,7 @@
 //! The top of a node's supervision tree: its services, and the supervisor of the call path beside them.
 
 use crate::service::{Message, Service, ServiceActor};
-use crate::status::{Inspect, Status};
+use crate::status::{Inspect, Status, TIMEOUT};
 use arc_swap::ArcSwap;
 use ractor::{Actor, ActorCell, ActorRef};
 use std::sync::Arc;
@@ -45,8 +45,10 @@ impl Tree {
         let mut all = Vec::new();
         for branch in self.0.load_full().iter() {
             all.extend(match branch {
-                Branch::Service(actor) => Inspect::ask(|inspect| drop(actor.cast(Message::Inspect(inspect)))).await,
-                Branch::Supervisor(name, cell) => Some(Status::of(name, cell).await),
+                Branch::Service(actor) => {
+                    Inspect::ask(TIMEOUT, |inspect| drop(actor.cast(Message::Inspect(inspect)))).await
+                }
+                Branch::Supervisor(name, cell) => Some(Status::of(name, cell, TIMEOUT).await),
             });
         }
         all

@@ -448,7 +448,8 @@ impl Actor for Cdrs {
                 state.handle.feeds.lock().iter().filter_map(Weak::upgrade).for_each(|feed| feed.publish(&outbox));
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
                 supervise::spawn(async move {
-                    let next = handle.book(ledger.as_deref()).await;
+                    let next =
+                        supervise::catch_panic("charging", handle.book(ledger.as_deref())).await.unwrap_or(GROUP);
                     // If the actor has stopped, the charges are posted at shutdown.
                     myself.send_after(next, || Tick::Book);
                 });
@@ -462,7 +463,7 @@ impl Actor for Cdrs {
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
                 supervise::spawn(async move {
                     // Where possible, post rows to the ledger before exporting them.
-                    handle.book_in_time(ledger.as_deref()).await;
+                    supervise::catch_panic("charging", handle.book_in_time(ledger.as_deref())).await;
                     let exported = apart(outbox, |outbox| {
                         let written = outbox.export(Pace::steady());
                         // After the export, which advanced its cursor past the rows.

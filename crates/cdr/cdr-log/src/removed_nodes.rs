@@ -78,8 +78,9 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     supervise::spawn(async move {
         for (node, copy) in left {
             let name = copy.origin.node.clone();
-            let booked = booked_of(&*cluster, node);
-            if let Err(error) = inherit(&records.outbox, &*cluster, (node, booked), copy).await {
+            let take_over =
+                async { inherit(&records.outbox, &*cluster, (node, booked_of(&*cluster, node)), copy).await };
+            if let Some(Err(error)) = supervise::catch_panic("cdr_takeover", take_over).await {
                 tracing::error!(%error, node = &*name, "cdr: failed to take over the CDRs of a removed node; retrying");
             }
         }

@@ -288,6 +288,12 @@ impl Handle {
         blocking(&self.shared.core.replica, move || replica.recent_diffs(rows)).await
     }
 
+    /// The changes that were proposed on this node and are not finished.
+    #[must_use]
+    pub fn queued(&self) -> usize {
+        self.shared.options.queue.saturating_sub(self.shared.queue.available_permits())
+    }
+
     /// Reserves a slot in this node's queue of proposed changes, and sends the request to the leader.
     async fn ask(&self, ask: Ask) -> Answer {
         let place = self.place()?;

@@ -26,9 +26,9 @@ pub struct Actor {
     pub instances: u64,
     /// The number of unnamed actors that it supervises, such as calls, trunks or connections.
     pub workers: u64,
-    /// How often it has failed since its supervisor started, without the failures of its workers.
+    /// How often it has failed since its supervisor started, plus the failures of its workers.
     pub restarts: u64,
-    /// The number of CDRs or events that wait for it, if it reports one.
+    /// The number of messages, changes, CDRs or events that wait for it or its workers, if it reports one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued: Option<u64>,
 }

@@ -64,9 +64,9 @@ pub enum Error {
     /// A stored value cannot be decoded.
     #[error("the event log is damaged: {0}; stop the node and delete data_dir/events")]
     Format(#[from] serde_json::Error),
-    /// A blocking task panicked, or the process is exiting.
-    #[error("the event log has stopped: {0}")]
-    Stopped(#[from] tokio::task::JoinError),
+    /// A blocking task panicked.
+    #[error("the event log had an internal error; see the node's log")]
+    Panicked,
 }
 
 /// What the event log needs from the cluster.
@@ -248,13 +248,13 @@ impl Events {
     /// Runs `work` on a blocking thread.
     ///
     /// # Errors
-    /// Returns the error of `work`, or [`Error::Stopped`].
+    /// Returns the error of `work`, or [`Error::Panicked`].
     pub async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let events = Arc::clone(self);
-        tokio::task::spawn_blocking(move || work(&events)).await?
+        supervise::catch_panic(SERVICE, supervise::blocking(move || work(&events))).await.ok_or(Error::Panicked)?
     }
 
     /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`LINGER`] from now.
@@ -287,7 +287,7 @@ impl Events {
 fn reap(tasks: &mut JoinSet<()>) {
     while let Some(ended) = tasks.try_join_next() {
         if ended.is_err_and(|error| error.is_panic()) {
-            supervise::restarts(SERVICE).increment(1);
+            supervise::worker_failed(SERVICE);
         }
     }
 }

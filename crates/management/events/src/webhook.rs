@@ -93,7 +93,7 @@ impl Sender {
             };
             while let Some(result) = finished.take().or_else(|| self.requests.try_join_next()) {
                 // A request panicked. The supervisor starts over from the stored position.
-                let Ok((number, attempt)) = result else { return supervise::restarts(crate::SERVICE).increment(1) };
+                let Ok((number, attempt)) = result else { return supervise::worker_failed(crate::SERVICE) };
                 self.finish(number, attempt);
             }
         }

@@ -114,7 +114,7 @@ impl State {
         let now = Instant::now();
         self.deaths.push_back(now);
         self.deaths.retain(|died| now.duration_since(*died) < RESTART_WINDOW);
-        metrics::counter!("tandem_actor_restarts_total", "actor" => "relay_worker").increment(1);
+        supervise::worker_failed("relay_worker");
         if self.deaths.len() > RESTARTS {
             return Err("the relay worker keeps failing".into());
         }

@@ -32,6 +32,12 @@ impl FraudFeed {
         std::mem::take(&mut self.waiting.lock())
     }
 
+    /// The number of waiting events.
+    #[must_use]
+    pub fn queued(&self) -> usize {
+        self.waiting.lock().len()
+    }
+
     fn push(&self, observed: Observed) {
         let mut waiting = self.waiting.lock();
         if waiting.len() < WAITING {

@@ -524,8 +524,27 @@ fn call_path(
         let work = Box::pin(Arc::clone(&events).follow());
         async move { Ok::<_, Error>(supervise::tasked(work, up).await?) }
     });
-    let inbox: Arc<dyn Inbox> = inbox;
-    let transports = child(parts, "transports", move |parts, up| {
+    let children = [
+        Some(tables.with_workers(&["raft_status"]).with_queue(queue(parts, |parts| parts.tables.queued() as u64))),
+        mesh.map(|mesh| mesh.with_workers(&["link"])),
+        Some(follower.with_workers(&["takeover", "checkpoints", "cdr_takeover"])),
+        Some(relay.with_workers(&["relay_worker"])),
+        Some(registrations_child.with_workers(&["registration"])),
+        Some(trunks.with_workers(&["trunk"])),
+        Some(credit),
+        copying,
+        Some(cdrs.with_workers(&["charging"])),
+        hep,
+        otlp,
+        Some(calls.with_workers(&["call"]).with_queue(queue(parts, |parts| parts.calls.directory.queued()))),
+        Some(events),
+        Some(transports(parts, inbox)),
+    ];
+    Plan { name: "node", strategy: Strategy::RestForOne, children: children.into_iter().flatten().collect() }
+}
+
+fn transports(parts: &Arc<Parts>, inbox: Arc<dyn Inbox>) -> Child {
+    child(parts, "transports", move |parts, up| {
         let inbox = Arc::clone(&inbox);
         async move {
             // Leave early requests unanswered, because a rejected phone only retries after a minute.
@@ -536,11 +555,12 @@ fn call_path(
             parts.transports.discard_queued();
             supervised(transport::plan(&parts.transports, &inbox), up).await
         }
-    });
-    let first = std::iter::once(tables).chain(mesh);
-    let former = first.chain([follower, relay, registrations_child, trunks, credit]).chain(copying);
-    let children = former.chain([cdrs]).chain(hep).chain(otlp).chain([calls, events, transports]).collect();
-    Plan { name: "node", strategy: Strategy::RestForOne, children }
+    })
+}
+
+fn queue(parts: &Arc<Parts>, length: fn(&Parts) -> u64) -> impl Fn() -> u64 + use<> {
+    let parts = Arc::clone(parts);
+    move || length(&parts)
 }
 
 fn child<F, R>(parts: &Arc<Parts>, name: &'static str, start: F) -> Child

@@ -278,11 +278,12 @@ impl Registrations {
 /// The supervision plan: the registration supervisors and the disk writer.
 pub(crate) fn plan(registrations: &Registrations) -> Plan {
     let shards = (0..SHARDS).map(|index| {
-        let shared = registrations.clone();
+        let (shared, waiting) = (registrations.clone(), Arc::clone(&registrations.mailboxes[index].1));
         Child::new("registrations", move |up| {
             let shared = shared.clone();
             async move { shard::spawn(shared.registrar, shared.mailboxes[index].0.clone(), index, up).await }
         })
+        .with_queue(move || waiting.load(Ordering::Relaxed) as u64)
     });
     let registrar = Arc::clone(&registrations.registrar);
     let disk = registrar.contacts.disk().cloned().map(|disk| {

@@ -280,7 +280,7 @@ impl Replication {
 
     /// Queues an update for a call on the checkpoint stream to a standby.
     fn put(&self, here: &Arc<Calls>, node: NodeId, id: CallId, item: Item) {
-        if let Some((stream, _)) = self.streams.load().get(&node).filter(|(_, task)| !task.is_finished()) {
+        if let Some((stream, _)) = self.streams.load().get(&node) {
             stream.put(id, item);
         } else {
             self.begin(here, node).put(id, item);
@@ -291,13 +291,17 @@ impl Replication {
     fn begin(&self, here: &Arc<Calls>, node: NodeId) -> Arc<Stream> {
         let _one_at_a_time = self.beginning.lock();
         let mut streams = Streams::clone(&self.streams.load());
-        let stream = match streams.get(&node) {
-            Some((stream, task)) if !task.is_finished() => return Arc::clone(stream),
-            // The task only ends by panicking; its successor sends the queued items.
-            Some((stream, _)) => Arc::clone(stream),
-            None => Arc::new(Stream::new(node)),
-        };
-        let task = supervise::spawn(stream::run(Arc::clone(here), Arc::clone(&stream)));
+        if let Some((stream, _)) = streams.get(&node) {
+            return Arc::clone(stream);
+        }
+        let stream = Arc::new(Stream::new(node));
+        let (here, shared) = (Arc::clone(here), Arc::clone(&stream));
+        let task = supervise::spawn(async move {
+            while supervise::catch_panic("checkpoints", stream::run(Arc::clone(&here), Arc::clone(&shared)))
+                .await
+                .is_none()
+            {}
+        });
         streams.insert(node, (Arc::clone(&stream), task.abort_handle()));
         self.streams.store(Arc::new(streams));
         stream

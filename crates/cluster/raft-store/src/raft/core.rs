@@ -81,7 +81,13 @@ impl Core {
             let machine = Machine(Arc::clone(&replica));
             let raft = Raft::new(me, config, network.clone(), log.clone(), machine).await;
             let raft = raft.map_err(|fatal| Error::Write(fatal.to_string()))?;
-            let watching = tokio::spawn(watch_metrics(raft.clone(), network, self.leadership.clone()));
+            let (watched, leadership) = (raft.clone(), self.leadership.clone());
+            let watching = supervise::spawn(async move {
+                while supervise::catch_panic("raft_status", watch_metrics(&watched, &network, &leadership))
+                    .await
+                    .is_none()
+                {}
+            });
             if is_behind {
                 tracing::warn!(
                     "tables: this node is missing committed changes and is waiting for the leader; if all other nodes are permanently lost, run `tandem cluster rescue`"
@@ -370,11 +376,11 @@ fn metrics_of(raft: &Raft) -> RaftMetrics<Types> {
 }
 
 /// Publishes Raft's status to subscribers and metrics.
-async fn watch_metrics(raft: Raft, network: Network, leadership: watch::Sender<Leadership>) {
+async fn watch_metrics(raft: &Raft, network: &Network, leadership: &watch::Sender<Leadership>) {
     let mut metrics = raft.metrics();
     loop {
         let now = metrics.borrow_and_update().clone();
-        let now = describe(&now, &network);
+        let now = describe(&now, network);
         metrics::gauge!("tandem_raft_term").set(now.term as f64);
         metrics::gauge!("tandem_raft_leader").set(if now.me { 1.0 } else { 0.0 });
         metrics::gauge!("tandem_raft_log_lag").set(now.committed.saturating_sub(now.applied) as f64);

@@ -42,11 +42,13 @@ fn ticks(every: Duration) -> Interval {
 pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
     // A leg is reported only once, so a restarted service needs the same meter to see the calls that are up.
     let metering = (Arc::clone(control), Meter::default(), Backlog::default());
+    let parts = Arc::clone(&control.parts);
     [
         Service::new("fraud_meter", metering, |mut state| async move {
             let (control, meter, backlog) = &mut *state;
             control.meter_calls(meter, backlog).await;
-        }),
+        })
+        .with_queue(move || parts.fraud.queued() as u64),
         Service::new("fraud_detector", Arc::clone(control), |control| async move { control.detect_fraud().await }),
         Service::new("fraud_history", Arc::clone(control), |control| async move { control.keep_histories().await }),
     ]

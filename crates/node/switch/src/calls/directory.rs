@@ -165,6 +165,13 @@ impl Directory {
         }
     }
 
+    /// The messages in the mailboxes of all calls.
+    pub(crate) fn queued(&self) -> u64 {
+        let mut queued = 0;
+        self.each(|slot| queued += slot.queued());
+        queued
+    }
+
     /// Adds a call that was taken over from another node, running `spawn` to create its actor. Returns `None` if the
     /// call is already in the directory.
     ///

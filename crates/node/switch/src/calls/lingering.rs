@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message: CallMessage) {
     if let Taken::Failed(why) = (Turns { id, slot, actor: None, here }).take(message) {
         tracing::error!(call = %id, reason = %why, "call: panic in an ended call that was kept to answer retransmissions; its state is discarded");
-        metrics::counter!("tandem_actor_restarts_total", "actor" => "call").increment(1);
+        supervise::worker_failed("call");
     }
 }
 

@@ -55,7 +55,7 @@ impl Actor for Shard {
         let failed = here.directory.some(usize::MAX).into_iter().find(|(_, c)| c.actor.get_id() == who.get_id());
         let Some((id, call)) = failed else { return Ok(()) };
         tracing::error!(call = %id, reason = %why, "call: an internal error ended the call; its legs are released and its CDR is closed");
-        metrics::counter!("tandem_actor_restarts_total", "actor" => "call").increment(1);
+        supervise::worker_failed("call");
         undertake(here, &myself, id, &call);
         Ok(())
     }

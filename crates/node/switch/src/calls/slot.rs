@@ -233,6 +233,11 @@ impl CallSlot {
         self.pending.fetch_sub(1, Ordering::AcqRel);
     }
 
+    /// The messages that are queued or being handled.
+    pub(crate) fn queued(&self) -> u64 {
+        self.pending.load(Ordering::Relaxed).into()
+    }
+
     /// Accesses the call's replication state.
     pub(crate) fn replica<R>(&self, work: impl FnOnce(&mut Replica) -> R) -> R {
         let mut shared = self.shared.lock();

@@ -60,7 +60,7 @@ impl Keeper {
         let Ok(turn) = Arc::clone(&self.moving).try_lock_owned() else { return };
         let (keeper, registrar) = (Arc::clone(self), Arc::clone(registrar));
         supervise::spawn(async move {
-            keeper.perform(&registrar, todo).await;
+            supervise::catch_panic("registration", keeper.perform(&registrar, todo)).await;
             drop(turn);
         });
     }
@@ -92,7 +92,7 @@ impl Keeper {
                 let registrar = Arc::clone(&registrar);
                 sends.spawn(async move { send_missed_to(&registrar, node, &lacks).await });
             }
-            while sends.join_next().await.is_some() {}
+            supervise::catch_panic("registration", sends.join_all()).await;
             drop(turn);
         });
     }

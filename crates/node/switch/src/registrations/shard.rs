@@ -118,7 +118,7 @@ impl Actor for Shard {
             SupervisionEvent::ActorFailed(who, why) => {
                 // Its bindings are in the row; the phone sends its REGISTER again.
                 tracing::error!(reason = %why, "registrar: the actor of an address of record crashed; its stored bindings are kept");
-                metrics::counter!("tandem_actor_restarts_total", "actor" => "registration").increment(1);
+                supervise::worker_failed("registration");
                 who
             }
             SupervisionEvent::ActorTerminated(who, ..) => who,

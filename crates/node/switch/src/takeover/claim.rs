@@ -153,8 +153,11 @@ impl Claims {
         if !doubtful.is_empty() && self.asking.lock().insert(incarnation) {
             let here = Arc::clone(here);
             supervise::spawn(async move {
-                let last = last_copies(&here, incarnation, doubtful).await;
-                here.takeover.claims.give(&here, &here.cluster.replicated(), incarnation, last);
+                let claim = async {
+                    let last = last_copies(&here, incarnation, doubtful).await;
+                    here.takeover.claims.give(&here, &here.cluster.replicated(), incarnation, last);
+                };
+                supervise::catch_panic("takeover", claim).await;
                 here.takeover.claims.asking.lock().remove(&incarnation);
             });
         }
@@ -192,7 +195,7 @@ impl Claims {
             let here = Arc::clone(here);
             supervise::spawn(async move {
                 for (successor, calls) in others {
-                    hand_on(&here, incarnation, successor, calls).await;
+                    supervise::catch_panic("takeover", hand_on(&here, incarnation, successor, calls)).await;
                 }
                 here.takeover.claims.handing.lock().remove(&incarnation);
             });
@@ -331,7 +334,8 @@ impl Claims {
                 for orphan in due {
                     let Orphan { id, call, slot, alive } = orphan;
                     let is_ringing = !call.is_answered();
-                    if let Err(slot) = here.adopt(id, slot, call, alive) {
+                    let adopt = async { here.adopt(id, Arc::clone(&slot), call, alive).is_ok() };
+                    if supervise::catch_panic("takeover", adopt).await != Some(true) {
                         metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
                         if here.directory.find(id).is_some() {
                             // The call is already running here, so leave it in place.

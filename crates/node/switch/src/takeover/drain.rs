@@ -38,7 +38,7 @@ impl Drain {
         }
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            move_all(&here).await;
+            supervise::catch_panic("takeover", move_all(&here)).await;
             here.takeover.drain.is_moving.store(false, Ordering::Release);
         });
     }

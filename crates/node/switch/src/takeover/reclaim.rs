@@ -187,7 +187,7 @@ impl Reclaim {
         let here = Arc::clone(here);
         supervise::spawn(async move {
             let (reclaim, mut pause) = (&here.takeover.reclaim, FIRST_PAUSE);
-            while reclaim.round(&here).await {
+            while supervise::catch_panic("takeover", reclaim.round(&here)).await.unwrap_or(true) {
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(LAST_PAUSE);
             }

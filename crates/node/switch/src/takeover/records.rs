@@ -64,7 +64,7 @@ impl Records {
         }
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            if let Err(error) = decide(&here).await {
+            if let Some(Err(error)) = supervise::catch_panic("takeover", decide(&here)).await {
                 tracing::error!(%error, "takeover: failed to finalise the CDRs of calls from before this node was restarted or fenced");
             }
             here.takeover.records.is_asking.store(false, Ordering::Release);

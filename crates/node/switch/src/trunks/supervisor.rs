@@ -64,7 +64,7 @@ impl Actor for Supervisor {
         let failed = state.running.iter().find(|(_, (_, actor))| actor.get_id() == who.get_id());
         let Some(name) = failed.map(|(name, _)| Arc::clone(name)) else { return Ok(()) };
         tracing::error!(trunk = %name, reason = %why, "trunk actor failed, restarting");
-        metrics::counter!("tandem_actor_restarts_total", "actor" => "trunk").increment(1);
+        supervise::worker_failed("trunk");
         state.running.remove(&name);
         // Restart on the next check, so that a row that crashes the actor does not cause a busy loop.
         state.revision = None;
