@@ -17,6 +17,7 @@ mod service;
 mod spawn;
 mod status;
 mod task;
+mod threads;
 mod tree;
 mod workers;
 
@@ -24,9 +25,10 @@ pub use actor_handle::ActorHandle;
 pub use backlog::Backlog;
 pub use now::{now, see_clocks_through, until_tick};
 pub use service::{Service, Shutdown, Sleeper, State};
-pub use spawn::{blocking, spawn};
+pub use spawn::spawn;
 pub use status::{Activity, Inspect, Status};
 pub use task::{Task, Work, tasked};
+pub use threads::{Threads, blocking, simulate_threads, wait_for};
 pub use tree::{Group, Tree};
 pub use workers::{catch_panic, worker_failed};
 

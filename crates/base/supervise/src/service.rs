@@ -4,9 +4,11 @@
 
 use crate::status::{Activity, Inspect, Status};
 use crate::task::Task;
+use crate::threads;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use std::cell::RefCell;
 use std::pin::Pin;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::time::{Instant, timeout};
@@ -99,7 +101,7 @@ impl Shutdown {
 }
 
 /// The interruptible sleep of a service's [thread](Service::thread).
-pub struct Sleeper(mpsc::Receiver<InjectedPanic>);
+pub struct Sleeper(RefCell<oneshot::Receiver<InjectedPanic>>);
 
 impl Sleeper {
     /// Sleeps for `pause` and returns `true`, or returns `false` as soon as the service must end.
@@ -108,10 +110,13 @@ impl Sleeper {
     /// After [`crate::Tree::inject_panics`].
     #[must_use]
     pub fn sleep(&self, pause: Duration) -> bool {
-        match self.0.recv_timeout(pause) {
-            Ok(InjectedPanic) => panic!("injected panic"),
-            Err(error) => error == mpsc::RecvTimeoutError::Timeout,
+        let mut signal = self.0.borrow_mut();
+        if signal.is_terminated() {
+            return false;
         }
+        let received = threads::wait_for(pause, &mut *signal);
+        assert!(!matches!(received, Some(Ok(InjectedPanic))), "injected panic");
+        received.is_none()
     }
 }
 
@@ -121,26 +126,14 @@ struct Thread {
 }
 
 async fn run_thread(mut thread: State<Thread>, shutdown: Shutdown) {
-    let ((interrupt, interrupted), (done, ended)) = (mpsc::sync_channel(1), oneshot::channel());
-    let started = std::thread::Builder::new().name(thread.name.clone()).spawn(move || {
-        (thread.run)(&Sleeper(interrupted));
+    let (done, ended) = oneshot::channel();
+    threads::start(thread.name.clone(), move || {
+        (thread.run)(&Sleeper(RefCell::new(shutdown.0)));
         let _ = done.send(());
     });
-    started.expect("failed to start the thread of a service");
-    let forward = async move {
-        if let Ok(panic) = shutdown.0.await {
-            let _ = interrupt.try_send(panic);
-        }
-        drop(interrupt);
-        std::future::pending().await
-    };
-    tokio::select! {
-        biased;
-        () = forward => {}
-        ended = ended => if ended.is_err() {
-            // Unlike `panic!`, this does not log the thread's panic a second time.
-            std::panic::resume_unwind(Box::new(()));
-        }
+    if ended.await.is_err() {
+        // Unlike `panic!`, this does not log the thread's panic a second time.
+        std::panic::resume_unwind(Box::new(()));
     }
 }
 
@@ -238,6 +231,7 @@ impl Actor for ServiceActor {
             state.run.signal = None;
             let _ = timeout(grace, state.run.task.ended()).await;
         }
+        state.run.signal = None;
         state.run.task.stop().await;
         Ok(())
     }

@@ -10,13 +10,3 @@ use tokio::task::JoinHandle;
 pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     tokio::spawn(Box::pin(work) as Pin<Box<dyn Future<Output = T> + Send>>)
 }
-
-/// Runs `work` on a blocking thread. Its panic becomes the caller's, and so reaches the caller's supervisor.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(value) => value,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and cancels the caller too.
-        Err(_) => std::future::pending().await,
-    }
-}

@@ -202,7 +202,9 @@ impl Node {
         loop {
             let is_starting = self.progress.lock().starting_until.is_some_and(|until| Instant::now() < until);
             match self.ask_holders(request, timeout) {
-                Err(Error::Unavailable(_)) if is_starting => std::thread::sleep(POLL),
+                Err(Error::Unavailable(_)) if is_starting => {
+                    _ = supervise::wait_for(POLL, std::future::pending::<()>())
+                }
                 result => return result,
             }
         }

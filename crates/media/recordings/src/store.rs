@@ -237,7 +237,8 @@ impl Store {
         job: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let (_thread, store) = (self.threads.acquire().await, Arc::clone(self));
-        tokio::task::spawn_blocking(move || job(&store)).await?
+        let done = supervise::catch_panic("recordings", supervise::blocking(move || job(&store))).await;
+        done.ok_or_else(|| io::Error::other("internal error"))?
     }
 
     fn note_failure(&self, storage: &'static str, error: &io::Error) {

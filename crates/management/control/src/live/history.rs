@@ -5,7 +5,7 @@ use super::question::{Answer, HISTORY, Question};
 use cdr_log::{FeedOptions, STORE_SINK};
 use cdr_store::{CsvFiles, History, Member, Options};
 use primitives::clock::Wall;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 use supervise::Service;
 use switch::Parts;
@@ -45,12 +45,11 @@ impl cdr_store::Cluster for Members {
     }
 
     fn ask(&self, node: u64, request: String, timeout: Duration) -> Result<String, String> {
-        let (parts, (send, receive)) = (Arc::clone(&self.parts), mpsc::sync_channel(1));
+        let parts = Arc::clone(&self.parts);
         let question = Question::History { request }.encode().into();
-        // Unlike `block_on`, this does not panic while the runtime shuts down.
-        self.runtime.spawn(async move { send.send(parts.cluster.question(node, question, timeout).await).is_ok() });
-        let reply =
-            receive.recv().map_err(|_| "this node is stopping".to_owned())?.map_err(|error| error.to_string())?;
+        let asked = self.runtime.spawn(async move { parts.cluster.question(node, question, timeout).await });
+        let reply = supervise::wait_for(2 * timeout, asked).and_then(Result::ok).ok_or("this node is stopping")?;
+        let reply = reply.map_err(|error| error.to_string())?;
         let answer = Answer::decode(&reply);
         if let Some(Answer::History { reply }) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
     }

@@ -14,6 +14,7 @@ use placement::Liveness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+pub(super) use supervise::blocking;
 use switch::Node;
 use switch::Parts;
 use switch::registrations::Listed;
@@ -435,18 +436,6 @@ fn traffic(way: &Traffic) -> api::Traffic {
 
 fn seconds_since(then: primitives::clock::Wall) -> u64 {
     supervise::now().wall.0.saturating_sub(then.0) / 1000
-}
-
-/// Runs a long scan on a blocking thread.
-pub(super) async fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(job).await {
-        Ok(done) => done,
-        Err(error) => match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is shutting down, so the result is not needed.
-            Err(_) => std::future::pending().await,
-        },
-    }
 }
 
 /// The sorted call IDs above `after`, and whether there are more.

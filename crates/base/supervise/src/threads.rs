@@ -1,0 +1,69 @@
+//! Blocking work. A simulation replaces the threads, so that it decides the order of all work and the passing of time.
+
+use std::pin::{Pin, pin};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::{Duration, Instant};
+
+/// A simulation's replacement for threads.
+pub trait Threads: Sync {
+    /// Starts `work`, which may call [`Threads::wait`].
+    fn start(&self, work: Box<dyn FnOnce() + Send>);
+
+    /// Suspends the calling work until `future` is complete.
+    fn wait(&self, future: Pin<&mut dyn Future<Output = ()>>);
+}
+
+static SIMULATED: OnceLock<&dyn Threads> = OnceLock::new();
+
+/// Runs the threads of all services on `threads`, and [`blocking`] work inline. Only the first call has an effect.
+pub fn simulate_threads(threads: &'static dyn Threads) {
+    let _ = SIMULATED.set(threads);
+}
+
+pub(crate) fn start(name: String, work: impl FnOnce() + Send + 'static) {
+    match SIMULATED.get() {
+        Some(threads) => threads.start(Box::new(work)),
+        None => drop(std::thread::Builder::new().name(name).spawn(work).expect("failed to start a thread")),
+    }
+}
+
+/// Runs `work` on a blocking thread. Its panic becomes the caller's, and so reaches the caller's supervisor.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    if SIMULATED.get().is_some() {
+        return work();
+    }
+    match tokio::task::spawn_blocking(work).await {
+        Ok(value) => value,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is shutting down, and cancels the caller too.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// Blocks this thread until `future` is complete; `None` after `limit`. The future must need no runtime, like a channel
+/// or a task's handle. Unlike tokio's `block_on`, this does not panic while the runtime shuts down.
+pub fn wait_for<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+    if let Some(threads) = SIMULATED.get() {
+        let mut result = None;
+        threads.wait(pin!(async { result = tokio::time::timeout(limit, future).await.ok() }));
+        return result;
+    }
+    // Within `block_on`, the task's budget would never be refilled.
+    let mut future = pin!(tokio::task::coop::unconstrained(future));
+    let (began, waker) = (Instant::now(), Waker::from(Arc::new(Unpark(std::thread::current()))));
+    loop {
+        if let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Some(value);
+        }
+        std::thread::park_timeout(limit.checked_sub(began.elapsed())?);
+    }
+}
+
+struct Unpark(std::thread::Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
