@@ -5,19 +5,15 @@
 //! their arrival, which lets another node copy them incrementally. `docs/internals/formats.md` lists the keys.
 
 use crate::block::{self, Needed};
+use crate::engine::{Engine, Snapshot};
 use crate::error::{Result, damaged, failed};
 use crate::term::{self, Term};
 use cdr::Cdr;
 use primitives::clock::Wall;
-use rocksdb::{BoundColumnFamily, DBWithThreadMode, IteratorMode, MultiThreaded, ReadOptions, SnapshotWithThreadMode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
-
-pub(crate) type Db = DBWithThreadMode<MultiThreaded>;
-pub(crate) type Family<'d> = Arc<BoundColumnFamily<'d>>;
 
 pub(crate) const DAY_MS: u64 = 86_400_000;
 pub(crate) const BLOCK_ROWS: usize = 128;
@@ -81,23 +77,22 @@ pub(crate) fn posting(term: Term, block: u32) -> [u8; 5] {
 
 /// A consistent view of one day.
 pub(crate) struct Day<'d> {
-    snapshot: SnapshotWithThreadMode<'d, Db>,
-    pub(crate) family: Family<'d>,
+    snapshot: Snapshot<'d>,
     pub(crate) state: State,
     pub(crate) span: Range<Wall>,
 }
 
 impl<'d> Day<'d> {
     /// Opens a day; `None` if it has no rows.
-    pub(crate) fn open(db: &'d Db, day: u64) -> Result<Option<Self>> {
-        let Some(family) = db.cf_handle(&day.to_string()) else { return Ok(None) };
+    pub(crate) fn open(db: &'d Engine, day: u64) -> Result<Option<Self>> {
+        let Some(snapshot) = db.snapshot(day) else { return Ok(None) };
         let span = Wall(day * DAY_MS)..Wall((day + 1) * DAY_MS);
-        let view = Self { snapshot: db.snapshot(), family, state: State::default(), span };
+        let view = Self { snapshot, state: State::default(), span };
         Ok(view.json(STATE_KEY)?.map(|state| Self { state, ..view }))
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.snapshot.get_cf(&self.family, key).map_err(failed)
+        self.snapshot.get(key)
     }
 
     pub(crate) fn json<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>> {
@@ -122,13 +117,8 @@ impl<'d> Day<'d> {
         if from.max(self.state.sealed) >= self.state.rows {
             return Ok(Vec::new());
         }
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(key(b't', from.max(self.state.sealed) + 1));
-        options.set_iterate_upper_bound(key(b't', self.state.rows + 1));
-        let entries = self.snapshot.iterator_cf_opt(&self.family, options, IteratorMode::Start);
-        entries
-            .map(|entry| entry.map_err(failed).and_then(|(key, value)| Ok((key.into_vec(), block::unpack(&value)?))))
-            .collect()
+        let keys = key(b't', from.max(self.state.sealed) + 1)..key(b't', self.state.rows + 1);
+        self.snapshot.scan(keys, |key, value| Ok((key.to_vec(), block::unpack(value)?)))
     }
 
     pub(crate) fn tail(&self) -> Result<Vec<Cdr>> {

@@ -7,6 +7,7 @@ mod cluster;
 mod cube;
 mod database;
 mod day;
+mod engine;
 mod error;
 mod files;
 mod node;
@@ -20,5 +21,6 @@ mod tests;
 mod wire;
 
 pub use cluster::{Cluster, Member};
+pub use engine::Memory;
 pub use files::CsvFiles;
 pub use node::{History, Options};

@@ -6,6 +6,7 @@ mod maintenance;
 use crate::cluster::{COPIES, Cluster, Member, by_priority};
 use crate::database::{Database, TOTALS_TIME};
 use crate::day::day_of;
+use crate::engine::Memory;
 use crate::error::{Result, failed};
 use crate::files::{forget_loaded_files, is_storable};
 use crate::privacy::Erasure;
@@ -30,6 +31,8 @@ const APPEND_BYTES: usize = 400 << 10;
 pub struct Options {
     /// The directory of the database.
     pub folder: PathBuf,
+    /// Replaces the database on disk in a simulation.
+    pub memory: Option<Memory>,
     /// Whether the node takes part in the history.
     pub is_on: bool,
     /// How many days before the current UTC day are kept; all if `None`.
@@ -162,7 +165,10 @@ impl Node {
         if let Some(open) = &*database {
             return Ok(Arc::clone(open));
         }
-        let open = Database::open(&self.options.folder)?;
+        let open = match &self.options.memory {
+            Some(memory) => Database::in_memory(memory, &self.options.folder)?,
+            None => Database::open(&self.options.folder)?,
+        };
         Ok(Arc::clone(database.insert(Arc::new(open))))
     }
 

@@ -4,12 +4,12 @@
 //! the rollups do not cover is added from the rows, so totals are always exact.
 
 use crate::day::{Day, SEGMENT_BLOCKS, key};
+use crate::engine::{Batch, Change};
 use crate::error::Result;
 use crate::term::Name;
 use crate::{cube, summary};
 use cdr::{Cdr, Dimension, Error, Fact, Grouper, Key, Measures, TotalsQuery};
 use primitives::clock::Wall;
-use rocksdb::WriteBatch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Instant;
@@ -35,7 +35,7 @@ fn read(day: &Day<'_>, cube: usize, slot: u64) -> Result<Vec<(Key, Measures)>> {
 }
 
 /// Adds the rows of a new segment to the day's rollups.
-pub(crate) fn add(day: &Day<'_>, rows: &[(u16, Cdr)], batch: &mut WriteBatch) -> Result<()> {
+pub(crate) fn add(day: &Day<'_>, rows: &[(u16, Cdr)], batch: &mut Batch) -> Result<()> {
     let facts: Vec<(u64, Fact)> = rows
         .iter()
         .flat_map(|(_, row)| {
@@ -56,7 +56,7 @@ pub(crate) fn add(day: &Day<'_>, rows: &[(u16, Cdr)], batch: &mut WriteBatch) ->
             for (key, measures) in read(day, cube, slot)? {
                 *sums.entry(key).or_default() += measures;
             }
-            batch.put_cf(&day.family, rollup_key(cube, slot), cube::encode(sums.into_iter().collect())?);
+            batch.push(Change::Put(rollup_key(cube, slot), cube::encode(sums.into_iter().collect())?));
         }
     }
     Ok(())

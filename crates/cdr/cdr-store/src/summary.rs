@@ -4,10 +4,10 @@
 //! a summary is computed from the rows once the day is over, and covers the segments that the day had then.
 
 use crate::day::{Day, key};
+use crate::engine::{Batch, Change};
 use crate::error::Result;
 use crate::{cube, term};
 use cdr::{Dimension, Group, Grouper, Key, Measures, TotalsQuery};
-use rocksdb::WriteBatch;
 
 /// The combinations of dimensions that have summaries, each with its account first. Part of the stored format.
 const CUBES: [&[Dimension]; 2] = [
@@ -26,7 +26,7 @@ fn part_key(cube: usize, part: u8) -> Vec<u8> {
 }
 
 /// Computes the summaries of a day's segments. One with more than [`Grouper::MAX_GROUPS`] groups is left out.
-pub(crate) fn write(day: &Day<'_>, batch: &mut WriteBatch) -> Result<()> {
+pub(crate) fn write(day: &Day<'_>, batch: &mut Batch) -> Result<()> {
     let (since, until) = (day.span.start, day.span.end);
     let queries = CUBES.map(|cube| TotalsQuery { since, until, by: cube.to_vec(), ..TotalsQuery::default() });
     let mut groupers = queries.each_ref().map(|query| Grouper::new(query).ok());
@@ -39,7 +39,7 @@ pub(crate) fn write(day: &Day<'_>, batch: &mut WriteBatch) -> Result<()> {
     }
     for (cube, grouper) in groupers.into_iter().enumerate() {
         let Some(grouper) = grouper else {
-            (0..PARTS).for_each(|part| batch.delete_cf(&day.family, part_key(cube, part)));
+            batch.extend((0..PARTS).map(|part| Change::Delete(part_key(cube, part))));
             continue;
         };
         let mut parts = vec![Vec::<(Key, Measures)>::new(); PARTS.into()];
@@ -47,7 +47,7 @@ pub(crate) fn write(day: &Day<'_>, batch: &mut WriteBatch) -> Result<()> {
             parts[usize::from(part_of(key.get(CUBES[cube][0])))].push((key, measures));
         }
         for (part, sums) in (0..).zip(parts) {
-            batch.put_cf(&day.family, part_key(cube, part), cube::encode(sums)?);
+            batch.push(Change::Put(part_key(cube, part), cube::encode(sums)?));
         }
     }
     Ok(())

@@ -36,6 +36,7 @@ pub mod visible;
 pub mod workbook;
 
 pub use cdr_store::Options as HistoryOptions;
+pub use events::Storage as EventStorage;
 pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
 pub use live::{Control, ServiceOptions, Services};
 pub use machine::Machine;

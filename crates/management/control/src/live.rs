@@ -61,10 +61,15 @@ impl Control {
     ///
     /// # Errors
     /// The event log cannot be opened.
-    pub fn new(node: &Node, machine: Arc<Machine>, options: cdr_store::Options) -> Result<Self, ::events::Error> {
+    pub fn new(
+        node: &Node,
+        machine: Arc<Machine>,
+        options: cdr_store::Options,
+        event_storage: ::events::Storage,
+    ) -> Result<Self, ::events::Error> {
         let parts = Arc::clone(node.parts());
         let history = history::open(Arc::clone(&parts), node.options().site.clone(), options);
-        let local = Arc::new(Local::new(node, events::open(node)?, history));
+        let local = Arc::new(Local::new(node, events::open(node, event_storage)?, history));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
         Ok(Self { peers, parts, local, machine, external_store: OnceLock::new() })

@@ -6,6 +6,7 @@
 //! recorded while there is no subscriber.
 
 mod cursor;
+mod engine;
 mod event;
 mod log;
 mod replication;
@@ -15,6 +16,7 @@ mod tests;
 mod webhook;
 
 pub use cursor::Cursor;
+pub use engine::{Memory, Storage};
 pub use event::{Event, Filter, Message};
 pub use replication::{Reply, Request};
 pub use stream::Subscription;
@@ -26,7 +28,6 @@ use log::Log;
 use parking_lot::Mutex;
 use schema::Webhook;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -102,13 +103,16 @@ pub struct Events {
 }
 
 impl Events {
-    /// Opens the log in `folder`, which is created with the first event. Keeps `is_recording` up to date for code that
-    /// reports events. Blocks.
+    /// Opens the log. Keeps `is_recording` up to date for code that reports events. Blocks.
     ///
     /// # Errors
     /// The directory exists but cannot be used.
-    pub fn open(folder: PathBuf, is_recording: Arc<AtomicBool>, cluster: Box<dyn Cluster>) -> Result<Arc<Self>, Error> {
-        let log = Log::open(folder)?;
+    pub fn open(
+        storage: Storage,
+        is_recording: Arc<AtomicBool>,
+        cluster: Box<dyn Cluster>,
+    ) -> Result<Arc<Self>, Error> {
+        let log = Log::open(storage)?;
         is_recording.store(log.subscriptions().is_recording, Ordering::Relaxed);
         Ok(Arc::new(Self {
             log,

@@ -11,16 +11,16 @@
 //! | `m` | [`Meta`], as JSON |
 
 use crate::cursor::Cursor;
+use crate::engine::{Engine, Storage};
 use crate::event::Event;
 use crate::{Error, RETENTION};
 use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::Wall;
 use rand::{Rng as _, SeedableRng as _};
-use rocksdb::{DB, Direction, ErrorKind, IteratorMode, LogLevel, ReadOptions, WriteBatch, WriteOptions};
+use rocksdb::{ErrorKind, WriteBatch};
 use schema::EventType;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -96,11 +96,11 @@ pub(crate) struct Run {
 
 /// The event log of a node.
 pub(crate) struct Log {
-    folder: PathBuf,
+    storage: Storage,
     pub(crate) origin: String,
     /// The RocksDB store. `None` until the first write, so that a node without subscribers has no store. Also `None`
     /// after a failed write, since RocksDB then accepts no more until it is reopened.
-    db: Mutex<Option<Arc<DB>>>,
+    db: Mutex<Option<Arc<Engine>>>,
     /// The log's metadata as it is on disk. Its lock serialises writes, and is the only one held while waiting for the
     /// disk.
     written: Mutex<Meta>,
@@ -112,10 +112,10 @@ pub(crate) struct Log {
 
 impl Log {
     /// Opens the log. One that is damaged or of another format is replaced, and refilled from the other nodes.
-    pub(crate) fn open(folder: PathBuf) -> Result<Self, Error> {
+    pub(crate) fn open(storage: Storage) -> Result<Self, Error> {
         let mut found = None;
-        if folder.exists() {
-            let stored = open_db(&folder).and_then(|db| Ok((db.get(b"m")?, db)));
+        if storage.exists() {
+            let stored = storage.open().and_then(|db| Ok((db.get(b"m")?, db)));
             found = match stored {
                 Ok((meta, db)) => meta
                     .and_then(|meta| serde_json::from_slice::<Meta>(&meta).ok())
@@ -124,9 +124,11 @@ impl Log {
                 Err(error) if error.kind() == ErrorKind::Corruption => None,
                 Err(error) => return Err(error.into()),
             };
-            if found.is_none() {
+            if found.is_none()
+                && let Storage::Disk(folder) = &storage
+            {
                 tracing::error!(folder = %folder.display(), "events: the event log is unreadable; starting a new one");
-                std::fs::remove_dir_all(&folder)?;
+                std::fs::remove_dir_all(folder)?;
             }
         }
         let (meta, db) = found.unwrap_or_else(|| {
@@ -134,7 +136,7 @@ impl Log {
             (Meta { format: FORMAT, origin, index: Index::default(), subscriptions: Subscriptions::default() }, None)
         });
         Ok(Self {
-            folder,
+            storage,
             origin: meta.origin.clone(),
             db: Mutex::new(db),
             index: Mutex::new(meta.index.clone()),
@@ -168,7 +170,7 @@ impl Log {
 
     /// Whether an event with this ID is stored, from any origin.
     pub(crate) fn knows(&self, id: &str) -> Result<bool, Error> {
-        Ok(self.db()?.get_pinned(id_key(id))?.is_some())
+        Ok(self.db()?.get(&id_key(id))?.is_some())
     }
 
     /// Appends events to this node's own event log, skipping those whose ID is already stored.
@@ -312,12 +314,12 @@ impl Log {
         Ok((runs, bytes == 0))
     }
 
-    fn db(&self) -> Result<Arc<DB>, Error> {
+    fn db(&self) -> Result<Arc<Engine>, Error> {
         let mut db = self.db.lock();
         if let Some(db) = &*db {
             return Ok(Arc::clone(db));
         }
-        let opened = Arc::new(open_db(&self.folder)?);
+        let opened = Arc::new(self.storage.open()?);
         // A write that was reported as failed may have reached the disk, and its events are then visible already.
         if let Some(meta) = opened.get(b"m")? {
             *self.index.lock() = serde_json::from_slice::<Meta>(&meta)?.index;
@@ -328,7 +330,7 @@ impl Log {
     /// Applies a change atomically. It is synced before anybody can read it, so a crash never takes an event back.
     fn write(&self, change: impl FnOnce(&mut Index, &mut WriteBatch) -> Result<(), Error>) -> Result<(), Error> {
         let mut written = self.written.lock();
-        if self.db.lock().is_none() && self.folder.exists() {
+        if self.db.lock().is_none() && self.storage.exists() {
             self.db()?;
         }
         let (mut index, mut batch) = (self.index.lock().clone(), WriteBatch::default());
@@ -339,9 +341,7 @@ impl Log {
         }
         let meta = Meta { format: FORMAT, origin: self.origin.clone(), index, subscriptions };
         batch.put(b"m", serde_json::to_vec(&meta)?);
-        let mut synced = WriteOptions::default();
-        synced.set_sync(true);
-        self.db()?.write_opt(batch, &synced).inspect_err(|_| *self.db.lock() = None)?;
+        self.db()?.write(batch).inspect_err(|_| *self.db.lock() = None)?;
         self.index.lock().clone_from(&meta.index);
         *written = meta;
         self.changed.send_replace(());
@@ -382,11 +382,12 @@ impl Index {
 }
 
 /// The sequence numbers and values of an origin's events after `after`.
-fn scan<'d>(db: &'d DB, origin: &str, after: u64) -> impl Iterator<Item = Result<(u64, Box<[u8]>), Error>> + use<'d> {
-    let mut options = ReadOptions::default();
-    options.set_iterate_upper_bound(event_key(origin, u64::MAX));
-    let first = event_key(origin, after.saturating_add(1));
-    db.iterator_opt(IteratorMode::From(&first, Direction::Forward), options).map(|found| {
+fn scan<'d>(
+    db: &'d Engine,
+    origin: &str,
+    after: u64,
+) -> impl Iterator<Item = Result<(u64, Box<[u8]>), Error>> + use<'d> {
+    db.scan(&event_key(origin, after.saturating_add(1)), &event_key(origin, u64::MAX)).map(|found| {
         let (key, value) = found?;
         Ok((key.last_chunk().copied().map_or(0, u64::from_be_bytes), value))
     })
@@ -398,17 +399,4 @@ fn event_key(origin: &str, sequence: u64) -> Vec<u8> {
 
 fn id_key(id: &str) -> Vec<u8> {
     [b"i", id.as_bytes()].concat()
-}
-
-fn open_db(folder: &std::path::Path) -> Result<DB, rocksdb::Error> {
-    let mut options = rocksdb::Options::default();
-    options.create_if_missing(true);
-    options.set_write_buffer_size(8 << 20);
-    options.set_max_background_jobs(1);
-    options.set_max_open_files(128);
-    options.set_keep_log_file_num(1);
-    // A RocksDB built with assertions, such as Debian's, aborts when it writes its info log after the disk was full.
-    options.set_log_level(LogLevel::Header);
-    options.set_stats_dump_period_sec(0);
-    DB::open(&options, folder)
 }

@@ -34,7 +34,8 @@ impl Cluster for Member {
 
 fn start(folder: &TempDir, network: &Network, node: u64) -> Arc<Events> {
     let member = Box::new(Member(node, Arc::clone(network)));
-    let events = Events::open(folder.path().join(node.to_string()), Arc::default(), member).expect("opens");
+    let events = Events::open(crate::Storage::Disk(folder.path().join(node.to_string())), Arc::default(), member)
+        .expect("opens");
     network.lock().insert(node, Arc::clone(&events));
     events
 }

@@ -274,7 +274,9 @@ async fn serve(
             return Ok(0);
         }
     };
-    let control = Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir))?);
+    let events = control::EventStorage::Disk(config.node.data_dir.join("events"));
+    let control =
+        Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir), events)?);
     let services = Services::start(&node, &control, service_options(config)).await?;
     open_http(opening, config, &control, &node.parts().tables);
     watchdog::start()?;

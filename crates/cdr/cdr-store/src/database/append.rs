@@ -1,14 +1,14 @@
 //! Appends rows to their days, and seals full tails into segments.
 
-use super::{Database, synced};
-use crate::day::{BLOCK_ROWS, Day, Family, SEGMENT_BLOCKS, SEGMENT_ROWS, STATE_KEY, Segment, State};
+use super::Database;
+use crate::day::{BLOCK_ROWS, SEGMENT_BLOCKS, SEGMENT_ROWS, STATE_KEY, Segment, State};
 use crate::day::{bucket_key, day_of, id_key, key, posting};
+use crate::engine::{Batch, Change};
 use crate::error::{Result, damaged, failed};
 use crate::term::Term;
 use crate::{block, rollup};
 use cdr::{Cdr, Column};
 use rand::{Rng as _, SeedableRng as _};
-use rocksdb::WriteBatch;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -39,9 +39,7 @@ impl Database {
     fn has(&self, row: &Cdr, day: u64) -> Result<bool> {
         let (key, started) = (id_key(row), row.time(Column::Started).map_or(day, day_of));
         for (day, _) in self.days.read().range(started.min(day)..=day + 1) {
-            if let Some(family) = self.db.cf_handle(&day.to_string())
-                && self.db.get_pinned_cf(&family, &key).map_err(failed)?.is_some()
-            {
+            if self.db.get(*day, &key)?.is_some() {
                 return Ok(true);
             }
         }
@@ -49,15 +47,14 @@ impl Database {
     }
 
     fn append_to(&self, day: u64, mut rows: &[&Cdr]) -> Result<()> {
-        let family = self.family(day)?;
         while !rows.is_empty() {
-            let (mut state, mut batch) = (self.state(day), WriteBatch::default());
+            let (mut state, mut batch) = (self.state(day), Batch::default());
             let room = SEGMENT_ROWS.saturating_sub(usize::try_from(state.rows - state.sealed).unwrap_or(usize::MAX));
             let (taken, rest) = rows.split_at(room.min(rows.len()));
             if !taken.is_empty() {
                 state.rows += taken.len() as u64;
-                batch.put_cf(&family, key(b't', state.rows), block::pack(taken));
-                taken.iter().for_each(|row| batch.put_cf(&family, id_key(row), b""));
+                batch.push(Change::Put(key(b't', state.rows), block::pack(taken)));
+                batch.extend(taken.iter().map(|row| Change::Put(id_key(row), Vec::new())));
                 self.commit(day, state, batch)?;
             }
             if taken.len() == room {
@@ -71,9 +68,9 @@ impl Database {
     /// Turns a day's tail into a segment, with its index entries and rollups. The caller holds the write lock.
     pub(super) fn seal(&self, number: u64) -> Result<()> {
         let Some(day) = self.day(number)?.filter(|day| day.state.rows > day.state.sealed) else { return Ok(()) };
-        let (mut state, mut batch, mut tail) = (day.state, WriteBatch::default(), Vec::new());
+        let (mut state, mut batch, mut tail) = (day.state, Batch::default(), Vec::new());
         for (key, rows) in day.tail_batches(0)? {
-            batch.delete_cf(&day.family, key);
+            batch.push(Change::Delete(key));
             tail.extend(rows);
         }
         let times: Vec<_> = tail.iter().map(Cdr::ended).collect();
@@ -83,27 +80,16 @@ impl Database {
         let (mut postings, mut blocks) = (Postings::default(), 0);
         for rows in rows.chunks(BLOCK_ROWS) {
             let block = state.segments * SEGMENT_BLOCKS + blocks;
-            batch.put_cf(&day.family, key(b'b', block), block::encode(rows)?);
+            batch.push(Change::Put(key(b'b', block), block::encode(rows)?));
             postings.add(block, rows);
             blocks += 1;
         }
-        postings.write(&day, state.index, &mut batch);
+        postings.write(state.index, &mut batch);
         rollup::add(&day, &rows, &mut batch)?;
         let segment = Segment { first: state.sealed, blocks, earliest: *earliest, latest: *latest };
-        batch.put_cf(&day.family, key(b's', state.segments), serde_json::to_vec(&segment).map_err(failed)?);
+        batch.push(Change::Put(key(b's', state.segments), serde_json::to_vec(&segment).map_err(failed)?));
         (state.sealed, state.segments) = (state.rows, state.segments + 1);
         self.commit(number, state, batch)
-    }
-
-    /// A day's column family, which is created if necessary.
-    pub(super) fn family(&self, day: u64) -> Result<Family<'_>> {
-        let name = day.to_string();
-        if self.db.cf_handle(&name).is_none() {
-            let created = self.db.create_cf(&name, &self.options);
-            // Another thread may have created it meanwhile.
-            created.or_else(|error| self.db.cf_handle(&name).map(drop).ok_or_else(|| failed(error)))?;
-        }
-        self.db.cf_handle(&name).ok_or_else(damaged)
     }
 
     pub(super) fn state(&self, day: u64) -> State {
@@ -112,10 +98,10 @@ impl Database {
     }
 
     /// Writes a batch together with the day's new state. The caller holds the write lock.
-    pub(super) fn commit(&self, day: u64, state: State, mut batch: WriteBatch) -> Result<()> {
-        batch.put_cf(&self.family(day)?, STATE_KEY, serde_json::to_vec(&state).map_err(failed)?);
+    pub(super) fn commit(&self, day: u64, state: State, mut batch: Batch) -> Result<()> {
+        batch.push(Change::Put(STATE_KEY.into(), serde_json::to_vec(&state).map_err(failed)?));
         // Another node must never copy a row whose number a crash could assign again.
-        self.db.write_opt(batch, &synced()).map_err(failed)?;
+        self.db.write(day, batch, true)?;
         self.days.write().insert(day, state);
         Ok(())
     }
@@ -134,11 +120,11 @@ impl Postings {
         self.0.extend(terms.into_iter().map(|term| (term.bucket, posting(term, block))));
     }
 
-    pub(super) fn write(mut self, day: &Day<'_>, index: u8, batch: &mut WriteBatch) {
+    pub(super) fn write(mut self, index: u8, batch: &mut Batch) {
         self.0.sort_unstable();
         for bucket in self.0.chunk_by(|one, other| one.0 == other.0) {
             let postings: Vec<u8> = bucket.iter().flat_map(|(_, posting)| *posting).collect();
-            batch.merge_cf(&day.family, bucket_key(index, bucket[0].0), postings);
+            batch.push(Change::Append(bucket_key(index, bucket[0].0), postings));
         }
     }
 }

@@ -3,12 +3,12 @@
 use super::Database;
 use super::append::Postings;
 use crate::day::{DAY_MS, State, key};
-use crate::error::{Result, failed};
+use crate::engine::{Batch, Change};
+use crate::error::Result;
 use crate::privacy::{Erasure, Erasures};
 use crate::{block, summary};
 use cdr::{Cdr, Error};
 use primitives::clock::Wall;
-use rocksdb::{BottommostLevelCompaction, CompactOptions, WriteBatch};
 use std::sync::Arc;
 
 /// How long an erasure is remembered for rows that arrive late and for nodes that are down.
@@ -21,7 +21,7 @@ impl Database {
     pub(crate) fn delete(&self, day: u64, state: State) -> Result<()> {
         let _writing = self.writing.lock();
         if self.state(day).rows == state.rows {
-            self.db.drop_cf(&day.to_string()).map_err(failed)?;
+            self.db.delete(day)?;
             self.days.write().remove(&day);
         }
         Ok(())
@@ -42,7 +42,7 @@ impl Database {
         if segments > summarised + summarised / 10
             && let Some(day) = self.day(number)?
         {
-            let mut batch = WriteBatch::default();
+            let mut batch = Batch::default();
             summary::write(&day, &mut batch)?;
             let _writing = self.writing.lock();
             self.commit(number, State { summarised: day.state.segments, ..self.state(number) }, batch)?;
@@ -52,12 +52,10 @@ impl Database {
 
     /// Rewrites a day's files, which removes overwritten values from the disk.
     fn compact(&self, day: u64) -> Result<()> {
-        let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        self.db.compact_range_cf_opt(&self.family(day)?, None::<&[u8]>, None::<&[u8]>, &options);
+        self.db.compact(day);
         let _writing = self.writing.lock();
         let state = self.state(day);
-        self.commit(day, State { compacted: state.rows, ..state }, WriteBatch::default())
+        self.commit(day, State { compacted: state.rows, ..state }, Batch::default())
     }
 
     /// Masks the numbers in a day's rows, including the rows that arrive later.
@@ -130,11 +128,11 @@ impl Database {
     /// Changes a day's rows and builds a new index, so that the old values leave no trace. It takes the write lock for
     /// one segment at a time. After a crash it starts again, so `change` must be idempotent.
     fn rewrite(&self, number: u64, masks: bool, change: impl Fn(&Cdr) -> Option<Cdr>) -> Result<()> {
-        let (family, old) = (self.family(number)?, self.state(number).index);
+        let old = self.state(number).index;
         let clear =
-            |batch: &mut WriteBatch, index: u8| batch.delete_range_cf(&family, [b'p', index], [b'p', index + 1]);
+            |batch: &mut Batch, index: u8| batch.push(Change::DeleteRange(vec![b'p', index]..vec![b'p', index + 1]));
         for segment in 0.. {
-            let (_writing, mut batch) = (self.writing.lock(), WriteBatch::default());
+            let (_writing, mut batch) = (self.writing.lock(), Batch::default());
             if segment == 0 {
                 clear(&mut batch, old ^ 1);
             }
@@ -152,11 +150,11 @@ impl Database {
                     }
                 }
                 if is_changed {
-                    batch.put_cf(&family, key(b'b', block), block::encode(&rows)?);
+                    batch.push(Change::Put(key(b'b', block), block::encode(&rows)?));
                 }
                 postings.add(block, &rows);
             }
-            postings.write(&day, old ^ 1, &mut batch);
+            postings.write(old ^ 1, &mut batch);
             if is_last {
                 clear(&mut batch, old);
                 (state.index, state.is_masked, state.compacted) = (old ^ 1, state.is_masked || masks, 0);
@@ -171,9 +169,6 @@ impl Database {
 
     /// Flushes all column families, so that RocksDB deletes its write-ahead log with the old values in it.
     pub(crate) fn flush(&self) -> Result<()> {
-        for day in self.days().into_keys() {
-            self.db.flush_cf(&self.family(day)?).map_err(failed)?;
-        }
-        self.db.flush().map_err(failed)
+        self.db.flush(self.days().into_keys())
     }
 }

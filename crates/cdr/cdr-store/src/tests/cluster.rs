@@ -52,7 +52,7 @@ impl Lab {
 
     fn join(&self, id: u64, site: &str, is_on: bool) {
         let folder = self.folder.path().join(id.to_string());
-        let options = Options { folder, is_on, keep_days: self.keep_days, mask_days: None };
+        let options = Options { folder, memory: None, is_on, keep_days: self.keep_days, mask_days: None };
         let member = Member { id, site: site.to_owned(), has_history: true, is_down: false };
         self.network.0.lock().insert(id, (member, History::new(options, Box::new(View(id, self.network.clone())))));
     }

@@ -16,11 +16,11 @@ use supervise::Service;
 use switch::{Node, Parts};
 
 /// Opens a node's event log.
-pub(super) fn open(node: &Node) -> Result<Arc<Events>, events::Error> {
+pub(super) fn open(node: &Node, storage: events::Storage) -> Result<Arc<Events>, events::Error> {
     let parts = Arc::clone(node.parts());
     let is_recording = Arc::clone(&parts.feed.is_on);
     let members = Members { peers: Peers::new(Arc::clone(&parts)), parts };
-    Events::open(node.options().data_dir.join("events"), is_recording, Box::new(members))
+    Events::open(storage, is_recording, Box::new(members))
 }
 
 /// The services that record and deliver events.

@@ -54,7 +54,13 @@ impl Records {
     /// The settings of the embedded CDR history.
     pub(crate) fn history_options(&self, data_dir: &Path) -> control::HistoryOptions {
         let [keep_days, mask_days] = [self.keep_days, self.mask_days].map(|days| Some(days).filter(|days| *days > 0));
-        control::HistoryOptions { folder: data_dir.join("history"), is_on: self.history, keep_days, mask_days }
+        control::HistoryOptions {
+            folder: data_dir.join("history"),
+            memory: None,
+            is_on: self.history,
+            keep_days,
+            mask_days,
+        }
     }
 
     /// `file_seconds` as a duration.

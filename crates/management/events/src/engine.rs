@@ -1,0 +1,117 @@
+//! The keys and values below the event log: RocksDB, or memory in a simulation.
+
+use parking_lot::Mutex;
+use rocksdb::{
+    DB, Direction, Error, IteratorMode, LogLevel, ReadOptions, WriteBatch, WriteBatchIterator, WriteOptions,
+};
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+type Bytes = Box<[u8]>;
+type Entries<'d> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), Error>> + 'd>;
+
+/// Where a node stores its event log.
+#[derive(Clone, Debug)]
+pub enum Storage {
+    /// In this directory, which is created with the first event.
+    Disk(PathBuf),
+    /// In memory, for a simulation.
+    Memory(Memory),
+}
+
+/// A simulated node's event log, which outlives the node. Clones share their content.
+#[derive(Clone, Debug, Default)]
+pub struct Memory(Arc<Mutex<BTreeMap<Bytes, Bytes>>>);
+
+impl Memory {
+    /// An independent copy.
+    #[must_use]
+    pub fn image(&self) -> Self {
+        Self(Arc::new(Mutex::new(self.0.lock().clone())))
+    }
+}
+
+impl WriteBatchIterator for Memory {
+    fn put(&mut self, key: Bytes, value: Bytes) {
+        self.0.lock().insert(key, value);
+    }
+
+    fn delete(&mut self, key: Bytes) {
+        self.0.lock().remove(&key);
+    }
+}
+
+impl Storage {
+    pub(crate) fn exists(&self) -> bool {
+        match self {
+            Self::Disk(folder) => folder.exists(),
+            Self::Memory(memory) => !memory.0.lock().is_empty(),
+        }
+    }
+
+    pub(crate) fn open(&self) -> Result<Engine, Error> {
+        match self {
+            Self::Disk(folder) => open_db(folder).map(Engine::Disk),
+            Self::Memory(memory) => Ok(Engine::Memory(memory.clone())),
+        }
+    }
+}
+
+/// An open [`Storage`].
+pub(crate) enum Engine {
+    Disk(DB),
+    Memory(Memory),
+}
+
+impl Engine {
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        match self {
+            Self::Disk(db) => db.get(key),
+            Self::Memory(memory) => Ok(memory.0.lock().get(key).map(|value| value.to_vec())),
+        }
+    }
+
+    /// The keys and values from `first` to before `end`.
+    pub(crate) fn scan(&self, first: &[u8], end: &[u8]) -> Entries<'_> {
+        match self {
+            Self::Disk(db) => {
+                let mut options = ReadOptions::default();
+                options.set_iterate_upper_bound(end);
+                Box::new(db.iterator_opt(IteratorMode::From(first, Direction::Forward), options))
+            }
+            Self::Memory(memory) => {
+                let entries = memory.0.lock();
+                let found = entries.range::<[u8], _>((Included(first), Excluded(end)));
+                Box::new(Vec::from_iter(found.map(|(key, value)| Ok((key.clone(), value.clone())))).into_iter())
+            }
+        }
+    }
+
+    /// Writes and syncs a batch.
+    pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), Error> {
+        match self {
+            Self::Disk(db) => {
+                let mut synced = WriteOptions::default();
+                synced.set_sync(true);
+                db.write_opt(batch, &synced)?;
+            }
+            Self::Memory(memory) => batch.iterate(&mut memory.clone()),
+        }
+        Ok(())
+    }
+}
+
+fn open_db(folder: &std::path::Path) -> Result<DB, Error> {
+    let mut options = rocksdb::Options::default();
+    options.create_if_missing(true);
+    options.set_write_buffer_size(8 << 20);
+    options.set_max_background_jobs(1);
+    options.set_max_open_files(128);
+    options.set_keep_log_file_num(1);
+    // A RocksDB built with assertions, such as Debian's, aborts when it writes its info log after the disk was full.
+    options.set_log_level(LogLevel::Header);
+    options.set_stats_dump_period_sec(0);
+    DB::open(&options, folder)
+}
