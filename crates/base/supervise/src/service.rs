@@ -2,6 +2,7 @@
 //!
 //! A service's failure never escalates, because no service is worth the calls that a restart of the node would end.
 
+use crate::backoff::Backoff;
 use crate::status::{Activity, Inspect, Status};
 use crate::task::Task;
 use crate::threads;
@@ -151,7 +152,7 @@ pub(crate) struct Supervised {
     service: Service,
     run: Run,
     activity: Activity,
-    delay: Duration,
+    backoff: Backoff,
     restarts: u64,
 }
 
@@ -178,13 +179,15 @@ impl Run {
 
 impl Supervised {
     fn schedule_restart(&mut self, myself: &ActorRef<Message>) {
-        let doubled = (self.delay * 2).clamp(FIRST_DELAY, LONGEST_DELAY);
-        self.delay = if self.run.began.elapsed() >= STABLE { FIRST_DELAY } else { doubled };
+        if self.run.began.elapsed() >= STABLE {
+            self.backoff.reset();
+        }
+        let delay = self.backoff.next_delay();
         (self.activity, self.restarts) = (Activity::Restarting, self.restarts + 1);
         let actor = self.service.name.as_str();
-        tracing::error!(actor, delay = ?self.delay, "supervisor: a service panicked; restarting it");
+        tracing::error!(actor, ?delay, "supervisor: a service panicked; restarting it");
         crate::restarts(actor).increment(1);
-        myself.send_after(self.delay, || Message::Restart);
+        myself.send_after(delay, || Message::Restart);
     }
 
     fn status(&self) -> Status {
@@ -202,7 +205,13 @@ impl Actor for ServiceActor {
     async fn pre_start(&self, myself: ActorRef<Message>, service: Service) -> Result<Supervised, ActorProcessingErr> {
         crate::restarts(&service.name).increment(0);
         let run = Run::start(&service, myself);
-        Ok(Supervised { service, run, activity: Activity::Running, delay: Duration::ZERO, restarts: 0 })
+        Ok(Supervised {
+            service,
+            run,
+            activity: Activity::Running,
+            backoff: Backoff::new(FIRST_DELAY, LONGEST_DELAY),
+            restarts: 0,
+        })
     }
 
     async fn handle(

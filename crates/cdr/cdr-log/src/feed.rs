@@ -160,11 +160,12 @@ impl Feeder {
     }
 
     fn run(&mut self, sleeper: &Sleeper) {
-        let (sink, mut retry) = (self.options.name.clone(), None::<Duration>);
+        let (sink, mut retry) = (self.options.name.clone(), supervise::Backoff::new(FIRST_RETRY, LONGEST_RETRY));
         loop {
             let pause = match self.deliver() {
                 Ok(has_more) => {
-                    if retry.take().is_some() {
+                    if retry.has_failed() {
+                        retry.reset();
                         tracing::info!(sink, "cdr: the sink accepts CDRs again");
                     }
                     if has_more { Duration::ZERO } else { self.options.interval }
@@ -172,14 +173,14 @@ impl Feeder {
                 Err(error) => {
                     metrics::counter!("tandem_cdr_sink_failures_total", "sink" => sink.clone()).increment(1);
                     tracing::warn!(sink, error, "cdr: failed to write to a sink; keeping its CDRs and retrying");
-                    *retry.insert(retry.map_or(FIRST_RETRY, |last| (last * 2).min(LONGEST_RETRY)))
+                    retry.next_delay()
                 }
             };
             if !sleeper.sleep(pause) {
                 break;
             }
         }
-        if retry.is_none()
+        if !retry.has_failed()
             && let Err(error) = self.deliver()
         {
             tracing::warn!(sink, error, "cdr: failed to write to a sink; its CDRs follow after the restart");

@@ -3,7 +3,7 @@
 //! Temporary failures are retried indefinitely. A permanent one ends the attempt with its reason.
 
 use crate::Error;
-use crate::backoff::Backoff;
+use crate::backoff::RECONNECT;
 use crate::connections::LocalIdentity;
 use crate::core::Core;
 use crate::options::is_loopback;
@@ -132,7 +132,7 @@ pub(crate) async fn start(core: &Core) -> Start {
 }
 
 async fn join(core: &Core) -> Result<Entered, Error> {
-    let mut backoff = Backoff::new(core.options.seed.rotate_left(16));
+    let mut backoff = RECONNECT.with_jitter(core.options.seed.rotate_left(16));
     let mut request = [0; 16];
     SmallRng::seed_from_u64(core.options.seed).fill_bytes(&mut request);
     let mut logged = (String::new(), Instant::now());
@@ -145,7 +145,7 @@ async fn join(core: &Core) -> Result<Entered, Error> {
                     tracing::warn!(reason = %why, "cannot join the cluster yet; retrying");
                     logged = (why, Instant::now());
                 }
-                tokio::time::sleep(backoff.next()).await;
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         }
     }

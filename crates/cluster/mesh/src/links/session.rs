@@ -4,7 +4,7 @@
 //! It only transports and counts frames. The control loop interprets heartbeats and grants.
 
 use crate::admit::check_protocol;
-use crate::backoff::Backoff;
+use crate::backoff::RECONNECT;
 use crate::connections::{Client, Connection, Traffic};
 use crate::core::{Core, count_refused};
 use crate::event::Event;
@@ -25,7 +25,7 @@ const OPENING: Duration = Duration::from_secs(2);
 
 /// Keeps the link up until stopped.
 pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
-    let mut backoff = Backoff::new(core.options.seed ^ link.node.rotate_left(32));
+    let mut backoff = RECONNECT.with_jitter(core.options.seed ^ link.node.rotate_left(32));
     let mut me = core.connections.watch_me();
     loop {
         // Wait until this node has an incarnation.
@@ -43,7 +43,7 @@ pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
         }
         tracing::debug!(node = link.node, reason = %ended, "cluster: the link to a node is down");
         tokio::select! {
-            () = tokio::time::sleep(backoff.next()) => {}
+            () = tokio::time::sleep(backoff.next_delay()) => {}
             _ = me.changed() => backoff.reset(),
         }
     }

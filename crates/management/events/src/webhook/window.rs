@@ -96,7 +96,7 @@ impl Window {
         if age(pending.stored, now.wall) >= RETENTION {
             return true;
         }
-        let delay = FIRST_RETRY.saturating_mul(2_u32.saturating_pow(pending.attempts - 1)).min(LONGEST_RETRY);
+        let delay = supervise::Backoff::new(FIRST_RETRY, LONGEST_RETRY).delay_after(pending.attempts);
         // Up to 15 % less, so that events which failed together are not retried together.
         let jitter = delay / 100 * u32::try_from(number % 16).unwrap_or(0);
         pending.due = Some(now.mono + (delay - jitter));

@@ -186,10 +186,9 @@ impl Reclaim {
         self.is_due.store(false, Ordering::Release);
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            let (reclaim, mut pause) = (&here.takeover.reclaim, FIRST_PAUSE);
+            let (reclaim, mut backoff) = (&here.takeover.reclaim, supervise::Backoff::new(FIRST_PAUSE, LAST_PAUSE));
             while supervise::catch_panic("takeover", reclaim.round(&here)).await.unwrap_or(true) {
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(LAST_PAUSE);
+                tokio::time::sleep(backoff.next_delay()).await;
             }
             reclaim.is_running.store(false, Ordering::Release);
         });
