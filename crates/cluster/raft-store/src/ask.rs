@@ -18,6 +18,9 @@ pub(crate) enum Ask {
         change: Change,
         by: Signature,
         expect: Option<Revision>,
+        /// Relaxes `expect`. A leader on an older release ignores it, and rejects the request after any change.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rebase: Option<crate::Rebase>,
     },
     Apply {
         document: Document,
@@ -56,6 +59,9 @@ pub(crate) enum Ask {
         replace: Vec<RowKey>,
         by: Signature,
         expect: Option<Revision>,
+        /// As in `Propose`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rebase: Option<crate::Rebase>,
     },
     Discard {
         import: RequestId,
@@ -81,7 +87,7 @@ impl Ask {
     /// Whether the request must be the first in a batch of proposed changes. Such a request reads stored data, which
     /// does not yet reflect earlier requests of the same batch.
     pub(crate) const fn stands_alone(&self) -> bool {
-        matches!(self, Self::Rollback { .. } | Self::Commit { .. })
+        matches!(self, Self::Rollback { .. } | Self::Commit { .. } | Self::Propose { rebase: Some(_), .. })
     }
 
     /// Rejects a request that no Raft leader should accept, even a leader that runs an older release.

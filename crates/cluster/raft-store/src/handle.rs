@@ -145,9 +145,17 @@ impl Handle {
     /// [`Error::Refused`] with every reason, [`Error::Moved`], [`Error::Busy`]: nothing has changed. [`Error::Write`],
     /// [`Error::NoQuorum`]: the outcome is unknown; the change may still be applied, at most once.
     pub async fn propose(&self, proposal: Proposal) -> Result<Revision, Error> {
+        self.propose_rebased(proposal, None).await
+    }
+
+    /// Like [`Handle::propose`]. With `rebase`, other rows may have changed since the expected revision.
+    ///
+    /// # Errors
+    /// As [`Handle::propose`].
+    pub async fn propose_rebased(&self, proposal: Proposal, rebase: Option<crate::Rebase>) -> Result<Revision, Error> {
         let Proposal { change, by, expect } = proposal;
         may_write(&self.cluster(), &change.put, None)?;
-        self.ask(Ask::Propose { change, by, expect }).await?.applied().map(|applied| applied.revision)
+        self.ask(Ask::Propose { change, by, expect, rebase }).await?.applied().map(|applied| applied.revision)
     }
 
     /// Edits single rows as one revision, or reports the result in a dry run. Repeating a request with its `key`, on any

@@ -18,6 +18,8 @@ pub struct Import {
     pub by: Signature,
     /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision at commit time.
     pub expect: Option<Revision>,
+    /// Tolerate changes of other rows since `expect`.
+    pub rebase: Option<crate::Rebase>,
 }
 
 /// The progress of an import.
@@ -46,8 +48,8 @@ impl Handle {
         let committed = match staged {
             Ok((pieces, rows)) => {
                 progress(Progress { staged: rows, committing: true });
-                let Import { replace, by, expect } = import;
-                let commit = Ask::Commit { import: id, pieces, replace, by, expect };
+                let Import { replace, by, expect, rebase } = import;
+                let commit = Ask::Commit { import: id, pieces, replace, by, expect, rebase };
                 let done = client::ask(&self.shared, commit, None).await;
                 done.and_then(Outcome::applied).map(|applied| applied.revision)
             }

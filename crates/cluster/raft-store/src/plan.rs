@@ -13,6 +13,7 @@ use crate::limits;
 use crate::outcome::{Answer, Outcome};
 use crate::priority::give_way;
 use crate::proposal::Applied;
+use crate::rebase::Rebase;
 use crate::replica::{Replica, filled, heads};
 use primitives::clock::Wall;
 use schema::resource::{Code, Edited, Refusal};
@@ -160,8 +161,13 @@ impl Draft<'_> {
     fn one(&mut self, id: RequestId, ask: &Ask) -> Result<Planned, Error> {
         ask.check()?;
         match ask {
-            Ask::Propose { change, by, expect } => {
-                self.expect(*expect)?;
+            Ask::Propose { change, by, expect, rebase } => {
+                self.expect(expect.filter(|_| rebase.is_none()))?;
+                if let Some((expected, rebase)) = expect.zip(rebase.as_ref()) {
+                    let mut after = self.tables.clone();
+                    after.apply_unchecked(change);
+                    rebase.check(self.replica, (expected, self.revision), &self.tables, &after)?;
+                }
                 self.make(id, change, by, None, Vec::new())
             }
             Ask::Edit(request) => self.edit(id, request),
@@ -178,9 +184,9 @@ impl Draft<'_> {
                 let lines = lines(&change, &self.tables);
                 self.make(id, &change, by, Some(*to), lines)
             }
-            Ask::Commit { import, pieces, replace, by, expect } => {
-                self.expect(*expect)?;
-                self.commit(id, (*import, *pieces), replace, by)
+            Ask::Commit { import, pieces, replace, by, expect, rebase } => {
+                self.expect(expect.filter(|_| rebase.is_none()))?;
+                self.commit(id, (*import, *pieces), replace, by, expect.zip(rebase.as_ref()))
             }
             Ask::Cluster(_)
             | Ask::Stage { .. }
@@ -258,6 +264,7 @@ impl Draft<'_> {
         (import, pieces): (RequestId, u32),
         replace: &[RowKey],
         by: &Signature,
+        rebase: Option<(Revision, &Rebase)>,
     ) -> Result<Planned, Error> {
         let engine = &self.replica.engine;
         let open = self.replica.summary().imports;
@@ -271,6 +278,9 @@ impl Draft<'_> {
         first.put.extend(rows.put.iter().cloned());
         first.delete.extend(rows.delete.iter().cloned());
         let after = filled(engine, import, pieces, &self.tables, &first)?;
+        if let Some((expected, rebase)) = rebase {
+            rebase.check(self.replica, (expected, self.revision), &self.tables, &after)?;
+        }
         after.validate().map_err(Error::Refused)?;
         let (mut counts, mut newer) = (Counts::default(), Ok(()));
         self.tables.steps(&after, |step| {
@@ -424,7 +434,7 @@ mod tests {
         let rate = rows(&deck.replace("44", "49")).into_iter().filter(|row| matches!(row, Row::Rate(_))).collect();
         apply(staged(import, 0, &Change { put: rate, delete: Vec::new() }));
         let replace = vec![RowKey::Deck("d".into())];
-        let ask = Ask::Commit { import, pieces: 1, replace, by: Signature::default(), expect: None };
+        let ask = Ask::Commit { import, pieces: 1, replace, by: Signature::default(), expect: None, rebase: None };
         let ask = [(id(2), Arc::new(ask))];
         let mut tries = Vec::new();
         for _ in 0..2 {

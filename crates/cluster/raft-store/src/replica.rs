@@ -240,7 +240,7 @@ impl Replica {
     }
 
     /// Checks that a revision is available. The oldest available revision is the one before the oldest retained change.
-    fn known(&self, asked: Revision, newest: Revision) -> Result<(), Error> {
+    pub(crate) fn known(&self, asked: Revision, newest: Revision) -> Result<(), Error> {
         let oldest = self.publisher.oldest().map_or(newest, |oldest| oldest.saturating_sub(1));
         if (oldest..=newest).contains(&asked) { Ok(()) } else { Err(Error::NoRevision { asked, oldest, newest }) }
     }

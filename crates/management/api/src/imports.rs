@@ -12,6 +12,9 @@ pub struct Imported {
     pub revision: u64,
     /// Whether this was a dry run.
     pub dry_run: bool,
+    /// In a dry run: the revision that the file was compared with. Pass it as `since` to import what was previewed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
     /// Rows in the file.
     pub rows: u64,
     /// Rows that were new.

@@ -70,7 +70,7 @@ fn refused(error: sell_decks::Error) -> Problem {
 /// Derives the deck `name` from vendors' decks and commits it as one revision, unless this is a dry run.
 ///
 /// # Errors
-/// 404 for an unknown deck, 422 for invalid settings, 409 if the tables change meanwhile. Nothing has changed then.
+/// 404 for an unknown deck, 422 for invalid settings, 409 if the decks change meanwhile. Nothing has changed then.
 pub async fn derive(
     tables: &Handle,
     principal: &Principal,
@@ -105,7 +105,14 @@ pub async fn derive(
     (answer.revision, answer.dry_run) = (revision, request.dry_run);
     if answer.changed && !request.dry_run {
         let (name, by) = (Name::from(name), principal.sign(request.who, request.comment));
-        let import = raft_store::Import { replace: vec![RowKey::Deck(name.clone())], by, expect: Some(revision) };
+        let replace = vec![RowKey::Deck(name.clone())];
+        let sources = request.vendors.iter().map(|vendor| RowKey::Deck(vendor.as_str().into())).collect();
+        let rebase = request.expect.is_none().then(|| raft_store::Rebase {
+            depends_on: replace.clone(),
+            sources,
+            permits: None,
+        });
+        let import = raft_store::Import { replace, by, expect: Some(revision), rebase };
         answer.revision = tables.import(batches(rates, name), import, |_| {}).await?;
     }
     Ok(answer)

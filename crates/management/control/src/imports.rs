@@ -92,6 +92,8 @@ pub struct Import {
     pub dry_run: bool,
     /// Refuse unless the tables are at this revision.
     pub expect: Option<u64>,
+    /// Refuse to overwrite rows that have changed since this revision. By default, since the import began.
+    pub since: Option<u64>,
     /// The author and comment of the revision.
     pub by: Signature,
     /// The file's contents.

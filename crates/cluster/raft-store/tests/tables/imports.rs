@@ -1,20 +1,21 @@
 //! Imports: many rows, one revision, nothing of it seen before.
 
+use crate::fixture::{account, document};
 use crate::fleet::{Fleet, size_of, until};
-use raft_store::{Error, Import, PACKED, Progress, RaftCall, Signature};
+use raft_store::{Apply, Error, Import, PACKED, Progress, Proposal, RaftCall, Rebase, Signature};
 use schema::{Row, RowKey};
 use std::time::{Duration, Instant};
 
 const DECK: &str = "[[deck]]\nname = \"buy\"\ncurrency = \"EUR\"\n";
 
 fn deck() -> Row {
-    crate::fixture::document(DECK).rows().next().unwrap().clone()
+    document(DECK).rows().next().unwrap().clone()
 }
 
 /// Rates with prefixes that differ.
 fn rates(count: u32, price: &str) -> impl Iterator<Item = Vec<Row>> + Send {
     let text = format!("{DECK}[[deck.rate]]\nprefix = \"1\"\nrate = \"{price}\"\n");
-    let document = crate::fixture::document(&text);
+    let document = document(&text);
     let rate = document.rows().find_map(|row| if let Row::Rate(rate) = row { Some(rate.clone()) } else { None });
     let rate = rate.unwrap();
     let row = move |number: u32| {
@@ -57,7 +58,7 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
     assert_eq!(count(&fleet), 6_000);
 
     // The deck becomes what is imported; its head stays.
-    let import = Import { replace: vec![RowKey::Deck("buy".into())], by: by(), expect: Some(1) };
+    let import = Import { replace: vec![RowKey::Deck("buy".into())], by: by(), expect: Some(1), rebase: None };
     let revision = fleet.node(2).handle.import(rates(4_000, "0.0200"), import.clone(), |_| ()).await.unwrap();
     assert_eq!(revision, 2);
     fleet.agree().await;
@@ -130,8 +131,7 @@ async fn an_import_that_cannot_be_is_refused_whole_and_leaves_nothing_behind() {
     let fleet = Fleet::new(3, false).await;
     let user =
         "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n[[user]]\nname = \"u\"\naccount = \"a\"\npassword = \"x\"\n";
-    let rows: Vec<Row> =
-        crate::fixture::document(user).rows().filter(|row| matches!(row, Row::User(_))).cloned().collect();
+    let rows: Vec<Row> = document(user).rows().filter(|row| matches!(row, Row::User(_))).cloned().collect();
     for _ in 0..12 {
         let error = fleet.node(2).handle.import(std::iter::once(rows.clone()), Import::default(), |_| ()).await;
         assert!(matches!(error, Err(Error::Refused(_))), "{error:?}");
@@ -194,7 +194,7 @@ async fn a_million_rates_on_three_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_of_every_kind_may_be_imported_in_any_order() {
     let fleet = Fleet::new(3, false).await;
-    let document = crate::fixture::document(crate::fixture::EVERY_KIND);
+    let document = document(crate::fixture::EVERY_KIND);
     let mut rows: Vec<Row> = document.rows().cloned().collect();
     let kinds: std::collections::BTreeSet<String> = rows.iter().map(|row| row.key().kind().to_string()).collect();
     assert_eq!(kinds.len(), schema::Kind::WORDS.len(), "{kinds:?}");
@@ -203,4 +203,54 @@ async fn rows_of_every_kind_may_be_imported_in_any_order() {
     rows.reverse();
     fleet.node(2).handle.import(rows.into_iter().map(|row| vec![row]), Import::default(), |_| ()).await.unwrap();
     assert_eq!(fleet.agree().await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn import_conflicts_only_with_changes_to_its_own_rows() {
+    let fleet = Fleet::new(3, true).await;
+    let tables = &fleet.follower().await.handle;
+    let apply = async |text: &str| tables.apply(document(text), Apply::default()).await.unwrap().revision;
+    let key = || vec![RowKey::Deck("buy".into())];
+    let rebase = || Some(Rebase { depends_on: key(), ..Rebase::default() });
+    let import = async |seen, replace| {
+        let import = Import { replace, by: by(), expect: Some(seen), rebase: rebase() };
+        tables.import(rates(3, "0.01"), import, |_| ()).await
+    };
+    let rate = |prefix: &str| format!("{DECK}rate = [{{ prefix = \"{prefix}\", rate = \"0.5\" }}]\n");
+    let is_conflict = |result: Result<u64, Error>| matches!(result, Err(Error::Moved { .. }));
+
+    let seen = apply(DECK).await;
+    apply(&(account("other") + &rate("49"))).await;
+    assert!(is_conflict(import(seen, key()).await), "a replacement would delete the new rate");
+    let derived = Import {
+        expect: Some(seen),
+        rebase: Some(Rebase { sources: key(), ..Rebase::default() }),
+        ..Import::default()
+    };
+    assert!(is_conflict(tables.import(rates(3, "0.01"), derived, |_| ()).await), "its source has a new rate");
+    let seen = import(seen, Vec::new()).await.unwrap();
+    assert_eq!(tables.view().tables().decks()["buy"].len(), 4);
+
+    let edited = apply(&rate("1000000001")).await;
+    assert!(is_conflict(import(seen, Vec::new()).await), "its rows were edited");
+    apply(&account("another")).await;
+    let propose = async |seen| {
+        let change = schema::Change { put: rates(3, "0.02").flatten().collect(), delete: Vec::new() };
+        tables.propose_rebased(Proposal { change, by: by(), expect: Some(seen) }, rebase()).await
+    };
+    assert!(is_conflict(propose(seen).await));
+    let seen = propose(edited).await.unwrap();
+
+    apply(&DECK.replace("EUR", "USD")).await;
+    assert!(is_conflict(import(seen, Vec::new()).await), "the rates would change their currency");
+
+    let user = |owner: &str| format!("[[user]]\nname = \"u\"\npassword = \"p\"\naccount = \"{owner}\"\n");
+    let seen = apply(&user("other")).await;
+    apply(&user("another")).await;
+    let did = document("[[number]]\nnumber = \"+442079460000\"\naccount = \"other\"\nto = \"user:u\"\n");
+    let owned = Rebase { permits: Some(schema::resource::Permits::default()), ..Rebase::default() };
+    let options = Import { expect: Some(seen), rebase: Some(owned), ..Import::default() };
+    let refused = tables.import(std::iter::once(did.rows().cloned().collect()), options, |_| ()).await;
+    assert!(matches!(refused, Err(Error::Edit(_))), "the DID would ring another account's user: {refused:?}");
+    fleet.agree().await;
 }

@@ -272,15 +272,23 @@ impl Request<'_> {
         send(client, &format!("{path}{query}"), "text/csv", &source.file, &id)
     }
 
+    /// Imports the file, unless the rows that a dry run has reported on have changed since.
+    fn send_confirmed(&self, report: &Imported) -> anyhow::Result<Imported> {
+        match report.since {
+            Some(since) => self.send(&format!("dry_run=false&since={since}"), self.source.expect),
+            // An older node can only require that nothing at all has changed.
+            None => self.send("dry_run=false", self.source.expect.or(Some(report.revision))),
+        }
+    }
+
     /// Imports the file, after asking for confirmation if that deletes rows.
-    fn import(&self, mut expect: Option<u64>) -> anyhow::Result<Imported> {
+    fn import(&self, expect: Option<u64>) -> anyhow::Result<Imported> {
         let Source { replace, dry_run, yes, .. } = *self.source;
         if replace && !dry_run && confirm::is_asked(self.client, yes) {
             let would = self.send("dry_run=true", expect)?;
             if would.removed > 0 {
                 confirm::ask(&[format!("{} rows that are not in the file", grouped(would.removed))])?;
-                // Apply exactly what the user confirmed.
-                expect = expect.or(Some(would.revision));
+                return self.send_confirmed(&would);
             }
         }
         self.send(&format!("dry_run={dry_run}"), expect)

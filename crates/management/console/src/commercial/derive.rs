@@ -68,7 +68,9 @@ pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     let by = Review::new(title).lines(lines).confirm(&cx)?;
     // A deck may be too large for an edit, so both rows are committed with an import of its rates.
     let rows = keys.iter().filter_map(|key| after.tables().get(key)).collect();
-    let import = raft_store::Import { replace: Vec::new(), by, expect: Some(after.revision) };
+    let sources = old.cloned().map(RowKey::Deck).into_iter().collect();
+    let rebase = Some(raft_store::Rebase { sources, ..raft_store::Rebase::default() });
+    let import = raft_store::Import { replace: Vec::new(), by, expect: Some(after.revision), rebase };
     control::decks::copy(cx.tables(), cx.principal(), (old.cloned(), deck.into()), rows, import).await?;
     cx.redirect(derive_url(&cx, deck), &format!("{name} now pays by the deck {deck}."))
 }

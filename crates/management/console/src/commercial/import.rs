@@ -129,8 +129,19 @@ async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Proble
         }
     };
     let (name, replace) = (file.name.clone(), cx.value("replace").is_some());
-    let import =
-        Import { what, file: name, sheet: None, profile, replace, dry_run, expect: None, by, upload, progress };
+    let import = Import {
+        what,
+        file: name,
+        sheet: None,
+        profile,
+        replace,
+        dry_run,
+        expect: None,
+        since: None,
+        by,
+        upload,
+        progress,
+    };
     let ((), result) = tokio::join!(feed, cx.control().import(import));
     running.end(result.as_ref().err());
     result.map_err(|problem| Problem { error: reworded(&problem.error), ..problem })

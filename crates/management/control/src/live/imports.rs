@@ -10,7 +10,7 @@ use importer::{
     Dno, DnoList, List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, UserList,
     Users, ZoneList, Zones,
 };
-use raft_store::{Handle, Proposal, Signature};
+use raft_store::{Handle, Proposal, Rebase};
 use routing::{Touched, View};
 use schema::{Change, Deck, Error, Row, RowKey, Withheld};
 use std::path::Path;
@@ -42,10 +42,16 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     if matches!(import.what, ImportOf::Backup) {
         return restore::run(tables, import).await;
     }
-    let Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress } = import;
+    let Import { what, file, sheet, profile, replace, dry_run, expect, since, by, upload, progress } = import;
     let view = tables.view();
-    // The file is compared with the current tables, so the import must be repeated if they change meanwhile.
-    let expect = expect.unwrap_or(view.revision);
+    let seen = since.map_or(view.revision, |since| since.min(view.revision));
+    let deck = if let ImportOf::Rates { deck, .. } = &what { Some(RowKey::Deck(deck.as_str().into())) } else { None };
+    let rebase = expect.is_none().then(|| Rebase {
+        depends_on: Vec::from_iter(deck),
+        sources: Vec::new(),
+        permits: what.permits(),
+    });
+    let commit = raft_store::Import { replace: Vec::new(), by, expect: expect.or(Some(seen)), rebase };
     let reading = Arc::clone(&progress);
     let withheld = Withheld::from(&tables.cluster());
     let job = move || {
@@ -62,7 +68,8 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
         Err(error) => return Err(Problem::new(500, format!("internal error: {error}"))),
     };
     answer.dry_run = dry_run;
-    answer.revision = put(&tables, rows, by, expect, &progress).await?;
+    answer.since = dry_run.then_some(seen);
+    answer.revision = put(&tables, rows, commit, &progress).await?;
     Ok(answer)
 }
 
@@ -80,9 +87,9 @@ fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + S
 }
 
 /// Commits the rows as one revision and returns its number.
-async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: &Progress) -> Result<u64, Problem> {
+async fn put(tables: &Handle, rows: Rows, mut import: raft_store::Import, progress: &Progress) -> Result<u64, Problem> {
     let report = |state: raft_store::Progress| progress.written(state.staged);
-    let mut import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect) };
+    let is_rebased = import.rebase.is_some();
     let revision = match rows {
         Rows::Nothing => return Ok(tables.revision()),
         Rows::Rates(list, deck) => {
@@ -95,9 +102,15 @@ async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: 
         Rows::Dno(list) => tables.import(apart(list), import, report).await,
         Rows::Zones(list) => tables.import(apart(list), import, report).await,
         Rows::Users(list) => tables.import(apart(list), import, report).await,
-        Rows::Change(change) => tables.propose(Proposal { change, by: import.by, expect: import.expect }).await,
+        Rows::Change(change) => {
+            tables.propose_rebased(Proposal { change, by: import.by, expect: import.expect }, import.rebase).await
+        }
     };
-    Ok(revision?)
+    revision.map_err(|error| match is_rebased && matches!(error, raft_store::Error::Moved { .. }) {
+        true => Problem { error: "the import conflicts with a change that was made meanwhile".into(), ..error.into() }
+            .hint("check the latest revisions in the history, and import the file again"),
+        false => error.into(),
+    })
 }
 
 fn read(

@@ -65,7 +65,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let report = |state: raft_store::Progress| progress.written(state.staged);
     // Pure upserts are staged in chunks, however many. A change with deletions is one proposal.
     answer.revision = if change.delete.is_empty() {
-        let import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect) };
+        let import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect), rebase: None };
         tables.import(batches(change.put), import, report).await?
     } else {
         tables.propose(Proposal { change, by, expect: Some(expect) }).await?

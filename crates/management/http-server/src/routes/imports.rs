@@ -80,6 +80,7 @@ struct ImportParameters {
     replace: bool,
     dry_run: bool,
     expect: Option<u64>,
+    since: Option<u64>,
     file: Option<String>,
     who: Option<String>,
     comment: Option<String>,
@@ -172,6 +173,7 @@ async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>
         replace: true,
         dry_run,
         expect,
+        since: None,
         file,
         who,
         comment,
@@ -215,13 +217,13 @@ async fn import(State(state): State<AppState>, what: ImportOf, how: ImportParame
     let (mut parts, body) = request.into_parts();
     let principal = Principal::from_request_parts(&mut parts, &()).await?;
     let body = sent_as(Request::from_parts(parts, body), kind)?;
-    let ImportParameters { profile, sheet, replace, dry_run, expect, file, who, comment, id } = how;
+    let ImportParameters { profile, sheet, replace, dry_run, expect, since, file, who, comment, id } = how;
     let file = file.unwrap_or_else(|| "the body".to_owned());
     let by = principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
     let running = state.imports.begin(&id.unwrap_or_default(), &what, &file, &by)?;
     let progress = running.progress();
     let (upload, pump) = upload(body, IMPORT_MAX, progress.clone());
-    let import = Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress };
+    let import = Import { what, file, sheet, profile, replace, dry_run, expect, since, by, upload, progress };
     // Run both concurrently: the import reads what the pump delivers, and an invalid file is still read to its end.
     let (moved, imported) = tokio::join!(pump.run(), state.control.import(import));
     let result = moved.and(imported);

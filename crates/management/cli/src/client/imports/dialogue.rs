@@ -57,7 +57,7 @@ pub(super) fn run(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::
         bail!("nothing has changed");
     }
     // The report has shown the deletions that `--replace` would otherwise ask about.
-    request.send("dry_run=false", expect.or(Some(answer.revision)))
+    request.send_confirmed(&answer)
 }
 
 /// The headers, their fields and the first rows. Columns that do not fit into `width` continue in a further block.

@@ -39,14 +39,17 @@ macro_rules! sheet_parameters {
             /// Delete rows that are not in the file.
             #[serde(default)]
             replace: bool,
+            /// The `since` of a dry run: fail instead of overwriting rows that have changed after it.
+            since: Option<u64>,
         });
 
         impl $name {
             pub(super) fn how(&mut self, profile: Profile) -> ImportParameters {
-                let Self { sheet, replace, dry_run, expect, file, who, comment, id, .. } = self;
+                let Self { sheet, replace, dry_run, expect, since, file, who, comment, id, .. } = self;
                 let (sheet, file, who) = (sheet.take(), file.take(), who.take());
-                let (replace, dry_run, expect) = (*replace, *dry_run, *expect);
-                ImportParameters { profile, sheet, replace, dry_run, expect, file, who, comment: comment.take(), id: id.take() }
+                let (replace, dry_run, expect, since) = (*replace, *dry_run, *expect, *since);
+                let (comment, id) = (comment.take(), id.take());
+                ImportParameters { profile, sheet, replace, dry_run, expect, since, file, who, comment, id }
             }
         }
     };
