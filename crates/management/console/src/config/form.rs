@@ -15,6 +15,7 @@ use serde_json::{Map, Value};
 const OMITTED: [&str; 5] = ["ha1", "ha1_sha256", "import", "audio", "file"];
 /// How many empty entries a list of tables offers.
 const SPARE: usize = 2;
+const QUOTES: &str = "Write \"\" for empty text, and use quotes to keep a leading or trailing space.";
 
 fn is_editable(kind: Kind, column: &Column) -> bool {
     !OMITTED.contains(&column.key) && kind.child().is_none_or(|child| child.as_str() != column.key)
@@ -27,7 +28,40 @@ pub(super) fn is_shown(kind: Kind, column: &Column) -> bool {
 
 /// What a field holds for this value. A list has one entry per line.
 fn typed(value: &Value) -> String {
-    value.as_array().map_or_else(|| text(value), |items| items.iter().map(text).collect::<Vec<_>>().join("\n"))
+    match (value.as_array(), value.as_str()) {
+        (Some(items), _) => items.iter().map(typed).collect::<Vec<_>>().join("\n"),
+        (_, Some(exact)) if needs_quotes(exact) => format!("\"{exact}\""),
+        _ => text(value),
+    }
+}
+
+/// Whether text would be misread without quotes, because fields are trimmed and an empty one has no value.
+fn needs_quotes(mut text: &str) -> bool {
+    while let Some(inner) = within_quotes(text) {
+        text = inner;
+    }
+    text.is_empty() || text != text.trim()
+}
+
+fn within_quotes(text: &str) -> Option<&str> {
+    text.strip_prefix('"')?.strip_suffix('"')
+}
+
+/// The inverse of [`typed`]. Quotes that protect nothing, such as those of a display name, are part of the value.
+fn unquoted(text: &str) -> &str {
+    within_quotes(text).filter(|inner| needs_quotes(inner)).unwrap_or(text)
+}
+
+/// A value with a merge patch applied.
+fn merged(old: &Value, patch: Value) -> Value {
+    let Value::Object(changes) = patch else { return patch };
+    let mut fields = old.as_object().cloned().unwrap_or_default();
+    for (key, change) in changes {
+        let value = merged(&old[key.as_str()], change);
+        fields.insert(key, value);
+    }
+    fields.retain(|_, value| !value.is_null());
+    fields.into()
 }
 
 /// The entries of a list of tables, with the short form written out.
@@ -55,7 +89,7 @@ fn group(cx: &Cx, kind: Kind, section: &Section, row: &Value, path: &str, has_hi
                 details open[is_filled || column.is_required || !text(value).is_empty()] {
                     summary { (label(column.key)) }
                     @if column.is_list {
-                        p.hint { (hint(column)) " Empty the fields of an entry to remove it." }
+                        p.hint { (hint(column)) " Empty the fields of an entry to remove it. " (QUOTES) }
                         @let entries = entries(inner, value);
                         @for at in 0..entries.len() + SPARE {
                             fieldset.entry aria-label=(format!("{} {}", label(column.key), at + 1)) {
@@ -151,8 +185,12 @@ impl Reader<'_> {
         let (old, mut new, mut is_changed) = (entries(inner, old), Vec::new(), false);
         for at in 0..old.len() + SPARE {
             let path = format!("{name}[{at}].");
-            is_changed |= !self.changes(inner, old.get(at).unwrap_or(&Value::Null), &path)?.is_empty();
-            new.extend(Some(self.changes(inner, &Value::Null, &path)?).filter(|entry| !entry.is_empty()));
+            let entry = old.get(at).unwrap_or(&Value::Null);
+            let changes = self.changes(inner, entry, &path)?;
+            is_changed |= !changes.is_empty();
+            if !self.changes(inner, &Value::Null, &path)?.is_empty() {
+                new.push(merged(entry, changes.into()));
+            }
         }
         Ok(is_changed.then(|| if new.is_empty() { Value::Null } else { new.into() }))
     }
@@ -163,10 +201,10 @@ impl Reader<'_> {
         let is_separator = |sign: char| column.is_list && (sign == '\n' || sign == ',' && column.written != "text");
         let items: Vec<&str> = posted.split(is_separator).map(str::trim).filter(|item| !item.is_empty()).collect();
         // The default route has the empty prefix.
-        if items.is_empty() && old.is_null() && name == "prefix" {
-            return Ok(Some("".into()));
+        if items.is_empty() && name == "prefix" {
+            return Ok((*old != "").then(|| "".into()));
         }
-        if items.join("\n") == typed(old) {
+        if [items.join("\n"), posted.replace('\r', "")].contains(&typed(old)) {
             return Ok(None);
         }
         let parse = |item: &&str| match column.kind() {
@@ -174,7 +212,7 @@ impl Reader<'_> {
                 Problem::new(422, format!("`{item}` is not a whole number")).field(name).hint("use digits only")
             }),
             Type::Boolean => Ok((*item == "true").into()),
-            Type::Text | Type::Object(_) => Ok((*item).into()),
+            Type::Text | Type::Object(_) => Ok(unquoted(item).into()),
         };
         let mut values: Vec<Value> = items.iter().map(parse).collect::<Result<_, _>>()?;
         Ok(Some(if column.is_list && !values.is_empty() { values.into() } else { values.pop().unwrap_or_default() }))
@@ -211,6 +249,29 @@ mod tests {
         ];
         let egress = json!({ "gateways": [{ "address": "b.example", "weight": 7 }] });
         assert_eq!(read(Kind::Trunk, &original, &form), Ok(json!({ "channels": 40, "cps": null, "egress": egress })));
+    }
+
+    #[test]
+    fn any_text_can_be_shown_and_entered() {
+        for value in ["", " ", "^ab ", "\"\"", "\"", "\" a\"", "\"Alice\"", "plain"] {
+            assert_eq!(unquoted(typed(&value.into()).trim()), value);
+        }
+    }
+
+    #[test]
+    fn untouched_rule_survives_the_addition_of_another() {
+        let rule = json!({ "action": "called", "match": "^ab ", "value": "" });
+        let original = json!({ "egress": { "rules": [rule] } });
+        let form = [
+            ("egress.rules[0].action", "called"),
+            ("egress.rules[0].match", "\"^ab \""),
+            ("egress.rules[0].value", "\"\""),
+            ("egress.rules[1].action", "caller"),
+            ("egress.rules[1].value", "\"\""),
+        ];
+        assert_eq!(read(Kind::Trunk, &original, &form[..3]), Ok(json!({})));
+        let rules = json!([rule, { "action": "caller", "value": "" }]);
+        assert_eq!(read(Kind::Trunk, &original, &form), Ok(json!({ "egress": { "rules": rules } })));
     }
 
     #[test]
