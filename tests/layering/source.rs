@@ -133,6 +133,16 @@ fn no_crate_has_a_queue_without_limit_or_a_global_name() {
 }
 
 #[test]
+fn http_clients_are_configured_in_one_place() {
+    let words =
+        ["config_builder(", "ureq::agent(", "ureq::get(", "ureq::post("].map(|word| (word, "use `net::http::client`"));
+    // The launcher only polls its own nodes.
+    let others = all_crates().into_iter().filter(|name| name != "net" && name != "local-cluster");
+    let found: Vec<String> = others.flat_map(|name| breaches(&name, &words)).collect();
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
+}
+
+#[test]
 fn only_sip_uses_rsip() {
     let found: Vec<String> = all_crates()
         .iter()

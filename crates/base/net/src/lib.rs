@@ -1,4 +1,5 @@
-//! Socket and TLS support that signalling, media and management share.
+//! Socket, TLS and HTTP support that signalling, media and management share.
 
 pub mod certificates;
+pub mod http;
 pub mod pktinfo;

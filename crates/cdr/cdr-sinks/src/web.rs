@@ -2,7 +2,7 @@
 
 use crate::batch::unavailable;
 use cdr::Error;
-use net::certificates::trust::{self, Authorities};
+use net::certificates::trust::Authorities;
 use std::io::Read;
 use std::time::Duration;
 use ureq::http::Uri;
@@ -35,19 +35,12 @@ impl Web {
         let uri: Uri = url.parse().map_err(|_| invalid())?;
         let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https")).ok_or_else(invalid)?;
         let host = uri.authority().and_then(|it| it.as_str().rsplit('@').next()).ok_or_else(invalid)?;
-        let config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .timeout_connect(Some(CONNECT_TIMEOUT))
-            .timeout_global(Some(timeout))
-            .max_redirects(0)
-            .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
-            .proxy(None);
-        let config = if scheme == "https" { config.tls_config(trust::client_config(ca)) } else { config };
+        let config = net::http::client(url, ca, timeout).timeout_connect(Some(CONNECT_TIMEOUT));
         Ok(Self {
             agent: config.build().into(),
             origin: format!("{scheme}://{host}"),
             target: uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())),
-            authorization: events::basic_credentials(url),
+            authorization: net::http::basic_credentials(url),
         })
     }
 

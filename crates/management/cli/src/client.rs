@@ -40,7 +40,7 @@ pub(crate) mod tokens;
 
 use anyhow::{Context as _, bail};
 pub(crate) use arguments::ClientArgs;
-use net::certificates::trust::{self, Authorities};
+use net::certificates::trust::Authorities;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -77,16 +77,12 @@ impl Client {
     }
 
     fn reach(base: &str, authorities: Option<&Authorities>, timeout: Duration) -> Self {
-        let config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
+        let config = net::http::client(base, authorities, timeout)
             .user_agent(api::CLI_USER_AGENT)
             .timeout_connect(Some(timeout.min(Duration::from_secs(5))))
-            .timeout_global(Some(timeout))
-            // Ignore proxies from the environment, which would see the token and the tables.
-            .proxy(None);
-        let config =
-            if base.starts_with("https:") { config.tls_config(trust::client_config(authorities)) } else { config }
-                .build();
+            // A reverse proxy may redirect. The token is not sent to the new location.
+            .max_redirects(10)
+            .build();
         let base = base.trim_end_matches('/').to_owned();
         Self { agent: config.into(), base, token: None, json: false }
     }

@@ -21,7 +21,7 @@ pub use event::{Event, Filter, Message};
 pub use replication::{Reply, Request};
 pub use stream::Subscription;
 pub use webhook::attempts::Attempt;
-pub use webhook::post::{Client, basic_credentials, signed_headers};
+pub use webhook::post::{Client, signed_headers};
 
 use futures_util::future::BoxFuture;
 use log::Log;

@@ -9,7 +9,7 @@ use crate::{Name, Object, S3Config};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use md5::{Digest as _, Md5};
-use net::certificates::trust::{self, Authorities};
+use net::certificates::trust::Authorities;
 use primitives::clock::Wall;
 use std::io;
 use std::time::Duration;
@@ -58,14 +58,9 @@ impl Bucket {
             authorities.map_err(|error| ("recording.s3.ca", format!("{}: {error}", path.display())))
         };
         let ca = config.ca.as_ref().map(read).transpose()?;
-        let agent = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
+        let agent = net::http::client(&config.url, ca.as_ref(), TIMEOUT)
             .max_idle_connections(CONNECTIONS)
-            .max_idle_connections_per_host(CONNECTIONS)
-            .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
-            .proxy(None);
-        let agent = if scheme == "https" { agent.tls_config(trust::client_config(ca.as_ref())) } else { agent };
+            .max_idle_connections_per_host(CONNECTIONS);
         let name = names.next().ok_or_else(invalid)?.to_owned();
         let prefix = names.flat_map(|name| [name, "/"]).collect();
         Ok(Self { agent: agent.build().into(), config: config.clone(), scheme: scheme.into(), host, name, prefix })

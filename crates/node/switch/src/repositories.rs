@@ -112,13 +112,7 @@ fn count(result: &'static str) {
 
 /// A client that follows no redirect and uses no proxy, because either would bypass the check of the address.
 fn agent(private_networks: Arc<[Cidr]>) -> ureq::Agent {
-    let config = ureq::Agent::config_builder()
-        .timeout_global(Some(TIMEOUT))
-        .max_redirects(0)
-        .max_idle_connections(0)
-        .proxy(None)
-        .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
-        .tls_config(net::certificates::trust::client_config(None));
+    let config = net::http::client("https:", None, TIMEOUT).max_idle_connections(0);
     ureq::Agent::with_parts(config.build(), DefaultConnector::new(), Permitted { private_networks })
 }
 

@@ -57,6 +57,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     if arguments.check {
         return check(&arguments.config, &config, &warnings);
     }
+    if let Some(file) = config.node.ca_file() {
+        net::certificates::trust::add_private(file.certificates()?);
+    }
     allocator::keep_huge_pages();
     let fast_path = fast_path::Outcome::load(config.media.kernel, &media(&config)).map_err(|error| {
         let text = format!("is \"required\", but the kernel fast path is unavailable: {error}");

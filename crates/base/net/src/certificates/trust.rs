@@ -1,14 +1,16 @@
-//! The CAs that HTTPS clients trust.
+//! The CAs that TLS clients trust.
 
-use std::sync::Arc;
-use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
-/// The system CA bundle on Debian and most other distributions.
-const SYSTEM: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// The CAs that this process trusts in addition to the system's.
+static PRIVATE: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
 
 /// CA certificates read from a file.
 #[derive(Clone, Debug)]
-pub struct Authorities(Arc<Vec<Certificate<'static>>>);
+pub struct Authorities(Arc<Vec<CertificateDer<'static>>>);
 
 impl Authorities {
     /// Parses the certificates of a PEM file.
@@ -16,12 +18,7 @@ impl Authorities {
     /// # Errors
     /// What is wrong with the file.
     pub fn from_pem(pem: &[u8]) -> Result<Self, String> {
-        let certificates: Vec<_> = parse_pem(pem)
-            .filter_map(|item| match item {
-                Ok(PemItem::Certificate(certificate)) => Some(certificate),
-                Ok(_) | Err(_) => None,
-            })
-            .collect();
+        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem).flatten().collect();
         if certificates.is_empty() {
             Err("holds no certificate in PEM".to_owned())
         } else {
@@ -30,19 +27,42 @@ impl Authorities {
     }
 }
 
-/// A TLS configuration with these CAs, or else the system's.
-#[must_use]
-pub fn client_config(authorities: Option<&Authorities>) -> TlsConfig {
-    let roots = RootCerts::Specific(trusted(authorities));
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider).build()
+/// Makes all later clients that have no CAs of their own trust these as well. Only the first call has an effect.
+pub fn add_private(certificates: Vec<CertificateDer<'static>>) {
+    PRIVATE.get_or_init(|| certificates);
 }
 
-/// Like [`client_config`], for protocols other than HTTP.
+/// Reads the system's CAs: the file `SSL_CERT_FILE` or else the distribution's bundle, and the directories in
+/// `SSL_CERT_DIR`. Logs a warning if there are none.
+#[must_use]
+pub fn system() -> Vec<CertificateDer<'static>> {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let probed = openssl_probe::probe();
+    let bundle = variable("SSL_CERT_FILE").map(PathBuf::from).or(probed.cert_file);
+    let directories = match variable("SSL_CERT_DIR") {
+        Some(list) => std::env::split_paths(&list).collect(),
+        None if bundle.is_none() => probed.cert_dir,
+        None => Vec::new(),
+    };
+    let entries = directories.iter().flat_map(std::fs::read_dir).flatten().flatten();
+    let files = bundle.iter().cloned().chain(entries.map(|entry| entry.path()));
+    let found = files.filter_map(|path| Authorities::from_pem(&std::fs::read(path).ok()?).ok());
+    let certificates: Vec<_> = found.flat_map(|Authorities(known)| Arc::unwrap_or_clone(known)).collect();
+    if certificates.is_empty() {
+        tracing::warn!(
+            ?bundle,
+            "tls: found no system CAs, so certificates from public CAs are rejected; install ca-certificates, or set \
+             SSL_CERT_FILE to a PEM file"
+        );
+    }
+    certificates
+}
+
+/// A TLS configuration for protocols other than HTTP, with these CAs or else the system's and the private ones.
 #[must_use]
 pub fn rustls_config(authorities: Option<&Authorities>) -> rustls::ClientConfig {
     let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(trusted(authorities).iter().map(|certificate| certificate.der().into()));
+    roots.add_parsable_certificates(trusted(authorities));
     rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default TLS versions")
@@ -50,9 +70,11 @@ pub fn rustls_config(authorities: Option<&Authorities>) -> rustls::ClientConfig 
         .with_no_client_auth()
 }
 
-fn trusted(authorities: Option<&Authorities>) -> Arc<Vec<Certificate<'static>>> {
-    let known = authorities.cloned().or_else(|| Authorities::from_pem(&std::fs::read(SYSTEM).ok()?).ok());
-    known.map_or_else(Arc::default, |Authorities(known)| known)
+pub(crate) fn trusted(authorities: Option<&Authorities>) -> Vec<CertificateDer<'static>> {
+    match authorities {
+        Some(Authorities(own)) => own.to_vec(),
+        None => system().into_iter().chain(PRIVATE.get().into_iter().flatten().cloned()).collect(),
+    }
 }
 
 #[cfg(test)]

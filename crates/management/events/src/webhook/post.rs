@@ -2,7 +2,7 @@
 
 use crate::event::Message;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use percent_encoding::percent_decode_str;
+use net::http::basic_credentials;
 use ring::hmac;
 use std::io::Read as _;
 use std::sync::Arc;
@@ -23,18 +23,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client that trusts the system's CAs.
+    /// A client that trusts the system's and the node's private CAs.
     #[must_use]
     pub fn new(url: &str) -> Self {
-        let config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .timeout_global(Some(TIMEOUT))
-            .max_redirects(0)
-            .max_idle_connections_per_host(super::window::CONCURRENT)
-            .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
-            .proxy(None);
-        let is_secure = url.starts_with("https:");
-        let config = if is_secure { config.tls_config(net::certificates::trust::client_config(None)) } else { config };
+        let config = net::http::client(url, None, TIMEOUT).max_idle_connections_per_host(super::window::CONCURRENT);
         Self { agent: config.build().into(), url: url.into() }
     }
 
@@ -67,17 +59,6 @@ impl Client {
         });
         sent.await.map_err(|error| error.to_string())?
     }
-}
-
-/// The Authorization value for a URL with `user:password@` (RFC 7617). The HTTP client would send both still
-/// percent-encoded.
-#[must_use]
-pub fn basic_credentials(url: &str) -> Option<String> {
-    let url: ureq::http::Uri = url.parse().ok()?;
-    let (userinfo, _) = url.authority()?.as_str().rsplit_once('@')?;
-    let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
-    let unescape = |text| percent_decode_str(text).decode_utf8().ok();
-    Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", unescape(user)?, unescape(password)?))))
 }
 
 pub(super) fn accepted(response: Result<u16, String>) -> Result<(), String> {

@@ -19,16 +19,9 @@ pub(super) struct Pool {
 
 impl Pool {
     pub(super) fn new(row: &Lookup) -> Self {
-        let config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .timeout_global(Some(Duration::from_millis(row.timeout_ms.into())))
-            .max_redirects(0)
+        let config = net::http::client(&row.url, None, Duration::from_millis(row.timeout_ms.into()))
             .max_idle_connections(CONCURRENT)
-            .max_idle_connections_per_host(CONCURRENT)
-            .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
-            .proxy(None);
-        let is_secure = row.url.starts_with("https:");
-        let config = if is_secure { config.tls_config(net::certificates::trust::client_config(None)) } else { config };
+            .max_idle_connections_per_host(CONCURRENT);
         Self { agent: config.build().into(), slots: Arc::new(Semaphore::new(CONCURRENT)) }
     }
 

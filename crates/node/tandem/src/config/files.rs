@@ -44,6 +44,7 @@ impl Config {
             let wrong = if unread.is_empty() { pair(cert, key).err().into_iter().collect() } else { unread };
             unfit.extend(wrong);
         }
+        unfit.extend(self.node.ca_file().and_then(|file| file.authorities().err()));
         unfit.extend(self.stir.options().err());
         unfit
     }

@@ -1,6 +1,7 @@
 //! `[node]`: this node's name, site, data directory and role.
 
 use super::networks::Block;
+use net::certificates::Named;
 use serde::Deserialize;
 use std::path::PathBuf;
 
@@ -17,6 +18,9 @@ pub(crate) struct Node {
     /// The file with the keys that encrypt secrets on disk and in backups.
     #[serde(default)]
     pub key_file: Option<PathBuf>,
+    /// CAs that are trusted in addition to the system's, for servers other than SIP peers and nodes.
+    #[serde(default)]
+    pub ca: Option<PathBuf>,
     /// A witness votes in Raft but carries no calls.
     #[serde(default)]
     pub witness: bool,
@@ -39,6 +43,11 @@ const fn default_drain_seconds() -> u32 {
 const DRAIN_MAX: u32 = 7_200;
 
 impl Node {
+    /// The file with the private CAs.
+    pub(crate) fn ca_file(&self) -> Option<Named<'_>> {
+        self.ca.as_deref().map(|path| Named { section: "node", key: "ca", path })
+    }
+
     /// Reads the key file.
     ///
     /// # Errors

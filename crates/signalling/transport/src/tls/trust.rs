@@ -4,7 +4,6 @@ use super::{Files, Names};
 use net::certificates::{Named, Unfit};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
 use std::path::PathBuf;
@@ -13,9 +12,6 @@ use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::public_key::PublicKey;
-
-/// The system's CA bundle, where Debian and most other distributions keep it.
-const SYSTEM: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// The trust settings of `[sip.tls]`.
 #[derive(Debug)]
@@ -52,8 +48,7 @@ impl Trust {
         clients.add("client_ca", files.client_ca.as_ref())?;
         let mut gateways = clients.clone();
         gateways.add("gateway_ca", files.gateway_ca.as_ref())?;
-        let system = CertificateDer::pem_file_iter(SYSTEM).into_iter().flatten().filter_map(Result::ok);
-        gateways.roots.add_parsable_certificates(system);
+        gateways.roots.add_parsable_certificates(net::certificates::trust::system());
         let mut pinned = Vec::new();
         for (host, path) in &files.pinned {
             let file = Named { section: "sip.tls", key: "pinned", path };

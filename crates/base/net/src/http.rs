@@ -1,0 +1,75 @@
+//! The HTTP client of webhooks, lookups, CDR sinks, recordings, certificate downloads and the commands. It blocks.
+
+use crate::certificates::trust::{Authorities, trusted};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use percent_encoding::percent_decode_str;
+use std::sync::Arc;
+use std::time::Duration;
+use ureq::config::ConfigBuilder;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::typestate::AgentScope;
+
+/// Configures a client for the URLs that begin with `base`. A request may take `timeout`, including its response's body.
+///
+/// The client follows no redirect and uses no proxy, because either would reach a server that the operator has not
+/// approved. Every status is returned as a response. It trusts `ca`, or else the system's and the node's private CAs.
+pub fn client(base: &str, ca: Option<&Authorities>, timeout: Duration) -> ConfigBuilder<AgentScope> {
+    // Reading the system's CAs takes milliseconds.
+    let roots = if base.starts_with("http:") { Vec::new() } else { trusted(ca) };
+    let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned()).collect();
+    let tls = TlsConfig::builder()
+        .root_certs(RootCerts::Specific(Arc::new(roots)))
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    ureq::Agent::config_builder()
+        .http_status_as_error(false)
+        .timeout_global(Some(timeout))
+        .max_redirects(0)
+        .proxy(None)
+        .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
+        .tls_config(tls.build())
+}
+
+/// The Authorization value for a URL with `user:password@` (RFC 7617). The HTTP client would send both still
+/// percent-encoded.
+#[must_use]
+pub fn basic_credentials(url: &str) -> Option<String> {
+    let url: ureq::http::Uri = url.parse().ok()?;
+    let (userinfo, _) = url.authority()?.as_str().rsplit_once('@')?;
+    let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
+    let unescape = |text| percent_decode_str(text).decode_utf8().ok();
+    Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", unescape(user)?, unescape(password)?))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustls::pki_types::PrivatePkcs8KeyDer;
+    use std::io::{BufRead as _, BufReader, Write as _};
+
+    #[test]
+    fn private_ca_is_trusted_unless_a_client_has_its_own() {
+        let [own, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
+        let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+        let server = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let server = server.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let server = Arc::new(server.with_single_cert(vec![own.cert.der().clone()], key.into()).unwrap());
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://{}/", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for socket in listener.incoming().flatten() {
+                let mut tls = rustls::StreamOwned::new(rustls::ServerConnection::new(server.clone()).unwrap(), socket);
+                if BufReader::new(&mut tls).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                    tls.write_all(b"HTTP/1.1 302 Found\r\nLocation: /next\r\nContent-Length: 0\r\n\r\n").unwrap();
+                }
+            }
+        });
+        let status = |pem: Option<String>| {
+            let ca = pem.map(|pem| Authorities::from_pem(pem.as_bytes()).unwrap());
+            let agent = ureq::Agent::from(client(&url, ca.as_ref(), Duration::from_secs(30)).build());
+            agent.get(&url).call().ok().map(|response| response.status().as_u16())
+        };
+        assert_eq!((status(None), status(Some(own.cert.pem()))), (None, Some(302)));
+        crate::certificates::trust::add_private(vec![own.cert.der().clone()]);
+        assert_eq!((status(None), status(Some(other.cert.pem()))), (Some(302), None));
+    }
+}
