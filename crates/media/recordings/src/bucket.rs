@@ -11,6 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use md5::{Digest as _, Md5};
 use net::certificates::trust::Authorities;
 use primitives::clock::Wall;
+use quick_xml::events::Event;
 use std::io;
 use std::time::Duration;
 use ureq::http::{self, Uri};
@@ -105,7 +106,7 @@ impl Bucket {
             keys.iter().map(|key| format!("<Object><Key>{}{key}</Key></Object>", self.prefix)).collect();
         let body = format!("<Delete><Quiet>true</Quiet>{}</Delete>", objects.concat());
         let result = self.send("POST", "", "delete=", body.as_bytes())?;
-        match elements(&String::from_utf8_lossy(&result), "Code").next() {
+        match elements(&result, "Code")?.first() {
             Some(code) => Err(io::Error::other(format!("failed to delete an object: {}", printable(code)))),
             None => Ok(()),
         }
@@ -117,14 +118,14 @@ impl Bucket {
         loop {
             let after = keys.last().map(|last| format!("&start-after={folder}{last}")).unwrap_or_default();
             let page = self.send("GET", "", &format!("list-type=2&prefix={folder}{after}").replace('/', "%2F"), b"")?;
-            let (page, before) = (String::from_utf8_lossy(&page), keys.len());
-            for key in elements(&page, "Key").filter_map(|key| key.strip_prefix(&folder)) {
+            let before = keys.len();
+            for key in elements(&page, "Key")?.iter().filter_map(|key| key.strip_prefix(&folder)) {
                 if !wanted(key) {
                     return Ok(keys);
                 }
                 keys.push(key.to_owned());
             }
-            if keys.len() == before || elements(&page, "IsTruncated").next() != Some("true") {
+            if keys.len() == before || elements(&page, "IsTruncated")? != ["true"] {
                 return Ok(keys);
             }
         }
@@ -148,14 +149,31 @@ impl Bucket {
         if response.status().is_success() {
             return Ok(content);
         }
-        let code = elements(&String::from_utf8_lossy(&content), "Code").next().map(printable).unwrap_or_default();
+        // A proxy may answer with a page that is not XML.
+        let code = printable(&elements(&content, "Code").unwrap_or_default().concat());
         Err(io::Error::other(format!("the bucket answers {} {code}", response.status().as_u16())))
     }
 }
 
 /// The texts of the XML elements with this name.
-fn elements<'x>(xml: &'x str, name: &str) -> impl Iterator<Item = &'x str> {
-    xml.split('<').filter_map(move |rest| rest.strip_prefix(name)?.strip_prefix('>'))
+fn elements(xml: &[u8], name: &str) -> io::Result<Vec<String>> {
+    let invalid = |_| io::Error::other("the bucket's response is not valid XML");
+    let xml = String::from_utf8_lossy(xml);
+    let (mut reader, mut texts) = (quick_xml::Reader::from_str(&xml), Vec::new());
+    loop {
+        let event = reader.read_event().map_err(invalid)?;
+        if matches!(event, Event::Eof) {
+            return Ok(texts);
+        }
+        if let Event::Start(start) = event
+            && start.local_name().as_ref() == name
+        {
+            let text = reader.read_text(start.name()).map_err(invalid)?;
+            texts.push(
+                quick_xml::escape::unescape(&text).map_err(quick_xml::Error::from).map_err(invalid)?.into_owned(),
+            );
+        }
+    }
 }
 
 /// A server's error code, made safe for the log.
@@ -167,4 +185,16 @@ fn printable(code: &str) -> String {
 fn date(at: Wall) -> String {
     let time = jiff::Timestamp::from_millisecond(at.0.cast_signed()).unwrap_or_default();
     time.strftime("%Y-%m-%d").to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::elements;
+
+    #[test]
+    fn listing_may_have_namespaces_and_entities_but_no_truncated_key() {
+        let xml = br#"<R xmlns:s="s3"><s:Key>a&#x2F;b</s:Key><!-- <Key>no</Key> --><Key xmlns="s3">c</Key></R>"#;
+        assert_eq!(elements(xml, "Key").unwrap(), ["a/b", "c"]);
+        assert!(elements(b"<R><Key>days/2026", "Key").is_err());
+    }
 }
