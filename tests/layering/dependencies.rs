@@ -32,7 +32,7 @@ const UNWANTED: [(&str, &str); 7] = [
 ];
 
 /// The crates that may use `rsip`.
-pub(crate) const RSIP_USERS: &[&str] = &["sip", "sip-agent"];
+pub(crate) const RSIP_USERS: &[&str] = &["sip", "sip-agent", "control"];
 
 /// The crates without I/O, threads or a clock, which lets a call be tested in virtual time and moved to another site.
 pub(crate) fn pure_crates() -> impl Iterator<Item = &'static str> {

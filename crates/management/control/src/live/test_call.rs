@@ -3,6 +3,7 @@
 
 mod agent;
 mod audio;
+mod message;
 
 use super::Control;
 use crate::ControlPlane;

@@ -1,14 +1,12 @@
 //! The calling user agent of a test call. It talks only to its own node, over UDP.
 
 use super::audio::{Audio, PACKET};
+use super::message::{Addressing, Message};
 use api::TestCallReport;
-use bytes::Bytes;
 use call::CallId;
+use rsip::{Method, StatusCode};
 use schema::E164;
-use sip::dialog::Dialog;
 use sip::sdp::Session;
-use sip::transaction::{ack_for, cancel_for};
-use sip::{Builder, Message, Method, Name};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -19,9 +17,6 @@ use tokio::time::{Instant, interval};
 const RETRANSMIT: Duration = Duration::from_millis(500);
 /// How long to wait for the response to a CANCEL or BYE.
 const CLEARING: Duration = Duration::from_secs(5);
-const MAX_FORWARDS: u8 = 70;
-const TAG: &str = "test";
-const SDP: &str = "application/sdp";
 /// The size of the largest UDP datagram, and of the largest RTP or RTCP packet that is read.
 const SIP_BYTES: usize = 65_535;
 const RTP_BYTES: usize = 2048;
@@ -61,14 +56,14 @@ enum Phase {
 struct Leg<'a> {
     agent: &'a Agent,
     script: &'a Script,
-    invite: Message,
+    invite: Addressing,
     started: Instant,
     phase: Phase,
     /// When the phase ends.
     until: Instant,
-    dialog: Option<Dialog>,
+    dialog: Option<Addressing>,
     /// The request that has no response yet, and when it is sent next.
-    pending: Option<(Bytes, Instant)>,
+    pending: Option<(Vec<u8>, Instant)>,
     /// The relay's RTP port.
     media: Option<SocketAddr>,
     audio: Audio,
@@ -92,16 +87,17 @@ impl Agent {
     /// Places the call and hangs up. Returns the node's ID of the call, and the measurements.
     pub(super) async fn call(&self, call_id: &str, script: &Script) -> io::Result<(Option<CallId>, TestCallReport)> {
         let (audio, started) = (Audio::new(), Instant::now());
-        let invite = self.invite(call_id, script, &self.sdp(&audio)?);
+        let invite = Addressing::new(self.address, self.node, script.caller, script.called, call_id);
+        let request = invite.request(Method::Invite, Method::Invite, Some(self.sdp(&audio)?));
         let mut leg = Leg {
             agent: self,
             script,
-            invite: Message::parse(invite.clone()).map_err(io::Error::other)?,
+            invite,
             started,
             phase: Phase::Calling,
             until: started + script.ring,
             dialog: None,
-            pending: Some((invite, started)),
+            pending: Some((request, started)),
             media: None,
             audio,
             id: None,
@@ -114,7 +110,7 @@ impl Agent {
                 _ = ticks.tick() => leg.tick().await?,
                 received = self.sip.recv_from(&mut sip) => {
                     let (length, source) = received?;
-                    if source == self.node && let Ok(message) = Message::parse(Bytes::copy_from_slice(&sip[..length])) {
+                    if source == self.node && let Some(message) = Message::parse(&sip[..length]) {
                         leg.receive(&message).await?;
                     }
                 }
@@ -124,31 +120,6 @@ impl Agent {
         }
         let audio = leg.report.answer_ms.map(|_| leg.audio.result(script.trusts_rtcp));
         Ok((leg.id, TestCallReport { audio, ..leg.report }))
-    }
-
-    fn invite(&self, call_id: &str, script: &Script, sdp: &str) -> Bytes {
-        let uri = format!("sip:{}@{};user=phone", script.called, self.node);
-        let from = script.caller.map_or_else(
-            || "\"Anonymous\" <sip:anonymous@anonymous.invalid>".to_owned(),
-            |caller| format!("<sip:{caller}@{};user=phone>", self.address),
-        );
-        Builder::request(Method::Invite, &uri)
-            .header(Name::Via, self.via("invite"))
-            .header(Name::MaxForwards, MAX_FORWARDS)
-            .header(Name::From, format_args!("{from};tag={TAG}"))
-            .header(Name::To, format_args!("<{uri}>"))
-            .header(Name::CallId, call_id)
-            .header(Name::CSeq, "1 INVITE")
-            .header(Name::Contact, self.contact())
-            .finish_with(SDP, sdp.as_bytes())
-    }
-
-    fn via(&self, branch: &str) -> String {
-        format!("SIP/2.0/UDP {};branch=z9hG4bK{}{branch};rport", self.address, self.address.port())
-    }
-
-    fn contact(&self) -> String {
-        format!("<sip:{TAG}@{}>", self.address)
     }
 
     fn sdp(&self, audio: &Audio) -> io::Result<String> {
@@ -201,10 +172,10 @@ impl Leg<'_> {
     }
 
     fn hang_up(&mut self) {
-        let request = match (self.phase, &mut self.dialog) {
+        let request = match (self.phase, &self.dialog) {
             (Phase::Clearing | Phase::Over, _) => return self.enter(Phase::Over, Duration::ZERO),
-            (_, Some(dialog)) => dialog.request(Method::Bye, self.agent.via("bye"), None, MAX_FORWARDS).finish(),
-            (_, None) => cancel_for(&self.invite, None),
+            (_, Some(dialog)) => dialog.request(Method::Bye, Method::Bye, None),
+            (_, None) => self.invite.request(Method::Cancel, Method::Invite, None),
         };
         self.pending = Some((request, Instant::now()));
         self.enter(Phase::Clearing, CLEARING);
@@ -224,8 +195,8 @@ impl Leg<'_> {
         }
         match (message.code(), message.method()) {
             (None, _) => self.answer(message).await?,
-            (Some(code), Method::Invite) => self.on_invite_response(code, message).await?,
-            (Some(200..), Method::Bye) => self.phase = Phase::Over,
+            (Some(code), Some(Method::Invite)) => self.on_invite_response(code, message).await?,
+            (Some(200..), Some(Method::Bye)) => self.phase = Phase::Over,
             (Some(_), _) => {}
         }
         Ok(())
@@ -243,11 +214,12 @@ impl Leg<'_> {
             return Ok(());
         }
         self.report.sip_code.get_or_insert(code);
-        let Some(dialog) = Dialog::uac(&self.invite, response).filter(|_| code < 300) else {
+        let dialog = self.invite.after(response);
+        if code >= 300 {
             self.phase = Phase::Over;
-            return self.agent.send(&ack_for(&self.invite, response)).await;
-        };
-        self.agent.send(&dialog.ack(1, self.agent.via("ack"), MAX_FORWARDS).finish()).await?;
+            return self.agent.send(&dialog.request(Method::Ack, Method::Invite, None)).await;
+        }
+        self.agent.send(&dialog.request(Method::Ack, Method::Ack, None)).await?;
         if self.dialog.is_none() {
             // The answer may have crossed our CANCEL. The test then goes on as if it had been in time.
             (self.dialog, self.pending) = (Some(dialog), None);
@@ -258,19 +230,18 @@ impl Leg<'_> {
     }
 
     async fn answer(&mut self, request: &Message) -> io::Result<()> {
-        let (method, start) = (request.method(), |code| Builder::response(request, code, None, TAG));
-        let response = if method == Method::Ack {
-            return Ok(());
-        } else if method == Method::Invite || method == Method::Update && request.has_body() {
-            let sdp = self.agent.sdp(&self.audio)?;
-            start(200).header(Name::Contact, self.agent.contact()).finish_with(SDP, sdp.as_bytes())
-        } else {
-            let is_known = matches!(method, Method::Bye | Method::Update | Method::Info | Method::Options);
-            start(if is_known { 200 } else { 501 }).finish()
+        let method = request.method();
+        let (status, has_sdp) = match method {
+            Some(Method::Ack) => return Ok(()),
+            Some(Method::Invite) => (StatusCode::OK, true),
+            Some(Method::Update) => (StatusCode::OK, request.sdp().is_some()),
+            Some(Method::Bye | Method::Info | Method::Options) => (StatusCode::OK, false),
+            Some(_) | None => (StatusCode::Other(501, "Not Implemented".into()), false),
         };
-        if method == Method::Bye {
+        if method == Some(Method::Bye) {
             self.phase = Phase::Over;
         }
-        self.agent.send(&response).await
+        let sdp = has_sdp.then(|| self.agent.sdp(&self.audio)).transpose()?;
+        self.agent.send(&self.invite.response(request, status, sdp)).await
     }
 }
