@@ -4,10 +4,17 @@ use crate::faults::{FaultAction, Script};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::cell::{Cell, RefCell};
-use switch::MemoryStorage;
 
 /// The name of [`script`] for `--plan`.
 pub(crate) const PLAN: &str = "disks";
+
+/// All stores of a node. Clones share their content.
+#[derive(Clone, Default)]
+pub(crate) struct MemoryStorage {
+    pub(crate) node: switch::MemoryStorage,
+    pub(crate) history: cdr_store::Memory,
+    pub(crate) events: events::Memory,
+}
 
 /// A node's state while it is down.
 #[derive(Default)]
@@ -30,7 +37,7 @@ impl Disk {
 
     /// The machine dies, and not only the process.
     pub(crate) fn lose_unsynced(&self) {
-        self.storage.borrow().records.lose_unsynced();
+        self.storage.borrow().node.records.lose_unsynced();
     }
 
     /// Takes an image, while a node may run on it.
@@ -51,7 +58,8 @@ impl Disk {
 }
 
 fn image(of: &MemoryStorage) -> MemoryStorage {
-    MemoryStorage { tables: of.tables.image(), records: of.records.image() }
+    let node = switch::MemoryStorage { tables: of.node.tables.image(), records: of.node.records.image() };
+    MemoryStorage { node, history: of.history.image(), events: of.events.image() }
 }
 
 /// One node loses its disk, and another is restored to an image from before that. The first rejoins when the second

@@ -7,6 +7,7 @@ use crate::event_log::EventLog;
 use crate::ledger::Ledger;
 use crate::rng::Seed;
 use crate::wire::{Wire, outside};
+use control::{Control, Machine, ServiceOptions, Services};
 use local_cluster::{Node, Topology};
 use mesh::times::Waits;
 use placement::ClusterChange;
@@ -124,6 +125,7 @@ impl NodeSlot {
         self.setup.event_log.note(format_args!("{} starts, life {incarnation}", self.node.name));
         let seed = self.setup.seed.get().wrapping_mul(10_000).wrapping_add(self.number * 100 + incarnation);
         let mut node = switch::Node::start(self.options(seed)).await?;
+        self.start_services(&node).await?;
         let parts = Arc::clone(node.parts());
         let mesh = parts.cluster.mesh().expect("it has one").clone();
         let running = Running { mesh, tables: parts.tables.clone(), parts, runtime: tokio::runtime::Handle::current() };
@@ -131,6 +133,24 @@ impl NodeSlot {
         clients::start(&self.setup.ledger, &running, seed, self.setup.stale_reads);
         let why = node.failed().await;
         Err(format!("{} has given up: {why:?}", self.node.name).into())
+    }
+
+    /// Starts the same services as the executable, with the history and the event log in memory.
+    async fn start_services(&self, node: &switch::Node) -> turmoil::Result<Arc<Control>> {
+        let (data_dir, storage) = (&node.options().data_dir, self.disk.storage());
+        let (folder, memory) = (data_dir.join("history"), Some(storage.history));
+        let history = cdr_store::Options { folder, memory, is_on: true, keep_days: None, mask_days: None };
+        let (machine, events) = (Arc::new(Machine::new(data_dir)), events::Storage::Memory(storage.events));
+        let control = Arc::new(Control::new(node, machine, history, events)?);
+        let traces = switch::trace::disk::Options {
+            folder: data_dir.join("traces"),
+            bytes: 0,
+            kept_for: Duration::ZERO,
+            percent: 0,
+        };
+        let options = ServiceOptions { recording: &Default::default(), sinks: &[], search_sink: None, traces };
+        Services::start(node, &control, options).await?;
+        Ok(control)
     }
 
     fn options(&self, seed: u64) -> switch::Options {
@@ -161,7 +181,7 @@ impl NodeSlot {
             stir: switch::StirOptions::default(),
             environment: switch::Environment {
                 net: Arc::new(Wire),
-                storage: Some(self.disk.storage()),
+                storage: Some(self.disk.storage().node),
                 seed: Some(seed),
             },
         }

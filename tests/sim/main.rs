@@ -27,6 +27,7 @@ mod rng;
 mod run;
 mod scenarios;
 mod suite;
+mod threads;
 mod wire;
 
 use mesh::times::Waits;
@@ -84,6 +85,7 @@ fn replay(seed: &str, words: &[String]) -> ExitCode {
     let event_log = event_log::EventLog::open(!quiet, !quiet || has("--whole"));
     // The origin of the nodes' clocks: before any of them runs.
     clocks::begin();
+    supervise::simulate_threads(&threads::Coroutines);
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed % rng::BEGINNINGS));
     // A thread of its own: what the standard library draws once a thread comes from the seed, and only the run draws.
     let running = std::thread::spawn(move || {
