@@ -36,6 +36,14 @@ pub(crate) enum FaultAction {
     Planned(Action),
     /// The process dies, and its machine closes its connections.
     Crash(usize),
+    /// The machine dies without closing its connections.
+    PowerOff(usize),
+    /// Every service of a node panics.
+    Panic(usize),
+    /// The machine is scrapped and its node is removed from the cluster. A restart then adds a new node.
+    Remove(usize),
+    /// The script pauses until the cluster has fully recovered.
+    AwaitRecovery,
     /// All failed nodes restart.
     Restart,
     /// An image is taken of the disk of a node.
@@ -137,6 +145,10 @@ impl fmt::Display for FaultAction {
         match self {
             Self::Planned(action) => write!(f, "{action}"),
             Self::Crash(node) => write!(f, "crash {node}"),
+            Self::PowerOff(node) => write!(f, "power off {node}"),
+            Self::Panic(node) => write!(f, "the services of {node} panic"),
+            Self::Remove(node) => write!(f, "remove {node}"),
+            Self::AwaitRecovery => f.write_str("wait for recovery"),
             Self::Restart => f.write_str("restart whoever is down"),
             Self::KeepImage(node) => write!(f, "keep an image of {node}"),
             Self::PutBack(node) => write!(f, "put {node} back to its image"),

@@ -69,6 +69,8 @@ pub(crate) struct Running {
     pub(crate) mesh: mesh::Handle,
     pub(crate) tables: raft_store::Handle,
     pub(crate) parts: Arc<Parts>,
+    pub(crate) control: Arc<Control>,
+    pub(crate) tree: supervise::Tree,
     runtime: tokio::runtime::Handle,
 }
 
@@ -125,10 +127,17 @@ impl NodeSlot {
         self.setup.event_log.note(format_args!("{} starts, life {incarnation}", self.node.name));
         let seed = self.setup.seed.get().wrapping_mul(10_000).wrapping_add(self.number * 100 + incarnation);
         let mut node = switch::Node::start(self.options(seed)).await?;
-        self.start_services(&node).await?;
+        let (control, tree) = (self.start_services(&node).await?, node.tree().clone());
         let parts = Arc::clone(node.parts());
         let mesh = parts.cluster.mesh().expect("it has one").clone();
-        let running = Running { mesh, tables: parts.tables.clone(), parts, runtime: tokio::runtime::Handle::current() };
+        let running = Running {
+            mesh,
+            tables: parts.tables.clone(),
+            parts,
+            control,
+            tree,
+            runtime: tokio::runtime::Handle::current(),
+        };
         self.running.replace(Some(running.clone()));
         clients::start(&self.setup.ledger, &running, seed, self.setup.stale_reads);
         let why = node.failed().await;

@@ -1,4 +1,4 @@
-//! A panic anywhere is a fault, also where the runtime would have caught it.
+//! A panic that was not injected is a fault, also where the runtime would have caught it.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -7,7 +7,10 @@ static SEEN: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// Notes every panic from now on.
 pub(crate) fn watch() {
     std::panic::set_hook(Box::new(|panic| {
-        SEEN.lock().unwrap_or_else(PoisonError::into_inner).push(format!("{panic}"));
+        let panic = panic.to_string();
+        if !panic.ends_with("injected panic") {
+            SEEN.lock().unwrap_or_else(PoisonError::into_inner).push(panic);
+        }
     }));
 }
 

@@ -54,6 +54,8 @@ pub(crate) enum Kind {
     LongCaller,
     /// The same, from a phone behind NAT.
     NatCaller,
+    /// Calls a premium number, and never hangs up.
+    Thief,
     Callee,
 }
 

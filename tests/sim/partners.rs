@@ -17,13 +17,16 @@ use testkit::{Agent, Script};
 /// The peers' addresses.
 pub(crate) const PBX: &str = "127.0.9.1:5060";
 pub(crate) const CARRIER: &str = "127.0.9.20:5080";
+pub(crate) const THIEF: &str = "127.0.9.66:5060";
 /// The public address of the office's router, and the private one that its phones write into SIP and SDP.
 pub(crate) const OFFICE: &str = "127.0.9.40:40000";
 const OFFICE_LAN: &str = "192.168.7.20:5060";
 /// The office's users, one for each node.
 pub(crate) const OFFICE_USERS: [&str; 5] = ["desk0", "desk1", "desk2", "desk3", "desk4"];
-/// The account that pays for all calls.
+/// The account that pays for all honest calls.
 pub(crate) const ACCOUNT: &str = "acme";
+/// The account of the thief's PBX.
+pub(crate) const STOLEN: &str = "stolen";
 /// Long calls go here, by a trunk without a limit.
 const ABROAD: &str = "+33123456789";
 /// Channels of the carrier's trunk in the whole cluster.
@@ -45,6 +48,23 @@ rate = "0.60"
 [[deck.rate]]
 prefix = "33"
 rate = "1.20"
+[[deck.rate]]
+prefix = "882"
+rate = "60.00"
+initial = 1
+next = 1
+
+[[account]]
+name = "stolen"
+currency = "EUR"
+sell_deck = "retail"
+numbering = { country = "GB", dials = ["e164"] }
+fraud = { actions = ["block", "hangup"], tolerance = 100, limits = [{ group = "premium", spend = "15" }] }
+
+[[trunk]]
+name = "stolen"
+account = "stolen"
+ingress = { from = ["127.0.9.66/32"], plan = "out", caller_policy = "pass" }
 
 [[account]]
 name = "acme"
@@ -78,6 +98,9 @@ name = "out"
 prefix = "33"
 trunks = ["abroad"]
 [[plan.route]]
+prefix = "882"
+trunks = ["abroad"]
+[[plan.route]]
 prefix = ""
 trunks = ["carrier"]
 "#;
@@ -95,6 +118,8 @@ pub(crate) struct Load {
     pub(crate) rings_long: Cell<bool>,
     /// The PBX and the office each keep one call up at every node.
     pub(crate) long_calls: Cell<bool>,
+    /// The thief places calls.
+    pub(crate) is_stealing: Cell<bool>,
     /// The RTP port that was given to a party last.
     port: Cell<u16>,
     pub(crate) offered: Cell<u64>,
@@ -114,6 +139,7 @@ impl Load {
             lasts_ms: RefCell::new(500..4000),
             rings_long: Cell::new(false),
             long_calls: Cell::new(false),
+            is_stealing: Cell::new(false),
             port: Cell::new(4000),
             offered: Cell::new(0),
             answered: Cell::new(0),
@@ -136,6 +162,7 @@ impl Load {
 
     /// No more calls.
     pub(crate) fn rest(&self) {
+        self.is_stealing.set(false);
         self.pause_ms.replace(3_600_000..3_600_001);
     }
 
@@ -203,6 +230,21 @@ pub(crate) async fn office(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talk
     }
 }
 
+/// Calls a premium number at each node in turn, whether or not the calls are rejected.
+pub(crate) async fn thief(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talking) -> turmoil::Result {
+    let (mut callers, at) = (Callers::new(THIEF, talking)?, THIEF.parse()?);
+    for node in nodes.iter().cycle() {
+        let next = tokio::time::Instant::now() + Duration::from_secs(2);
+        while tokio::time::Instant::now() < next {
+            callers.work(Some(next), &load).await;
+        }
+        if load.is_stealing.get() {
+            callers.call(&load, Agent::new(at, *node, load.script()), Kind::Thief, "8821300000");
+        }
+    }
+    Ok(())
+}
+
 /// A partner that places calls.
 struct Callers {
     exchange: Exchange,
@@ -226,7 +268,7 @@ impl Callers {
     async fn work(&mut self, until: Option<tokio::time::Instant>, load: &Load) -> bool {
         self.exchange.wait(until).await;
         let wanted = load.long_calls.get();
-        self.exchange.work(|_| None, |kind| kind != Kind::Caller && !wanted);
+        self.exchange.work(|_| None, |kind| matches!(kind, Kind::LongCaller | Kind::NatCaller) && !wanted);
         self.count(load);
         !std::mem::replace(&mut self.has_long_calls, wanted) && wanted
     }

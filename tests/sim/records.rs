@@ -44,7 +44,10 @@ fn brief(row: &Cdr) -> String {
     format!("{id} (final: {last}) at {node}, {sip_code:?} {reason:?}, charged {sell_amount:?}")
 }
 
-/// The total charge of all rows, in millionths.
-pub(crate) fn charged(rows: &[Cdr]) -> i64 {
-    rows.iter().filter(|row| !row.sell_amount.is_empty()).map(|row| cdr::millionths(&row.sell_amount)).sum()
+/// An account's total charge, in millionths.
+pub(crate) fn charged(rows: &[Cdr], account: &str) -> i64 {
+    rows.iter()
+        .filter(|row| row.payer == account && !row.sell_amount.is_empty())
+        .map(|row| cdr::millionths(&row.sell_amount))
+        .sum()
 }

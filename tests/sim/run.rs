@@ -2,6 +2,7 @@
 
 mod actions;
 mod health;
+mod services;
 
 use crate::channels::Channels;
 use crate::disks;
@@ -12,7 +13,7 @@ use crate::ledger::Ledger;
 use crate::network::Network;
 use crate::owners::Owners;
 use crate::parties::{Parties, STRANDED};
-use crate::partners::{self, ACCOUNT, CARRIER, CHANNELS, Load, OFFICE, PBX};
+use crate::partners::{self, CARRIER, CHANNELS, Load, OFFICE, PBX, THIEF};
 use crate::phones::{self, PHONES, Phones};
 use crate::records;
 use crate::rng::Seed;
@@ -168,10 +169,12 @@ impl Run<'_> {
         sim.host(partner(CARRIER), move || partners::carrier(seed.clone(), offers.clone(), talking.clone()));
         let (called, _, offers, talking) = shared();
         sim.host(partner(OFFICE), move || partners::office(called.clone(), offers.clone(), talking.clone()));
+        let (called, _, offers, talking) = shared();
+        sim.host(partner(THIEF), move || partners::thief(called.clone(), offers.clone(), talking.clone()));
         let phones = Rc::new(Phones::default());
         let (seed, reported) = (setup.seed.clone(), Rc::clone(&phones));
         sim.host(partner(PHONES), move || phones::live(nodes.clone(), seed.clone(), Rc::clone(&reported)));
-        let outside = [PBX, CARRIER, OFFICE, PHONES].map(partner).to_vec();
+        let outside = [PBX, CARRIER, OFFICE, PHONES, THIEF].map(partner).to_vec();
         let network = Network::new(fleet.seats.iter().map(|seat| seat.host).collect(), outside);
         let (owners, channels, affected, faults) = Default::default();
         let (looked, glanced) = (Duration::ZERO, Duration::ZERO);
@@ -215,14 +218,15 @@ impl Run<'_> {
         if faults::is_long(order.seed) {
             self.load.prolong();
         }
-        if self.faults.is_empty() {
-            self.all(&script);
-        }
         // A lost disk may have held a call's only CDR. Otherwise a failed node returns with its CDRs.
         let keeps_all = !about_disks && !order.most_put_back;
         // Of the drawn runs each eighth looks for them, also of those with five nodes and of those that go on for longer.
         let is_drawn_for_it = order.plan.is_none() && order.seed.is_multiple_of(8);
         let finds_all = keeps_all && (order.records || scenario.is_some() || is_drawn_for_it);
+        let calls_without_events = if finds_all { self.engage_services() } else { 0 };
+        if self.faults.is_empty() {
+            self.all(&script);
+        }
         // No new calls are placed, but messages that had not reached that node arrive now.
         let answered = self.load.connected.borrow().clone();
         if finds_all {
@@ -236,9 +240,7 @@ impl Run<'_> {
             self.faults.extend(rows.is_empty().then(|| "there are no records".to_owned()));
             if finds_all {
                 self.faults.extend(records::missing(&rows, &answered));
-                let charged = records::charged(&rows);
-                let agrees = |run: &mut Self| run.fleet.up().all(|(_, running)| running.charged(ACCOUNT) == charged);
-                self.until("the ledger has charged what the records say", agrees);
+                self.check_services(&rows, calls_without_events);
             }
         }
         let rows = records::rows(&folder);
@@ -270,7 +272,7 @@ impl Run<'_> {
         self.restart();
         let before = self.done();
         let recovered = |run: &mut Self| run.is_whole() && run.has_taken_changes(&before);
-        let mut well = self.until("all is well again", recovered);
+        let mut well = self.until("all is well again", recovered) && self.detects_fraud();
         self.load.rings_long.set(false);
         if self.load.long_calls.get() {
             // Before a node is killed, which would excuse a silence.

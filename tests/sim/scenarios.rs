@@ -1,5 +1,4 @@
-//! Scripts about one kind of trouble on real networks. No process dies in them, long calls are up throughout, and
-//! callees ring for seconds.
+//! Scripts about one kind of trouble. Long calls are up throughout, and callees ring for seconds.
 
 use crate::faults::{FaultAction, Script};
 use crate::parties::Kind;
@@ -20,12 +19,21 @@ pub(crate) enum Scenario {
     Drain,
     /// A site reaches the other sites, but no partner.
     Uplink,
+    /// Three nodes fail in turn, each after the cluster has recovered. Services panic in between.
+    Successive,
+    /// One or two machines are drained, removed and replaced in turn.
+    Replacement,
 }
 
 impl Scenario {
     /// With the name that `--plan` takes.
-    pub(crate) const ALL: [(&str, Self); 3] =
-        [("partitions", Self::Partitions), ("drain", Self::Drain), ("uplink", Self::Uplink)];
+    pub(crate) const ALL: [(&str, Self); 5] = [
+        ("partitions", Self::Partitions),
+        ("drain", Self::Drain),
+        ("uplink", Self::Uplink),
+        ("successive", Self::Successive),
+        ("replacement", Self::Replacement),
+    ];
 
     /// That of a plan, or else of a seed; most have none.
     pub(crate) fn of(plan: Option<&str>, seed: u64) -> Option<Self> {
@@ -34,6 +42,8 @@ impl Scenario {
             (None, 3 | 6 | 11 | 14) => Some(Self::Partitions),
             (None, 4) => Some(Self::Drain),
             (None, 12) => Some(Self::Uplink),
+            (None, 5) => Some(Self::Successive),
+            (None, 13) => Some(Self::Replacement),
             (None, _) => None,
         }
     }
@@ -45,6 +55,8 @@ impl Scenario {
             Self::Partitions => partitions(&mut rng, sites, seed.is_multiple_of(LONG_OF)),
             Self::Drain => drain(&mut rng, sites),
             Self::Uplink => uplink(&mut rng, sites),
+            Self::Successive => successive(&mut rng, sites.len()),
+            Self::Replacement => replacement(&mut rng, sites.len()),
         };
         actions.splice(0..0, [(0, FaultAction::PlaceLongCalls), (BEGINS / 2, FaultAction::RingLong)]).for_each(drop);
         let ends_ms = actions.last().map_or(0, |(at, _)| at + 500);
@@ -107,4 +119,33 @@ fn uplink(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
     let over = at + rng.random_range(14_000..16_000);
     let lost = inside.into_iter().map(|node| (at, FaultAction::LoseUplink(node)));
     lost.chain([(over, FaultAction::ExpectAudio(Kind::LongCaller)), (over, FaultAction::Heal)]).collect()
+}
+
+fn successive(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
+    let (mut actions, mut at, mut node) = (Vec::new(), BEGINS, rng.random_range(0..nodes));
+    for _ in 0..3 {
+        node = (node + rng.random_range(1..nodes)) % nodes;
+        actions.push((at, FaultAction::Panic(rng.random_range(0..nodes))));
+        at += rng.random_range(0..1000);
+        actions.push((at, if rng.random_bool(0.5) { FaultAction::Crash(node) } else { FaultAction::PowerOff(node) }));
+        at += rng.random_range(500..5000);
+        actions.extend([(at, FaultAction::Restart), (at, FaultAction::AwaitRecovery)]);
+        // Every call has a standby again after this time.
+        at += 3000;
+    }
+    actions.push((at, FaultAction::ExpectAudio(Kind::LongCaller)));
+    actions
+}
+
+fn replacement(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
+    let (mut actions, mut at, mut node) = (Vec::new(), BEGINS, rng.random_range(0..nodes));
+    for _ in 0..rng.random_range(1..=2) {
+        node = (node + rng.random_range(1..nodes)) % nodes;
+        actions.push((at, FaultAction::Drain(node, true)));
+        at += rng.random_range(8000..10_000);
+        actions
+            .extend([FaultAction::Remove(node), FaultAction::Restart, FaultAction::AwaitRecovery].map(|it| (at, it)));
+    }
+    actions.push((at, FaultAction::ExpectAudio(Kind::LongCaller)));
+    actions
 }

@@ -105,7 +105,7 @@ fn good(seed: u64, plan: Option<&str>) -> Result<(), Failed> {
 
 fn the_same() -> Result<(), Failed> {
     let mut words = words(2, None, None);
-    words.push("--whole".to_owned());
+    words.extend(["--whole", "--records"].map(str::to_owned));
     let (once, again) = (ran(&words)?, ran(&words)?);
     if once.failed || once.output != again.output {
         return Err(format!("it went\n{}\nand then\n{}", once.output, again.output).into());

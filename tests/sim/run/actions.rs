@@ -5,6 +5,7 @@ use crate::faults::FaultAction;
 use crate::fleet::NodeSlot;
 use crate::parties::Kind;
 use crate::partners::OFFICE_USERS;
+use control::ControlPlane as _;
 use local_cluster::Action;
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,6 +15,12 @@ impl Run<'_> {
         match fault {
             FaultAction::Planned(action) => self.act_planned(action),
             FaultAction::Crash(node) => self.kill(*node, false),
+            FaultAction::PowerOff(node) => self.kill(*node, true),
+            FaultAction::Panic(node) => {
+                self.fleet.seats[*node].running.borrow().iter().for_each(|it| it.tree.inject_panics())
+            }
+            FaultAction::Remove(node) => self.remove(*node),
+            FaultAction::AwaitRecovery => _ = self.until("the cluster has recovered", Self::is_whole),
             FaultAction::Restart => self.restart(),
             FaultAction::KeepImage(node) => self.fleet.seats[*node].disk.keep_image(),
             FaultAction::PutBack(node) => {
@@ -111,6 +118,18 @@ impl Run<'_> {
             self.sim.crash(seat.host);
             self.parties.note_death(seat.node.ip(), self.sim.elapsed());
         }
+    }
+
+    fn remove(&mut self, node: usize) {
+        self.act(&FaultAction::LoseDisk(node));
+        let name = self.fleet.seats[node].node.name.clone();
+        let (_, other) = self.fleet.up().next().expect("another node runs");
+        let removal = other.runtime().spawn(async move {
+            while other.control.remove(name.clone()).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        });
+        self.until("the node is removed", |_| removal.is_finished());
     }
 
     fn start(&mut self, node: usize) {

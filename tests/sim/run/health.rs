@@ -55,7 +55,7 @@ impl Run<'_> {
     pub(super) fn has_trunks(&mut self) -> bool {
         let first = self.fleet.up().next();
         if let Some((_, running)) = first.filter(|_| !self.setup.ledger.has_asked_for_trunks()) {
-            crate::clients::apply(&running, partners::tables() + &phones::tables());
+            crate::clients::apply(&running, partners::tables() + &phones::tables() + &super::services::tables());
         }
         self.fleet.up().all(|(_, running)| running.tables.view().trunk("carrier").is_some())
     }

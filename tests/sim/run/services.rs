@@ -1,0 +1,131 @@
+//! Gives the services work during the faults, and checks their results on every node afterwards.
+
+use super::Run;
+use crate::fleet::Running;
+use crate::partners::{ACCOUNT, STOLEN};
+use crate::records;
+use crate::threads::Coroutines;
+use control::ControlPlane as _;
+use events::Event;
+use schema::EventType;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use supervise::Threads as _;
+use tests::Cdr;
+
+/// When the schedules are due, in seconds after 14:13. By a correct clock, a run begins at second 20.
+const SCHEDULED: [u8; 4] = [27, 30, 33, 38];
+/// The balance of a scheduled account, in millionths: 100.00 less the fee for the last ten of 30 days.
+const BALANCE: i64 = 90_000_000;
+
+/// Schedules that each create an account with an opening balance and a monthly fee.
+pub(super) fn tables() -> String {
+    let schedule = |second| {
+        let row = serde_json::json!({
+            "name": format!("new-{second}"), "currency": "EUR", "billing": "prepaid", "balance": "100",
+            "fee": [{ "name": "service", "amount": "30.00" }],
+        });
+        format!(
+            "[[schedule]]\nname = 'at-{second}'\nat = '2026-09-21T14:13:{second}Z'\n\
+             changes = [{{ action = 'create', table = 'accounts', row = '{row}' }}]\n"
+        )
+    };
+    SCHEDULED.map(schedule).concat()
+}
+
+impl Run<'_> {
+    /// Starts the fraud and the recording of events. Returns the number of calls so far, which may lack events.
+    pub(super) fn engage_services(&mut self) -> u64 {
+        let subscribe = |(_, node): (_, Running)| {
+            // Events are recorded for an hour after a stream has closed.
+            node.runtime().spawn(async move {
+                drop(node.control.events().subscribe(events::Filter::default(), None).await.expect("subscribes"));
+            })
+        };
+        let subscribing: Vec<_> = self.fleet.up().map(subscribe).collect();
+        self.until("events are recorded", |_| subscribing.iter().all(|task| task.is_finished()));
+        self.load.is_stealing.set(true);
+        self.load.offered.get()
+    }
+
+    /// Waits for the incident. The thief never hangs up, so the run can end only if fraud control also ends the calls.
+    pub(super) fn detects_fraud(&mut self) -> bool {
+        !self.load.is_stealing.get()
+            || self.on_all_nodes("fraud control has opened one incident", |node| {
+                let accounts: Vec<_> =
+                    node.tables.fraud().incidents.values().map(|it| it.finding.account.to_string()).collect();
+                (accounts != [STOLEN]).then(|| format!("incidents of {accounts:?}"))
+            })
+    }
+
+    /// Compares ledger, events and history with the CDR files.
+    pub(super) fn check_services(&mut self, rows: &[Cdr], calls_without_events: u64) {
+        for account in [ACCOUNT, STOLEN] {
+            let charged = records::charged(rows, account);
+            self.on_all_nodes("the ledger has charged what the records say", |node| {
+                (node.charged(account) != charged)
+                    .then(|| format!("{account} paid {} of {charged}", node.charged(account)))
+            });
+        }
+        let number = |row: &Cdr| row.ingress_call_id.trim_start_matches("call-of-").parse::<u64>().expect("a number");
+        let recorded = rows.iter().filter(|row| number(row) > calls_without_events);
+        let events: Vec<_> =
+            recorded.map(|row| (Event::id_of(EventType::CdrWritten, &row.call_id, &row.id), row)).collect();
+        self.on_all_nodes("every CDR has its event", |node| {
+            let lost = events.iter().find(|(id, _)| !node.control.events().knows(id).expect("readable"));
+            lost.map(|(_, row)| format!("no event for {row:?}"))
+        });
+        let searches: Vec<_> = self.fleet.up().map(|(_, node)| (node.mesh.me(), search_history(&node, rows))).collect();
+        self.on_all_nodes("the history has every CDR", |node| {
+            searches.iter().find(|(id, _)| *id == node.mesh.me())?.1.lock().expect("no panic").clone()
+        });
+        // A leader whose clock is minutes behind has not run the schedules yet.
+        self.fleet.seats.iter().for_each(|seat| seat.set_clock(0));
+        self.on_all_nodes("each schedule has run and each fee is posted, once", |node| {
+            let balances =
+                SCHEDULED.map(|second| node.tables.books().book(&format!("new-{second}")).map(|it| it.balance().0));
+            let view = node.tables.view();
+            let left = view.tables().schedules();
+            (!left.is_empty() || balances != [Some(BALANCE); 4])
+                .then(|| format!("balances {balances:?}, schedules {left:?}"))
+        });
+    }
+
+    /// Waits until `fault` finds nothing on any node.
+    fn on_all_nodes(&mut self, what: &str, fault: impl Fn(&Running) -> Option<String>) -> bool {
+        let mut last = None;
+        let is_met = self.until(what, |run| {
+            last = run.fleet.up().find_map(|(seat, node)| Some(format!("{}: {}", seat.node.name, fault(&node)?)));
+            last.is_none()
+        });
+        self.faults.extend(last);
+        is_met
+    }
+}
+
+/// Searches the history through `node` until it has each of `rows` once. Returns what is still wrong.
+fn search_history(node: &Running, rows: &[Cdr]) -> Arc<Mutex<Option<String>>> {
+    let ids: Vec<String> = rows.iter().map(|row| row.id.clone()).collect();
+    let store = node.control.cdr_store().expect("the history is on");
+    let search = move || {
+        let page =
+            store.search(&cdr::Search { limit: 100_000, ..cdr::Search::default() }).map_err(|it| it.to_string())?;
+        let found: BTreeSet<&str> = page.rows.iter().map(cdr::Cdr::id).collect();
+        match ids.iter().find(|id| !found.contains(id.as_str())) {
+            Some(id) => Err(format!("{id} is missing")),
+            None if found.len() < page.rows.len() => Err("a row is stored twice".to_owned()),
+            None => Ok(()),
+        }
+    };
+    let (fault, runtime) = (Arc::new(Mutex::new(Some("no answer".to_owned()))), node.runtime());
+    let (shared, _entered) = (Arc::clone(&fault), runtime.enter());
+    Coroutines.start(Box::new(move || {
+        while let Err(fault) = search() {
+            *shared.lock().expect("no panic") = Some(fault);
+            supervise::wait_for(Duration::from_secs(1), std::future::pending::<()>());
+        }
+        *shared.lock().expect("no panic") = None;
+    }));
+    fault
+}
