@@ -12,7 +12,7 @@ const BEGINS_MS: i64 = 1_790_000_000_000;
 /// The clock offsets in ms: mostly small, but some of minutes, as without NTP.
 const AHEAD_MS: [i64; 7] = [0, 0, 40, -700, 3000, 420_000, -420_000];
 /// The shortest seconds, in millionths less than they should be. Leases allow for more.
-const FAST: u64 = 20_000;
+pub(crate) const FAST: u64 = 20_000;
 
 /// The clocks of one machine.
 #[derive(Clone, Copy, Debug, Default)]

@@ -84,7 +84,7 @@ impl Exchange {
             if is_due {
                 agent.handle_timeout(now);
             }
-            let gives_up = self.talking.borrow().get(&agent.script.port).is_some_and(|party| party.gives_up);
+            let gives_up = self.talking.up.borrow().get(&agent.script.port).is_some_and(|party| party.gives_up);
             // A 2xx that is never acknowledged ends the call (RFC 3261 §13.3.1.4).
             let ends = agent.is_talking() && (gives_up || hangs_up(line.kind) || agent.seen.timeouts > 0);
             if ends {
@@ -144,15 +144,16 @@ impl Line {
         }
         let (port, now) = (self.agent.script.port, event_log::now());
         let target = self.agent.media_target().filter(|_| self.agent.is_talking());
-        let mut talking = talking.borrow_mut();
+        let (mut ended, mut talking) = (talking.ended.borrow_mut(), talking.up.borrow_mut());
         let Some(target) = target else {
-            talking.remove(&port);
+            ended.extend(talking.remove(&port).map(|party| (call_id.to_owned(), (party, now))));
             return;
         };
         let new = || Party {
             call_id: call_id.to_owned(),
             kind: self.kind,
             target,
+            connected: now,
             signalled: now,
             heard: now,
             gives_up: false,

@@ -9,6 +9,7 @@ mod channels;
 mod clients;
 mod clocks;
 mod disks;
+mod durations;
 mod event_log;
 mod exchange;
 mod faults;

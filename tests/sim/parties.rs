@@ -10,6 +10,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ const IN_FLIGHT: Duration = Duration::from_millis(100);
 pub(crate) struct Party {
     pub(crate) call_id: String,
     pub(crate) kind: Kind,
+    /// When its dialog was confirmed.
+    pub(crate) connected: Duration,
     /// Where it sends its audio.
     pub(crate) target: SocketAddr,
     /// When it last received a new media address.
@@ -59,8 +62,16 @@ pub(crate) enum Kind {
     Callee,
 }
 
-/// The parties that believe their call to be up, by RTP port. Their user agents keep it current.
-pub(crate) type Talking = Rc<RefCell<BTreeMap<u16, Party>>>;
+/// The parties' own view of their calls. Their user agents keep it current.
+#[derive(Default)]
+pub(crate) struct Dialogs {
+    /// The parties that believe their call to be up, by RTP port.
+    pub(crate) up: RefCell<BTreeMap<u16, Party>>,
+    /// The parties whose call has ended, and when, by Call-ID.
+    pub(crate) ended: RefCell<BTreeMap<String, (Party, Duration)>>,
+}
+
+pub(crate) type Talking = Rc<Dialogs>;
 
 /// See the module.
 #[derive(Default)]
@@ -74,12 +85,27 @@ pub(crate) struct Parties {
     deaths: BTreeMap<IpAddr, Duration>,
     /// When the network was last impaired.
     impaired: Duration,
+    /// The periods in which the network was impaired or a node was down.
+    troubles: Vec<Range<Duration>>,
 }
 
 impl Parties {
     /// The process of a node has ended.
     pub(crate) fn note_death(&mut self, node: IpAddr, now: Duration) {
         self.deaths.insert(node, now);
+    }
+
+    /// The network was impaired or a node was down during this step.
+    pub(crate) fn note_trouble(&mut self, step: Range<Duration>) {
+        match self.troubles.last_mut() {
+            Some(last) if last.end == step.start => last.end = step.end,
+            _ => self.troubles.push(step),
+        }
+    }
+
+    /// For how much of `period` there was trouble.
+    pub(crate) fn trouble_within(&self, period: Range<Duration>) -> Duration {
+        self.troubles.iter().map(|it| it.end.min(period.end).saturating_sub(it.start.max(period.start))).sum()
     }
 
     /// Looks at all parties at one moment.
@@ -89,7 +115,7 @@ impl Parties {
         }
         self.pass_audio(fleet, network, now);
         let mut faults = Vec::new();
-        for (port, party) in self.talking.borrow_mut().iter_mut() {
+        for (port, party) in self.talking.up.borrow_mut().iter_mut() {
             if self.hearing.contains(port) {
                 party.heard = now;
             }
@@ -106,7 +132,7 @@ impl Parties {
     }
 
     fn pass_audio(&mut self, fleet: &Fleet, network: &Network, now: Duration) {
-        let (talking, before) = (self.talking.borrow(), std::mem::take(&mut self.sessions));
+        let (talking, before) = (self.talking.up.borrow(), std::mem::take(&mut self.sessions));
         self.hearing.clear();
         for (seat, running) in fleet.up() {
             let has_uplink = network.has_uplink(fleet.place(&seat.node.name));
@@ -130,12 +156,12 @@ impl Parties {
 
     /// Whether every party whose call is up has had audio since then.
     pub(crate) fn have_audio(&self, since: Duration) -> bool {
-        self.talking.borrow().values().all(|party| party.heard >= since)
+        self.talking.up.borrow().values().all(|party| party.heard >= since)
     }
 
     /// A fault unless `count` callers of this kind have audio.
     pub(crate) fn expect(&self, kind: Kind, count: usize) -> Option<String> {
-        let talking = self.talking.borrow();
+        let talking = self.talking.up.borrow();
         let of_kind = || talking.iter().filter(|(_, party)| party.kind == kind);
         let silent: Vec<_> = of_kind().filter(|(port, _)| !self.hearing.contains(port)).collect();
         let hearing = of_kind().count() - silent.len();

@@ -6,6 +6,7 @@ mod services;
 
 use crate::channels::Channels;
 use crate::disks;
+use crate::durations;
 use crate::event_log::{self, EventLog};
 use crate::faults::{self, Script};
 use crate::fleet::{Fleet, NodeSlot, Setup};
@@ -246,8 +247,14 @@ impl Run<'_> {
         let rows = records::rows(&folder);
         self.faults.extend(records::duplicates(&rows, keeps_all));
         self.faults.extend(records::backwards(&rows));
+        let (compared, misbilled) = durations::compare(&rows, &self.parties);
+        self.faults.extend(misbilled);
+        self.faults.extend((finds_all && compared == 0).then(|| "no billed duration was compared".to_owned()));
         let _ = std::fs::remove_dir_all(folder);
-        Verdict { faults: std::mem::take(&mut self.faults), figures: self.figures() }
+        Verdict {
+            faults: std::mem::take(&mut self.faults),
+            figures: format!("{}; {compared} durations compared", self.figures()),
+        }
     }
 
     fn figures(&self) -> String {
@@ -327,7 +334,7 @@ impl Run<'_> {
     /// Whether every call comes to its end, at the nodes and at its parties, and leaves nothing behind.
     fn rests(&mut self) -> bool {
         self.within(STRANDED + SILENCE, "no call has left anything behind", |run| {
-            run.parties.talking.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest())
+            run.parties.talking.up.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest())
         })
     }
 
@@ -363,6 +370,9 @@ impl Run<'_> {
 
     fn step(&mut self) {
         self.network.apply_pending(&self.sim);
+        if self.network.is_impaired() || self.fleet.seats.iter().any(|seat| seat.running.borrow().is_none()) {
+            self.parties.note_trouble(self.sim.elapsed()..self.sim.elapsed() + TICK);
+        }
         if let Err(error) = self.sim.step() {
             self.faults.push(format!("a node has ended: {error}"));
         }
@@ -431,7 +441,7 @@ impl Run<'_> {
             format!("{phone}: at {contact:?}, known: {known:?}, shard {shard}: {place:?}")
         };
         let phones = (0..phones::COUNT).map(phones::name).map(phone);
-        let parties = format!("parties whose call is up: {:?}", self.parties.talking.borrow().values());
+        let parties = format!("parties whose call is up: {:?}", self.parties.talking.up.borrow().values());
         self.fleet.up().map(line).chain(phones).chain([parties]).collect::<Vec<_>>().join("\n")
     }
 }
