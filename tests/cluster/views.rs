@@ -103,6 +103,10 @@ fn whole_trunk(member: &Member, name: &str) -> Vec<(String, u64)> {
 }
 
 fn every_node_shows_all_nodes_with_what_only_they_know(cluster: &Cluster<'_>) {
+    let (status, output) = cluster.member("fra-1").cli(&["actors", "lon-1"]);
+    assert!(status == Some(0) && output.contains("    mesh_links") && output.contains("fraud_meter"), "{output}");
+    let (status, output) = cluster.member("fra-1").cli(&["actors", "rome-1"]);
+    assert!(status == Some(2) && output.contains("rome-1"), "{output}");
     for member in cluster.members() {
         let nodes = whole(member, "nodes");
         assert_eq!(nodes.len(), 3, "{nodes:?}");

@@ -141,7 +141,12 @@ pub enum Command {
     /// List the cluster's nodes.
     Nodes(ClientArgs),
     /// Show a node's supervision tree, with restarts and queue lengths.
-    Actors(ClientArgs),
+    Actors {
+        /// The node's name; by default the node that answers.
+        name: Option<String>,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// Show a live view of nodes, trunks and calls.
     Top(top::Arguments),
     /// Show cluster status and manage nodes.
@@ -266,7 +271,7 @@ impl Command {
             Self::Rejections { arguments, reach } => client::rejections::run(&reach.client(), &arguments),
             Self::Bans { arguments, reach } => client::bans::run(&reach.client(), &arguments),
             Self::Top(arguments) => top::run(&arguments),
-            Self::Actors(reach) => client::actors::run(&reach.client()),
+            Self::Actors { name, reach } => client::actors::run(&reach.client(), name.as_deref()),
             Self::Nodes(reach) => client::lists::nodes(&reach.client()),
             Self::Cluster { what, reach } => match what {
                 Cluster::Status => client::cluster::status(&reach.client()),

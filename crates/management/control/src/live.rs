@@ -214,8 +214,8 @@ impl ControlPlane for Control {
         Err("the node is joining the cluster".to_owned())
     }
 
-    fn actors(&self) -> Answer<'_, api::Actors> {
-        Box::pin(async move { Ok(self.local.actors().await) })
+    fn actors(&self, node: Option<String>) -> Answer<'_, api::Actors> {
+        Box::pin(self.actors_of(node))
     }
 
     fn rejections(&self) -> Answer<'_, api::Rejections> {

@@ -109,8 +109,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Recent webhook requests of all nodes, the newest first.
     fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries>;
 
-    /// This node's supervision tree.
-    fn actors(&self) -> Answer<'_, api::Actors> {
+    /// The supervision tree of the named node, or else of this one.
+    fn actors(&self, _node: Option<String>) -> Answer<'_, api::Actors> {
         Box::pin(async { Ok(api::Actors::default()) })
     }
 

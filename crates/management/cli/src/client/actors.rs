@@ -1,14 +1,14 @@
 //! `tandem actors`: shows a node's supervision tree.
 
-use super::Client;
 use super::lists::list;
+use super::{Client, escape};
 use std::process::ExitCode;
 
 /// Lists the actors, each indented below its supervisor.
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, node: Option<&str>) -> anyhow::Result<ExitCode> {
     let columns = [
         ("ACTOR", "name"),
         ("STATE", "state"),
@@ -17,7 +17,8 @@ pub(crate) fn run(client: &Client) -> anyhow::Result<ExitCode> {
         ("RESTARTS", "restarts"),
         ("QUEUED", "queued"),
     ];
-    list(client, "actors", &columns, "no actors", |row| {
+    let path = node.map_or_else(|| "actors".to_owned(), |node| format!("actors?node={}", escape(node)));
+    list(client, &path, &columns, "no actors", |row| {
         let indent = "  ".repeat(row["depth"].as_u64().unwrap_or_default().min(16) as usize);
         row["name"] = format!("{indent}{}", row["name"].as_str().unwrap_or_default()).into();
     })

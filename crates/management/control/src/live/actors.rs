@@ -1,7 +1,24 @@
-//! Lists this node's supervision tree.
+//! Lists a node's supervision tree.
 
+use super::Control;
+use super::cluster::no_node;
 use super::local::Local;
+use super::question::{Answer, Question};
+use api::Problem;
 use supervise::{Activity, Status};
+
+impl Control {
+    pub(super) async fn actors_of(&self, node: Option<String>) -> Result<api::Actors, Problem> {
+        let Some(node) = node.filter(|node| *node != self.local.name) else { return Ok(self.local.actors().await) };
+        let member = self.parts.cluster.replicated().member_named(&node).cloned().ok_or_else(|| no_node(&node))?;
+        let read = |answer| if let Answer::Actors { actors } = answer { Some(actors) } else { None };
+        let actors = self.peers.one(&member, &Question::Actors, read).await.map_err(|why| {
+            Problem::new(503, format!("node `{node}` did not report its actors: {why}"))
+                .hint("check its state and version with `tandem nodes`")
+        })?;
+        Ok(api::Actors { node, actors })
+    }
+}
 
 impl Local {
     pub(super) async fn actors(&self) -> api::Actors {

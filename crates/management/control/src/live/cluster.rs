@@ -182,7 +182,7 @@ impl Control {
 /// Timeout for a node to hand over its CDRs.
 const LEAVE: Duration = Duration::from_secs(5);
 
-fn no_node(name: &str) -> Problem {
+pub(super) fn no_node(name: &str) -> Problem {
     let hint = "`tandem cluster status` lists its nodes";
     Problem::new(404, format!("there is no node `{name}` in the cluster")).hint(hint)
 }

@@ -1,7 +1,7 @@
 //! Cluster routes: status, actors, drain, node removal and rescue.
 
 use super::{AppState, Route};
-use crate::request::Body;
+use crate::request::{Body, Parameters};
 use api::Problem;
 use api::Scope;
 use api::{Actors, Cluster, Drain, Rescue};
@@ -12,7 +12,9 @@ use axum::http::{Method, StatusCode};
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/cluster", "The cluster as this node sees it", cluster).response::<Cluster>(),
-        Route::new(Method::GET, "/api/v1/actors", "This node's supervision tree", actors).response::<Actors>(),
+        Route::new(Method::GET, "/api/v1/actors", "A node's supervision tree", actors)
+            .query::<ActorsQuery>()
+            .response::<Actors>(),
         Route::new(
             Method::POST,
             "/api/v1/cluster/drain",
@@ -45,8 +47,17 @@ async fn cluster(State(state): State<AppState>) -> Result<Json<Cluster>, Problem
     Ok(Json(state.control.cluster().await?))
 }
 
-async fn actors(State(state): State<AppState>) -> Result<Json<Actors>, Problem> {
-    Ok(Json(state.control.actors().await?))
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct ActorsQuery {
+    /// The node's name; by default the node that answers.
+    node: Option<String>,
+}
+
+async fn actors(
+    State(state): State<AppState>,
+    Parameters(query): Parameters<ActorsQuery>,
+) -> Result<Json<Actors>, Problem> {
+    Ok(Json(state.control.actors(query.node).await?))
 }
 
 async fn drain(State(state): State<AppState>, Body(asked): Body<Drain>) -> Result<Json<Drain>, Problem> {

@@ -57,7 +57,7 @@ const EXAMPLES: &[&str] = &[
     "tandem bans --json",
     "tandem bans lift 198.51.100.66",
     "tandem nodes --json",
-    "tandem actors --node http://192.0.2.11:8060",
+    "tandem actors lon-1",
     "tandem top --once --columns 120",
     "tandem cluster status --node http://192.0.2.11:8060",
     "tandem cluster certs --out certs fra-1 lon-1 ams-1",
