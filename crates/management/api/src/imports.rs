@@ -36,7 +36,7 @@ pub struct Imported {
     /// What was skipped or counted, and how prices change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// In a dry run of rates: the customers who would be sold below cost, on every trunk or on the one tried first.
+    /// For rates: the customers who are then sold below cost, on every trunk or on the one tried first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub below_cost: Vec<String>,
     /// In a dry run of rates: the first 20 prefixes whose price without qualifiers changes.

@@ -59,6 +59,9 @@ pub struct Changed {
     pub changes: Vec<String>,
     /// The limits and prices that are removed.
     pub losses: Vec<String>,
+    /// Settings that are probably unintended, and calls that would lose money.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// A row after a change. It has no fields if the row is deleted.

@@ -5,6 +5,7 @@
 use crate::context::{Cx, Halt};
 use crate::ui::{self, Field, Tone};
 use api::{Code, Problem};
+use control::advice::Advice;
 use control::logins::random_secret;
 use maud::{Markup, Render, html};
 use raft_store::{EditRequest, Signature};
@@ -176,9 +177,17 @@ impl Change {
                 .hint("the values are already as you entered them")
                 .into());
         }
+        let Advice { warnings, ambiguous, .. } = Advice::on_edits(cx.tables(), &edits).await;
+        // Existing files and programs may write such amounts, but a person can simply be asked.
+        if let Some(problem) = ambiguous {
+            return Err(problem.into());
+        }
         let title = self.review.title.clone();
         let review = match cx.principal().account {
-            None => self.review.lines(with_new_fields(preview.lines, &preview.rows)).warnings(preview.losses),
+            None => self
+                .review
+                .lines(with_new_fields(preview.lines, &preview.rows))
+                .warnings([preview.losses, warnings].concat()),
             Some(_) => self.review.lines(customer_diff(cx, &self.edits)),
         };
         let by = review.confirm(cx)?;

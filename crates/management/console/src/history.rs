@@ -113,13 +113,14 @@ async fn undo(cx: Cx) -> Reply {
     if lines.is_empty() {
         return Err(Problem::new(409, "nothing would change, because the rows already have those values").into());
     }
-    let (title, warnings) = match is_rollback {
+    let (title, mut warnings) = match is_rollback {
         true => (
             format!("Roll back to revision {revision}"),
             vec![format!("this undoes all {} later revisions", seen - revision)],
         ),
         false => (format!("Undo revision {revision}"), Vec::new()),
     };
+    warnings.extend(control::advice::Advice::on_rollback(tables, revision, !is_rollback).await.warnings);
     let by = Review::new(&title).lines(lines).warnings(warnings).confirm(&cx)?;
     let made = run(by, false).await.map_err(reworded)?.revision;
     cx.audit(format!("{title}: revision {made}"));

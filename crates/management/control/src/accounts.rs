@@ -171,7 +171,12 @@ impl Advice {
     /// Compares the tables before and after a change.
     pub fn on(before: &Tables, after: &Tables, ledger: &Ledger, now: Wall) -> Self {
         let mut advice = Self::default();
-        for (name, was) in before.accounts().iter() {
+        let (mut old, mut new) = (Vec::new(), Vec::new());
+        before.accounts().differences(after.accounts(), |name, was, now| {
+            old.extend(was.map(|was| (name, was)));
+            new.extend(now);
+        });
+        for (name, was) in old {
             advice.losses.extend(ledger.vendor_balance_loss(was, after.accounts().get(name).map(|row| &**row)));
             let Some(book) = ledger.books().book(name) else { continue };
             let balance = amount(book.balance(), Some(was.currency));
@@ -196,11 +201,11 @@ impl Advice {
                 Some(_) | None => {}
             }
         }
-        let news = after.accounts().values().filter(|account| before.accounts().get(&account.name) != Some(account));
-        advice.warnings.extend(news.clone().filter_map(|account| without_channels(after, account)));
-        let mut changed: BTreeSet<&Name> = news.map(|account| &account.name).collect();
-        let trunks = after.trunks().values().filter(|trunk| before.trunks().get(&trunk.name) != Some(trunk));
-        changed.extend(trunks.filter_map(|trunk| trunk.account.as_ref()));
+        advice.warnings.extend(new.iter().filter_map(|account| without_channels(after, account)));
+        let mut changed: BTreeSet<&Name> = new.iter().map(|account| &account.name).collect();
+        before
+            .trunks()
+            .differences(after.trunks(), |_, _, now| changed.extend(now.and_then(|trunk| trunk.account.as_ref())));
         for account in changed.into_iter().filter_map(|name| after.accounts().get(name)) {
             advice.warnings.extend(without_exchange_rate(after, account, now));
             advice.warnings.extend(forwards_for_free(after, account));

@@ -3,6 +3,7 @@
 //! The HTTP server is its client. It makes no call decisions, and no call ever waits for it.
 
 pub mod accounts;
+pub mod advice;
 mod balances;
 pub mod cdr_search;
 pub mod columns;
@@ -12,6 +13,7 @@ pub mod entries;
 pub mod explain;
 pub mod exposure;
 mod fees;
+mod forecast;
 mod imports;
 pub mod incidents;
 mod invite_preview;

@@ -12,6 +12,20 @@ use schema::Change;
 use std::sync::Arc;
 
 impl Handle {
+    /// The tables of `view` after a rollback to `revision`, or with `only` after undoing that revision alone. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::NoRevision`] or [`Error::Entangled`].
+    pub fn reverted(&self, view: &View, revision: Revision, only: bool) -> Result<schema::Tables, Error> {
+        let replica = &self.shared.core.replica;
+        if !only {
+            return replica.tables_at(view.tables(), view.revision, revision);
+        }
+        let mut tables = view.tables().clone();
+        tables.apply(&back(replica, view, revision)?).map_err(Error::Refused)?;
+        Ok(tables)
+    }
+
     /// Reverts the rows that a revision changed, as a new revision, or reports the diff in a dry run. With `expect`,
     /// the tables must be at that revision.
     ///

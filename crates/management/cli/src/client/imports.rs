@@ -347,7 +347,8 @@ pub(super) fn summary_lines(answer: &Imported) -> Vec<String> {
         lines.extend(text_table::table(&shown, &rows, usize::MAX).iter().map(|line| format!("  {line}")));
     }
     lines.extend(notes.iter().chain(simulated).map(|line| format!("note: {line}")));
-    lines.extend(warnings.iter().map(|line| format!("warning: {line}")));
+    let below_cost = answer.below_cost.iter().filter(|line| !notes.contains(line));
+    lines.extend(below_cost.chain(warnings).map(|line| format!("warning: {line}")));
     lines.push(made);
     lines
 }

@@ -1,9 +1,10 @@
 //! Imports a CSV file as one revision: parses it as it streams in, compares it with the tables, and commits it.
 
-mod forecast;
 mod rates;
 
 use super::restore;
+use crate::advice::Difference;
+use crate::forecast::Forecast;
 use crate::{Import, ImportOf, Past, Progress, Upload};
 use api::Problem;
 use importer::{
@@ -11,7 +12,7 @@ use importer::{
     Users, ZoneList, Zones,
 };
 use raft_store::{Handle, Proposal, Rebase};
-use routing::{Touched, View};
+use routing::View;
 use schema::{Change, Deck, Error, Row, RowKey, Withheld};
 use std::path::Path;
 use std::sync::Arc;
@@ -54,10 +55,20 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let commit = raft_store::Import { replace: Vec::new(), by, expect: expect.or(Some(seen)), rebase };
     let reading = Arc::clone(&progress);
     let withheld = Withheld::from(&tables.cluster());
+    let handle = tables.clone();
     let job = move || {
         let _low = raft_store::LowPriority::begin();
         let (past, permits) = (what.past(), what.permits());
-        let weigher = ImpactEstimator { view: &view, progress: &reading, replace, dry_run, withheld, past, permits };
+        let weigher = ImpactEstimator {
+            handle: &handle,
+            view: &view,
+            progress: &reading,
+            replace,
+            dry_run,
+            withheld,
+            past,
+            permits,
+        };
         let memory = crate::upload_memory();
         let parse = move |bytes| crate::workbook::parse(bytes, memory);
         let how = Reading { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
@@ -181,6 +192,7 @@ pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) ->
 
 /// Computes the effect of imported rows on the tables.
 struct ImpactEstimator<'a> {
+    handle: &'a Handle,
     view: &'a View,
     progress: &'a Progress,
     replace: bool,
@@ -211,13 +223,16 @@ impl ImpactEstimator<'_> {
             let hint = "check the file; to delete all rows, apply tables without them";
             return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").hint(hint));
         }
-        if let Some(permits) = self.permits {
+        let foreseen = if let Some(permits) = self.permits {
             let mut after = tables.clone();
             list.put_into(&mut after);
             // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
             tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
-        }
-        let foreseen = self.foresee(&list, &summary);
+            let warnings = Difference::between(self.view, &after).import_warnings(self.handle, &[]);
+            api::Imported { warnings, ..api::Imported::default() }
+        } else {
+            self.foresee(&list, &summary)
+        };
         let count = |rows: usize| rows as u64;
         self.progress.checking(count(summary.rows));
         let Report { columns, notes, warnings } = list.report().clone();
@@ -234,7 +249,7 @@ impl ImpactEstimator<'_> {
             columns: columns.into_iter().map(column).collect(),
             samples: list.samples().into_iter().map(sample).collect(),
             notes: [notes, foreseen.notes].concat(),
-            warnings,
+            warnings: [warnings, foreseen.warnings].concat(),
             ..foreseen
         };
         let change = || list.change(tables).map_err(|errors| Problem::of_tables(&errors));
@@ -263,19 +278,16 @@ impl ImpactEstimator<'_> {
         };
         let mut after = self.view.tables().clone();
         list.put_into(&mut after);
-        let view = View::rebuild(self.view, &after, &Touched::default(), self.view.revision);
+        let difference = Difference::between(self.view, &after);
+        let view = &difference.after;
         let begun = summary.begins.map(|(_, latest)| latest).unwrap_or_default();
-        let simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, &view, begun));
+        let simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, view, begun));
         let then = begun.max(supervise::now().wall);
-        let notes = routing::plan::repriced(self.view, &view, deck, then);
-        let mut foreseen = api::Imported { simulated, ..api::Imported::default() };
-        if self.dry_run {
-            let forecast = forecast::Forecast::new(self.view, &view, deck, then);
-            // The other note counts the changed prefixes.
-            let always = notes.iter().filter(|line| !line.starts_with("codes ")).cloned();
-            foreseen.below_cost = always.chain(forecast.routed_losses()).collect();
-            foreseen.price_changes = forecast.price_changes();
-        }
-        api::Imported { notes, ..foreseen }
+        let notes = routing::plan::repriced(self.view, view, deck, then);
+        let forecast = Forecast::new(self.view, view, deck, then);
+        let below_cost = forecast.losses(&notes, self.dry_run);
+        let price_changes = if self.dry_run { forecast.price_changes() } else { Vec::new() };
+        let warnings = difference.import_warnings(self.handle, &below_cost);
+        api::Imported { notes, warnings, below_cost, price_changes, simulated, ..api::Imported::default() }
     }
 }

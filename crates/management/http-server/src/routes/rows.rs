@@ -152,7 +152,9 @@ fn of_table(table: Table) -> Vec<Route> {
 
 fn writing(route: Route) -> Route {
     let route = route.header(IDEMPOTENCY_KEY).scope(Scope::Tables).body_max(ROWS_MAX).query::<write::Options>();
-    route.response_header(write::REVISION, "The resulting revision of the tables")
+    route
+        .response_header(write::REVISION, "The resulting revision of the tables")
+        .response_header(write::WARNING, "A warning about the change; repeated for each")
 }
 
 fn page(table: Table) -> Content {

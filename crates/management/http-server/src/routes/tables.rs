@@ -15,14 +15,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
 use control::Past;
+use control::advice::Advice;
 use control::explain;
 use control::upload_memory;
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
-use routing::{Touched, View};
 use schema::Document;
 use schema::document::{Preview, Wrong};
-use schema::resource::Permits;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::path::PathBuf;
@@ -170,7 +169,7 @@ async fn apply(
         drop(files);
         // Earlier changes may have reached this node while a large document was being parsed.
         let view = if is_large { tables.view() } else { view };
-        let advice = match Advice::on(&view, &document, prune, &tables) {
+        let advice = match Advice::on_document(&tables, &view, &document, prune) {
             Ok(advice) => advice,
             Err(errors) if is_large => return Err(Problem::of_tables(&errors)),
             // The leader may have a newer revision, so let it report the errors.
@@ -180,7 +179,7 @@ async fn apply(
     });
     let since = digests(&since)?;
     let past = Past::asked(&*state.control, simulate.as_deref(), dry_run).await?;
-    let (document, Advice { mut notes, warnings, losses, after }) = document.await?;
+    let (document, Advice { mut notes, warnings, losses, after, .. }) = document.await?;
     if let Some((past, after)) = past.zip(after) {
         let before = state.tables.view();
         notes.extend(blocking(move || Ok(past.lines(&before, &after, Wall::default()))).await?);
@@ -194,56 +193,6 @@ async fn apply(
     let apply = raft_store::Apply { prune, dry_run, by: principal.sign(who, comment), expect, since };
     let applied = state.tables.apply_once(document, apply, key).await?;
     Ok(Json(Applied { warnings, losses, ..answered(&state, applied, dry_run, notes).await }))
-}
-
-/// Notes and warnings for the operator who applies a document.
-#[derive(Default)]
-struct Advice {
-    notes: Vec<String>,
-    warnings: Vec<String>,
-    losses: Vec<String>,
-    /// The tables with the document applied, if it is valid.
-    after: Option<View>,
-}
-
-impl Advice {
-    /// Collects the notes and warnings for applying a document.
-    ///
-    /// # Errors
-    /// Fails if the document is invalid against these tables.
-    fn on(
-        view: &View,
-        document: &Document,
-        prune: bool,
-        handle: &raft_store::Handle,
-    ) -> Result<Self, Vec<schema::Error>> {
-        let tables = view.tables();
-        let notes = document.not_in_force();
-        let scope = if prune { schema::Scope::Declare } else { schema::Scope::Merge };
-        let change = tables.plan_change(document, scope)?;
-        let mut after = tables.clone();
-        after.apply_unchecked(&change);
-        let (view, now) = (View::rebuild(view, &after, &Touched::by(&change), view.revision), api::now());
-        let prices = routing::plan::advice(&view, document, now);
-        let money = control::accounts::Advice::on(tables, &after, &handle.ledger(), now);
-        // A document may move rows between accounts, but a mistyped name or number does so too.
-        let moves = tables.check_ownership(&after, Permits { foreign: true, ..Permits::default() }, false).err();
-        let moves = moves.into_iter().flatten().map(|moved| format!("{}, and moves to another one", moved.what));
-        let warnings = after.doubts(document).into_iter().chain(moves).chain(prices).chain(money.warnings).collect();
-        let losses =
-            tables.losses(&after).into_iter().chain(money.losses).chain(revoked_tokens(handle, &after)).collect();
-        Ok(Self { notes, warnings, losses, after: Some(view) })
-    }
-}
-
-/// One line for each active token whose account the change deletes.
-fn revoked_tokens(handle: &raft_store::Handle, after: &schema::Tables) -> Vec<String> {
-    let (stored, now) = (handle.tokens(), api::now());
-    let line = |token: &access::tokens::Token| {
-        let account = token.account.as_deref().filter(|account| !after.accounts().contains_key(*account))?;
-        Some(format!("token {} is permanently revoked, because account {account} is deleted", token.name))
-    };
-    stored.after(None).filter(|token| token.is_active(now)).filter_map(line).collect()
 }
 
 /// The most omitted lines of a diff that are read back from the history.
@@ -308,14 +257,15 @@ async fn rollback(
 ) -> Answered<Applied> {
     let dry_run = dry_run || asked.dry_run;
     let Rollback { revision, who, comment, .. } = asked;
+    let warnings = Advice::on_rollback(&state.tables, revision, only).await.warnings;
     if only {
         let comment = if comment.is_empty() { format!("undoes {revision}") } else { comment };
         let applied = state.tables.undo(revision, expect, principal.sign(who, comment), dry_run).await?;
-        return Ok(Json(answered(&state, applied, dry_run, Vec::new()).await));
+        return Ok(Json(Applied { warnings, ..answered(&state, applied, dry_run, Vec::new()).await }));
     }
     let notes = taken_along(&state.tables.history(), revision);
     let applied = state.tables.rollback_from(expect, revision, principal.sign(who, comment), dry_run).await?;
-    Ok(Json(answered(&state, applied, dry_run, notes).await))
+    Ok(Json(Applied { warnings, ..answered(&state, applied, dry_run, notes).await }))
 }
 
 /// The most revisions listed when a rollback also reverts others.

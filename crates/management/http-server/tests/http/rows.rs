@@ -370,3 +370,57 @@ fn a_customer_changes_only_its_forwarding_addresses_and_passwords() {
     let last = server.tables.history().pop().unwrap();
     assert_eq!((last.revision, &*last.token), (5, "portal-a"));
 }
+
+#[test]
+fn every_way_of_making_a_change_gives_the_same_warnings() {
+    let server = two_customers();
+    let row = json!({ "name": "nord", "currency": "SEK", "sell_deck": "sell", "credit_limit": "1.000" });
+    let text = "[[account]]\nname = 'nord'\ncurrency = 'SEK'\nsell_deck = 'sell'\ncredit_limit = '1.000'\n";
+    let files = json!({ "files": [{ "name": "a.toml", "text": text }] });
+    let warnings = send(&server, "PUT tables?dry_run=true", files).is(200).body["warnings"].take();
+    for expected in ["`credit_limit` 1.000 is ambiguous; write 1000", "no `[[exchange]]` rate to SEK"] {
+        assert!(warnings.to_string().contains(expected), "{warnings}");
+    }
+    let batch = json!({ "changes": [{ "action": "create", "table": "accounts", "row": row }] });
+    assert_eq!(send(&server, "POST changes?dry_run=true", batch).is(200).body["warnings"], warnings);
+    let created = send(&server, "POST accounts", row).is(201);
+    let headers = created.headers.get_all("x-tandem-warning").into_iter().map(|value| value.to_str().unwrap());
+    assert_eq!(Value::from_iter(headers), warnings);
+    let later = send(&server, "PATCH accounts/nord", json!({ "channels": 2 })).is(200);
+    assert!(!later.header("x-tandem-warning").contains("ambiguous"), "the amount is not new");
+    ask(&server, "DELETE accounts/nord").is(204);
+    assert_eq!(send(&server, "POST rollback", json!({ "revision": 2 })).is(200).body["warnings"], warnings);
+}
+
+#[test]
+fn customer_gets_no_warnings_about_the_providers_business() {
+    let mut server = two_customers();
+    let from = |block: &str| json!({ "ingress": { "from": [block] } });
+    assert_ne!(send(&server, "PATCH trunks/pbx-a", from("10.0.1.1")).is(200).header("x-tandem-warning"), "");
+    let created = send(&server, "POST tokens", json!({ "name": "portal-a", "role": "customer", "account": "a" }));
+    server.token = Some(created.is(201).body["token"].as_str().unwrap().to_owned().leak());
+    assert_eq!(send(&server, "PATCH trunks/pbx-a", from("10.0.1.2")).is(200).header("x-tandem-warning"), "");
+}
+
+#[test]
+fn rate_increase_is_judged_on_the_routes_that_calls_will_take() {
+    let server = two_customers();
+    let rate = json!({ "prefix": "44", "rate": "0.01" });
+    send(&server, "POST decks", json!({ "name": "cheap", "currency": "EUR", "rate": [rate] })).is(201);
+    send(&server, "POST decks/buy/rates", rate).is(201);
+    let egress = json!({ "gateways": ["127.0.0.1:9"], "buy_deck": "cheap" });
+    send(&server, "POST trunks", json!({ "name": "backup", "egress": egress })).is(201);
+    let warns_after = |path: &str, patch: Value| {
+        send(&server, &format!("PATCH {path}?confirm=true"), patch).is(200);
+        let raised = send(&server, "PATCH decks/buy/rates/44?dry_run=true", json!({ "rate": "0.25" })).is(200);
+        format!("{:?}", raised.headers).contains("carrier first, where three minutes cost 0.75 EUR")
+    };
+    let cheap_first = json!({ "prefix": "", "trunks": ["backup", "carrier"] });
+    assert!(!warns_after("plans/p", json!({ "route": [cheap_first] })));
+    assert!(warns_after("trunks/backup", json!({ "disabled": true })), "while the cheap trunk is out");
+    assert!(!warns_after("trunks/backup", json!({ "disabled": false })));
+    assert!(warns_after("plans/p", json!({ "order": "weight" })), "for a share of the calls");
+    let routes = json!([cheap_first, { "prefix": "447", "trunks": ["carrier", "backup"] }]);
+    assert!(warns_after("plans/p", json!({ "order": "priority", "route": routes })), "on a longer prefix");
+    assert!(warns_after("trunks/carrier", json!({ "disabled_until": "2099-01-01" })), "once the carrier is back");
+}

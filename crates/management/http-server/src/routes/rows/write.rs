@@ -11,6 +11,7 @@ use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, LOCATION};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use control::advice::Advice;
 use raft_store::{EditReply, EditRequest, IdempotencyKey};
 use schema::Kind;
 use schema::resource::{Action, Edit, Edits, Permits, Shown};
@@ -21,10 +22,16 @@ use serde_json::Value;
 pub(in crate::routes) const IDEMPOTENCY_KEY: Header =
     ("Idempotency-Key", "A unique string. Repeating the request with it, on any node, returns the first result");
 pub(super) const REVISION: &str = "x-tandem-revision";
+pub(super) const WARNING: &str = "x-tandem-warning";
 const REPLAYED: &str = "idempotent-replayed";
 
 /// The longest idempotency key, in bytes.
 const KEY_MAX: usize = 255;
+/// The most bytes of warnings in headers. By default, nginx rejects a response with more than 4 KB of headers.
+const WARNINGS_MAX: usize = 2_048;
+
+/// The leader's reply, and the warnings about the edits.
+type Submitted = Result<(EditReply, Vec<String>), raft_store::Error>;
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Options {
@@ -93,7 +100,7 @@ pub(in crate::routes) fn idempotency_key(
 }
 
 impl Writer {
-    async fn submit(self, state: &AppState, edits: Vec<Edit>) -> Result<Result<EditReply, raft_store::Error>, Problem> {
+    async fn submit(self, state: &AppState, edits: Vec<Edit>) -> Result<Submitted, Problem> {
         let Options { dry_run, confirm, moves, allow_foreign, account, who, comment } = self.options;
         if moves || allow_foreign {
             self.principal.require_staff("`move` or `allow_foreign`")?;
@@ -103,7 +110,9 @@ impl Writer {
         let key = idempotency_key(&self.headers, &self.principal, &edits)?;
         control::rows::add_defaults(&mut edits, &state.tables);
         let by = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
-        Ok(state.tables.edit(EditRequest { edits, dry_run, by }, key).await)
+        let warnings = Advice::on_edits(&state.tables, &edits).await.warnings;
+        let reply = state.tables.edit(EditRequest { edits, dry_run, by }, key).await;
+        Ok(reply.map(|reply| if reply.is_replayed { (reply, Vec::new()) } else { (reply, warnings) }))
     }
 
     /// Submits one action, and answers with its row unless `status` is 204.
@@ -117,8 +126,8 @@ impl Writer {
         let tags: Vec<_> =
             self.headers.get_all(IF_MATCH).iter().map(|tag| String::from_utf8_lossy(tag.as_bytes())).collect();
         let if_match = (!tags.is_empty()).then(|| tags.join(","));
-        let mut reply = self.submit(state, vec![Edit { action, if_match }]).await??;
-        let mut headers = headers_of(&reply);
+        let (mut reply, warnings) = self.submit(state, vec![Edit { action, if_match }]).await??;
+        let mut headers = headers_of(&reply, &warnings);
         let shown = reply.rows.pop().flatten();
         headers.extend(shown.as_ref().and_then(|shown| Some((ETAG, shown.etag.parse().ok()?))));
         if status == StatusCode::NO_CONTENT {
@@ -143,11 +152,24 @@ impl Writer {
     }
 }
 
-fn headers_of(reply: &EditReply) -> HeaderMap {
+fn headers_of(reply: &EditReply, warnings: &[String]) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(REVISION, reply.revision.into());
     if reply.is_replayed {
         headers.insert(REPLAYED, HeaderValue::from_static("true"));
+    }
+    let mut bytes = 0;
+    for (index, warning) in warnings.iter().enumerate() {
+        bytes += WARNING.len() + warning.len();
+        let text = if bytes > WARNINGS_MAX {
+            format!("and {} more", warnings.len() - index)
+        } else {
+            warning.replace(|sign| !matches!(sign, ' '..='~'), "?")
+        };
+        headers.append(WARNING, HeaderValue::from_str(&text).expect("printable ASCII"));
+        if bytes > WARNINGS_MAX {
+            break;
+        }
     }
     headers
 }
@@ -217,7 +239,7 @@ pub(super) async fn batch(
     }
     let edits = changes.into_iter().enumerate().map(|(index, change)| edit_of(change, &format!("changes[{index}]")));
     let (edits, dry_run) = (edits.collect::<Result<_, _>>()?, writer.options.dry_run);
-    let reply = writer.submit(&state, edits).await?.map_err(|mut error| {
+    let (reply, warnings) = writer.submit(&state, edits).await?.map_err(|mut error| {
         if let raft_store::Error::Edit(refusals) = &mut error {
             for refusal in refusals {
                 let within = refusal.field.as_ref().map(|field| format!(".row.{field}")).unwrap_or_default();
@@ -230,9 +252,10 @@ pub(super) async fn batch(
         Table::of(key.kind()).inspect(|table| table.columns.add_defaults(&mut row));
         ChangedRow { key: Some(key.id()), etag: Some(etag), row: serde_json::from_value(row).ok() }
     };
-    let headers = headers_of(&reply);
+    let headers = headers_of(&reply, &warnings);
     let results = reply.rows.into_iter().map(|row| row.map(result).unwrap_or_default()).collect();
-    let changed = Changed { revision: reply.revision, dry_run, results, changes: reply.lines, losses: reply.losses };
+    let changed =
+        Changed { revision: reply.revision, dry_run, results, changes: reply.lines, losses: reply.losses, warnings };
     Ok((headers, Json(changed)).into_response())
 }
 
