@@ -58,7 +58,7 @@ impl Phones {
             let hint = "format the column as text and save it again, or import the workbook itself";
             return problem(format!("{text:?} is in scientific notation and has lost digits"), hint);
         }
-        let bare: String = text.replace("(0)", "").chars().filter(|sign| !is_dress(*sign)).collect();
+        let bare = schema::phone::without_separators(text);
         // A shorter number that starts with 011 is national: `0113 496 0000` is in Leeds.
         let from_america = || bare.strip_prefix("011").filter(|rest| rest.len() >= 10);
         let abroad = ["+", "00"].iter().find_map(|way| bare.strip_prefix(way)).or_else(from_america);
@@ -129,11 +129,6 @@ fn unread<T>(text: &str, error: BadDigits) -> Read<T> {
 fn is_within_america(digits: &str) -> bool {
     let bytes = digits.as_bytes();
     bytes.len() == 10 && bytes.iter().all(u8::is_ascii_digit) && bytes[0] > b'1' && bytes[3] > b'1'
-}
-
-/// Whether a character is a visual separator in phone numbers.
-fn is_dress(sign: char) -> bool {
-    sign.is_whitespace() || "-./()'’–".contains(sign)
 }
 
 /// Every number from the first to the last.

@@ -209,6 +209,15 @@ impl Cx {
         self.value(name).map(parse).transpose()
     }
 
+    /// An international phone number, with any of the usual separators.
+    pub(crate) fn phone_number(&self, name: &str) -> Result<Option<schema::E164>, Problem> {
+        let problem = |text: &str| {
+            let hint = "write it with its country code, as +447700900123";
+            Problem::new(422, format!("`{text}` is not a phone number")).field(name).hint(hint)
+        };
+        self.value(name).map(|text| schema::phone::read(text).ok_or_else(|| problem(text))).transpose()
+    }
+
     /// A time in RFC 3339, or a date or date and time in the user's zone.
     pub(crate) fn time(&self, name: &str) -> Result<Option<Wall>, Problem> {
         let parse = |text: &str| {

@@ -20,9 +20,11 @@ type Group = (String, Vec<(String, String)>);
 
 /// The text without the punctuation of a phone number, if it is one.
 fn as_number(text: &str) -> Option<String> {
-    let number = text.replace([' ', '-', '(', ')', '/'], "");
+    let number = schema::phone::without_separators(text);
     let digits = number.trim_start_matches('+');
-    (digits.len() >= 3 && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some(number)
+    // A call ID or an IP address is not a number with dots.
+    let is_dotted = text.contains('.') && !text.starts_with('+');
+    (!is_dotted && digits.len() >= 3 && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some(number)
 }
 
 fn rows(tables: &Tables, kind: Kind, text: &str) -> Vec<(String, String)> {

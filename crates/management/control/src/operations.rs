@@ -12,7 +12,7 @@ use raft_store::{EditRequest, Handle, Signature};
 use routing::{Origin, Query, View};
 use schema::resource::{Action, Edit, Edits, Permits};
 use schema::tables::Term;
-use schema::{E164, RowKey, Trunk};
+use schema::{RowKey, Trunk};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,10 +81,10 @@ pub async fn enable(tables: &Handle, by: Signature, trunk: &str) -> Result<Opera
 /// The account or the destination is unknown, a node runs an older release, or the cluster has no quorum.
 pub async fn divert(tables: &Handle, by: Signature, account: &str, to: Option<&str>) -> Result<Operation, Problem> {
     let is_number = |to: &str| to.starts_with(|sign: char| sign == '+' || sign.is_ascii_digit());
-    let to = to.map(|to| match to.parse::<E164>() {
-        Ok(number) => Ok(format!("number:{number}")),
-        Err(_) if is_number(to) => Err(not_international(to, "to")),
-        Err(_) => Ok(to.to_owned()),
+    let to = to.map(|to| match schema::phone::read(to) {
+        Some(number) => Ok(format!("number:{number}")),
+        None if is_number(to) => Err(not_international(to, "to")),
+        None => Ok(to.to_owned()),
     });
     let to = to.transpose()?;
     let operation = patch(tables, by, RowKey::Account(account.into()), json!({ "divert": to })).await?;

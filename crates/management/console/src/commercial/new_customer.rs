@@ -7,7 +7,7 @@ use crate::{Cx, Reply};
 use api::Problem;
 use control::logins::random_secret;
 use maud::html;
-use schema::{E164, Kind};
+use schema::Kind;
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 
@@ -112,12 +112,7 @@ fn address(cx: &Cx) -> Result<Option<SocketAddr>, Problem> {
 
 pub(super) async fn create(cx: Cx) -> Reply {
     let (name, address) = (cx.required("name")?, address(&cx)?);
-    let number = cx.value("number").map(|text| {
-        let problem = || Problem::new(422, format!("`{text}` is not a phone number")).field("number");
-        let digits = text.replace([' ', '-', '(', ')'], "");
-        digits.parse::<E164>().map(|number| number.to_string()).map_err(|_| problem().hint("write it as +442071230000"))
-    });
-    let (number, trunk_name) = (number.transpose()?, format!("{name}-pbx"));
+    let (number, trunk_name) = (cx.phone_number("number")?.map(|number| number.to_string()), format!("{name}-pbx"));
     let password = if address.is_none() { Some(cx.required("password")?) } else { None };
     let mut trunk = json!({
         "name": trunk_name,

@@ -37,7 +37,8 @@ fn is_call_id(text: &str) -> bool {
 
 /// Removes the national prefix from a number such as `+44 (0)20 7946 0000`.
 fn without_trunk_prefix(number: &str) -> String {
-    number.replace("(0)", "")
+    // Other text may be a user name, in which dots and hyphens count.
+    if number.contains("(0") { schema::phone::without_separators(number) } else { number.to_owned() }
 }
 
 /// A notice for each account or trunk in the form that does not exist. The search still runs, since a deleted one may

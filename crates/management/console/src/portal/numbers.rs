@@ -9,7 +9,7 @@ use crate::{Cx, Reply};
 use api::Problem;
 use maud::html;
 use schema::tables::Term;
-use schema::{E164, Kind, RowKey};
+use schema::{Kind, RowKey};
 use serde_json::{Map, Value, json};
 
 /// The DIDs that a page loads.
@@ -113,16 +113,9 @@ fn choices(own: &[String], current: &str, none: Option<&str>) -> Vec<(String, St
 pub(super) async fn forward(cx: Cx) -> Reply {
     let (shown, mut patch) = (own_row(&cx, Kind::Number, cx.param("number"))?, Map::new());
     for (field, _) in DESTINATIONS {
-        let input = format!("{field}_number");
-        let wanted = match cx.value(&input) {
+        let wanted = match cx.phone_number(&format!("{field}_number"))? {
             None => cx.value(field).map(str::to_owned),
-            Some(text) => {
-                let number = text.replace([' ', '-', '(', ')'], "").parse::<E164>().map_err(|_| {
-                    let problem = Problem::new(422, format!("`{text}` is not a phone number")).field(&*input);
-                    problem.hint("write it with its country code, as +447700900123")
-                })?;
-                Some(format!("number:{number}"))
-            }
+            Some(number) => Some(format!("number:{number}")),
         };
         // A destination that the provider has set cannot be sent back.
         if wanted.as_deref() != shown.row[field].as_str() {

@@ -54,7 +54,9 @@ impl Control {
             return Err(Problem::new(422, what).hint("test a trunk with [trunk.egress]"));
         }
         let number = |text: &str, field| {
-            let number = E164::dialled(text).filter(|number| number.digits().len() >= FEWEST_DIGITS);
+            let number = E164::dialled(text)
+                .or_else(|| schema::phone::read(text))
+                .filter(|number| number.digits().len() >= FEWEST_DIGITS);
             number.ok_or_else(|| not_international(text, field))
         };
         let seconds = |given: Option<u32>, default, field: &str| match given.unwrap_or(default) {
