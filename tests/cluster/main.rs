@@ -43,6 +43,7 @@ mod records;
 mod rejections;
 mod reports;
 mod rows;
+mod rpc;
 mod runbooks;
 mod secrets;
 mod siprec;

@@ -144,7 +144,7 @@ impl cdr_store::Cluster for Alone {
         Wall(START + 200 * HOUR)
     }
 
-    fn ask(&self, node: u64, _: String, _: Duration) -> Result<String, String> {
+    fn ask(&self, node: u64, _: proto::AccessHistoryRequest, _: Duration) -> Result<proto::AccessHistoryReply, String> {
         Err(format!("there is no node {node}"))
     }
 }

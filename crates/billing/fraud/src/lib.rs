@@ -18,6 +18,7 @@ mod meter;
 mod monitor;
 mod store;
 mod usage;
+mod wire;
 
 pub use blocks::Blocks;
 pub use history::History;

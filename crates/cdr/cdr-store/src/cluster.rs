@@ -1,6 +1,7 @@
 //! What the history needs from the cluster, and which members hold it.
 
 use primitives::clock::Wall;
+use proto::{AccessHistoryReply, AccessHistoryRequest};
 use std::time::Duration;
 
 /// A member that carries calls.
@@ -31,7 +32,20 @@ pub trait Cluster: Send + Sync {
     ///
     /// # Errors
     /// Returns the reason why there is no reply.
-    fn ask(&self, node: u64, request: String, timeout: Duration) -> Result<String, String>;
+    fn ask(&self, node: u64, request: AccessHistoryRequest, timeout: Duration) -> Result<AccessHistoryReply, String>;
+
+    /// Whether a node needs [`Cluster::ask_legacy`], because it or a node that forwards to it predates protocol 14.
+    fn is_legacy(&self, _node: u64) -> bool {
+        false
+    }
+
+    /// Like [`Cluster::ask`], for [`History::answer_legacy`](crate::History::answer_legacy).
+    ///
+    /// # Errors
+    /// Returns the reason why there is no reply.
+    fn ask_legacy(&self, node: u64, _request: String, _timeout: Duration) -> Result<String, String> {
+        Err(format!("node {node} needs an upgrade"))
+    }
 }
 
 /// How many nodes store each row.

@@ -10,10 +10,12 @@ use crate::engine::Memory;
 use crate::error::{Result, failed};
 use crate::files::{forget_loaded_files, is_storable};
 use crate::privacy::Erasure;
-use crate::wire::{DayCopy, LongReplies, Reply, Request, Rows, Status, encode};
+use crate::wire::legacy::{self, LongReplies};
+use crate::wire::{DayCopy, Reply, Request, Rows, Status};
 use cdr::{Cdr, Error, Page, Rejected, Search, Sink, Store, Totals, TotalsQuery};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
+use proto::{AccessHistoryReply, AccessHistoryRequest, Convert as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -93,17 +95,23 @@ impl History {
 
     /// Answers a request from [`Cluster::ask`] on another node.
     #[must_use]
-    pub fn answer(&self, request: &str) -> String {
-        let reply = match serde_json::from_str(request) {
-            Ok(Request::More(ticket)) => return self.0.long_replies.lock().next(ticket),
-            Ok(request) => self.0.handle(&request),
-            Err(_) => Err(Error::Unavailable("the node does not support the request".to_owned())),
-        };
-        let reply = encode(&reply.unwrap_or_else(|error| match error {
-            Error::Invalid(why) => Reply::Invalid(why),
-            Error::Unavailable(why) => Reply::Unavailable(why),
-        }));
-        self.0.long_replies.lock().first(reply)
+    pub fn answer(&self, request: AccessHistoryRequest) -> AccessHistoryReply {
+        self.reply(Request::from_wire(request)).into_wire()
+    }
+
+    /// Answers a request from [`Cluster::ask_legacy`] on another node.
+    #[must_use]
+    pub fn answer_legacy(&self, request: &str) -> String {
+        legacy::answer(request, &self.0.long_replies, |request| self.reply(request))
+    }
+
+    fn reply(&self, request: Option<Request>) -> Reply {
+        match request.map(|request| self.0.handle(&request)) {
+            Some(Ok(reply)) => reply,
+            Some(Err(Error::Invalid(why))) => Reply::Invalid(why),
+            Some(Err(Error::Unavailable(why))) => Reply::Unavailable(why),
+            None => Reply::Unavailable("the node does not support the request".to_owned()),
+        }
     }
 }
 
@@ -236,18 +244,12 @@ impl Node {
         if node == self.cluster.me() {
             return self.handle(request);
         }
-        let send = |request: &Request| -> Result<Reply> {
-            let reply = self.cluster.ask(node, encode(request), timeout).map_err(Error::Unavailable)?;
-            serde_json::from_str(&reply).map_err(failed)
+        let reply = if self.cluster.is_legacy(node) {
+            legacy::ask(request, |message| self.cluster.ask_legacy(node, message, timeout))?
+        } else {
+            let reply = self.cluster.ask(node, request.clone().into_wire(), timeout).map_err(Error::Unavailable)?;
+            Reply::from_wire(reply).ok_or_else(unexpected)?
         };
-        let (mut reply, mut text) = (send(request)?, String::new());
-        while let Reply::Part(part, ticket) = &reply {
-            text.push_str(part);
-            reply = match ticket {
-                Some(ticket) => send(&Request::More(*ticket))?,
-                None => serde_json::from_str(&text).map_err(failed)?,
-            };
-        }
         let switched_off = &mut self.progress.lock().switched_off;
         if matches!(reply, Reply::Off) {
             switched_off.insert(node);
@@ -289,7 +291,6 @@ impl Node {
             }
             Request::Totals(query) => Reply::Totals(ready().and_then(|_| database.totals(query))?),
             Request::CompleteUntil => Reply::CompleteUntil(ready()?),
-            Request::More(_) => return Err(unexpected()),
         })
     }
 

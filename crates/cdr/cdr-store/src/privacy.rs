@@ -16,6 +16,8 @@ pub(crate) struct Erasure {
     pub(crate) until: Wall,
 }
 
+proto::convert!(Erasure, Erasure);
+
 impl Erasure {
     pub(crate) fn new(number: &str, until: Wall) -> Result<Self> {
         let digits = cdr::digits_to_erase(number)?;

@@ -46,6 +46,18 @@ pub(crate) struct Term {
     pub(crate) tag: [u8; 2],
 }
 
+impl proto::Convert<u32> for Term {
+    fn into_wire(self) -> u32 {
+        let ([a, b], [c, d]) = (self.bucket.to_be_bytes(), self.tag);
+        u32::from_be_bytes([a, b, c, d])
+    }
+
+    fn from_wire(wire: u32) -> Option<Self> {
+        let [a, b, c, d] = wire.to_be_bytes();
+        Some(Self { bucket: u16::from_be_bytes([a, b]), tag: [c, d] })
+    }
+}
+
 /// A stable hash of a text.
 pub(crate) fn hash(seed: u64, text: &str) -> [u8; 16] {
     SipHasher13::new_with_keys(seed, 0).hash(text.as_bytes()).as_bytes()

@@ -1,31 +1,29 @@
-//! The requests between the nodes' histories, as JSON.
+//! The requests between the nodes' histories, and their messages in `history.proto`.
+
+pub(crate) mod legacy;
 
 use crate::block;
-use crate::error::{Result, failed};
+use crate::error::Result;
 use crate::privacy::Erasure;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use cdr::{Cdr, Position, Search, Totals, TotalsQuery};
 use primitives::clock::Wall;
+use proto::access_history_reply::Outcome;
+use proto::access_history_request::Operation;
+use proto::{AccessHistoryReply, AccessHistoryRequest, CdrPage, Convert, DayCopies, DayRows, Empty, Erasures};
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
-
-/// The most bytes of a reply per message. A message must stay below 1 MB, even if JSON escapes every byte.
-const PART_BYTES: usize = 256 << 10;
-/// The most long replies whose remaining parts are kept.
-const LONG_REPLIES: usize = 16;
 
 /// Encoded rows.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Rows(String);
+#[derive(Clone, Debug)]
+pub(crate) struct Rows(Bytes);
 
 impl Rows {
     pub(crate) fn new(rows: &[Cdr]) -> Self {
-        Self(STANDARD.encode(block::pack(&rows.iter().collect::<Vec<_>>())))
+        Self(block::pack(&rows.iter().collect::<Vec<_>>()).into())
     }
 
     pub(crate) fn decode(&self) -> Result<Vec<Cdr>> {
-        block::unpack(&STANDARD.decode(&self.0).map_err(failed)?)
+        block::unpack(&self.0)
     }
 }
 
@@ -64,8 +62,6 @@ pub(crate) enum Request {
     Search(Box<Search>),
     Totals(TotalsQuery),
     CompleteUntil,
-    /// The next part of the long reply with this ticket.
-    More(u64),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -80,49 +76,77 @@ pub(crate) enum Reply {
     Page(Rows, Option<Position>),
     Totals(Totals),
     CompleteUntil(Wall),
-    /// A part of a long reply, and the ticket for the next unless it is the last.
-    Part(String, Option<u64>),
     /// The history is switched off on the node.
     Off,
     Invalid(String),
     Unavailable(String),
 }
 
-pub(crate) fn encode(message: &impl Serialize) -> String {
-    serde_json::to_string(message).expect("messages have no map with other keys than strings")
-}
+proto::convert!(DayCopy, DayCopy);
+proto::convert!(Status, HistoryStatus);
 
-/// The unsent parts of replies that exceed one message.
-#[derive(Default)]
-pub(crate) struct LongReplies {
-    last_ticket: u64,
-    unsent: VecDeque<(u64, String)>,
-}
-
-impl LongReplies {
-    /// The message for an encoded reply: the reply itself, or its first part.
-    pub(crate) fn first(&mut self, reply: String) -> String {
-        if reply.len() <= PART_BYTES { reply } else { self.part(reply) }
+impl Convert<AccessHistoryRequest> for Request {
+    fn into_wire(self) -> AccessHistoryRequest {
+        let operation = match self {
+            Self::Status => Operation::Status(Empty {}),
+            Self::Append(Rows(rows)) => Operation::Append(rows),
+            Self::Read(day) => Operation::Read(day.into_wire()),
+            Self::HasCopied(days) => Operation::HasCopied(DayCopies { days: days.into_wire() }),
+            Self::Erasures => Operation::Erasures(Empty {}),
+            Self::Erase(erasure) => Operation::Erase(erasure.into_wire()),
+            Self::Search(search) => Operation::Search(search.into_wire()),
+            Self::Totals(query) => Operation::Totals(query.into_wire()),
+            Self::CompleteUntil => Operation::CompleteUntil(Empty {}),
+        };
+        AccessHistoryRequest { operation: Some(operation) }
     }
 
-    pub(crate) fn next(&mut self, ticket: u64) -> String {
-        let found = self.unsent.iter().position(|(known, _)| *known == ticket).and_then(|at| self.unsent.remove(at));
-        match found {
-            Some((_, text)) => self.part(text),
-            None => encode(&Reply::Unavailable("too many long replies at once".to_owned())),
-        }
+    fn from_wire(wire: AccessHistoryRequest) -> Option<Self> {
+        Some(match wire.operation? {
+            Operation::Status(_) => Self::Status,
+            Operation::Append(rows) => Self::Append(Rows(rows)),
+            Operation::Read(day) => Self::Read(Convert::from_wire(day)?),
+            Operation::HasCopied(DayCopies { days }) => Self::HasCopied(Convert::from_wire(days)?),
+            Operation::Erasures(_) => Self::Erasures,
+            Operation::Erase(erasure) => Self::Erase(Convert::from_wire(erasure)?),
+            Operation::Search(search) => Self::Search(Convert::from_wire(search)?),
+            Operation::Totals(query) => Self::Totals(Convert::from_wire(query)?),
+            Operation::CompleteUntil(_) => Self::CompleteUntil,
+        })
+    }
+}
+
+impl Convert<AccessHistoryReply> for Reply {
+    fn into_wire(self) -> AccessHistoryReply {
+        let outcome = match self {
+            Self::Status(status) => Outcome::Status(status.into_wire()),
+            Self::Done => Outcome::Done(Empty {}),
+            Self::Rows(Rows(rows), next) => Outcome::Rows(DayRows { rows, next }),
+            Self::HasCopied(has) => Outcome::HasCopied(has),
+            Self::Erasures(erasures) => Outcome::Erasures(Erasures { erasures: erasures.into_wire() }),
+            Self::Page(Rows(rows), next) => Outcome::Page(CdrPage { rows, next: next.into_wire() }),
+            Self::Totals(totals) => Outcome::Totals(totals.into_wire()),
+            Self::CompleteUntil(Wall(ms)) => Outcome::CompleteUntil(ms),
+            Self::Off => Outcome::Off(Empty {}),
+            Self::Invalid(why) => Outcome::Invalid(why),
+            Self::Unavailable(why) => Outcome::Unavailable(why),
+        };
+        AccessHistoryReply { outcome: Some(outcome) }
     }
 
-    fn part(&mut self, mut text: String) -> String {
-        let rest = text.split_off(text.floor_char_boundary(PART_BYTES));
-        if rest.is_empty() {
-            return encode(&Reply::Part(text, None));
-        }
-        if self.unsent.len() == LONG_REPLIES {
-            self.unsent.pop_front();
-        }
-        self.last_ticket += 1;
-        self.unsent.push_back((self.last_ticket, rest));
-        encode(&Reply::Part(text, Some(self.last_ticket)))
+    fn from_wire(wire: AccessHistoryReply) -> Option<Self> {
+        Some(match wire.outcome? {
+            Outcome::Status(status) => Self::Status(Convert::from_wire(status)?),
+            Outcome::Done(_) => Self::Done,
+            Outcome::Rows(DayRows { rows, next }) => Self::Rows(Rows(rows), next),
+            Outcome::HasCopied(has) => Self::HasCopied(has),
+            Outcome::Erasures(Erasures { erasures }) => Self::Erasures(Convert::from_wire(erasures)?),
+            Outcome::Page(CdrPage { rows, next }) => Self::Page(Rows(rows), Convert::from_wire(next)?),
+            Outcome::Totals(totals) => Self::Totals(Convert::from_wire(totals)?),
+            Outcome::CompleteUntil(ms) => Self::CompleteUntil(Wall(ms)),
+            Outcome::Off(_) => Self::Off,
+            Outcome::Invalid(why) => Self::Invalid(why),
+            Outcome::Unavailable(why) => Self::Unavailable(why),
+        })
     }
 }

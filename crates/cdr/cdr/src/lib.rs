@@ -10,6 +10,7 @@ mod row;
 mod search;
 mod store;
 mod totals;
+mod wire;
 
 pub use amount::Amount;
 pub use column::{COLUMNS, COUNT, Column, Kind};

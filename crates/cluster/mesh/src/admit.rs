@@ -2,6 +2,7 @@
 
 use crate::connections::LocalIdentity;
 use crate::proto::{Identity, OLDEST_PROTOCOL, PROTOCOL};
+use ::proto::Method;
 use placement::{Cluster, Liveness};
 use tonic::Status;
 
@@ -66,6 +67,22 @@ pub(crate) fn admit(
         Purpose::Control => check_incarnation(from, cluster, false),
         Purpose::Messages => check_incarnation(from, cluster, true),
     }
+}
+
+/// Checks the request of a client that is not a node, such as `grpcurl`. It may only read, and its certificate must be
+/// a current member's, because that of a removed node is still valid.
+pub(crate) fn admit_tool(cluster: &Cluster, certificate: Option<&str>, method: Method) -> Result<(), Status> {
+    if let Some(name) = certificate
+        && !cluster.members().values().any(|member| *member.name == *name)
+    {
+        let text = format!("the certificate is for {name}, which is not in this cluster; use a member's certificate");
+        return Err(Status::permission_denied(text));
+    }
+    if !method.is_read_only() {
+        let text = format!("only a node may call {method:?}, because it has side effects; use the HTTP API");
+        return Err(Status::permission_denied(text));
+    }
+    Ok(())
 }
 
 /// Checks that the sender and this node have a protocol version in common.
@@ -153,6 +170,14 @@ mod tests {
             assert_eq!(rejection(&lon(1), None, purpose), Err(Code::FailedPrecondition));
         }
         assert_eq!(rejection(&lon(1), None, Purpose::Raft), Ok(()));
+    }
+
+    #[test]
+    fn a_tool_may_only_read_and_needs_the_certificate_of_a_member() {
+        let code = |name, method| admit_tool(&cluster(), Some(name), method).map_err(|status| status.code());
+        assert_eq!(code("lon-1", Method::ListCalls), Ok(()));
+        assert_eq!(code("lon-1", Method::HangUp), Err(Code::PermissionDenied));
+        assert_eq!(code("ams-1", Method::ListCalls), Err(Code::PermissionDenied));
     }
 
     #[test]

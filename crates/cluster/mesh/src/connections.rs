@@ -62,7 +62,7 @@ pub(crate) type Client = MeshClient<Channel>;
 pub(crate) enum Traffic {
     /// Everything that calls or failure detection wait for.
     Urgent,
-    /// Stored data, such as a Raft snapshot.
+    /// Stored data: Raft snapshots, recordings, the CDR history and events.
     Bulk,
 }
 
@@ -85,6 +85,7 @@ pub(crate) struct Connections {
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) client: Client,
+    pub(crate) channel: Channel,
     /// The name of the node that must be at the other end; `None` accepts any.
     expected: Option<String>,
     certificates: Certificates,
@@ -276,8 +277,9 @@ impl Connections {
             .initial_connection_window_size(CONNECTION_WINDOW)
             .buffer_size(WAITING)
             .connect_with_connector_lazy(connector);
-        let client = MeshClient::new(channel).max_decoding_message_size(MESSAGE).max_encoding_message_size(MESSAGE);
-        Ok(Connection { client, expected, certificates })
+        let client =
+            MeshClient::new(channel.clone()).max_decoding_message_size(MESSAGE).max_encoding_message_size(MESSAGE);
+        Ok(Connection { client, channel, expected, certificates })
     }
 }
 

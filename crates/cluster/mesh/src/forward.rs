@@ -8,6 +8,7 @@ use crate::message::LARGEST;
 use crate::proto::{Forwarding, Identity};
 use crate::{Kind, NodeMessage, Reply};
 use bytes::Bytes;
+use placement::NodeId;
 use std::time::Duration;
 
 /// The longest that this node waits for the response to a request that it forwards for another node.
@@ -25,26 +26,40 @@ pub(crate) fn receive(
     if body.len() > LARGEST {
         return count_refused("too_large");
     }
+    match next_hop(core, peer, envelope) {
+        Ok(Hop::Deliver { from }) => match Kind::from_code(kind) {
+            Some(kind) => core.receiver.receive(from, NodeMessage { kind, body }, reply),
+            None => count_refused("unknown_kind"),
+        },
+        Ok(Hop::Forward(ends)) => forward(core, envelope, ends, (kind, body), reply),
+        Err(reason) => count_refused(reason),
+    }
+}
+
+/// What this node does with a message or an RPC.
+pub(crate) enum Hop {
+    Deliver { from: NodeId },
+    Forward(Forwarding),
+}
+
+/// Checks the route of a message or an RPC that `peer` has sent. The error is the reason to count.
+pub(crate) fn next_hop(core: &Core, peer: &Identity, envelope: Envelope) -> Result<Hop, &'static str> {
     let (from, incarnation) = match envelope.forwarding {
         None => (peer.node, peer.incarnation),
         Some(ends) if ends.to != core.connections.node() => {
             let is_first_hop = (ends.from, ends.incarnation) == (peer.node, peer.incarnation);
-            return if is_first_hop {
-                forward(core, envelope, ends, (kind, body), reply)
-            } else {
-                count_refused("admission")
-            };
+            return if is_first_hop { Ok(Hop::Forward(ends)) } else { Err("admission") };
         }
         Some(ends) if is_admitted(core, peer, ends) => (ends.from, ends.incarnation),
-        Some(_) => return count_refused("admission"),
+        Some(_) => return Err("admission"),
     };
-    if !core.inbound.is_in_order(from, incarnation, envelope.generation) {
-        return count_refused("overtaken");
-    }
-    match Kind::from_code(kind) {
-        Some(kind) => core.receiver.receive(from, NodeMessage { kind, body }, reply),
-        None => count_refused("unknown_kind"),
-    }
+    let is_in_order = core.inbound.is_in_order(from, incarnation, envelope.generation);
+    if is_in_order { Ok(Hop::Deliver { from }) } else { Err("overtaken") }
+}
+
+/// How long this node waits for the response to a request that it forwards.
+pub(crate) fn timeout(ends: Forwarding) -> Duration {
+    Duration::from_millis(ends.timeout_ms.into()).min(MAX_TIMEOUT)
 }
 
 /// Whether a message that a third node forwarded may be delivered. Its original sender is checked as on a direct link,
@@ -63,10 +78,9 @@ fn forward(core: &Core, envelope: Envelope, ends: Forwarding, (kind, body): (u32
     let sent = match reply {
         None => link.cast(envelope, kind, body),
         Some(reply) => link.ask(envelope, kind, body).map(|question| {
-            let timeout = Duration::from_millis(ends.timeout_ms.into()).min(MAX_TIMEOUT);
             // The link limits its pending requests, which also bounds these tasks.
             supervise::spawn(async move {
-                if let Ok(answer) = question.answer(timeout).await {
+                if let Ok(answer) = question.answer(timeout(ends)).await {
                     reply.send(answer);
                 }
             });

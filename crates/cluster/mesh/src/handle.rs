@@ -7,7 +7,8 @@ use crate::proto::Forwarding;
 use crate::queue::{self, MESSAGES};
 use crate::routes::Route;
 use crate::status::Peer;
-use crate::{Error, NodeMessage, Reply};
+use crate::{Error, NodeMessage, Reply, RpcResult, rpc};
+use ::proto::Method;
 use bytes::Bytes;
 use placement::{Cluster, NodeId};
 use primitives::clock::Instant;
@@ -157,6 +158,36 @@ impl Handle {
         }
         let (link, envelope) = self.route(to, timeout)?;
         link.ask(envelope, message.kind.code(), message.body)?.answer(timeout).await
+    }
+
+    /// Whether [`Handle::call`] can reach a node: the link is up, and neither the node nor one that forwards to it is
+    /// of an older release.
+    #[must_use]
+    pub fn has_rpcs(&self, to: NodeId) -> bool {
+        let is_upgraded = || self.cluster().member(to).is_some_and(|member| member.protocol >= rpc::SINCE);
+        let is_usable =
+            |(link, _): (Arc<Link>, Envelope)| link.protocol() >= rpc::SINCE && (link.node == to || is_upgraded());
+        to == self.me() || self.route(to, Duration::ZERO).is_ok_and(is_usable)
+    }
+
+    /// Calls a gRPC method at most once, with its encoded request. The target may be this node.
+    ///
+    /// # Errors
+    /// Returns [`Error::Full`] if the request was not sent. After [`Error::TimedOut`] or [`Error::Unreachable`], it may
+    /// still be processed.
+    pub async fn call(
+        &self,
+        to: NodeId,
+        method: Method,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<RpcResult, Error> {
+        if to == self.me() {
+            let result = tokio::time::timeout(timeout, rpc::deliver(&self.core, method, request)).await;
+            return result.map_err(|_| Error::TimedOut(to));
+        }
+        let (link, envelope) = self.route(to, timeout)?;
+        rpc::send(&self.core, &link, envelope, (method, request), timeout)?.await
     }
 
     /// A counter that increases with every change of members, shards, liveness, the lease or the shards that this node

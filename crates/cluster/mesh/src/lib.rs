@@ -39,6 +39,7 @@ mod options;
 mod proto;
 mod queue;
 mod routes;
+mod rpc;
 mod server;
 #[cfg(test)]
 mod simulation;
@@ -51,7 +52,7 @@ mod tls;
 pub use departure::NoRescue;
 pub use error::Error;
 pub use handle::Handle;
-pub use message::{Kind, LARGEST, NodeMessage, Receiver, Reply};
+pub use message::{Kind, LARGEST, NodeMessage, Receiver, Reply, RpcReply, RpcResult};
 pub use options::{Clock, NullProbe, Options, SipProbe, runtime_clock};
 pub use status::Peer;
 pub use tls::{Certificates, Files};

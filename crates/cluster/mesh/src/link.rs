@@ -1,6 +1,7 @@
 //! The sending side of the link to one node, with its pending requests. [`crate::links`] keeps it connected.
 
 use crate::Error;
+use crate::connections::Traffic;
 use crate::proto::{Answer, Ask, ControlRequest, Forwarding, ParcelRequest, Tell, control_request, parcel_request};
 use crate::queue::{Dropped, Queue};
 use arc_swap::ArcSwapOption;
@@ -11,10 +12,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// The most pending requests per node.
 const ASKS: usize = 4096;
+/// The most pending RPCs per connection, which leaves HTTP/2 streams for Raft.
+const RPCS: usize = 192;
 
 /// A stable handle to the link, whose streams are replaced on reconnection.
 #[derive(Debug)]
@@ -22,6 +25,8 @@ pub(crate) struct Link {
     pub(crate) node: NodeId,
     session: ArcSwapOption<Session>,
     next_ask: AtomicU64,
+    urgent_rpcs: Arc<Semaphore>,
+    bulk_rpcs: Arc<Semaphore>,
 }
 
 /// One set of open streams.
@@ -51,7 +56,20 @@ impl Session {
 
 impl Link {
     pub(crate) fn new(node: NodeId) -> Self {
-        Self { node, session: ArcSwapOption::empty(), next_ask: AtomicU64::new(1) }
+        let (urgent_rpcs, bulk_rpcs) = (Arc::new(Semaphore::new(RPCS)), Arc::new(Semaphore::new(RPCS)));
+        Self { node, session: ArcSwapOption::empty(), next_ask: AtomicU64::new(1), urgent_rpcs, bulk_rpcs }
+    }
+
+    /// Counts an RPC as pending until the permit is dropped.
+    pub(crate) fn reserve_rpc(&self, traffic: Traffic) -> Result<OwnedSemaphorePermit, Error> {
+        let (permits, queue) = match traffic {
+            Traffic::Urgent => (&self.urgent_rpcs, "mesh_asks"),
+            Traffic::Bulk => (&self.bulk_rpcs, "mesh_bulk"),
+        };
+        Arc::clone(permits).try_acquire_owned().map_err(|_| {
+            metrics::counter!("tandem_queue_full_total", "queue" => queue).increment(1);
+            Error::Full(self.node)
+        })
     }
 
     /// Makes the link send on the streams of this session.

@@ -136,7 +136,7 @@ impl Running {
         };
         let name = self.core.name(node);
         tracing::error!(actor = "link", node, name, reason = %why, "cluster: the actor for the link to a node exited unexpectedly; restarting it");
-        metrics::counter!("tandem_actor_restarts_total", "actor" => "link").increment(1);
+        supervise::worker_failed("link");
         self.links.remove(&node);
         let now = Instant::now();
         self.restarts.push_back(now);

@@ -5,6 +5,7 @@ use crate::connections::{CONNECTION_WINDOW, FRAME, KEEP_ALIVE, KEEP_ALIVE_TIMEOU
 use crate::core::{Core, count_refused};
 use crate::net::{Listener, Stream};
 use crate::proto::mesh_server::MeshServer;
+use crate::rpc::Router;
 use crate::server::{Caller, Service};
 use crate::tls::{explain, node_of};
 use std::io;
@@ -21,7 +22,7 @@ use tonic::transport::server::Connected;
 
 /// How many connections may be open, handshakes included. A member has two, and more while it replaces broken ones.
 const CONNECTIONS: usize = 512;
-/// The most streams per connection: control, messages and Raft RPCs.
+/// The most streams per connection: control, messages, Raft and other RPCs.
 const STREAMS: u32 = 256;
 /// The timeout for the TLS handshake, and then for the HTTP/2 preface.
 const HANDSHAKE: Duration = Duration::from_secs(3);
@@ -43,7 +44,7 @@ pub(crate) async fn listen(core: &Core) -> Result<Box<dyn Listener>, Error> {
 /// Serves until it is dropped or fails. Its connections end with it.
 pub(crate) async fn serve(core: Arc<Core>, listener: Box<dyn Listener>) -> String {
     let (connections, incoming) = mpsc::channel(16);
-    let service = MeshServer::new(Service(Arc::clone(&core)))
+    let mesh = MeshServer::new(Service(Arc::clone(&core)))
         .max_decoding_message_size(MESSAGE)
         .max_encoding_message_size(MESSAGE);
     let (alive, over) = tokio::sync::watch::channel(());
@@ -54,8 +55,10 @@ pub(crate) async fn serve(core: Arc<Core>, listener: Box<dyn Listener>) -> Strin
         .max_frame_size(FRAME)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-        .add_service(service)
-        .serve_with_incoming(tokio_stream::wrappers::ReceiverStream::new(incoming));
+        .serve_with_incoming(
+            Router { core: Arc::clone(&core), mesh },
+            tokio_stream::wrappers::ReceiverStream::new(incoming),
+        );
     let ended = tokio::select! {
         ended = served => ended.map_or_else(|error| error.to_string(), |()| "the server has ended".to_owned()),
         () = accept(&core, listener, &connections, &over) => "the listener has ended".to_owned(),

@@ -2,8 +2,10 @@
 
 use crate::proto::{Answer, ParcelReply, parcel_reply};
 use crate::queue::Queue;
+use ::proto::Method;
 use bytes::Bytes;
 use placement::NodeId;
+use tokio::sync::oneshot;
 
 /// The largest body of an inter-node message, in bytes.
 pub const LARGEST: usize = 1 << 20;
@@ -31,7 +33,7 @@ pub enum Kind {
     Registration = 4,
     /// A query about recent calls.
     Call = 5,
-    /// A query about the other node's calls or state.
+    /// A query about the other node's calls or state, in the form that nodes before protocol 14 use.
     Query = 6,
     /// A snapshot of a call's state (a checkpoint), sent to the standby node that would take the call over.
     Checkpoint = 7,
@@ -83,7 +85,16 @@ pub trait Receiver: Send + Sync + 'static {
     /// Handles a message from another node. It must not block, because it runs on the task that reads that node's link.
     /// If `reply` is given, the sender expects an answer.
     fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<Reply>);
+
+    /// Handles the encoded request of a gRPC method. It must not block, because it may run on the mesh's own thread.
+    fn call(&self, method: Method, request: Bytes, reply: RpcReply);
 }
+
+/// The encoded reply of a gRPC method, or why the node has rejected the request, phrased to follow the node's name.
+pub type RpcResult = Result<Bytes, String>;
+
+/// The reply channel of a gRPC method. Dropping it rejects the request.
+pub type RpcReply = oneshot::Sender<RpcResult>;
 
 /// The reply channel of a request. Dropping it rejects the request, so the requester does not wait in vain.
 #[derive(Debug)]

@@ -157,12 +157,12 @@ impl Service {
     }
 }
 
-fn refused(from: &Identity, status: &Status) {
+pub(crate) fn refused(from: &Identity, status: &Status) {
     count_refused("admission");
     tracing::debug!(node = from.node, name = %from.name, reason = status.message(), "cluster: rejected a request from another node");
 }
 
-fn certificate<T>(request: &Request<T>) -> Option<Arc<str>> {
+pub(crate) fn certificate<T>(request: &Request<T>) -> Option<Arc<str>> {
     request.extensions().get::<Caller>().and_then(|caller| caller.certificate.clone())
 }
 

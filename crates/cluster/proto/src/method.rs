@@ -34,6 +34,16 @@ macro_rules! methods {
             }
         }
 
+        impl Request {
+            /// The method that it is for.
+            #[must_use]
+            pub const fn method(&self) -> Method {
+                match self {
+                    $(Self::$name(_) => Method::$name,)*
+                }
+            }
+        }
+
         any_message!("The request of any method.", Request, $($name $request)*);
         any_message!("The reply of any method.", Reply, $($name $reply)*);
     };

@@ -32,6 +32,7 @@ mod tables;
 mod test_call;
 mod time;
 mod tokens;
+mod wire;
 
 pub use self::billing::{ClosePeriod, ClosedAccount, ClosedPeriod, Invoices, Rerate, Rerated, ReratedAccount};
 pub use self::tables::{

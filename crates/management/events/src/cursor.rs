@@ -14,6 +14,11 @@ const START: &str = "0";
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Cursor(pub(crate) BTreeMap<String, u64>);
 
+proto::convert_with!(Cursor, proto::EventCursor, |Self(sequences)| proto::EventCursor { sequences }, |wire| Some(
+    Self(wire.sequences)
+));
+proto::convert_required!(Cursor, EventCursor);
+
 impl Cursor {
     pub(crate) fn of(&self, origin: &str) -> Option<u64> {
         self.0.get(origin).copied()

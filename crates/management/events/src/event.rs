@@ -20,6 +20,8 @@ pub struct Event {
     views: BTreeMap<String, String>,
 }
 
+proto::convert!(Event, Event);
+
 impl Event {
     /// An event that only operators see.
     ///

@@ -94,6 +94,8 @@ pub(crate) struct Run {
     events: Vec<(u64, Event)>,
 }
 
+proto::convert!(Run, EventRun);
+
 /// The event log of a node.
 pub(crate) struct Log {
     storage: Storage,

@@ -45,6 +45,9 @@ pub struct Reply {
     delivered: BTreeMap<String, Cursor>,
 }
 
+proto::convert!(Request, PollEventsRequest);
+proto::convert!(Reply, PollEventsReply);
+
 impl Events {
     /// Answers another node's request for events.
     ///

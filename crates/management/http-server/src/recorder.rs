@@ -302,6 +302,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "log",
             "mesh",
             "mesh_asks",
+            "mesh_bulk",
             "mesh_control",
             "mesh_events",
             "otlp",

@@ -350,17 +350,6 @@ impl Cluster {
         self.mesh.as_ref().is_some_and(|mesh| mesh.cast(to, NodeMessage { kind, body }).is_ok())
     }
 
-    /// Queries another node's live state, which its [`QueryHandler`] answers. Query and response are each at most
-    /// [`mesh::LARGEST`] bytes.
-    ///
-    /// # Errors
-    /// Returns the reason if there is no response. After [`mesh::Error::TimedOut`], the query may still have been
-    /// processed.
-    pub async fn question(&self, to: NodeId, body: Bytes, timeout: Duration) -> Result<Bytes, mesh::Error> {
-        let mesh = self.mesh.as_ref().ok_or(mesh::Error::Unreachable(to))?;
-        mesh.ask(to, NodeMessage { kind: Kind::Query, body }, timeout).await
-    }
-
     /// Sends a query to another node and waits for the response.
     pub(crate) async fn ask(&self, to: NodeId, kind: Kind, body: Bytes, timeout: Duration) -> Option<Bytes> {
         self.mesh.as_ref()?.ask(to, NodeMessage { kind, body }, timeout).await.ok()

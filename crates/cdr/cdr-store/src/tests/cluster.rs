@@ -5,6 +5,7 @@ use crate::{Cluster, CsvFiles, History, Member, Options};
 use cdr::{Cdr, Column, Sink, Store};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
+use proto::{AccessHistoryReply, AccessHistoryRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,10 +29,21 @@ impl Cluster for View {
         after_hours(100)
     }
 
-    fn ask(&self, node: u64, request: String, _: Duration) -> Result<String, String> {
+    fn ask(&self, node: u64, request: AccessHistoryRequest, _: Duration) -> Result<AccessHistoryReply, String> {
         let (member, history) = self.1.0.lock()[&node].clone();
         assert!(member.has_history && !member.is_down);
-        let reply = history.answer(&request);
+        Ok(history.answer(request))
+    }
+
+    /// Node 4 is of an older release.
+    fn is_legacy(&self, node: u64) -> bool {
+        self.0 == 4 || node == 4
+    }
+
+    fn ask_legacy(&self, node: u64, request: String, _: Duration) -> Result<String, String> {
+        let (member, history) = self.1.0.lock()[&node].clone();
+        assert!(member.has_history && !member.is_down);
+        let reply = history.answer_legacy(&request);
         assert!(request.len().max(reply.len()) < 600_000);
         Ok(reply)
     }
@@ -82,7 +94,7 @@ impl Lab {
     fn stored(&self) -> Vec<u64> {
         let nodes: Vec<_> = self.network.0.lock().values().cloned().collect();
         let count = |node: &History| {
-            let status: serde_json::Value = serde_json::from_str(&node.answer("\"status\"")).unwrap();
+            let status: serde_json::Value = serde_json::from_str(&node.answer_legacy("\"status\"")).unwrap();
             status["status"]["days"].as_array().into_iter().flatten().map(|day| day["rows"].as_u64().unwrap()).sum()
         };
         nodes.iter().map(|(_, node)| count(node)).collect()

@@ -5,6 +5,7 @@ use crate::lab::{Lab, Node, message};
 use bytes::Bytes;
 use mesh::{Error, Kind};
 use placement::NodeId;
+use proto::Method;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,6 +46,19 @@ async fn each_link_can_be_bypassed_in_both_directions() {
             let refused = from.handle.ask(id, message(Kind::Query, ""), TIMEOUT).await;
             assert!(matches!(refused, Err(Error::Refused(node)) if node == id), "{refused:?}");
             assert_eq!(received(to), [(from.handle.me(), "BYE".into())], "it names the sender, not the forwarder");
+            assert!(from.handle.has_rpcs(id));
+            for method in [Method::HangUp, Method::StoreRecording] {
+                assert_eq!(
+                    from.handle.call(id, method, "abc".into(), TIMEOUT).await.expect("a reply"),
+                    Ok("cba".into())
+                );
+                assert_eq!(
+                    from.handle.call(id, method, "".into(), TIMEOUT).await.expect("a reply"),
+                    Err("empty".into())
+                );
+            }
+            from.handle.call(id, Method::ReadRecording, "abc".into(), TIMEOUT).await.expect_err("no reply");
+            assert_eq!([to, third].map(|node| node.inbox.stalled.lock().expect("whole").len()), [1, 0]);
             assert!(from.leased() && from.handle.incarnation() == 1);
         }
         assert!(received(third).is_empty());

@@ -2,8 +2,9 @@
 
 use crate::wire::{Socket, Wire};
 use bytes::Bytes;
-use mesh::{Clock, Error, Handle, Kind, Mesh, NodeMessage, Options, Receiver, Reply};
+use mesh::{Clock, Error, Handle, Kind, Mesh, NodeMessage, Options, Receiver, Reply, RpcReply};
 use placement::NodeId;
+use proto::Method;
 use ractor::{Actor, ActorRef};
 use raft_store::Storage;
 use std::path::PathBuf;
@@ -31,12 +32,13 @@ pub(crate) struct Node {
     root: ActorRef<Inspect>,
 }
 
-/// Stores one-way messages, answers a request with its body reversed, and rejects an empty one. Checkpoint requests are
-/// left unanswered.
+/// Stores one-way messages, answers a request with its body reversed, and rejects an empty one. Checkpoint requests and
+/// reads of recordings are left unanswered.
 #[derive(Default)]
 pub(crate) struct Inbox {
     pub(crate) received: Mutex<Vec<(NodeId, NodeMessage)>>,
     pub(crate) kept: Mutex<Vec<Reply>>,
+    pub(crate) stalled: Mutex<Vec<RpcReply>>,
 }
 
 impl Receiver for Inbox {
@@ -47,6 +49,17 @@ impl Receiver for Inbox {
             Some(_) if message.body.is_empty() => {}
             Some(reply) => reply.send(message.body.iter().rev().copied().collect()),
         }
+    }
+
+    fn call(&self, method: Method, request: Bytes, reply: RpcReply) {
+        if method == Method::ReadRecording {
+            return self.stalled.lock().expect("whole").push(reply);
+        }
+        let _ = reply.send(if request.is_empty() {
+            Err("empty".into())
+        } else {
+            Ok(request.iter().rev().copied().collect())
+        });
     }
 }
 

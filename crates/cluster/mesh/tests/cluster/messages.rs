@@ -3,6 +3,7 @@
 use crate::lab::{Lab, message};
 use bytes::Bytes;
 use mesh::{Error, Kind, LARGEST, NodeMessage};
+use proto::Method;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -69,4 +70,23 @@ async fn a_stuck_node_does_not_affect_others() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         assert!(nodes[0].leased() && nodes[1].leased());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_and_full_bulk_connection_does_not_delay_call_control() {
+    let lab = Lab::default();
+    let nodes = lab.cluster(&["fra", "lon"]).await;
+    let call = |method, timeout| nodes[0].handle.call(2, method, "abc".into(), timeout);
+    assert_eq!(call(Method::StoreRecording, TIMEOUT).await.expect("a reply"), Ok("cba".into()));
+    nodes[0].socket.stall_newest();
+    for _ in 0..200 {
+        call(Method::StoreRecording, Duration::from_millis(1)).await.expect_err("it is stalled");
+    }
+    assert!(matches!(call(Method::StoreRecording, TIMEOUT).await, Err(Error::Full(2))));
+    let at_once = Duration::from_millis(10);
+    assert_eq!(call(Method::HangUp, at_once).await.expect("a reply"), Ok("cba".into()));
+    nodes[0].handle.ask(2, message(Kind::Trunk, "abc"), at_once).await.expect("an answer");
+    // The keep-alive closes the connection.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(call(Method::StoreRecording, TIMEOUT).await.expect("a new connection"), Ok("cba".into()));
 }

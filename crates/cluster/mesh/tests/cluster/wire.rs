@@ -30,11 +30,13 @@ pub(crate) struct Socket {
     gate: watch::Sender<bool>,
     /// Where it listens.
     at: Arc<OnceLock<SocketAddr>>,
+    /// A gate for each connection that it has dialled.
+    dialled: Arc<Mutex<Vec<watch::Sender<bool>>>>,
 }
 
 impl Wire {
     pub(crate) fn socket(&self) -> Socket {
-        Socket { wire: self.clone(), gate: watch::channel(true).0, at: Arc::default() }
+        Socket { wire: self.clone(), gate: watch::channel(true).0, at: Arc::default(), dialled: Arc::default() }
     }
 
     /// Stalls or resumes the connections that `from` has opened to `to`.
@@ -54,6 +56,11 @@ impl Socket {
 
     pub(crate) fn open(&self) {
         self.gate.send_replace(true);
+    }
+
+    /// Stalls the connection that was dialled last.
+    pub(crate) fn stall_newest(&self) {
+        self.dialled.lock().expect("whole").last().expect("a connection").send_replace(false);
     }
 
     fn gated(&self, stream: DuplexStream) -> Box<dyn Stream> {
@@ -86,7 +93,10 @@ impl Net for Socket {
             let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
             listener.ok_or_else(refused)?.send((far, at)).await.map_err(|_| refused())?;
             let gate = self.wire.link([self.at.get().copied().unwrap_or(at), at]).subscribe();
-            Ok(Box::new(Gated { stream: self.gated(near), gate, waiting: None }) as Box<dyn Stream>)
+            let stream = Box::new(Gated { stream: self.gated(near), gate, waiting: None });
+            let (own, gate) = watch::channel(true);
+            self.dialled.lock().expect("whole").push(own);
+            Ok(Box::new(Gated { stream, gate, waiting: None }) as Box<dyn Stream>)
         })
     }
 }

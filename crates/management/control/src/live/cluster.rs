@@ -1,7 +1,7 @@
 //! This node's view of the cluster: the replicated state plus each node's live status.
 
 use super::Control;
-use super::peers::Heard;
+use super::peers::{Heard, exchange};
 use super::question::{Answer, Question};
 use api::Missing;
 use api::Problem;
@@ -168,8 +168,8 @@ impl Control {
         if !cluster.is_up(id) || cluster.owns_any(id) {
             return;
         }
-        let answer = cluster.question(id, Question::Leave.encode().into(), LEAVE).await;
-        let is_ready = answer.is_ok_and(|bytes| Answer::decode(&bytes) == Some(Answer::Leave { ready: true }));
+        let answer = exchange(&self.parts, id, &Question::Leave, LEAVE).await;
+        let is_ready = matches!(answer, Ok(Some(Answer::Leave { ready: true })));
         if !is_ready {
             tracing::warn!(
                 node = id,

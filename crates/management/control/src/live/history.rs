@@ -1,10 +1,12 @@
 //! Connects the embedded CDR history to this node's CDR log and to the other nodes.
 
 use super::Control;
+use super::peers::exchange;
 use super::question::{Answer, HISTORY, Question};
 use cdr_log::{FeedOptions, STORE_SINK};
 use cdr_store::{CsvFiles, History, Member, Options};
 use primitives::clock::Wall;
+use proto::{AccessHistoryReply, AccessHistoryRequest};
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::Service;
@@ -44,14 +46,27 @@ impl cdr_store::Cluster for Members {
         supervise::now().wall
     }
 
-    fn ask(&self, node: u64, request: String, timeout: Duration) -> Result<String, String> {
+    fn ask(&self, node: u64, request: AccessHistoryRequest, timeout: Duration) -> Result<AccessHistoryReply, String> {
+        let answer = self.exchange(node, Question::History(Box::new(request)), timeout)?;
+        if let Some(Answer::History(reply)) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+    }
+
+    fn is_legacy(&self, node: u64) -> bool {
+        self.parts.cluster.mesh().is_some_and(|mesh| !mesh.has_rpcs(node))
+    }
+
+    fn ask_legacy(&self, node: u64, request: String, timeout: Duration) -> Result<String, String> {
+        let answer = self.exchange(node, Question::LegacyHistory { request }, timeout)?;
+        if let Some(Answer::LegacyHistory { reply }) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+    }
+}
+
+impl Members {
+    fn exchange(&self, node: u64, question: Question, timeout: Duration) -> Result<Option<Answer>, String> {
         let parts = Arc::clone(&self.parts);
-        let question = Question::History { request }.encode().into();
-        let asked = self.runtime.spawn(async move { parts.cluster.question(node, question, timeout).await });
-        let reply = supervise::wait_for(2 * timeout, asked).and_then(Result::ok).ok_or("this node is stopping")?;
-        let reply = reply.map_err(|error| error.to_string())?;
-        let answer = Answer::decode(&reply);
-        if let Some(Answer::History { reply }) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+        let asked = self.runtime.spawn(async move { exchange(&parts, node, &question, timeout).await });
+        let answer = supervise::wait_for(2 * timeout, asked).and_then(Result::ok).ok_or("this node is stopping")?;
+        answer.map_err(|error| error.to_string())
     }
 }
 

@@ -71,6 +71,7 @@ impl Local {
     pub(super) async fn answer(&self, question: Question) -> Answer {
         match question {
             Question::Node => Answer::Node { node: Box::new(self.node().await) },
+            Question::Actors => Answer::Actors { actors: self.actors().await.actors },
             Question::Calls { trunk, account, after, limit } => {
                 match after.map(|id| parse(&id).ok_or(id)).transpose() {
                     Ok(after) => Answer::Calls(self.calls(trunk.as_deref(), account.as_deref(), after, limit).await),
@@ -93,14 +94,18 @@ impl Local {
                 activity.into_iter().for_each(|activity| monitor.add(now, node, activity));
                 Answer::Fraud
             }
-            Question::History { request } => {
+            Question::History(request) => {
                 let history = self.history.clone();
-                Answer::History { reply: blocking(move || history.answer(&request)).await }
+                Answer::History(blocking(move || history.answer(*request)).await)
+            }
+            Question::LegacyHistory { request } => {
+                let history = self.history.clone();
+                Answer::LegacyHistory { reply: blocking(move || history.answer_legacy(&request)).await }
             }
             Question::RecordingNames { call, after } => recording_disk::names(&self.parts, call, after).await,
             Question::ReadRecording { call, name } => recording_disk::read(&self.parts, call, &name).await,
             Question::StoreRecording { call, name, content } => {
-                recording_disk::write(&self.parts, call, &name, &content).await
+                recording_disk::write(&self.parts, call, &name, content).await
             }
             Question::PauseRecording { call, paused, account } => match parse(&call) {
                 Some(id) => {

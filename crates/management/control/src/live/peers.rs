@@ -1,10 +1,11 @@
 //! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
-use super::question::{Answer, FRAUD, Page, Question, RECORDINGS, REJECTIONS, UNBILLED};
+use super::question::{Answer, FRAUD, Page, Question, RECORDINGS, REJECTIONS, UNBILLED, legacy};
 use api::Missing;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use mesh::{Kind, NodeMessage};
 use placement::{Liveness, Member, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,9 +117,7 @@ impl Peers {
         if self.is_dead(member.id) {
             return Err(if member.liveness == Liveness::Fenced { "fenced" } else { "down" }.to_owned());
         }
-        let body = question.encode().into();
-        let answer = self.parts.cluster.question(member.id, body, TIMEOUT).await.map_err(|error| words(&error))?;
-        match Answer::decode(&answer) {
+        match exchange(&self.parts, member.id, question, TIMEOUT).await.map_err(|error| words(&error))? {
             Some(Answer::Refused { why }) => Err(why),
             answer => answer.and_then(read).ok_or_else(|| "its response cannot be decoded".to_owned()),
         }
@@ -138,6 +137,27 @@ impl Peers {
         let peers = self.parts.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
         peers.iter().any(|peer| peer.id == node && peer.state == mesh::liveness::State::Dead)
     }
+}
+
+/// Sends a query in the newest form that can reach the node. The result is `None` if the reply cannot be decoded.
+pub(super) async fn exchange(
+    parts: &Parts,
+    node: NodeId,
+    question: &Question,
+    timeout: Duration,
+) -> Result<Option<Answer>, mesh::Error> {
+    let mesh = parts.cluster.mesh().ok_or(mesh::Error::Unreachable(node))?;
+    if mesh.has_rpcs(node)
+        && let Some((method, request)) = question.clone().into_message().map(|it| (it.method(), it.encode()))
+    {
+        return Ok(match mesh.call(node, method, request, timeout).await? {
+            Ok(reply) => Answer::decode(method, reply),
+            Err(why) => Some(Answer::Refused { why }),
+        });
+    }
+    let body = legacy::encode(question).ok_or(mesh::Error::Unreachable(node))?;
+    let reply = mesh.ask(node, NodeMessage { kind: Kind::Query, body }, timeout).await?;
+    Ok(legacy::decode(&reply))
 }
 
 /// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the counts

@@ -1,15 +1,21 @@
 //! Answers other nodes' queries in separate tasks, with bounded concurrency.
 
 use super::local::Local;
-use super::question::{Answer, Question};
+use super::question::{Answer, Question, legacy};
 use bytes::Bytes;
-use mesh::Reply;
+use mesh::{Reply, RpcReply};
+use proto::Method;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use switch::cluster::QueryHandler;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Maximum concurrent queries. Further ones are rejected, and the requester reports that to its operator.
+/// Maximum concurrent queries per method. Each method has its own limit, so that queries that wait for a stalled disk
+/// cannot keep out a hangup.
 const ANSWERING: usize = 32;
+/// The most JSON queries that wait to be decoded, which reveals their method.
+const DECODING: usize = 128;
+const BUSY: &str = "has too many pending queries";
 
 /// Answers other nodes' queries about this node's live state.
 pub(super) trait QueryResponder: Send + Sync + 'static {
@@ -23,74 +29,137 @@ impl QueryResponder for Local {
 }
 
 /// The handler for incoming queries.
-pub(super) struct Answering<K> {
-    knows: Arc<K>,
-    seats: Arc<Semaphore>,
+pub(super) struct Answering<R> {
+    responder: Arc<R>,
+    permits: Arc<BTreeMap<Method, Arc<Semaphore>>>,
+    decoding: Arc<Semaphore>,
 }
 
-impl<K: QueryResponder> Answering<K> {
-    pub(super) fn new(knows: Arc<K>) -> Self {
-        Self { knows, seats: Arc::new(Semaphore::new(ANSWERING)) }
+impl<R: QueryResponder> Answering<R> {
+    pub(super) fn new(responder: Arc<R>) -> Self {
+        let permits = Method::ALL.iter().map(|method| (*method, Arc::new(Semaphore::new(ANSWERING)))).collect();
+        Self { responder, permits: Arc::new(permits), decoding: Arc::new(Semaphore::new(DECODING)) }
     }
 
-    fn take(&self, question: Bytes, send: impl FnOnce(Answer) + Send + 'static) {
-        let Ok(seat) = Arc::clone(&self.seats).try_acquire_owned() else {
-            metrics::counter!("tandem_queue_full_total", "queue" => "questions").increment(1);
-            return send(Answer::refused("has too many pending queries"));
-        };
-        let knows = Arc::clone(&self.knows);
+    fn answer_legacy(&self, query: Bytes, send: impl FnOnce(Answer) + Send + 'static) {
+        let Some(decoding) = acquire(&self.decoding) else { return send(Answer::refused(BUSY)) };
+        let (responder, permits) = (Arc::clone(&self.responder), Arc::clone(&self.permits));
         supervise::spawn(async move {
-            let answer = match Question::decode(&question) {
-                Ok(question) => knows.answer(question).await,
-                Err(why) => {
-                    metrics::counter!("tandem_parcels_refused_total").increment(1);
-                    Answer::refused(why)
-                }
-            };
-            send(answer);
-            drop(seat);
+            let Some(question) = legacy::decode::<Question>(&query) else { return send(unsupported()) };
+            // Only the history's JSON requests have no message.
+            let method = question.clone().into_message().map_or(Method::AccessHistory, |request| request.method());
+            drop(decoding);
+            let Some(_permit) = acquire(&permits[&method]) else { return send(Answer::refused(BUSY)) };
+            send(responder.answer(question).await);
         });
     }
 }
 
-impl<K: QueryResponder> QueryHandler for Answering<K> {
-    fn handle(&self, question: Bytes, reply: Reply) {
-        self.take(question, move |answer| reply.send(answer.encode().into()));
+impl<R: QueryResponder> QueryHandler for Answering<R> {
+    fn call(&self, method: Method, request: Bytes, reply: RpcReply) {
+        let Some(permit) = acquire(&self.permits[&method]) else { return respond(reply, Answer::refused(BUSY)) };
+        let responder = Arc::clone(&self.responder);
+        supervise::spawn(async move {
+            let Some(question) = Question::decode(method, request) else { return respond(reply, unsupported()) };
+            respond(reply, responder.answer(with_default_limit(question)).await);
+            drop(permit);
+        });
+    }
+
+    fn handle_legacy(&self, query: Bytes, reply: Reply) {
+        self.answer_legacy(query, move |answer| {
+            if let Some(body) = legacy::encode(&answer) {
+                reply.send(body);
+            }
+        });
+    }
+}
+
+fn acquire(permits: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+    let permit = Arc::clone(permits).try_acquire_owned();
+    permit.inspect_err(|_| metrics::counter!("tandem_queue_full_total", "queue" => "questions").increment(1)).ok()
+}
+
+fn unsupported() -> Answer {
+    metrics::counter!("tandem_parcels_refused_total").increment(1);
+    Answer::refused("does not support the query")
+}
+
+/// Protobuf reads an unset limit as 0.
+fn with_default_limit(mut question: Question) -> Question {
+    if let Question::Calls { limit, .. } | Question::Registrations { limit, .. } | Question::Records { limit, .. } =
+        &mut question
+        && *limit == 0
+    {
+        *limit = api::LIMIT_DEFAULT;
+    }
+    question
+}
+
+fn respond(reply: RpcReply, answer: Answer) {
+    // The requester may be gone.
+    if let Answer::Refused { why } = answer {
+        let _ = reply.send(Err(why));
+    } else if let Some(message) = answer.into_message() {
+        let _ = reply.send(Ok(message.encode()));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
-    use tokio::sync::mpsc;
+    use futures_util::future::{BoxFuture, join_all};
+    use tokio::sync::oneshot;
 
-    /// A handler that responds only when released.
-    struct Slow(Semaphore);
+    /// A node whose reads of recordings wait until they are released.
+    struct StalledDisk(Semaphore);
 
-    impl QueryResponder for Slow {
-        async fn answer(&self, _: Question) -> Answer {
+    impl QueryResponder for StalledDisk {
+        async fn answer(&self, question: Question) -> Answer {
+            if let Question::Hangup { .. } = question {
+                return Answer::Hangup { found: true };
+            }
             self.0.acquire().await.expect("never closed").forget();
-            Answer::Hangup { found: true }
+            Answer::ReadRecording { content: "audio".into() }
+        }
+    }
+
+    fn ask(node: &Answering<StalledDisk>, question: Question, is_legacy: bool) -> BoxFuture<'static, Answer> {
+        if is_legacy {
+            let (reply, answer) = oneshot::channel();
+            node.answer_legacy(legacy::encode(&question).unwrap(), move |answer| reply.send(answer).unwrap());
+            return Box::pin(async move { answer.await.unwrap() });
+        }
+        let (request, (reply, result)) = (question.into_message().unwrap(), oneshot::channel());
+        node.call(request.method(), request.encode(), reply);
+        Box::pin(async move {
+            match result.await.unwrap() {
+                Ok(reply) => Answer::decode(request.method(), reply).unwrap(),
+                Err(why) => Answer::Refused { why },
+            }
+        })
+    }
+
+    #[tokio::test]
+    async fn stalled_recording_reads_are_limited_and_do_not_block_a_hangup() {
+        for is_legacy in [false, true] {
+            let node = Answering::new(Arc::new(StalledDisk(Semaphore::new(0))));
+            let read = || ask(&node, Question::ReadRecording { call: "1.2.3".into(), name: "a".into() }, is_legacy);
+            let stalled: Vec<_> = (0..ANSWERING).map(|_| read()).collect();
+            assert_eq!(read().await, Answer::refused(BUSY));
+            let hangup = Question::Hangup { id: "1.2.3".into() };
+            assert_eq!(ask(&node, hangup, is_legacy).await, Answer::Hangup { found: true });
+            node.responder.0.add_permits(ANSWERING + 1);
+            let audio = Answer::ReadRecording { content: "audio".into() };
+            assert!(join_all(stalled).await.iter().all(|answer| *answer == audio));
+            assert_eq!(read().await, audio);
         }
     }
 
     #[tokio::test]
-    async fn one_question_too_many_is_refused_at_once_and_the_next_is_answered_again() {
-        let answering = Answering::new(Arc::new(Slow(Semaphore::new(0))));
-        let (responder, mut answers) = mpsc::channel(2 * ANSWERING);
-        let ask = |bytes: Vec<u8>| {
-            let responder = responder.clone();
-            answering.take(bytes.into(), move |answer| responder.try_send(answer).expect("room"));
-        };
-        (0..=ANSWERING).for_each(|_| ask(Question::Node.encode()));
-        let first = tokio::time::timeout(Duration::from_secs(5), answers.recv()).await;
-        assert_eq!(first, Ok(Some(Answer::refused("has too many pending queries"))), "the last one, before all others");
-        answering.knows.0.add_permits(ANSWERING);
-        for _ in 0..ANSWERING {
-            assert_eq!(answers.recv().await, Some(Answer::Hangup { found: true }));
-        }
-        ask(b"rubbish".to_vec());
-        assert_eq!(answers.recv().await, Some(Answer::refused("does not support the query")));
+    async fn a_malformed_request_is_rejected() {
+        let (reply, result) = oneshot::channel();
+        Answering::new(Arc::new(StalledDisk(Semaphore::new(0)))).call(Method::HangUp, "rubbish".into(), reply);
+        assert_eq!(result.await.unwrap(), Err("does not support the query".to_owned()));
     }
 }

@@ -1,13 +1,13 @@
-//! The types of inter-node queries about live state: tagged, versioned JSON.
-//!
-//! Unknown fields are ignored and unknown queries rejected, for compatibility between releases. The rows are those of
-//! the API.
+//! The queries that a node answers, for itself and for other nodes. Their rows are those of the API.
 
+pub(super) mod legacy;
+mod rpc;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// This release's query version. Incremented only when the meaning of something existing changes.
-const VERSION: u32 = 1;
 
 /// Maximum row bytes per reply. It must not delay other messages on the same link, and must stay well below the message
 /// size limit.
@@ -25,7 +25,7 @@ pub(super) const EVENTS: u32 = 9;
 /// The first inter-node protocol version with [`Question::Fraud`].
 pub(super) const FRAUD: u32 = 10;
 
-/// The first inter-node protocol version with [`Question::History`].
+/// The first inter-node protocol version with a CDR history.
 pub(super) const HISTORY: u32 = 10;
 
 /// The first inter-node protocol version with [`Question::Rejections`].
@@ -35,11 +35,13 @@ pub(super) const REJECTIONS: u32 = 11;
 pub(super) const RECORDINGS: u32 = 13;
 
 /// A query to another node about its live state.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
 pub(super) enum Question {
     /// The node's status.
     Node,
+    /// The node's supervision tree. Requires protocol 14.
+    Actors,
     /// The node's calls, ordered by ID.
     Calls {
         /// Only calls from or to this trunk.
@@ -125,8 +127,12 @@ pub(super) enum Question {
         /// What the calls have added since that node's previous report.
         activity: Vec<fraud::Activity>,
     },
-    /// A request to the node's CDR history. Requires protocol [`HISTORY`].
-    History {
+    /// A request to the node's CDR history. Requires protocol 14.
+    #[serde(skip)]
+    History(Box<proto::AccessHistoryRequest>),
+    /// The same for an older node. Requires protocol [`HISTORY`].
+    #[serde(rename = "history")]
+    LegacyHistory {
         /// The request, in the history's own format.
         request: String,
     },
@@ -151,8 +157,9 @@ pub(super) enum Question {
         call: String,
         /// The object's name.
         name: String,
-        /// Its content in Base64.
-        content: String,
+        /// Its content.
+        #[serde(with = "legacy::as_base64")]
+        content: Bytes,
     },
     /// Pause or resume a call's recording. Requires protocol [`RECORDINGS`].
     PauseRecording {
@@ -221,6 +228,11 @@ pub(super) enum Answer {
         /// The node's status.
         node: Box<api::Node>,
     },
+    /// The reply to [`Question::Actors`].
+    Actors {
+        /// In starting order, each supervisor before its children.
+        actors: Vec<api::Actor>,
+    },
     /// The reply to [`Question::Calls`].
     Calls(Page<api::Call>),
     /// The reply to [`Question::Call`].
@@ -267,7 +279,11 @@ pub(super) enum Answer {
     /// The reply to [`Question::Fraud`].
     Fraud,
     /// The reply to [`Question::History`].
-    History {
+    #[serde(skip)]
+    History(proto::AccessHistoryReply),
+    /// The reply to [`Question::LegacyHistory`].
+    #[serde(rename = "history")]
+    LegacyHistory {
         /// The reply, in the history's own format.
         reply: String,
     },
@@ -275,8 +291,9 @@ pub(super) enum Answer {
     RecordingNames(Page<String>),
     /// The reply to [`Question::ReadRecording`].
     ReadRecording {
-        /// The object's content in Base64.
-        content: String,
+        /// The object's content.
+        #[serde(with = "legacy::as_base64")]
+        content: Bytes,
     },
     /// The reply to [`Question::StoreRecording`].
     StoreRecording,
@@ -311,37 +328,7 @@ fn none() -> Option<String> {
     None
 }
 
-/// The envelope of queries and replies.
-#[derive(Serialize, Deserialize)]
-struct Versioned<T> {
-    version: u32,
-    #[serde(flatten)]
-    what: T,
-}
-
-impl Question {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        encode(self)
-    }
-
-    /// Decodes a query from another node.
-    ///
-    /// # Errors
-    /// Returns the reason to send to the requester.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
-        decode(bytes).ok_or("does not support the query")
-    }
-}
-
 impl Answer {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        encode(self)
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        decode(bytes)
-    }
-
     pub(super) fn refused(why: &str) -> Self {
         Self::Refused { why: why.to_owned() }
     }
@@ -364,89 +351,5 @@ impl<T: Serialize> Page<T> {
         }
         page.next = last.filter(|_| more);
         page
-    }
-}
-
-fn encode<T: Serialize>(what: &T) -> Vec<u8> {
-    // Plain rows with string keys always serialise.
-    serde_json::to_vec(&Versioned { version: VERSION, what }).expect("a question or an answer can always be written")
-}
-
-fn decode<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Option<T> {
-    let read: Versioned<T> = serde_json::from_slice(bytes).ok()?;
-    (read.version <= VERSION).then_some(read.what)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{Value, json};
-
-    #[test]
-    fn questions_stand_on_the_wire_as_other_releases_read_them() {
-        let calls = Question::Calls { trunk: Some("alpha".into()), account: None, after: None, limit: 5 };
-        let written: Value = serde_json::from_slice(&calls.encode()).expect("JSON");
-        assert_eq!(written, json!({ "version": 1, "ask": "calls", "trunk": "alpha", "limit": 5 }));
-        let all = [
-            calls,
-            Question::Node,
-            Question::Leave,
-            Question::Call { id: "1.2.3".into(), messages: true },
-            Question::Hangup { id: "1.2.3".into() },
-            Question::Trunks { after: Some("a".into()) },
-            Question::Registrations { account: None, after: None, limit: 7 },
-            Question::Registered { aors: vec!["sip:a@user.invalid".into()] },
-            Question::Unbilled { accounts: vec!["acme".into()] },
-            Question::Records { which: Records { failed: true, ..Records::default() }, limit: 7 },
-        ];
-        all.iter().for_each(|one| assert_eq!(Question::decode(&one.encode()).as_ref(), Ok(one)));
-    }
-
-    #[test]
-    fn answers_read_back() {
-        let call = api::Call { id: "1.2.3".into(), site: "fra".into(), ..api::Call::default() };
-        let node = api::Node { rtt_ms: Some(1.5), calls: Some(3), ..api::Node::default() };
-        let all = [
-            Answer::Node { node: Box::new(node) },
-            Answer::Calls(Page { rows: vec![call.clone()], next: Some("1.2.3".into()) }),
-            Answer::Call { call: Some(Box::new(call)) },
-            Answer::Call { call: None },
-            Answer::Hangup { found: true },
-            Answer::Leave { ready: true },
-            Answer::Trunks(Page { rows: vec![api::Trunk::default()], next: None }),
-            Answer::Registrations(Page { rows: vec![api::Registration::default()], next: None }),
-            Answer::Registered { aors: vec!["a".into()] },
-            Answer::Unbilled { accounts: BTreeMap::from([("acme".into(), -7)]) },
-            Answer::Records(Page { rows: vec![Recorded { at: "x.1".into(), ..Recorded::default() }], next: None }),
-            Answer::refused("is busy"),
-        ];
-        all.iter().for_each(|one| assert_eq!(Answer::decode(&one.encode()).as_ref(), Some(one)));
-    }
-
-    #[test]
-    fn what_a_newer_release_adds_is_ignored_and_what_it_changes_is_refused() {
-        let newer = br#"{"version":1,"ask":"trunks","after":"a","sorted":true}"#;
-        assert_eq!(Question::decode(newer), Ok(Question::Trunks { after: Some("a".into()) }));
-        let call = Question::Call { id: "1.2.3".into(), messages: false };
-        assert_eq!(Question::decode(br#"{"version":1,"ask":"call","id":"1.2.3"}"#), Ok(call), "as an older one asks");
-        assert!(Question::decode(br#"{"version":1,"ask":"weather"}"#).is_err());
-        assert!(Question::decode(br#"{"version":2,"ask":"node"}"#).is_err());
-        assert!(Question::decode(b"{").is_err() && Question::decode(b"").is_err());
-        let older = br#"{"version":1,"tell":"node","node":{"name":"n","site":"s","state":"up","calls":3}}"#;
-        let node = api::Node { name: "n".into(), site: "s".into(), state: "up".into(), ..api::Node::default() };
-        assert_eq!(Answer::decode(older), Some(Answer::Node { node: Box::new(api::Node { calls: Some(3), ..node }) }));
-    }
-
-    #[test]
-    fn a_page_ends_where_it_is_full_and_reports_it() {
-        let rows = || (0..10).map(|number: u32| (number.to_string(), "x".repeat(98)));
-        let all = |page: &Page<String>| (page.rows.len(), page.next.clone());
-        assert_eq!(all(&Page::fill(rows(), 100, 1 << 20, false)), (10, None));
-        assert_eq!(all(&Page::fill(rows(), 10, 1 << 20, false)), (10, None));
-        assert_eq!(all(&Page::fill(rows(), 10, 1 << 20, true)), (10, Some("9".into())));
-        assert_eq!(all(&Page::fill(rows(), 4, 1 << 20, false)), (4, Some("3".into())), "by rows");
-        assert_eq!(all(&Page::fill(rows(), 100, 303, false)), (3, Some("2".into())), "by bytes");
-        assert_eq!(all(&Page::fill(rows(), 100, 1, false)), (1, Some("0".into())), "one always fits");
-        assert_eq!(all(&Page::fill(std::iter::empty(), 100, 1, true)), (0, None));
     }
 }

@@ -1,8 +1,7 @@
 //! Answers queries about the recordings on this node's disk.
 
 use super::question::{Answer, PAGE_BYTES, Page};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
 use recordings::{Name, Object, Store};
 use std::io;
 use std::sync::Arc;
@@ -22,14 +21,13 @@ pub(super) async fn names(parts: &Parts, call: String, after: Option<String>) ->
 pub(super) async fn read(parts: &Parts, call: String, name: &str) -> Answer {
     or_refusal(async {
         let content = store(parts)?.get_here(call, parse(name)?).await?;
-        Ok(Answer::ReadRecording { content: BASE64_STANDARD.encode(content) })
+        Ok(Answer::ReadRecording { content })
     })
     .await
 }
 
-pub(super) async fn write(parts: &Parts, call: String, name: &str, content: &str) -> Answer {
+pub(super) async fn write(parts: &Parts, call: String, name: &str, content: Bytes) -> Answer {
     or_refusal(async {
-        let content = BASE64_STANDARD.decode(content).map_err(io::Error::other)?.into();
         store(parts)?.put_here(Object { call, name: parse(name)?, content }).await.map(|()| Answer::StoreRecording)
     })
     .await

@@ -7,8 +7,6 @@ use super::question::{Answer, Question};
 use crate::Recording;
 use ::recordings::{Config, Name, Object, Store, Timeline};
 use api::Problem;
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use placement::{Liveness, Member, NodeId};
 use std::collections::BTreeMap;
@@ -95,7 +93,7 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
     let first = parse(&call)?.call.checked_rem(others.len() as u64)?;
     others.rotate_left(first as usize);
     others.sort_by_key(|member| (member.liveness == Liveness::Fenced, *member.site == *site));
-    let question = Question::StoreRecording { call, name: name.to_string(), content: BASE64_STANDARD.encode(content) };
+    let question = Question::StoreRecording { call, name: name.to_string(), content };
     let peers = Peers::new(parts);
     for member in others.iter().take(COPY_ATTEMPTS) {
         if peers.one(member, &question, |reply| (reply == Answer::StoreRecording).then_some(())).await.is_ok() {
@@ -114,12 +112,11 @@ async fn fetch(
     name: Name,
 ) -> io::Result<Bytes> {
     let question = Question::ReadRecording { call: call.clone(), name: name.to_string() };
-    let read =
-        |reply| if let Answer::ReadRecording { content } = reply { BASE64_STANDARD.decode(content).ok() } else { None };
+    let read = |reply| if let Answer::ReadRecording { content } = reply { Some(content) } else { None };
     for node in nodes {
         let member = parts.cluster.replicated().member(node).cloned().filter(|_| node != parts.cluster.me());
         let content = match member {
-            Some(member) => Peers::new(Arc::clone(&parts)).one(&member, &question, read).await.ok().map(Bytes::from),
+            Some(member) => Peers::new(Arc::clone(&parts)).one(&member, &question, read).await.ok(),
             None => store.get_here(call.clone(), name.clone()).await.ok(),
         };
         if let Some(content) = content {

@@ -26,6 +26,8 @@ pub enum PauseOutcome {
     NotReplicated,
 }
 
+proto::convert_enum!(PauseOutcome, PauseOutcome { Done, NotRecorded, NotReplicated });
+
 impl Media {
     /// Records a call's relay session.
     pub(crate) fn record(&self, id: CallId, me: CallRef, accounts: Vec<String>) {

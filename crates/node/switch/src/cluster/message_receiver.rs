@@ -6,16 +6,20 @@ use super::carried::Carried;
 use crate::calls::{Calls, dependents};
 use crate::dispatch::Dispatcher;
 use crate::registrations::Registrations;
-use mesh::{Kind, NodeMessage, Receiver, Reply};
+use bytes::Bytes;
+use mesh::{Kind, NodeMessage, Receiver, Reply, RpcReply};
 use placement::NodeId;
+use proto::Method;
 use sip::Flow;
 use std::sync::{Arc, OnceLock};
 
 /// Answers other nodes' queries about this node's live state. The executable supplies the implementation.
 pub trait QueryHandler: Send + Sync + 'static {
-    /// Responds through `reply` when ready. Must not block, because it runs on the task that receives all messages from
-    /// that node.
-    fn handle(&self, query: bytes::Bytes, reply: Reply);
+    /// Responds through `reply` when ready. Must not block, because it runs on a task that receives from other nodes.
+    fn call(&self, method: Method, request: Bytes, reply: RpcReply);
+
+    /// Like `call`, for a query in the form that nodes before protocol 14 use.
+    fn handle_legacy(&self, query: Bytes, reply: Reply);
 }
 
 /// Receives the messages from other nodes and dispatches them to this node's components. It is created before those
@@ -56,7 +60,7 @@ impl Receiver for MessageReceiver {
             Kind::Registration => inside.registrations.receive(from, &message.body, reply),
             Kind::Query => {
                 if let (Some(handler), Some(reply)) = (self.handler.get(), reply) {
-                    handler.handle(message.body, reply);
+                    handler.handle_legacy(message.body, reply);
                 }
                 true
             }
@@ -72,6 +76,12 @@ impl Receiver for MessageReceiver {
         };
         if !read {
             metrics::counter!("tandem_parcels_refused_total").increment(1);
+        }
+    }
+
+    fn call(&self, method: Method, request: Bytes, reply: RpcReply) {
+        if let Some(handler) = self.handler.get() {
+            handler.call(method, request, reply);
         }
     }
 }

@@ -1,0 +1,16 @@
+//! Transports the unary gRPC methods of the `proto` crate. Their messages stay encoded, so one client and one server
+//! handle all methods, and a third node forwards fields that it does not know.
+
+mod client;
+mod codec;
+mod service;
+
+pub(crate) use client::send;
+pub(crate) use service::{Router, deliver};
+
+/// The first protocol version with these methods.
+pub(crate) const SINCE: u32 = 14;
+/// The metadata key of a request's [`crate::proto::Sender`].
+const SENDER: &str = "tandem-sender-bin";
+/// The status of a request that the method's handler has rejected. The transport never uses it.
+const REJECTED: tonic::Code = tonic::Code::Aborted;

@@ -1,0 +1,70 @@
+//! Sends an RPC on the connection for its kind of traffic.
+
+use super::codec::Encoded;
+use super::{REJECTED, SENDER, SINCE};
+use crate::connections::{MESSAGE, Traffic};
+use crate::core::Core;
+use crate::link::{Envelope, Link};
+use crate::net::Boxed;
+use crate::proto::Sender;
+use crate::{Error, RpcResult};
+use ::proto::Method;
+use bytes::Bytes;
+use prost::Message as _;
+use std::time::Duration;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::metadata::BinaryMetadataValue;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+/// The largest reply on the bulk connection, in bytes. The totals of the CDR history can have 200,000 groups.
+const BULK_REPLY: usize = 128 << 20;
+/// How long a request stays open after its timeout: as long as a connection can stall without being closed. If it were
+/// cancelled, a node that pauses would lose requests that are never repeated, and would take the burst of stream resets
+/// for abuse and close the connection.
+const LINGER: Duration = Duration::from_secs(5);
+
+/// Starts an RPC to the node at the other end of `link`, and returns its pending result.
+pub(crate) fn send(
+    core: &Core,
+    link: &Link,
+    envelope: Envelope,
+    (method, body): (Method, Bytes),
+    timeout: Duration,
+) -> Result<Boxed<'static, Result<RpcResult, Error>>, Error> {
+    let Envelope { generation: route_generation, forwarding } = envelope;
+    let to = forwarding.map_or(link.node, |ends| ends.to);
+    if link.protocol() < SINCE {
+        return Err(Error::Unreachable(to));
+    }
+    let (traffic, largest) = if method.is_bulk() { (Traffic::Bulk, BULK_REPLY) } else { (Traffic::Urgent, MESSAGE) };
+    let permit = link.reserve_rpc(traffic)?;
+    let client = Grpc::new(core.connections.to(link.node, "", traffic)?.channel).max_decoding_message_size(largest);
+    let sender = Sender { from: Some(core.connections.identity()), route_generation, forwarding };
+    let mut request = Request::new(body);
+    request.metadata_mut().insert_bin(SENDER, BinaryMetadataValue::from_bytes(&sender.encode_to_vec()));
+    let task = supervise::spawn(async move {
+        let result = tokio::time::timeout(timeout + LINGER, unary(client, method, request)).await;
+        drop(permit);
+        match result.map_err(|_| Error::TimedOut(to))? {
+            Ok(reply) => Ok(Ok(reply)),
+            Err(status) if status.code() == REJECTED => Ok(Err(status.message().to_owned())),
+            Err(status) => {
+                tracing::debug!(node = to, ?method, %status, "cluster: an RPC to another node failed");
+                Err(Error::Unreachable(to))
+            }
+        }
+    });
+    Ok(Box::pin(async move {
+        match tokio::time::timeout(timeout, task).await {
+            Ok(result) => result.unwrap_or(Err(Error::Stopped)),
+            Err(_) => Err(Error::TimedOut(to)),
+        }
+    }))
+}
+
+async fn unary(mut client: Grpc<Channel>, method: Method, request: Request<Bytes>) -> Result<Bytes, Status> {
+    client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    client.unary(request, PathAndQuery::from_static(method.path()), Encoded).await.map(Response::into_inner)
+}

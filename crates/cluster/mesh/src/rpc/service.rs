@@ -1,0 +1,121 @@
+//! Receives an RPC: checks its sender, and delivers it to this node or forwards it.
+
+use super::client::send;
+use super::codec::Encoded;
+use super::{REJECTED, SENDER};
+use crate::RpcResult;
+use crate::admit::{Purpose, admit, admit_tool};
+use crate::core::{Core, count_refused};
+use crate::forward::{self, Hop};
+use crate::link::Envelope;
+use crate::message::LARGEST;
+use crate::proto::mesh_server::MeshServer;
+use crate::proto::{Forwarding, Sender};
+use crate::server::{Service, certificate, refused};
+use ::proto::Method;
+use bytes::Bytes;
+use prost::Message as _;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::sync::oneshot;
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, http};
+use tonic::server::{Grpc, UnaryService};
+use tonic::{Request, Response, Status};
+
+/// All gRPC services of a node.
+#[derive(Clone)]
+pub(crate) struct Router {
+    pub(crate) core: Arc<Core>,
+    /// It also rejects unknown methods.
+    pub(crate) mesh: MeshServer<Service>,
+}
+
+impl tower::Service<http::Request<Body>> for Router {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let Some(&method) = Method::ALL.iter().find(|method| method.path() == request.uri().path()) else {
+            return tower::Service::call(&mut self.mesh, request);
+        };
+        let handler = MethodHandler { core: Arc::clone(&self.core), method };
+        Box::pin(async move {
+            let mut server = Grpc::new(Encoded).max_decoding_message_size(LARGEST);
+            Ok(server.unary(handler, request).await)
+        })
+    }
+}
+
+struct MethodHandler {
+    core: Arc<Core>,
+    method: Method,
+}
+
+impl UnaryService<Bytes> for MethodHandler {
+    type Response = Bytes;
+    type Future = BoxFuture<Response<Bytes>, Status>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        Box::pin(serve(Arc::clone(&self.core), self.method, request))
+    }
+}
+
+async fn serve(core: Arc<Core>, method: Method, request: Request<Bytes>) -> Result<Response<Bytes>, Status> {
+    let onward = check(&core, method, &request)?;
+    let body = request.into_inner();
+    let result = match onward {
+        None => deliver(&core, method, body).await,
+        Some((envelope, ends)) => {
+            let timeout = forward::timeout(ends);
+            let sent = core.link(ends.to).and_then(|link| send(&core, &link, envelope, (method, body), timeout).ok());
+            let pending = sent.ok_or_else(|| refusal("no_route"))?;
+            metrics::counter!("tandem_mesh_forwarded_total").increment(1);
+            pending.await.map_err(|error| Status::unavailable(error.to_string()))?
+        }
+    };
+    result.map(Response::new).map_err(|why| Status::new(REJECTED, why))
+}
+
+/// Checks a node's request like a message on its stream. Returns the route if the request is for another node.
+fn check(core: &Core, method: Method, request: &Request<Bytes>) -> Result<Option<(Envelope, Forwarding)>, Status> {
+    let (cluster, certificate) = (core.tables.cluster(), certificate(request));
+    let Some(sender) = request.metadata().get_bin(SENDER) else {
+        admit_tool(&cluster, certificate.as_deref(), method).inspect_err(|_| count_refused("admission"))?;
+        return Ok(None);
+    };
+    let sender = sender.to_bytes().ok().and_then(|bytes| Sender::decode(bytes).ok());
+    let Sender { from, route_generation, forwarding } = sender.ok_or_else(|| refusal("garbled"))?;
+    let from = from.unwrap_or_default();
+    admit(&core.connections.borrow_me(), &cluster, &from, certificate.as_deref(), Purpose::Messages)
+        .inspect_err(|status| refused(&from, status))?;
+    if !core.inbound.is_current(from.node, from.incarnation) {
+        return Err(refusal("admission"));
+    }
+    let envelope = Envelope { generation: route_generation, forwarding };
+    Ok(match forward::next_hop(core, &from, envelope).map_err(refusal)? {
+        Hop::Deliver { .. } => None,
+        Hop::Forward(ends) => Some((envelope, ends)),
+    })
+}
+
+fn refusal(reason: &'static str) -> Status {
+    count_refused(reason);
+    Status::failed_precondition(format!("the sender or route in `{SENDER}` is rejected: {reason}"))
+}
+
+/// Passes a request to this node's receiver, whose tasks stay off the mesh's runtime.
+pub(crate) async fn deliver(core: &Core, method: Method, request: Bytes) -> RpcResult {
+    let (reply, result) = oneshot::channel();
+    {
+        let _entered = core.receiver_runtime.as_ref().map(tokio::runtime::Handle::enter);
+        core.receiver.call(method, request, reply);
+    }
+    result.await.unwrap_or_else(|_| Err("is not accepting queries yet".to_owned()))
+}
