@@ -26,6 +26,9 @@ pub trait Cluster: Send + Sync + 'static {
     /// The other nodes that are currently reachable.
     fn peers(&self) -> Vec<Peer>;
 
+    /// The newest encoding of queries that a node is known to read.
+    fn encoding(&self, node: NodeId) -> proto::Encoding;
+
     /// Sends a query to another node, which responds through [`Handle::receive`](crate::Handle::receive).
     fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_>;
 

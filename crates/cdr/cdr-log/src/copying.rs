@@ -234,7 +234,8 @@ impl State {
             self.way = Some(way);
             return BatchOutcome::Nothing;
         };
-        let answer = self.cluster.ask(way.node, sent.bytes.clone(), TIMEOUT).await;
+        let bytes = wire::readable(&sent.bytes, self.cluster.encoding(way.node));
+        let answer = self.cluster.ask(way.node, bytes, TIMEOUT).await;
         let kept = answer.as_deref().and_then(wire::decode::<Option<Mark>>);
         self.last_sent = now;
         self.heard(way, kept)
@@ -283,7 +284,8 @@ impl State {
         let mark = Mark { number: way.mark.number + 1, is_whole: rest.is_none(), ..way.mark };
         let alive = self.outbox().steady().0;
         let part = Part { mark, alive, rows: self.outbox().state().size(), changes };
-        Ok(Some(Sent { mark, bytes: Message::Part(part).encode(), entries, rest, is_cut }))
+        let bytes = Message::Part(part).encode(self.cluster.encoding(way.node));
+        Ok(Some(Sent { mark, bytes, entries, rest, is_cut }))
     }
 
     /// Once the new replica is complete, asks one possible former holder to drop its outdated replica.
@@ -296,7 +298,7 @@ impl State {
         let (peers, outbox) = (self.cluster.peers(), &self.records.outbox);
         let may = |node: &NodeId| peers.iter().any(|peer| peer.id == *node) && outbox.has_asked(*node);
         let Some(node) = former.iter().copied().find(may) else { return };
-        if self.cluster.ask(node, Message::LetGo(mark).encode(), TIMEOUT).await.is_some() {
+        if self.cluster.ask(node, Message::LetGo(mark).encode(self.cluster.encoding(node)), TIMEOUT).await.is_some() {
             former.remove(&node);
         } else {
             self.tidy_at = supervise::now().mono + AGAIN;

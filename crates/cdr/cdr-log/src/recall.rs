@@ -63,7 +63,7 @@ async fn ask(
     };
     let (mut rows, mut from) = (Vec::new(), ROWS.to_vec());
     let alive = loop {
-        let message = Message::Mine { incarnation, after, from }.encode();
+        let message = Message::Mine { incarnation, after, from }.encode(cluster.encoding(node));
         let Some(answer) = cluster.ask(node, message, TIMEOUT).await else { return Ok(false) };
         match wire::decode::<Option<Page>>(&answer) {
             None => return Ok(false),

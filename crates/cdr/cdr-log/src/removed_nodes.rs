@@ -157,9 +157,9 @@ async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> O
     if !cluster.replicated().members().values().all(|member| member.witness || knows(member)) {
         return None;
     }
-    let query = if is_former { Message::FormerReplicaPosition { node } } else { Message::ReplicaPosition { node } };
     for member in others(cluster) {
-        let answer = cluster.ask(member, query.encode(), TIMEOUT).await?;
+        let query = if is_former { Message::FormerReplicaPosition { node } } else { Message::ReplicaPosition { node } };
+        let answer = cluster.ask(member, query.encode(cluster.encoding(member)), TIMEOUT).await?;
         let other = wire::decode::<Option<Mark>>(&answer)?;
         is_last &= other.is_none_or(|other| (other.worth(), member) < (mark.worth(), cluster.me()));
     }
@@ -191,7 +191,7 @@ async fn ask_all(cluster: &dyn Cluster, calls: &[CallId]) -> Option<FxHashMap<Ca
     let mut all = vec![cluster.takeover_claims(calls)];
     for member in others(cluster) {
         let message = Message::Where { calls: calls.to_vec() };
-        let answer = cluster.ask(member, message.encode(), TIMEOUT).await?;
+        let answer = cluster.ask(member, message.encode(cluster.encoding(member)), TIMEOUT).await?;
         all.push(wire::decode::<TakeoverClaims>(&answer)?);
     }
     let mut known = FxHashMap::default();

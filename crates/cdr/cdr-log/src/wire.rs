@@ -1,6 +1,9 @@
 //! Inter-node CDR messages and their handlers. Every message expects a response.
 //!
-//! The encoding is a version byte followed by postcard. Unknown versions are rejected.
+//! The encoding is a version byte followed by protobuf, or by postcard for an older node. Unknown versions are
+//! rejected.
+
+mod protobuf;
 
 use super::op::Op;
 use super::{Handle, apart};
@@ -9,11 +12,12 @@ use crate::finished::Origin;
 use bytes::Bytes;
 use call::CallId;
 use placement::NodeId;
+use proto::Encoding;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The version that this release writes. Increment it when a message gains or loses a field.
+/// The first byte of a message in postcard.
 const VERSION: u8 = 1;
 
 /// An inter-node message about CDRs.
@@ -114,13 +118,34 @@ pub(crate) struct Page {
     pub(crate) next: Option<Vec<u8>>,
 }
 
-pub(super) fn encode<T: Serialize>(value: &T) -> Bytes {
-    // Writing plain data to a growing vector cannot fail.
-    postcard::to_extend(value, vec![VERSION]).expect("a message can always be written").into()
+/// A message or a response, in both encodings.
+pub(crate) trait Wire: Serialize + DeserializeOwned {
+    fn into_protobuf(self) -> Bytes;
+    fn from_protobuf(body: &[u8]) -> Option<Self>;
+}
+
+fn encode(value: impl Wire, encoding: Encoding) -> Bytes {
+    match encoding {
+        // Writing plain data to a growing vector cannot fail.
+        Encoding::Legacy => postcard::to_extend(&value, vec![VERSION]).expect("a message can always be written").into(),
+        Encoding::Protobuf => value.into_protobuf(),
+    }
+}
+
+/// An encoded message in the encoding that its recipient reads now. A batch is repeated until it is answered, and the
+/// recipient may be downgraded meanwhile.
+pub(super) fn readable(message: &Bytes, encoding: Encoding) -> Bytes {
+    if Encoding::of(message) == encoding {
+        return message.clone();
+    }
+    decode::<Message>(message).expect("this node has encoded it").encode(encoding)
 }
 
 /// Decodes a message; `None` if it is damaged or has another version.
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub(super) fn decode<T: Wire>(bytes: &[u8]) -> Option<T> {
+    if Encoding::of(bytes) == Encoding::Protobuf {
+        return T::from_protobuf(bytes);
+    }
     let (version, rest) = bytes.split_first()?;
     if *version != VERSION {
         return None;
@@ -129,8 +154,8 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 }
 
 impl Message {
-    pub(crate) fn encode(&self) -> Bytes {
-        encode(self)
+    pub(crate) fn encode(self, encoding: Encoding) -> Bytes {
+        encode(self, encoding)
     }
 }
 
@@ -145,13 +170,14 @@ impl Handle {
         reply: impl FnOnce(Bytes) + Send + 'static,
     ) -> bool {
         let Some(message) = decode::<Message>(bytes) else { return false };
+        let encoding = Encoding::of(bytes);
         match message {
-            Message::Part(part) => self.receive_part(cluster, from, part, reply),
+            Message::Part(part) => self.receive_part(cluster, from, part, move |mark| reply(encode(mark, encoding))),
             Message::LetGo(mark) => {
                 let outbox = Arc::clone(&self.outbox);
                 supervise::spawn(async move {
                     match apart(outbox, move |outbox| outbox.let_go(from, mark)).await {
-                        Ok(Ok(mark)) => reply(encode(&mark)),
+                        Ok(Ok(mark)) => reply(encode(mark, encoding)),
                         Ok(Err(error)) => {
                             tracing::error!(%error, "cdr: failed to delete the replica of another node's CDRs")
                         }
@@ -161,13 +187,13 @@ impl Handle {
                 });
             }
             Message::ReplicaPosition { node } | Message::FormerReplicaPosition { node } => {
-                reply(encode(&self.outbox.state().mark_of(node)));
+                reply(encode(self.outbox.state().mark_of(node), encoding));
             }
             Message::Mine { incarnation, after, from: key } => {
                 let page = self.outbox.state().kept_of(from, incarnation, after, &key);
-                reply(encode(&page));
+                reply(encode(page, encoding));
             }
-            Message::Where { calls } => reply(encode(&cluster.takeover_claims(&calls))),
+            Message::Where { calls } => reply(encode(cluster.takeover_claims(&calls), encoding)),
         }
         true
     }
@@ -178,7 +204,7 @@ impl Handle {
         cluster: &dyn Cluster,
         from: NodeId,
         part: Part,
-        reply: impl FnOnce(Bytes) + Send + 'static,
+        reply: impl FnOnce(Option<Mark>) + Send + 'static,
     ) {
         let replicated = cluster.replicated();
         // Ignore removed nodes, whose rows may have a new owner.
@@ -188,7 +214,7 @@ impl Handle {
         let outbox = Arc::clone(&self.outbox);
         supervise::spawn(async move {
             match apart(outbox, move |outbox| outbox.keep(from, origin, part)).await {
-                Ok(Ok(mark)) => reply(encode(&mark)),
+                Ok(Ok(mark)) => reply(mark),
                 Ok(Err(error)) => {
                     tracing::error!(%error, node = &*name, "cdr: failed to store the replica of another node's CDRs")
                 }
@@ -208,13 +234,16 @@ mod tests {
     fn messages_are_written_as_they_always_were() {
         let mark = Mark { incarnation: 1, term: 2, number: 3, is_whole: true };
         let part = Part { mark, alive: 4, rows: 5, changes: vec![Op::Delete(vec![b'o'])] };
-        assert_eq!(*Message::Part(part).encode(), [1, 0, 1, 2, 3, 1, 4, 5, 1, 1, 1, b'o']);
-        assert_eq!(*Message::LetGo(mark).encode(), [1, 1, 1, 2, 3, 1]);
-        assert_eq!(*Message::ReplicaPosition { node: 7 }.encode(), [1, 2, 7]);
+        assert_eq!(*Message::Part(part).encode(Encoding::Legacy), [1, 0, 1, 2, 3, 1, 4, 5, 1, 1, 1, b'o']);
+        assert_eq!(*Message::LetGo(mark).encode(Encoding::Legacy), [1, 1, 1, 2, 3, 1]);
+        assert_eq!(*Message::ReplicaPosition { node: 7 }.encode(Encoding::Legacy), [1, 2, 7]);
         assert_eq!(
-            *Message::Where { calls: vec![CallId { shard: 1, epoch: 2, call: 3 }] }.encode(),
+            *Message::Where { calls: vec![CallId { shard: 1, epoch: 2, call: 3 }] }.encode(Encoding::Legacy),
             [1, 3, 1, 1, 2, 3]
         );
-        assert_eq!(*Message::Mine { incarnation: 1, after: 2, from: vec![b'o'] }.encode(), [1, 4, 1, 2, 1, b'o']);
+        assert_eq!(
+            *Message::Mine { incarnation: 1, after: 2, from: vec![b'o'] }.encode(Encoding::Legacy),
+            [1, 4, 1, 2, 1, b'o']
+        );
     }
 }

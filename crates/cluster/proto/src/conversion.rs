@@ -5,6 +5,7 @@ use bytes::Bytes;
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A type that is sent as the message or field type `W`.
 pub trait Convert<W>: Sized {
@@ -106,6 +107,9 @@ convert_with!(u8, u32, |number| number.into(), |number| number.try_into().ok());
 convert_with!(u16, u32, |number| number.into(), |number| number.try_into().ok());
 convert_with!(usize, u64, |number| number as u64, |number| number.try_into().ok());
 convert_with!(Wall, u64, |time| time.0, |ms| Some(Self(ms)));
+convert_with!(Duration, u64, |time| time.as_nanos().try_into().unwrap_or(u64::MAX), |ns| Some(Self::from_nanos(ns)));
+convert_with!(Vec<u8>, Bytes, |bytes| bytes.into(), |bytes| Some(bytes.into()));
+convert_with!(Box<[u8]>, Bytes, |bytes| bytes.into(), |bytes| Some(Vec::from(bytes).into()));
 convert_with!(Arc<str>, String, |name| name.to_string(), |name| Some(name.into()));
 convert_with!(BTreeMap<String, String>, CdrRow, |columns| CdrRow { columns }, |row| Some(row.columns));
 

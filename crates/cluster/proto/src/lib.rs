@@ -1,6 +1,7 @@
 //! The messages and methods of the inter-node services, generated from `proto/tandem/v1`. The `mesh` crate transports
 //! them.
 
+mod body;
 mod conversion;
 mod method;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod messages {
     include!(concat!(env!("OUT_DIR"), "/tandem.v1.rs"));
 }
 
+pub use body::{Body, Encoding};
 pub use conversion::Convert;
 pub use messages::*;
 pub use method::{Method, Reply, Request};

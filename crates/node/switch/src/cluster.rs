@@ -32,6 +32,7 @@ use minting::Minting;
 use parking_lot::Mutex;
 use placement::{Cluster as Replicated, Liveness, Member, NodeId, SHARDS};
 use primitives::clock::Instant;
+use proto::Encoding;
 use rand::Rng;
 use rustc_hash::FxHasher;
 use sip::Flow;
@@ -348,6 +349,11 @@ impl Cluster {
     /// Sends a message to node `to` without waiting; returns `false` if it could not be queued.
     pub(crate) fn cast(&self, to: NodeId, kind: Kind, body: Bytes) -> bool {
         self.mesh.as_ref().is_some_and(|mesh| mesh.cast(to, NodeMessage { kind, body }).is_ok())
+    }
+
+    /// The newest encoding of message bodies that a node is known to read.
+    pub(crate) fn encoding(&self, to: NodeId) -> Encoding {
+        if self.mesh.as_ref().is_some_and(|mesh| mesh.has_rpcs(to)) { Encoding::Protobuf } else { Encoding::Legacy }
     }
 
     /// Sends a query to another node and waits for the response.

@@ -128,7 +128,7 @@ impl Registrations {
                     cluster.cast(
                         owner,
                         Kind::Registration,
-                        wire::Message::Closed((&*aor).into(), flow.connection).encode(),
+                        wire::Message::Closed((&*aor).into(), flow.connection).encode(cluster.encoding(owner)),
                     );
                 }
                 ShardOwner::Of(_) | ShardOwner::Unavailable => {}
@@ -162,7 +162,8 @@ impl Registrations {
             ShardOwner::Of(owner) => {
                 let flow = placed::absolute(cluster, pending.flow);
                 let carried = Carried { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
-                let is_sent = cluster.cast(owner, Kind::Registration, wire::Message::Register(carried).encode());
+                let body = wire::Message::Register(carried).encode(cluster.encoding(owner));
+                let is_sent = cluster.cast(owner, Kind::Registration, body);
                 self.keep(Pending { with: is_sent.then_some(owner), flow, ..pending });
             }
             ShardOwner::Unavailable => self.keep(Pending { with: None, ..pending }),
@@ -210,6 +211,7 @@ impl Registrations {
     pub(crate) fn receive(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         let Some(message) = wire::Message::decode(body) else { return false };
         let (contacts, now) = (&self.registrar.contacts, supervise::now());
+        let encoding = proto::Encoding::of(body);
         match (message, reply) {
             (wire::Message::Register(carried), _) => return self.carried(carried),
             (wire::Message::Closed(aor, connection), _) => self.take_closed(aor.into(), from, connection),
@@ -221,17 +223,17 @@ impl Registrations {
                 }
             }
             (wire::Message::Fetch { shards, after }, Some(reply)) => {
-                reply.send(contacts.page(&shards, after.as_deref(), now).encode());
+                reply.send(contacts.page(&shards, after.as_deref(), now).encode(encoding));
             }
             (wire::Message::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
                     placed::gather(&registrar, &aor).await;
-                    reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode());
+                    reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode(encoding));
                 });
             }
             (wire::Message::Lookup(aor) | wire::Message::Held(aor), Some(reply)) => {
-                reply.send(contacts.copies([&*aor], now).encode())
+                reply.send(contacts.copies([&*aor], now).encode(encoding))
             }
             (
                 wire::Message::Copy(_)

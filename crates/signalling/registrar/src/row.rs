@@ -17,6 +17,9 @@ pub struct Row {
     packed: Box<[u8]>,
 }
 
+proto::convert!(Row, AorBindings);
+proto::convert!(Stamp, AorVersion);
+
 /// The version of an AoR's state. Each node that owns the AoR's shard writes under its own ownership number (epoch), so
 /// a previous owner's data never looks newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]

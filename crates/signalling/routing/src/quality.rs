@@ -4,6 +4,7 @@
 //! totals. Counts and times are passed in, and the same counts give the same order on every node.
 
 use primitives::clock::Wall;
+use proto::{Convert, QualityCount};
 use rustc_hash::FxHashMap;
 use schema::{Name, Prefix, country};
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,19 @@ pub struct Count {
     prefix: Prefix,
     bucket: u64,
     tally: Tally,
+}
+
+proto::convert!(Tally, QualityTally);
+
+impl Convert<QualityCount> for Count {
+    fn into_wire(self) -> QualityCount {
+        let Self { trunk, prefix, bucket, tally } = self;
+        QualityCount { trunk: trunk.to_string(), prefix: prefix.to_string(), bucket, tally: tally.into_wire() }
+    }
+
+    fn from_wire(QualityCount { trunk, prefix, bucket, tally }: QualityCount) -> Option<Self> {
+        Some(Self { trunk: trunk.into(), prefix: prefix.parse().ok()?, bucket, tally: Convert::from_wire(tally)? })
+    }
 }
 
 /// The run-time state of the carriers, which routing needs in addition to the tables.

@@ -14,6 +14,7 @@
 pub mod leader;
 pub mod member;
 mod message;
+mod wire;
 
 pub use leader::Leader;
 pub use member::{Acquire, Member, Ticket};

@@ -102,6 +102,10 @@ impl Cluster for Node {
         Vec::new()
     }
 
+    fn encoding(&self, _: NodeId) -> proto::Encoding {
+        proto::Encoding::Protobuf
+    }
+
     fn ask(&self, _: NodeId, _: Bytes, _: Duration) -> Answer<'_> {
         Box::pin(async { None })
     }

@@ -1,11 +1,13 @@
-//! The encoding of inter-node message bodies: a version byte, then postcard. Unknown versions are rejected.
+//! The encoding of inter-node message bodies: a version byte, then postcard or protobuf. Unknown versions are
+//! rejected.
 
 use bytes::Bytes;
+use proto::{Body, Convert, Encoding};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
 
-/// The version that this release writes. Increment it when a body gains or loses a field.
+/// The first byte of a body in postcard.
 const VERSION: u8 = 1;
 
 /// The largest buffer for encoding inter-node messages that a thread keeps for reuse, in bytes.
@@ -37,4 +39,20 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
         return None;
     }
     postcard::from_bytes(rest).ok()
+}
+
+/// Encodes a value that also has the protobuf form `W`.
+pub(crate) fn encode_as<W: Body, T: Convert<W> + Serialize>(value: T, encoding: Encoding) -> Bytes {
+    match encoding {
+        Encoding::Legacy => encode(&value),
+        Encoding::Protobuf => T::into_wire(value).to_body(),
+    }
+}
+
+/// Decodes a body from [`encode_as`].
+pub(crate) fn decode_either<W: Body, T: Convert<W> + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    match Encoding::of(bytes) {
+        Encoding::Legacy => decode(bytes),
+        Encoding::Protobuf => T::from_wire(W::from_body(bytes)?),
+    }
 }

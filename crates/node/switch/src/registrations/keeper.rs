@@ -129,7 +129,7 @@ impl Keeper {
 async fn send_missed_to(registrar: &Registrar, node: NodeId, lacks: &[(PendingUpdate, u64)]) {
     for page in lacks.chunks(MISSED) {
         let copies = registrar.contacts.copies(page.iter().map(|((_, aor), _)| &**aor), supervise::now());
-        if ask(registrar, node, &Message::Copy(copies)).await.is_some() {
+        if ask(registrar, node, Message::Copy(copies)).await.is_some() {
             page.iter().for_each(|(lack, number)| registrar.contacts.lacks_nothing(lack, *number));
         }
     }
@@ -173,7 +173,7 @@ async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BT
     let (mut after, mut news) = (None, BTreeSet::new());
     loop {
         let question = Message::Fetch { shards: shards.to_vec(), after };
-        let page = Copies::decode(&ask(registrar, node, &question).await?)?;
+        let page = Copies::decode(&ask(registrar, node, question).await?)?;
         match registrar.contacts.adopt(&page, supervise::now()) {
             Ok(of) => news.extend(of),
             Err(_) => metrics::counter!("tandem_registrations_unprotected_total").increment(1),
@@ -195,7 +195,7 @@ async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
         if after.is_none() {
             return true;
         }
-        if ask(registrar, node, &Message::Copy(page)).await.is_none() {
+        if ask(registrar, node, Message::Copy(page)).await.is_none() {
             return false;
         }
         if !more {
@@ -204,6 +204,6 @@ async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
     }
 }
 
-async fn ask(registrar: &Registrar, node: NodeId, question: &Message) -> Option<bytes::Bytes> {
-    registrar.cluster.ask(node, Kind::Registration, question.encode(), PAGE).await
+async fn ask(registrar: &Registrar, node: NodeId, question: Message) -> Option<bytes::Bytes> {
+    registrar.cluster.ask(node, Kind::Registration, question.encode(registrar.cluster.encoding(node)), PAGE).await
 }

@@ -64,7 +64,7 @@ async fn look_up(registrar: &Arc<Registrar>, aor: &str) -> Option<Aor> {
         if node == cluster.me() {
             return registrar.contacts.find(aor, supervise::now());
         }
-        let question = Message::Lookup(aor.into()).encode();
+        let question = Message::Lookup(aor.into()).encode(cluster.encoding(node));
         let answer = cluster.ask(node, Kind::Registration, question, LOOKUP).await;
         if let Some(copies) = answer.and_then(|answer| Copies::decode(&answer)) {
             return aor_in(&copies, supervise::now());
@@ -90,7 +90,8 @@ pub(super) async fn gather(registrar: &Arc<Registrar>, aor: &str) {
     let (me, replicated, mut asked) = (registrar.cluster.me(), registrar.cluster.replicated(), JoinSet::new());
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     for node in others.map(|member| member.id).filter(|node| registrar.cluster.is_up(*node)) {
-        let (registrar, question) = (Arc::clone(registrar), Message::Held(aor.into()).encode());
+        let question = Message::Held(aor.into()).encode(registrar.cluster.encoding(node));
+        let registrar = Arc::clone(registrar);
         asked.spawn(async move { registrar.cluster.ask(node, Kind::Registration, question, HELD).await });
     }
     while let Some(answer) = asked.join_next().await {
@@ -157,7 +158,8 @@ pub(super) async fn protect(registrar: &Registrar, aor: &str) {
         registrar.contacts.lacks_copy(aor);
     }
     let Some(backup) = backup_of(&registrar.cluster, aor) else { return };
-    let copies = Message::Copy(registrar.contacts.copies([aor], supervise::now())).encode();
+    let copies = Message::Copy(registrar.contacts.copies([aor], supervise::now()));
+    let copies = copies.encode(registrar.cluster.encoding(backup));
     if registrar.cluster.ask(backup, Kind::Registration, copies, COPY).await.is_none() {
         tracing::debug!(backup, "registrar: a registration is not replicated to a standby node");
         metrics::counter!("tandem_registrations_unprotected_total").increment(1);

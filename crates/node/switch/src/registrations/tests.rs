@@ -333,7 +333,7 @@ fn pages_hold_every_row_of_the_shards_once_and_no_other() {
     let (mut seen, mut after, mut pages) = (Vec::new(), None::<Box<str>>, 0);
     loop {
         let page = contacts.page(&shards, after.as_deref(), now);
-        assert!(page.encode().len() < mesh::LARGEST / 2, "a page fits into a parcel");
+        assert!(page.clone().encode(proto::Encoding::Protobuf).len() < mesh::LARGEST / 2, "a page fits into a parcel");
         after = page.rows.last().map(|(name, _)| name.clone());
         seen.extend(page.rows.iter().map(|(name, _)| name.to_string()));
         pages += 1;
@@ -361,7 +361,8 @@ fn a_node_that_knows_no_stamps_is_understood() {
         let there = Contacts::default();
         there.store(&bound_at(ALICE, uri, now), FIRST, now).expect("room");
         let copies = there.copies([ALICE], now);
-        let before: Before = crate::cluster::body::decode(&copies.encode()).expect("it reads what it knows");
+        let before: Before = crate::cluster::body::decode(&copies.clone().encode(proto::Encoding::Legacy))
+            .expect("it reads what it knows");
         assert_eq!(before.rows.len(), 1);
         let copies = Copies::decode(&crate::cluster::body::encode(&before)).expect("it is read");
         here.adopt(&copies, now).expect("room");

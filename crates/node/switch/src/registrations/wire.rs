@@ -1,9 +1,12 @@
 //! Inter-node messages about registrations.
 
+mod protobuf;
+
 use crate::cluster::{Carried, body};
 use ::registrar::{Row, Stamp};
 use bytes::Bytes;
 use primitives::clock::Wall;
+use proto::{AorCopies, Encoding, RegistrarMessage};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// The most AoRs in one response to [`Message::Fetch`]. Its size in bytes is limited too, because an inter-node message
@@ -39,7 +42,7 @@ pub(super) enum Message {
 }
 
 /// AoRs with their rows. The times in a row are on the sender's clock.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Copies {
     /// The sender's wall clock time when it built this message.
     pub(super) at: Wall,
@@ -60,12 +63,12 @@ fn or_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Ve
 }
 
 impl Message {
-    pub(super) fn encode(&self) -> Bytes {
-        body::encode(self)
+    pub(super) fn encode(self, encoding: Encoding) -> Bytes {
+        body::encode_as::<RegistrarMessage, _>(self, encoding)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        match body::decode(bytes)? {
+        match body::decode_either::<RegistrarMessage, Self>(bytes)? {
             Self::Copy(copies) => Some(Self::Copy(copies.complete())),
             message @ (Self::Register(_) | Self::Fetch { .. } | Self::Lookup(_) | Self::Held(_) | Self::Closed(..)) => {
                 Some(message)
@@ -88,12 +91,12 @@ impl Copies {
         self.rows.iter().zip(stamps).map(|((name, row), stamp)| (&**name, row.as_ref(), stamp))
     }
 
-    pub(super) fn encode(&self) -> Bytes {
-        body::encode(self)
+    pub(super) fn encode(self, encoding: Encoding) -> Bytes {
+        body::encode_as::<AorCopies, _>(self, encoding)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        body::decode(bytes).map(Self::complete)
+        body::decode_either::<AorCopies, _>(bytes).map(Self::complete)
     }
 
     /// Copies the credential hashes, which are sent separately in `grants`, into their rows.

@@ -147,6 +147,10 @@ impl Cluster for Calls {
         up.map(|peer| Peer { id: peer.id, protocol: peer.protocol }).collect()
     }
 
+    fn encoding(&self, node: NodeId) -> proto::Encoding {
+        self.cluster.encoding(node)
+    }
+
     fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_> {
         Box::pin(self.cluster.ask(node, Kind::Records, question, timeout))
     }

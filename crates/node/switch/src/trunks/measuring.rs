@@ -4,7 +4,6 @@ use super::Trunks;
 use super::wire::Message;
 use ::call::record::Record;
 use ::trunk::translate;
-use mesh::Kind;
 use primitives::clock::Wall;
 use routing::Origin;
 use routing::quality::{Finished, destination};
@@ -75,9 +74,9 @@ impl Trunks {
             return;
         }
         for counts in self.quality.latest(me, now).chunks(PAGE) {
-            let message = Message::Quality { node: me, counts: counts.to_vec() }.encode();
+            let message = Message::Quality { node: me, counts: counts.to_vec() };
             for other in &others {
-                self.cluster.cast(*other, Kind::Trunk, message.clone());
+                message.clone().send(&self.cluster, *other);
             }
         }
     }

@@ -5,7 +5,6 @@ use super::wire;
 use super::{Gate, Trunks};
 use crate::cluster::Cluster;
 use crate::hops::Hops;
-use mesh::Kind;
 use schema::Trunk;
 use sip::Message;
 use sip::addr::NameAddr;
@@ -46,7 +45,7 @@ impl Gate {
         let replicated = cluster.replicated();
         let others = replicated.members().values().filter(|member| member.id != cluster.me() && !member.witness);
         for member in others.filter(|member| member.protocol >= SPOKEN) {
-            cluster.cast(member.id, Kind::Trunk, message.encode());
+            message.clone().send(cluster, member.id);
         }
     }
 

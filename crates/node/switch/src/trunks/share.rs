@@ -7,7 +7,6 @@ use super::{Gate, Trunks};
 use crate::cluster::{Cluster, Lease};
 use ::call::input::Refused;
 use ::trunk::quota::{self, Acquire, Limits, MAX_WAIT, MAX_WAITING, Member, Refusal, Reply, Term, Ticket};
-use mesh::Kind;
 use placement::shard_of;
 use primitives::clock::Instant;
 use routing::view::pool_of;
@@ -402,7 +401,7 @@ impl Gate {
                 self.answered(trunks, version, reply);
             } else {
                 let message = Message::Reply { trunk: Arc::clone(&self.name), version, reply };
-                trunks.cluster.cast(to, Kind::Trunk, message.encode());
+                message.send(&trunks.cluster, to);
             }
         }
         next
@@ -421,7 +420,7 @@ impl Gate {
                 self.mailbox.cast(Ask::Quota(request));
             } else {
                 let message = Message::Request { trunk: Arc::clone(&self.name), request };
-                trunks.cluster.cast(to, Kind::Trunk, message.encode());
+                message.send(&trunks.cluster, to);
             }
         }
         if todo.look {

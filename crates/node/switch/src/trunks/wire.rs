@@ -1,14 +1,17 @@
 //! Inter-node messages about a trunk's limits.
 
-use crate::cluster::body;
+use crate::cluster::{Cluster, body};
 use ::trunk::quota::{Reply, Request};
-use bytes::Bytes;
+use mesh::Kind;
+use placement::NodeId;
+use proto::trunk_message::Content;
+use proto::{Convert, QualityReport, ServiceRoute, TrunkMessage};
 use routing::quality::Count;
 use schema::Name;
 use serde::{Deserialize, Serialize};
 
 /// An inter-node message about a trunk.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Message {
     /// A request for channel or CPS quota, sent to the trunk's quota coordinator.
     Request {
@@ -43,11 +46,65 @@ pub(super) enum Message {
 }
 
 impl Message {
-    pub(super) fn encode(&self) -> Bytes {
-        body::encode(self)
+    /// Sends the message at most once.
+    pub(super) fn send(self, cluster: &Cluster, to: NodeId) {
+        cluster.cast(to, Kind::Trunk, body::encode_as::<TrunkMessage, _>(self, cluster.encoding(to)));
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        body::decode(bytes)
+        body::decode_either::<TrunkMessage, _>(bytes)
+    }
+}
+
+impl Convert<TrunkMessage> for Message {
+    fn into_wire(self) -> TrunkMessage {
+        let message =
+            |trunk: &str, content| TrunkMessage { trunk: trunk.to_owned(), content: Some(content), version: 0 };
+        match self {
+            Self::Request { trunk, request } => message(&trunk, Content::Request(request.into_wire())),
+            Self::Reply { trunk, version, reply } => {
+                TrunkMessage { version, ..message(&trunk, Content::Reply(reply.into_wire())) }
+            }
+            Self::ServiceRoute { trunk, way } => {
+                message(&trunk, Content::ServiceRoute(ServiceRoute { route: way.map(String::from) }))
+            }
+            Self::Quality { node, counts } => {
+                message("", Content::Quality(QualityReport { node, counts: counts.into_wire() }))
+            }
+        }
+    }
+
+    fn from_wire(TrunkMessage { trunk, content, version }: TrunkMessage) -> Option<Self> {
+        let trunk = Name::from(trunk);
+        Some(match content? {
+            Content::Request(request) => Self::Request { trunk, request: Convert::from_wire(request)? },
+            Content::Reply(reply) => Self::Reply { trunk, version, reply: Convert::from_wire(reply)? },
+            Content::ServiceRoute(ServiceRoute { route }) => Self::ServiceRoute { trunk, way: route.map(Box::from) },
+            Content::Quality(QualityReport { node, counts }) => {
+                Self::Quality { node, counts: Convert::from_wire(counts)? }
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::Encoding;
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        let released: [&[u8]; 6] = [
+            &[1, 0, 1, b't', 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 1, 11, 12, 13, 14, 15, 16],
+            &[1, 1, 1, b't', 9, 1, 2, 3, 4, 0, 5, 6, 7, 1, 0, 8, 1, 0],
+            &[1, 1, 1, b't', 9, 1, 2, 3, 4, 1, 0],
+            &[1, 1, 1, b't', 9, 1, 2, 3, 4, 2, 5, 1, 0],
+            &[1, 2, 1, b't', 1, 1, b'r'],
+            &[1, 3, 2, 1, 1, b't', 2, b'4', b'4', 9, 1, 2, 3, 4, 5, 6, 7, 8],
+        ];
+        for bytes in released {
+            let protobuf = body::encode_as::<TrunkMessage, _>(Message::decode(bytes).unwrap(), Encoding::Protobuf);
+            assert_eq!(body::encode(&Message::decode(&protobuf).unwrap()), bytes);
+        }
     }
 }

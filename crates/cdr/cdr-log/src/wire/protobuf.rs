@@ -1,0 +1,133 @@
+//! The messages about CDRs as those of `cdrs.proto`.
+
+use super::{Mark, Message, Page, Part, Wire};
+use crate::cluster::TakeoverClaims;
+use crate::op::Op;
+use bytes::Bytes;
+use call::CallId;
+use proto::cdr_log_message::Content;
+use proto::{Body as _, CallIds, CdrLogChange, CdrLogMessage, Convert, RecallRows, RecalledRows, ReplicaPosition};
+
+proto::convert!(Mark, ReplicaMark);
+proto::convert!(Page, ReplicaPage);
+proto::convert!(Part, CdrLogBatch);
+
+impl Convert<CdrLogChange> for Op {
+    fn into_wire(self) -> CdrLogChange {
+        match self {
+            Self::Put(key, value) => CdrLogChange { key: key.into(), value: Some(value.into()), end: None },
+            Self::Delete(key) => CdrLogChange { key: key.into(), value: None, end: None },
+            Self::DeleteRange(key, end) => CdrLogChange { key: key.into(), value: None, end: Some(end.into()) },
+        }
+    }
+
+    fn from_wire(CdrLogChange { key, value, end }: CdrLogChange) -> Option<Self> {
+        match (value, end) {
+            (Some(value), None) => Some(Self::Put(key.into(), value.into())),
+            (None, None) => Some(Self::Delete(key.into())),
+            (None, Some(end)) => Some(Self::DeleteRange(key.into(), end.into())),
+            (Some(_), Some(_)) => None,
+        }
+    }
+}
+
+impl Wire for Message {
+    fn into_protobuf(self) -> Bytes {
+        let content = match self {
+            Self::Part(part) => Content::Batch(part.into_wire()),
+            Self::LetGo(mark) => Content::Release(mark.into_wire()),
+            Self::ReplicaPosition { node } => Content::Position(node),
+            Self::FormerReplicaPosition { node } => Content::FormerPosition(node),
+            Self::Where { calls } => Content::Claims(CallIds { calls: write_ids(&calls) }),
+            Self::Mine { incarnation, after, from } => {
+                Content::Recall(RecallRows { incarnation, after, from: from.into() })
+            }
+        };
+        CdrLogMessage { content: Some(content) }.to_body()
+    }
+
+    fn from_protobuf(body: &[u8]) -> Option<Self> {
+        Some(match CdrLogMessage::from_body(body)?.content? {
+            Content::Batch(batch) => Self::Part(Convert::from_wire(batch)?),
+            Content::Release(mark) => Self::LetGo(Convert::from_wire(mark)?),
+            Content::Position(node) => Self::ReplicaPosition { node },
+            Content::FormerPosition(node) => Self::FormerReplicaPosition { node },
+            Content::Claims(CallIds { calls }) => Self::Where { calls: read_ids(&calls)? },
+            Content::Recall(RecallRows { incarnation, after, from }) => {
+                Self::Mine { incarnation, after, from: from.into() }
+            }
+        })
+    }
+}
+
+impl Wire for Option<Mark> {
+    fn into_protobuf(self) -> Bytes {
+        ReplicaPosition { mark: self.into_wire() }.to_body()
+    }
+
+    fn from_protobuf(body: &[u8]) -> Option<Self> {
+        Convert::from_wire(ReplicaPosition::from_body(body)?.mark)
+    }
+}
+
+impl Wire for Option<Page> {
+    fn into_protobuf(self) -> Bytes {
+        RecalledRows { page: self.into_wire() }.to_body()
+    }
+
+    fn from_protobuf(body: &[u8]) -> Option<Self> {
+        Convert::from_wire(RecalledRows::from_body(body)?.page)
+    }
+}
+
+impl Wire for TakeoverClaims {
+    fn into_protobuf(self) -> Bytes {
+        proto::TakeoverClaims { taken: write_ids(&self.taken), undecided: write_ids(&self.undecided) }.to_body()
+    }
+
+    fn from_protobuf(body: &[u8]) -> Option<Self> {
+        let claims = proto::TakeoverClaims::from_body(body)?;
+        Some(Self { taken: read_ids(&claims.taken)?, undecided: read_ids(&claims.undecided)? })
+    }
+}
+
+fn write_ids(ids: &[CallId]) -> Vec<proto::CallId> {
+    ids.iter().map(|id| proto::CallId { shard: id.shard.into(), epoch: id.epoch, call: id.call }).collect()
+}
+
+fn read_ids(ids: &[proto::CallId]) -> Option<Vec<CallId>> {
+    ids.iter().map(|id| Some(CallId { shard: id.shard.try_into().ok()?, epoch: id.epoch, call: id.call })).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{decode, encode, readable};
+    use super::*;
+    use proto::Encoding;
+
+    fn check<T: Wire>(released: &[u8]) {
+        let protobuf = encode(decode::<T>(released).unwrap(), Encoding::Protobuf);
+        assert_eq!(encode(decode::<T>(&protobuf).unwrap(), Encoding::Legacy), released);
+    }
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        check::<Message>(&[1, 0, 1, 2, 3, 1, 4, 5, 4, 0, 1, 6, 1, 7, 0, 1, 6, 0, 1, 1, 8, 2, 1, 8, 1, 9]);
+        check::<Message>(&[1, 1, 1, 2, 3, 1]);
+        check::<Message>(&[1, 2, 7]);
+        check::<Message>(&[1, 3, 1, 1, 2, 3]);
+        check::<Message>(&[1, 4, 1, 2, 1, b'o']);
+        check::<Message>(&[1, 5, 7]);
+        check::<Option<Mark>>(&[1, 0]);
+        check::<Option<Mark>>(&[1, 1, 0, 0, 0, 0]);
+        check::<Option<Page>>(&[1, 0]);
+        check::<Option<Page>>(&[1, 1, 9, 1, 0, 1, 6, 1, 7, 1, 1, 8]);
+        check::<TakeoverClaims>(&[1, 1, 1, 2, 3, 1, 4, 5, 6]);
+    }
+
+    #[test]
+    fn a_repeated_message_is_readable_by_a_downgraded_node() {
+        let sent = Message::ReplicaPosition { node: 7 }.encode(Encoding::Protobuf);
+        assert_eq!(*readable(&sent, Encoding::Legacy), [1, 2, 7]);
+    }
+}

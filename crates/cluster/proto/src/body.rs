@@ -1,0 +1,54 @@
+//! Messages that travel as the `body` of a frame in `mesh.proto`, after a byte that gives their encoding.
+
+use crate::messages;
+use bytes::Bytes;
+use prost::Message;
+
+/// The first byte of a body in protobuf.
+const PROTOBUF: u8 = 2;
+
+/// The encoding of a body. A reply uses that of its request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Encoding {
+    /// The serde form, which nodes of every release read.
+    Legacy,
+    /// A [`Body`]. Since protocol 14.
+    Protobuf,
+}
+
+impl Encoding {
+    /// The encoding of a received body.
+    #[must_use]
+    pub fn of(body: &[u8]) -> Self {
+        if body.first() == Some(&PROTOBUF) { Self::Protobuf } else { Self::Legacy }
+    }
+}
+
+/// A message that is sent as a body.
+pub trait Body: Sized {
+    /// Encodes the body.
+    fn to_body(&self) -> Bytes;
+
+    /// Decodes a body; `None` if it is malformed or has another encoding.
+    fn from_body(body: &[u8]) -> Option<Self>;
+}
+
+// With a blanket implementation, prost's generic code would be compiled in the optimised crates that use it.
+macro_rules! bodies {
+    ($($message:ident),*) => {$(
+        impl Body for messages::$message {
+            fn to_body(&self) -> Bytes {
+                let mut body = Vec::with_capacity(1 + self.encoded_len());
+                body.push(PROTOBUF);
+                self.encode(&mut body).expect("a vector grows");
+                body.into()
+            }
+
+            fn from_body(body: &[u8]) -> Option<Self> {
+                Message::decode(body.strip_prefix(&[PROTOBUF])?).ok()
+            }
+        }
+    )*};
+}
+
+bodies!(TrunkMessage, RegistrarMessage, AorCopies, CdrLogMessage, ReplicaPosition, RecalledRows, TakeoverClaims);
