@@ -8,8 +8,8 @@ use std::path::PathBuf;
 
 /// Relative to the crate, because an absolute path could point into another clone that shares the target directory.
 const ROOT: &str = "../../../proto";
-const FILES: [&str; 10] =
-    ["calls", "cdrs", "events", "fraud", "history", "mesh", "queries", "recordings", "registrations", "trunks"];
+const FILES: [&str; 11] =
+    ["calls", "cdrs", "events", "fraud", "history", "mesh", "queries", "raft", "recordings", "registrations", "trunks"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let names = FILES.map(|name| format!("tandem/v1/{name}.proto"));

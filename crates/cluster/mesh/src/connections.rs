@@ -9,13 +9,14 @@ use crate::options::Options;
 use crate::proto::mesh_client::MeshClient;
 use crate::proto::{Identity, Neighbour, OLDEST_PROTOCOL, PROTOCOL, RaftRequest};
 use crate::tls::{Certificates as Own, Tls, explain, server_name};
+use ::proto::Encoding;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use placement::{Cluster, NodeId};
 use raft_store::{Answering, RaftCall, Transport, Unreachable};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -78,6 +79,8 @@ pub(crate) struct Connections {
     /// tables and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
     connections: Mutex<BTreeMap<(NodeId, String, Traffic), Connection>>,
+    /// The nodes whose link is up, and has a protocol version with `raft.proto`.
+    protobuf_readers: Mutex<BTreeSet<NodeId>>,
     runtime: Option<tokio::runtime::Handle>,
 }
 
@@ -106,6 +109,7 @@ impl Connections {
             known: ArcSwap::default(),
             moved: Mutex::default(),
             connections: Mutex::default(),
+            protobuf_readers: Mutex::default(),
             runtime: options.runtime.clone(),
         })
     }
@@ -215,6 +219,15 @@ impl Connections {
     /// Sets the members from a join response.
     pub(crate) fn learn_neighbours(&self, members: Vec<Neighbour>) {
         self.known.store(Arc::new(members.into_iter().map(|member| (member.node, member)).collect()));
+    }
+
+    /// Records whether a node is known to read Raft messages in protobuf.
+    pub(crate) fn set_reads_protobuf(&self, node: NodeId, reads: bool) {
+        if reads {
+            self.protobuf_readers.lock().insert(node);
+        } else {
+            self.protobuf_readers.lock().remove(&node);
+        }
     }
 
     /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
@@ -347,6 +360,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 pub(crate) struct Carrier(pub(crate) Arc<Connections>);
 
 impl Transport for Carrier {
+    fn encoding(&self, to: NodeId) -> Encoding {
+        if self.0.protobuf_readers.lock().contains(&to) { Encoding::Protobuf } else { Encoding::Legacy }
+    }
+
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
         let traffic = if call == RaftCall::Snapshot { Traffic::Bulk } else { Traffic::Urgent };
         let connection = self.0.to(to, address, traffic);

@@ -52,3 +52,4 @@ macro_rules! bodies {
 }
 
 bodies!(TrunkMessage, RegistrarMessage, AorCopies, CdrLogMessage, ReplicaPosition, RecalledRows, TakeoverClaims);
+bodies!(AppendRequest, AppendReply, VoteRequest, VoteReply, SnapshotRequest, SnapshotReply);

@@ -5,6 +5,7 @@ mod core;
 mod inbox;
 mod log;
 mod machine;
+mod messages;
 mod network;
 mod times;
 mod writer;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use placement::NodeId;
+use proto::Encoding;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -49,6 +50,12 @@ pub type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Unreachable>> + S
 pub trait Transport: Send + Sync + 'static {
     /// Calls the node at `address` (gRPC host and port), with timeout `timeout`.
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering;
+
+    /// The newest encoding that a node is known to read. It must not be taken from the tables, because a downgraded
+    /// node needs Raft to record its version there.
+    fn encoding(&self, _to: NodeId) -> Encoding {
+        Encoding::Legacy
+    }
 }
 
 /// Why a node could not be reached.

@@ -8,7 +8,8 @@ use openraft::EntryPayload;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Incremented when older versions could not read the format. Adding header fields does not require it.
+/// Incremented when older versions could not read the format. Adding header fields does not require it. 2 is
+/// taken by messages in protobuf.
 const VERSION: u8 = 1;
 
 /// Encodes a header followed by bodies.

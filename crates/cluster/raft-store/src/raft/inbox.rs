@@ -2,7 +2,7 @@
 
 use super::log::Log;
 use super::machine::{Data, on_blocking};
-use super::network::{Ballot, Piece, Progress};
+use super::messages::{self, Ballot, Piece, Progress};
 use super::times::NO_VOTE;
 use super::{Entry, Id, Raft, Types, codec};
 use crate::Error;
@@ -14,7 +14,7 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::{EntryPayload, Snapshot};
 use parking_lot::Mutex;
 use placement::NodeId;
-use serde::Serialize;
+use proto::Encoding;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,10 +68,10 @@ impl Inbox {
 
     pub(super) async fn take(&self, raft: &Raft, from: NodeId, call: RaftCall, body: Bytes) -> Result<Bytes, Error> {
         let garbled = |what| Error::Message { from, what };
+        let encoding = Encoding::of(&body);
         match call {
             RaftCall::Append => {
-                let (mut request, bodies): (AppendEntriesRequest<Types>, _) = codec::read(body).map_err(garbled)?;
-                codec::fill(&mut request.entries, bodies).map_err(garbled)?;
+                let request: AppendEntriesRequest<Types> = messages::read(body).map_err(garbled)?;
                 self.check_history(&request)?;
                 *self.led.lock() = Instant::now();
                 // While catching up, the log may briefly show an old membership with this node as the only voter. Raft
@@ -90,24 +90,24 @@ impl Inbox {
                 if is_complete {
                     raft.runtime_config().elect(true);
                 }
-                answer(response)
+                messages::write(&answer(response)?, encoding)
             }
             RaftCall::Vote if !self.may_vote() => Err(Error::Behind),
-            RaftCall::Vote => match codec::read(body).map_err(garbled)?.0 {
-                Ballot::Vote(request) => answer(raft.vote(request).await),
-                Ballot::PreVote(request) => answer(raft.pre_vote(request).await),
+            RaftCall::Vote => match messages::read(body).map_err(garbled)? {
+                Ballot::Vote(request) => messages::write(&answer(raft.vote(request).await)?, encoding),
+                Ballot::PreVote(request) => messages::write(&answer(raft.pre_vote(request).await)?, encoding),
             },
             RaftCall::Snapshot => {
                 raft.runtime_config().elect(false);
-                let (piece, bytes): (Piece, _) = codec::read(body).map_err(garbled)?;
+                let piece: Piece = messages::read(body).map_err(garbled)?;
                 if let Some(end) = piece.meta.last_log_id {
                     self.await_entries(raft, &[], self.log.end().0, end).await?;
                 }
-                self.snapshot(raft, from, piece, bytes).await
+                messages::write(&self.snapshot(raft, from, piece).await?, encoding)
             }
             RaftCall::Transfer => {
                 let (request, _): (TransferLeaderRequest<Types>, _) = codec::read(body).map_err(garbled)?;
-                answer(raft.handle_transfer_leader(request).await)
+                codec::write(&answer(raft.handle_transfer_leader(request).await)?, &[])
             }
             RaftCall::Forward => Err(garbled("it is not a Raft message".into())),
         }
@@ -174,24 +174,23 @@ impl Inbox {
         }
     }
 
-    async fn snapshot(&self, raft: &Raft, from: NodeId, piece: Piece, bytes: Bytes) -> Result<Bytes, Error> {
+    async fn snapshot(&self, raft: &Raft, from: NodeId, piece: Piece) -> Result<Progress, Error> {
         let (incoming, replica) = (Arc::clone(&self.incoming), Arc::clone(&self.replica));
-        let Piece { vote, meta, number, offset, length, crc } = piece;
+        let Piece { vote, meta, number, offset, length, crc, data } = piece;
         let job = move || {
             let mut incoming = incoming.lock();
-            let taken = take_piece(&mut incoming, &replica, (from, number), offset, &bytes, (length, crc));
+            let taken = take_piece(&mut incoming, &replica, (from, number), offset, &data, (length, crc));
             taken.map_err(|source| Error::file(replica.engine.dir(), source))
         };
         let taken = on_blocking(&self.replica, job).await.map_err(|error| Error::Write(error.to_string()))?;
-        let progress = match taken {
+        Ok(match taken {
             Taken::Next(at) => Progress::From(at),
             Taken::Whole(received) => {
                 let snapshot = Snapshot { meta, snapshot: Data::Received(received) };
                 let response = raft.install_full_snapshot(vote, snapshot).await;
                 Progress::Done(response.map_err(|fatal| Error::Write(fatal.to_string()))?)
             }
-        };
-        codec::write(&progress, &[])
+        })
     }
 }
 
@@ -264,8 +263,8 @@ impl Sink {
     }
 }
 
-fn answer<T: Serialize, E: std::fmt::Display>(result: Result<T, E>) -> Result<Bytes, Error> {
-    codec::write(&result.map_err(|fatal| Error::Write(fatal.to_string()))?, &[])
+fn answer<T, E: std::fmt::Display>(result: Result<T, E>) -> Result<T, Error> {
+    result.map_err(|fatal| Error::Write(fatal.to_string()))
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Raft's messages to one other node, through the [`Transport`].
 
 use super::machine::{Data, on_blocking};
+use super::messages::{self, Ballot, Message, Piece, Progress};
 use super::{Id, Types, Vote, codec};
 use crate::replica::{Received, Replica, Taken, remove};
 use crate::{RaftCall, Transport};
 use bytes::Bytes;
-use openraft::alias::{SnapshotMetaOf, SnapshotOf};
+use openraft::alias::SnapshotOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -14,8 +15,6 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2, SnapshotMeta};
 use placement::NodeId;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use std::io::Read as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -50,35 +49,6 @@ pub(super) struct Link {
     address: String,
 }
 
-/// The body of a [`RaftCall::Vote`] message: a vote or pre-vote request.
-#[derive(Serialize, Deserialize)]
-pub(super) enum Ballot {
-    Vote(VoteRequest<Types>),
-    PreVote(VoteRequest<Types>),
-}
-
-/// The header of a [`RaftCall::Snapshot`] chunk; the bytes follow it.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Piece {
-    pub(super) vote: Vote,
-    pub(super) meta: SnapshotMetaOf<Types>,
-    /// The number that identifies the snapshot transfer.
-    pub(super) number: u64,
-    pub(super) offset: u64,
-    pub(super) length: u64,
-    /// CRC of the whole snapshot.
-    pub(super) crc: u32,
-}
-
-/// The answer to a [`Piece`].
-#[derive(Serialize, Deserialize)]
-pub(super) enum Progress {
-    /// Continue sending from this offset.
-    From(u64),
-    /// The snapshot is installed, or the receiver knows a newer leader.
-    Done(SnapshotResponse<Types>),
-}
-
 impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
@@ -95,13 +65,21 @@ impl Link {
         known.unwrap_or_else(|| self.address.clone())
     }
 
-    async fn call<T: DeserializeOwned>(&self, call: RaftCall, body: Bytes, timeout: Duration) -> Result<T, Fault> {
+    fn encode(&self, message: &impl Message) -> Result<Bytes, Fault> {
+        let encoding = self.network.transport.encoding(self.to);
+        messages::write(message, encoding).map_err(|error| Fault::Garbled(error.to_string()))
+    }
+
+    async fn call<T: Message>(&self, call: RaftCall, body: Bytes, timeout: Duration) -> Result<T, Fault> {
+        messages::read(self.exchange(call, body, timeout).await?).map_err(Fault::Garbled)
+    }
+
+    async fn exchange(&self, call: RaftCall, body: Bytes, timeout: Duration) -> Result<Bytes, Fault> {
         let timeout = timeout + BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
         let answer = self.network.transport.call(self.to, &self.address(), call, body, timeout);
         let answer = tokio::time::timeout(timeout, answer).await;
         let bytes = answer.map_err(|_| Fault::Away(format!("node {} does not answer", self.to)))?;
-        let bytes = bytes.map_err(|unreachable| Fault::Away(unreachable.0))?;
-        codec::read(bytes).map(|(answer, _)| answer).map_err(Fault::Garbled)
+        bytes.map_err(|unreachable| Fault::Away(unreachable.0))
     }
 
     async fn send_snapshot(&self, vote: Vote, taken: &mut Taken) -> Result<SnapshotResponse<Types>, Fault> {
@@ -114,8 +92,8 @@ impl Link {
             let bytes = read_piece(taken, offset).map_err(|error| Fault::Garbled(error.to_string()))?;
             let last = offset + bytes.len() as u64 == taken.length;
             let (length, crc) = (taken.length, taken.crc);
-            let piece = Piece { vote, meta: meta.clone(), number, offset, length, crc };
-            let body = codec::write(&piece, &[&bytes]).map_err(|error| Fault::Garbled(error.to_string()))?;
+            let piece = Piece { vote, meta: meta.clone(), number, offset, length, crc, data: bytes.into() };
+            let body = self.encode(&piece)?;
             let timeout = if last { INSTALL_TIMEOUT } else { PIECE_TIMEOUT };
             match self.call(RaftCall::Snapshot, body, timeout).await {
                 Ok(Progress::Done(response)) => return Ok(response),
@@ -170,10 +148,6 @@ impl From<Fault> for StreamingError<Types> {
     }
 }
 
-fn written(bytes: Result<Bytes, crate::Error>) -> Result<Bytes, RPCError<Types>> {
-    bytes.map_err(|error| RPCError::Network(NetworkError::from_string(error)))
-}
-
 impl RaftNetworkV2<Types> for Link {
     type SnapshotData = Data;
 
@@ -182,7 +156,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let body = written(codec::write(&rpc, &codec::bodies(&rpc.entries)))?;
+        let body = self.encode(&rpc)?;
         Ok(self.call(RaftCall::Append, body, option.hard_ttl().max(TIMEOUT)).await?)
     }
 
@@ -191,7 +165,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let body = written(codec::write(&Ballot::Vote(rpc), &[]))?;
+        let body = self.encode(&Ballot::Vote(rpc))?;
         Ok(self.call(RaftCall::Vote, body, option.hard_ttl()).await?)
     }
 
@@ -200,7 +174,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let body = written(codec::write(&Ballot::PreVote(rpc), &[]))?;
+        let body = self.encode(&Ballot::PreVote(rpc))?;
         Ok(self.call(RaftCall::Vote, body, option.hard_ttl()).await?)
     }
 
@@ -233,8 +207,9 @@ impl RaftNetworkV2<Types> for Link {
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let body = written(codec::write(&rpc, &[]))?;
-        Ok(self.call(RaftCall::Transfer, body, option.hard_ttl()).await?)
+        let body = codec::write(&rpc, &[]).map_err(|error| Fault::Garbled(error.to_string()))?;
+        let reply = self.exchange(RaftCall::Transfer, body, option.hard_ttl()).await?;
+        Ok(codec::read::<TransferLeaderResponse<Types>>(reply).map_err(Fault::Garbled)?.0)
     }
 
     fn backoff(&self) -> Option<Backoff> {

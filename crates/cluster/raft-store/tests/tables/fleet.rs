@@ -44,6 +44,11 @@ struct Plug {
 const MESSAGE: usize = 4 << 20;
 
 impl Transport for Plug {
+    /// Node 2 is of an older release.
+    fn encoding(&self, to: NodeId) -> proto::Encoding {
+        if to == 2 { proto::Encoding::Legacy } else { proto::Encoding::Protobuf }
+    }
+
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
         let (net, me, address) = (self.net.clone(), *self.me.lock(), address.to_owned());
         Box::pin(async move {

@@ -1,0 +1,270 @@
+//! Raft's messages in the protobuf of `raft.proto`, and in JSON for nodes before protocol 14.
+
+use super::{Id, Types, Vote, codec};
+use crate::Error;
+use bytes::Bytes;
+use openraft::SnapshotMeta;
+use openraft::alias::SnapshotMetaOf;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use proto::{Body, Encoding, RaftLogId, RaftVote, append_reply, snapshot_reply};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// A vote or pre-vote request.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Ballot {
+    Vote(VoteRequest<Types>),
+    PreVote(VoteRequest<Types>),
+}
+
+/// A chunk of a snapshot.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Piece {
+    pub(super) vote: Vote,
+    pub(super) meta: SnapshotMetaOf<Types>,
+    /// The number that identifies the snapshot transfer.
+    pub(super) number: u64,
+    pub(super) offset: u64,
+    pub(super) length: u64,
+    /// CRC of the whole snapshot.
+    pub(super) crc: u32,
+    #[serde(skip)]
+    pub(super) data: Bytes,
+}
+
+/// The answer to a [`Piece`].
+#[derive(Serialize, Deserialize)]
+pub(super) enum Progress {
+    /// Continue sending from this offset.
+    From(u64),
+    /// The snapshot is installed, or the receiver knows a newer leader.
+    Done(SnapshotResponse<Types>),
+}
+
+/// A request or a reply.
+pub(super) trait Message: Serialize + DeserializeOwned {
+    type Wire: Body;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error>;
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String>;
+
+    /// The bytes that follow the JSON.
+    fn bodies(&self) -> Vec<&[u8]> {
+        Vec::new()
+    }
+
+    /// Reattaches the bytes that followed the JSON.
+    fn fill(&mut self, _bodies: Bytes) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+pub(super) fn write(message: &impl Message, encoding: Encoding) -> Result<Bytes, Error> {
+    match encoding {
+        Encoding::Legacy => codec::write(message, &message.bodies()),
+        Encoding::Protobuf => Ok(message.to_wire()?.to_body()),
+    }
+}
+
+pub(super) fn read<T: Message>(body: Bytes) -> Result<T, String> {
+    if Encoding::of(&body) == Encoding::Protobuf {
+        return T::from_wire(T::Wire::from_body(&body).ok_or("it is not valid protobuf")?);
+    }
+    let (mut message, bodies) = codec::read::<T>(body)?;
+    message.fill(bodies)?;
+    Ok(message)
+}
+
+const NO_OUTCOME: &str = "its outcome is unknown to this release";
+
+fn write_vote(vote: Vote) -> RaftVote {
+    RaftVote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
+}
+
+fn read_vote(vote: Option<RaftVote>) -> Result<Vote, String> {
+    let RaftVote { term, node, committed } = vote.ok_or("it has no vote")?;
+    Ok(if committed { Vote::new_committed(term, node) } else { Vote::new(term, node) })
+}
+
+fn write_id(id: Id) -> RaftLogId {
+    RaftLogId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
+}
+
+fn read_id(id: RaftLogId) -> Id {
+    Id::new(Vote::new(id.term, id.node).leader_id, id.index)
+}
+
+impl Message for AppendEntriesRequest<Types> {
+    type Wire = proto::AppendRequest;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        Ok(proto::AppendRequest {
+            vote: Some(write_vote(self.vote)),
+            previous: self.prev_log_id.map(write_id),
+            entries: self.entries.iter().map(codec::write_entry).collect::<Result<_, _>>()?,
+            committed: self.leader_commit.map(write_id),
+        })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        Ok(Self {
+            vote: read_vote(wire.vote)?,
+            prev_log_id: wire.previous.map(read_id),
+            entries: wire.entries.iter().map(|entry| codec::read_entry(entry)).collect::<Result<_, _>>()?,
+            leader_commit: wire.committed.map(read_id),
+        })
+    }
+
+    fn bodies(&self) -> Vec<&[u8]> {
+        codec::bodies(&self.entries)
+    }
+
+    fn fill(&mut self, bodies: Bytes) -> Result<(), String> {
+        codec::fill(&mut self.entries, bodies)
+    }
+}
+
+impl Message for AppendEntriesResponse<Types> {
+    type Wire = proto::AppendReply;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        let outcome = match self {
+            Self::Success => append_reply::Outcome::Success(proto::RaftAccepted {}),
+            Self::PartialSuccess(id) => {
+                append_reply::Outcome::Partial(proto::RaftPartial { matched: id.map(write_id) })
+            }
+            Self::Conflict => append_reply::Outcome::Conflict(proto::RaftConflict {}),
+            Self::HigherVote(vote) => append_reply::Outcome::HigherVote(write_vote(*vote)),
+        };
+        Ok(proto::AppendReply { outcome: Some(outcome) })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        Ok(match wire.outcome.ok_or(NO_OUTCOME)? {
+            append_reply::Outcome::Success(_) => Self::Success,
+            append_reply::Outcome::Partial(partial) => Self::PartialSuccess(partial.matched.map(read_id)),
+            append_reply::Outcome::Conflict(_) => Self::Conflict,
+            append_reply::Outcome::HigherVote(vote) => Self::HigherVote(read_vote(Some(vote))?),
+        })
+    }
+}
+
+impl Message for Ballot {
+    type Wire = proto::VoteRequest;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        let (Self::Vote(request) | Self::PreVote(request)) = self;
+        Ok(proto::VoteRequest {
+            vote: Some(write_vote(request.vote)),
+            last: request.last_log_id.map(write_id),
+            leadership_transfer: request.leadership_transfer,
+            pre_vote: matches!(self, Self::PreVote(_)),
+        })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        let proto::VoteRequest { vote, last, leadership_transfer, pre_vote } = wire;
+        let request =
+            VoteRequest::<Types> { vote: read_vote(vote)?, last_log_id: last.map(read_id), leadership_transfer };
+        Ok(if pre_vote { Self::PreVote(request) } else { Self::Vote(request) })
+    }
+}
+
+impl Message for VoteResponse<Types> {
+    type Wire = proto::VoteReply;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        let (vote, last) = (Some(write_vote(self.vote)), self.last_log_id.map(write_id));
+        Ok(proto::VoteReply { vote, last, granted: self.vote_granted })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        Ok(Self { vote: read_vote(wire.vote)?, vote_granted: wire.granted, last_log_id: wire.last.map(read_id) })
+    }
+}
+
+impl Message for Piece {
+    type Wire = proto::SnapshotRequest;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        let members = serde_json::to_vec(&self.meta.last_membership)
+            .map_err(|error| Error::Fault(format!("failed to encode the members: {error}")))?;
+        let (vote, last) = (Some(write_vote(self.vote)), self.meta.last_log_id.map(write_id));
+        let (&Self { number, offset, length, crc, .. }, data) = (self, self.data.clone());
+        Ok(proto::SnapshotRequest { vote, last, members: members.into(), number, offset, length, crc, data })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        let proto::SnapshotRequest { vote, last, members, number, offset, length, crc, data } = wire;
+        let last_membership = serde_json::from_slice(&members).map_err(|error| error.to_string())?;
+        let meta = SnapshotMeta { last_log_id: last.map(read_id), last_membership };
+        Ok(Self { vote: read_vote(vote)?, meta, number, offset, length, crc, data })
+    }
+
+    fn bodies(&self) -> Vec<&[u8]> {
+        vec![&self.data[..]]
+    }
+
+    fn fill(&mut self, bodies: Bytes) -> Result<(), String> {
+        self.data = bodies;
+        Ok(())
+    }
+}
+
+impl Message for Progress {
+    type Wire = proto::SnapshotReply;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        let outcome = match self {
+            Self::From(offset) => snapshot_reply::Outcome::Next(*offset),
+            Self::Done(response) => snapshot_reply::Outcome::Done(write_vote(response.vote)),
+        };
+        Ok(proto::SnapshotReply { outcome: Some(outcome) })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        Ok(match wire.outcome.ok_or(NO_OUTCOME)? {
+            snapshot_reply::Outcome::Next(offset) => Self::From(offset),
+            snapshot_reply::Outcome::Done(vote) => Self::Done(SnapshotResponse::new(read_vote(Some(vote))?)),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft_types::{Entry, Members};
+    use openraft::EntryPayload;
+
+    fn check<T: Message>(message: T) {
+        let json = write(&message, Encoding::Legacy).unwrap();
+        let protobuf = write(&read::<T>(json.clone()).unwrap(), Encoding::Protobuf).unwrap();
+        assert_eq!(write(&read::<T>(protobuf).unwrap(), Encoding::Legacy).unwrap(), json);
+    }
+
+    #[test]
+    fn messages_have_the_same_content_in_both_encodings() {
+        let id = |index| Id::new(Vote::new(3, 4).leader_id, index);
+        for (vote, last_log_id) in [(Vote::new(1, 2), None), (Vote::new_committed(1, 2), Some(id(5)))] {
+            let entries = vec![Entry { log_id: id(6), payload: EntryPayload::Blank }];
+            check(AppendEntriesRequest::<Types> {
+                vote,
+                prev_log_id: last_log_id,
+                entries,
+                leader_commit: Some(id(7)),
+            });
+            check(AppendEntriesResponse::<Types>::Success);
+            check(AppendEntriesResponse::<Types>::PartialSuccess(last_log_id));
+            check(AppendEntriesResponse::<Types>::Conflict);
+            check(AppendEntriesResponse::<Types>::HigherVote(vote));
+            check(Ballot::Vote(VoteRequest { vote, last_log_id, leadership_transfer: true }));
+            check(Ballot::PreVote(VoteRequest { vote, last_log_id, leadership_transfer: false }));
+            check(VoteResponse::<Types> { vote, last_log_id, vote_granted: !vote.committed });
+            let meta = SnapshotMeta { last_log_id, last_membership: Members::default() };
+            check(Piece { vote, meta, number: 8, offset: 9, length: 10, crc: 11, data: "rows".into() });
+            check(Progress::From(0));
+            check(Progress::Done(SnapshotResponse::new(vote)));
+        }
+    }
+}
