@@ -302,11 +302,11 @@ impl Handle {
         self.outbox.stores()
     }
 
-    /// Returns the named consumer, which reads finished CDR rows with its own cursor. The consumer is already open if
+    /// Returns the event log's consumer, which reads finished CDR rows with its own cursor. It is already open if
     /// an earlier process of this node did not close it.
     #[must_use]
-    pub fn consumer(&self, name: &'static str) -> Consumer {
-        Consumer::new(Arc::clone(&self.outbox), name)
+    pub fn event_consumer(&self) -> Consumer {
+        Consumer::new(Arc::clone(&self.outbox))
     }
 
     /// The number of rows not yet exported.

@@ -200,6 +200,18 @@ impl Events {
         self.log.append(events, supervise::now().wall)
     }
 
+    /// The sequence number of this node's last event.
+    #[must_use]
+    pub fn head(&self) -> u64 {
+        self.log.own_head()
+    }
+
+    /// Whether another node has this node's events up to `head`. Always true on a node without peers.
+    #[must_use]
+    pub fn is_replicated(&self, head: u64) -> bool {
+        self.copied.load(Ordering::Relaxed) >= head || self.cluster.peers().is_empty()
+    }
+
     /// Whether the log has an event with this ID. Blocks.
     ///
     /// # Errors

@@ -1,7 +1,8 @@
-//! The cursors of sinks, and how long a row stays replicated for them.
+//! The cursors of sinks and of the event log, and how long a row stays replicated for them.
 //!
-//! A finished row leaves the replica once the CSV export and every sink have it. While the replica holds rows that are
-//! already exported, it also holds the export's cursor, so that a node that inherits them does not export them again.
+//! A finished row leaves the replica once the CSV export, every sink and the event log have it. While the replica
+//! holds rows that are already exported, it also holds the export's cursor, so that a node that inherits them does not
+//! export them again.
 
 use super::State;
 use crate::error::Error;
@@ -10,6 +11,8 @@ use crate::op::{Batch, Op, row_key};
 
 /// The prefix of the sinks' reader names.
 const SINK: &str = "sink:";
+/// The reader name of the event log.
+const EVENTS: &str = "events";
 /// The key of the CSV export's cursor in a replica. It sorts between the open and the finished rows.
 pub(crate) const EXPORTED_KEY: &[u8] = b"r";
 
@@ -54,9 +57,26 @@ impl State {
         self.release_since(before)
     }
 
+    /// The first row whose events are not replicated yet; `None` while no events are recorded.
+    pub(crate) fn event_cursor(&self) -> Option<u64> {
+        self.log.get(&cursor_key(EVENTS)).map(number_of)
+    }
+
+    /// Stores or deletes the [`State::event_cursor`].
+    pub(crate) fn set_event_cursor(&mut self, cursor: Option<u64>) -> Result<(), Error> {
+        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), Batch::default());
+        if let Some(next) = cursor {
+            self.pass(EVENTS, next, batch)?;
+        } else {
+            batch.delete(cursor_key(EVENTS));
+            self.write(batch)?;
+        }
+        self.release_since(before)
+    }
+
     /// The first finished row that belongs in the replica when the CSV export's cursor is at `exported`.
     pub(crate) fn first_replicated(&self, exported: u64) -> u64 {
-        let slowest = self.sinks().map(|(_, cursor)| cursor).fold(exported, u64::min);
+        let slowest = self.sinks().map(|(_, cursor)| cursor).chain(self.event_cursor()).fold(exported, u64::min);
         slowest.max(exported.saturating_sub(self.sink_backlog_limit))
     }
 

@@ -498,3 +498,33 @@ fn removing_a_sink_releases_its_backlog() {
         assert_eq!(kept(&theirs).iter().filter(|(key, _)| crate::op::row_number(key).is_some()).count(), rows);
     }
 }
+
+#[test]
+fn successor_derives_events_from_exported_rows_that_were_not_committed() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
+    let [ours, theirs] = dirs.each_ref().map(|dir| Arc::new(among_others(dir.path(), &MemoryFolder::default())));
+    ours.state().sink_backlog_limit = 100;
+    theirs.state().lag.stop(false);
+    let [mut consumer, mut successor] = [&ours, &theirs].map(|outbox| crate::Consumer::new(Arc::clone(outbox)));
+    consumer.open(0).expect("opens");
+    successor.open(0).expect("opens");
+    let mut copying = Copying::begin(&ours, &theirs, 1);
+    (0..5).for_each(|call| ours.put_closed(&row(call, 1)).expect("kept"));
+    copying.go_on();
+    assert_eq!(ours.export(Pace::unthrottled()).expect("exports"), 5);
+    let [replicated, _] = [2, 3].map(|rows| {
+        assert_eq!(consumer.read(rows).expect("reads").len(), rows);
+        consumer.advance().expect("not committed")
+    });
+    consumer.commit(replicated).expect("written");
+    copying.go_on();
+
+    let copy = copy(&theirs, NODE).expect("a replica");
+    let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
+    let verdicts = vec![Verdict::Ours; page.len()];
+    theirs.state().take_over(&copy, page, &verdicts, &crate::removed_nodes::OpenRows::default()).expect("moved");
+    let ids: Vec<_> = successor.read(10).expect("reads").iter().map(|row| row["id"].clone()).collect();
+    assert_eq!(ids, [2, 3, 4].map(|call| format!("{}-1", row(call, 1).call)));
+    consumer.close().expect("closes");
+    assert_eq!(ours.state().size(), 0);
+}

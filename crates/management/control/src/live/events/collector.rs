@@ -1,7 +1,8 @@
 //! Collects this node's events from the call feed, the CDR log and the table history.
 //!
 //! The CDR log and the table history are on disk. The collector's positions in them advance only after the events are
-//! stored, so a crash loses no event from these two sources.
+//! stored, so a crash loses no event from these two sources. A CDR also keeps its replica until another node has its
+//! events, so that they survive the loss of this node's disk.
 
 use super::calls::{self, Stage};
 use super::reports_for_cluster;
@@ -49,6 +50,8 @@ pub(super) async fn run(local: &Arc<Local>) {
 struct Collector {
     local: Arc<Local>,
     cdrs: Consumer,
+    /// A position in the CDR log, and the sequence number of the event that must be replicated before it is committed.
+    uncommitted: Option<(u64, u64)>,
     /// The position of the next CDR row, as of the last check at which events were not being recorded. Recording starts
     /// there, so that it misses no row written between two checks.
     first_row: u64,
@@ -58,9 +61,9 @@ struct Collector {
 
 impl Collector {
     fn new(local: Arc<Local>) -> Self {
-        let (cdrs, first_row) = (local.parts.cdr.consumer("events"), local.parts.cdr.next_row());
+        let (cdrs, first_row) = (local.parts.cdr.event_consumer(), local.parts.cdr.next_row());
         let idle_revision = (!local.events.is_recording()).then(|| local.parts.tables.revision());
-        Self { local, cdrs, first_row, idle_revision }
+        Self { local, cdrs, uncommitted: None, first_row, idle_revision }
     }
 
     fn collect(&mut self) -> Result<(), Failure> {
@@ -72,7 +75,7 @@ impl Collector {
             events.configure(view.tables().webhooks().values().cloned().collect())?;
         }
         if !events.is_recording() {
-            (self.first_row, self.idle_revision) = (next_row, Some(view.revision));
+            (self.first_row, self.idle_revision, self.uncommitted) = (next_row, Some(view.revision), None);
             return Ok(self.cdrs.close()?);
         }
         self.cdrs.open(self.first_row)?;
@@ -87,7 +90,12 @@ impl Collector {
         events
             .publish(&found)
             .inspect_err(|_| metrics::counter!("tandem_events_lost_total").increment(bindings as u64))?;
-        self.cdrs.commit()?;
+        let published = self.cdrs.advance().map(|position| (position, events.head()));
+        // The older position stays, because under load the latest event is never replicated yet.
+        self.uncommitted = self.uncommitted.or(published);
+        if let Some((position, _)) = self.uncommitted.take_if(|(_, head)| events.is_replicated(*head)) {
+            self.cdrs.commit(position)?;
+        }
         Ok(self.revisions(view.revision)?)
     }
 
