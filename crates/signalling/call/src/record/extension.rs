@@ -22,7 +22,7 @@ pub struct Extension {
     /// The name of the called SIP user; empty for a trunk.
     #[prost(string, tag = "121")]
     pub egress_user: String,
-    /// The row was restored from a replica after it had been written to a CSV file, so only the sinks still need it.
+    /// The row was restored from a replica after it had been written to a CSV file, so only sinks and events need it.
     #[prost(bool, tag = "130")]
     pub is_exported: bool,
     /// The results of lookups, and the details of an emergency call.
