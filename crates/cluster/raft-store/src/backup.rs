@@ -8,7 +8,7 @@
 //!
 //! Later versions read earlier files. The format number increases when compatibility breaks.
 
-use crate::store::{count, has_secrets};
+use crate::store::count;
 use crate::{Keyring, Revision, limits};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -174,7 +174,7 @@ pub fn write(
     let ledger = parts.next().unwrap_or_default();
     let (is_encrypted, plain_format) = (keys.current().is_some(), if parts.len() == 0 { SHORT } else { FORMAT });
     let tandem_backup = if is_encrypted { ENCRYPTED } else { plain_format };
-    let row_line = |row: Row| match is_encrypted && has_secrets(row.key().kind()) {
+    let row_line = |row: Row| match is_encrypted && row.key().kind().has_secrets() {
         true => line(&Encrypted { encrypted: BASE64_STANDARD.encode(keys.encrypt(&[], line(&row))) }),
         false => line(&row),
     };

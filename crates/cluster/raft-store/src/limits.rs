@@ -94,6 +94,7 @@ pub(crate) fn too_long_for_older(key: RowKey, bytes: usize) -> Error {
 }
 
 /// The total number of values in a row's lists.
+#[allow(clippy::wildcard_enum_match_arm, reason = "other rows have no lists, or declare a limit for each")]
 fn values(row: &Row) -> usize {
     match row {
         Row::Screen(row) => {
@@ -113,16 +114,7 @@ fn values(row: &Row) -> usize {
         Row::Zone(row) | Row::State(row) => row.prefixes.len(),
         Row::Schedule(row) => row.changes.len(),
         Row::Lookup(row) => row.prefixes.len() + row.trunks.len() + row.accounts.len() + row.routes.len(),
-        Row::Band(_) | Row::Announcement(_) => 0,
-        Row::Account(_)
-        | Row::Deck(_)
-        | Row::Rate(_)
-        | Row::Plan(_)
-        | Row::Number(_)
-        | Row::User(_)
-        | Row::Ported(_)
-        | Row::Dno(_)
-        | Row::Exchange(_) => 0,
+        _ => 0,
     }
 }
 

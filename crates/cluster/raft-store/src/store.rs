@@ -13,7 +13,6 @@ mod revision;
 mod wal;
 
 pub(crate) use batch::{Batch, Family};
-pub(crate) use encryption::has_secrets;
 pub(crate) use engine::Engine;
 pub(crate) use load::{count, load};
 pub use memory_store::MemoryStore;
@@ -110,6 +109,7 @@ pub(crate) fn inverse(engine: &Engine, revision: Revision) -> Result<Change, Err
 }
 
 /// Deletes a row, including a plan's routes or a deck's rates, as in [`schema::Tables::delete`].
+#[allow(clippy::wildcard_enum_match_arm, reason = "only plans and decks contain other rows")]
 fn delete_row(batch: &mut Batch, key: &RowKey) {
     batch.delete(Family::Rows, key.to_bytes());
     let body = match key {
@@ -122,19 +122,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
             from: None,
             qualifier: schema::Qualifier::NONE,
         },
-        RowKey::Account(_) | RowKey::Rate { .. } | RowKey::Route { .. } | RowKey::Trunk(_) => return,
-        RowKey::Number(_)
-        | RowKey::User(_)
-        | RowKey::Ported(_)
-        | RowKey::Dno(_)
-        | RowKey::Screen(_)
-        | RowKey::Exchange { .. }
-        | RowKey::Lookup(_)
-        | RowKey::Stream(_)
-        | RowKey::Group(_)
-        | RowKey::Menu(_)
-        | RowKey::Webhook(_) => return,
-        RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) | RowKey::Announcement(_) | RowKey::Schedule(_) => return,
+        _ => return,
     };
     let first = body.to_bytes();
     // The first child key is the parent's name, a NUL, and a prefix of eight zero bytes.

@@ -4,6 +4,7 @@ mod diff;
 mod lines;
 
 pub use diff::RowDiff;
+pub(crate) use diff::diff_named;
 
 use crate::document::{Document, Scope};
 use crate::error::Error;
@@ -72,68 +73,9 @@ impl Tables {
 
     /// The rows to delete because the document does not list them.
     fn unlisted(&self, document: &Document, scope: Scope) -> Vec<RowKey> {
-        let declares = |kind| scope == Scope::Declare && document.names(kind);
-        let mut keys: Vec<RowKey> = Vec::new();
-        if declares(Kind::Account) {
-            keys.extend(self.accounts().keys().cloned().map(RowKey::Account));
-        }
-        if declares(Kind::Deck) {
-            keys.extend(self.decks().keys().cloned().map(RowKey::Deck));
-        }
-        if declares(Kind::Plan) {
-            keys.extend(self.plans().keys().cloned().map(RowKey::Plan));
-        }
-        if declares(Kind::Trunk) {
-            keys.extend(self.trunks().keys().cloned().map(RowKey::Trunk));
-        }
-        if declares(Kind::Number) {
-            keys.extend(self.numbers().keys().copied().map(RowKey::Number));
-        }
-        if declares(Kind::User) {
-            keys.extend(self.users().keys().cloned().map(RowKey::User));
-        }
-        if declares(Kind::Ported) {
-            keys.extend(self.ported().iter().map(|row| RowKey::Ported(row.number)));
-        }
-        if declares(Kind::Dno) {
-            keys.extend(self.dno().iter().map(RowKey::Dno));
-        }
-        if declares(Kind::Screen) {
-            keys.extend(self.screens().keys().cloned().map(RowKey::Screen));
-        }
-        if declares(Kind::Stream) {
-            keys.extend(self.streams().keys().cloned().map(RowKey::Stream));
-        }
-        if declares(Kind::Group) {
-            keys.extend(self.groups().keys().cloned().map(RowKey::Group));
-        }
-        if declares(Kind::Menu) {
-            keys.extend(self.menus().keys().cloned().map(RowKey::Menu));
-        }
-        if declares(Kind::Webhook) {
-            keys.extend(self.webhooks().keys().cloned().map(RowKey::Webhook));
-        }
-        if declares(Kind::Zone) {
-            keys.extend(self.zones().keys().cloned().map(RowKey::Zone));
-        }
-        if declares(Kind::State) {
-            keys.extend(self.states().keys().cloned().map(RowKey::State));
-        }
-        if declares(Kind::Announcement) {
-            keys.extend(self.announcements().keys().cloned().map(RowKey::Announcement));
-        }
-        if declares(Kind::Schedule) {
-            keys.extend(self.schedules().keys().cloned().map(RowKey::Schedule));
-        }
-        if declares(Kind::Lookup) {
-            keys.extend(self.lookups().keys().cloned().map(RowKey::Lookup));
-        }
-        if declares(Kind::Band) {
-            keys.extend(self.bands().keys().cloned().map(RowKey::Band));
-        }
-        if declares(Kind::Exchange) {
-            keys.extend(self.exchanges().map(|row| Row::Exchange(*row).key()));
-        }
+        let declared = Kind::all().filter(|kind| scope == Scope::Declare && document.names(*kind));
+        let rows = declared.flat_map(|kind| self.list((kind, None), None, (None, None)));
+        let mut keys: Vec<RowKey> = rows.map(|row| row.key()).collect();
         let plans = self.plans().iter().filter(|(name, _)| document.lists(&RowKey::Plan((*name).clone())));
         keys.extend(plans.flat_map(|(_, plan)| plan.rows()).map(|row| row.key()));
         let decks = self.decks().iter().filter(|(name, _)| document.lists(&RowKey::Deck((*name).clone())));

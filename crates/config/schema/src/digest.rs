@@ -10,6 +10,7 @@ impl Row {
     /// The row's digest. It depends on the set of columns, so it is comparable only between nodes of one protocol
     /// version.
     #[must_use]
+    #[allow(clippy::wildcard_enum_match_arm, reason = "any row can be hashed in its stored form")]
     pub fn digest(&self) -> u64 {
         let mut mix = Mix(self.key().kind() as u64);
         match self {
@@ -20,13 +21,7 @@ impl Row {
                 mix.word(number.digits().word());
                 mix.word(lrn.digits().word());
             }
-            Self::Account(_) | Self::Deck(_) | Self::Plan(_) | Self::Route(_) => mix.bytes(&self.written()),
-            Self::Trunk(_) | Self::Number(_) | Self::User(_) | Self::Screen(_) => mix.bytes(&self.written()),
-            Self::Exchange(_) | Self::Webhook(_) | Self::Schedule(_) | Self::Lookup(_) | Self::Stream(_) => {
-                mix.bytes(&self.written())
-            }
-            Self::Group(_) | Self::Menu(_) => mix.bytes(&self.written()),
-            Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => mix.bytes(&self.written()),
+            _ => mix.bytes(&self.written()),
         }
         mix.0
     }
@@ -37,6 +32,7 @@ impl Row {
     }
 
     /// The row with trailing zeros removed from its amounts, so that equal amounts hash equally.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "other rows have no amounts")]
     fn plain(&self) -> Cow<'_, Self> {
         Cow::Owned(match self {
             Self::Account(account) => Self::Account(Arc::new(Account {
@@ -58,22 +54,7 @@ impl Row {
                 ..PlanHead::clone(plan)
             })),
             Self::Exchange(row) => Self::Exchange(Exchange { rate: row.rate.normalize(), ..*row }),
-            Self::Deck(_) | Self::Route(_) | Self::Trunk(_) | Self::Number(_) | Self::Webhook(_) => {
-                return Cow::Borrowed(self);
-            }
-            Self::Rate(_)
-            | Self::User(_)
-            | Self::Ported(_)
-            | Self::Dno(_)
-            | Self::Lookup(_)
-            | Self::Stream(_)
-            | Self::Group(_)
-            | Self::Menu(_)
-            | Self::Screen(_)
-            | Self::Schedule(_) => {
-                return Cow::Borrowed(self);
-            }
-            Self::Zone(_) | Self::State(_) | Self::Band(_) | Self::Announcement(_) => return Cow::Borrowed(self),
+            _ => return Cow::Borrowed(self),
         })
     }
 }

@@ -2,57 +2,39 @@
 //!
 //! Parsing checks each row on its own and records its line. Consistency between rows is checked in `validate`.
 
-mod accounts;
 mod announcement;
-mod fees;
-mod fields;
-mod fraud;
 mod heading;
-mod hours;
-mod import_profile;
-mod invoicing;
 pub(crate) mod json;
-mod location;
-mod lookup;
-mod menu;
-mod numbering;
 mod pieces;
 mod portable;
 mod preview;
-mod recording;
-mod routes;
-mod rules;
 mod schedule;
 mod secrets;
 mod shapes;
 mod source;
-mod stir;
-mod stream;
 mod suggestions;
 mod syntax_hints;
-mod trunk;
-mod value;
-mod webhook;
 mod written;
-mod zones;
 
+use crate::column::fields::{Fields, Reporter as _, WITHIN};
+use crate::column::table::Declared as _;
+use crate::column::value::kind_of;
 use crate::error::{Error, SourceLine};
 use crate::row::{Kind, Row, RowKey};
-use crate::rows::Name;
-use fields::Fields;
+use crate::rows::{Name, Rate, Route};
 use pieces::{Broken, Piece, Pieces};
 use source::{Found, Source};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
-use value::kind_of;
-use written::{Marks, Rows};
+use written::Rows;
 
+pub use crate::spelling::nearest;
 pub use announcement::embed_audio;
 pub use preview::{Preview, Wrong};
-pub use suggestions::{meant, nearest};
+pub use suggestions::meant;
 pub use syntax_hints::{SyntaxHint, slips};
 
 /// How a document affects rows that it does not list.
@@ -226,13 +208,9 @@ impl Document {
             if let Some(owner) = &owner {
                 self.decks_kept.remove(owner);
             }
-            for mut rate in fields.tables("rate").into_iter().flatten() {
-                self.add(source, routes::rate(&mut rate, owner.as_ref()), rate);
-            }
+            self.read_rates(source, fields.tables("rate"), owner.as_ref());
         } else {
-            for mut route in fields.tables("route").into_iter().flatten() {
-                self.add(source, routes::route(&mut route, owner.as_ref()), route);
-            }
+            self.read_routes(source, fields.tables("route"), owner.as_ref());
         }
         fields.finish();
     }
@@ -253,50 +231,32 @@ impl Document {
     }
 
     fn read_row(&mut self, source: &Source, kind: Kind, mut fields: Fields<'_, '_>) {
-        match kind {
-            Kind::Account => self.add(source, accounts::account(&mut fields), fields),
-            Kind::User => self.add(source, accounts::user(&mut fields), fields),
-            Kind::Number => self.add(source, accounts::number(&mut fields), fields),
-            Kind::Ported => self.add(source, accounts::ported(&mut fields), fields),
-            Kind::Dno => self.add(source, stir::dno(&mut fields), fields),
-            Kind::Screen => self.add(source, accounts::screen(&mut fields), fields),
-            Kind::Exchange => self.add(source, routes::exchange(&mut fields), fields),
-            Kind::Webhook => self.add(source, webhook::webhook(&mut fields), fields),
-            Kind::Stream => self.add(source, stream::stream(&mut fields), fields),
-            Kind::Group => self.add(source, menu::group(&mut fields), fields),
-            Kind::Menu => self.add(source, menu::menu(&mut fields), fields),
-            Kind::Zone => self.add(source, zones::zone(&mut fields), fields),
-            Kind::State => self.add(source, zones::state(&mut fields), fields),
-            Kind::Announcement => self.add(source, announcement::announcement(&mut fields), fields),
-            Kind::Lookup => self.add(source, lookup::lookup(&mut fields), fields),
-            Kind::Schedule => self.add(source, schedule::schedule(&mut fields), fields),
-            Kind::Band => self.add(source, zones::band(&mut fields), fields),
-            Kind::Trunk => self.add(source, trunk::trunk(&mut fields), fields),
-            Kind::Plan => {
-                let head = routes::plan(&mut fields);
-                let name = head.as_ref().map(|head| head.name.clone());
-                self.last.1 = Above::of(name.as_ref());
-                let routes = fields.tables("route");
-                self.add(source, head.map(|head| Row::Plan(head.into())), fields);
-                for mut route in routes.into_iter().flatten() {
-                    self.add(source, routes::route(&mut route, name.as_ref()), route);
-                }
-            }
-            Kind::Deck => {
-                let head = routes::deck(&mut fields);
-                let name = head.as_ref().map(|head| head.name.clone());
-                self.last.0 = Above::of(name.as_ref());
-                let rates = fields.tables("rate");
-                self.add(source, head.map(|head| Row::Deck(head.into())), fields);
-                if let (None, Some(name)) = (&rates, &name) {
-                    self.decks_kept.insert(name.clone());
-                }
-                for mut rate in rates.into_iter().flatten() {
-                    self.add(source, routes::rate(&mut rate, name.as_ref()), rate);
-                }
-            }
-            // These are nested in their plan or deck, so `read_tables` never passes them here.
-            Kind::Route | Kind::Rate => {}
+        let row = kind.read(&mut fields);
+        let Some(child) = kind.child() else { return self.add(source, row, fields) };
+        let name = row.as_ref().map(|head| Name::from(head.key().id()));
+        let children = fields.tables(child.as_str());
+        self.add(source, row, fields);
+        if kind == Kind::Deck {
+            self.last.0 = Above::of(name.as_ref());
+            self.decks_kept.extend(name.clone().filter(|_| children.is_none()));
+            self.read_rates(source, children, name.as_ref());
+        } else {
+            self.last.1 = Above::of(name.as_ref());
+            self.read_routes(source, children, name.as_ref());
+        }
+    }
+
+    fn read_rates(&mut self, source: &Source, rates: Option<Vec<Fields<'_, '_>>>, deck: Option<&Name>) {
+        for mut fields in rates.into_iter().flatten() {
+            let rate = Rate::read(&mut fields).zip(deck.cloned());
+            self.add(source, rate.map(|(rate, deck)| Row::Rate(Rate { deck, ..rate }.into())), fields);
+        }
+    }
+
+    fn read_routes(&mut self, source: &Source, routes: Option<Vec<Fields<'_, '_>>>, plan: Option<&Name>) {
+        for mut fields in routes.into_iter().flatten() {
+            let route = Route::read(&mut fields).zip(plan.cloned());
+            self.add(source, route.map(|(route, plan)| Row::Route(Route { plan, ..route })), fields);
         }
     }
 
@@ -309,36 +269,6 @@ impl Document {
     }
 }
 
-/// The nested TOML tables, with their headers.
-const WITHIN: [(&str, &str); 7] = [
-    ("fee", "[[account.fee]]"),
-    ("bundle", "[[account.bundle]]"),
-    ("rate", "[[deck.rate]]"),
-    ("route", "[[plan.route]]"),
-    ("ingress", "[trunk.ingress]"),
-    ("egress", "[trunk.egress]"),
-    ("emergency", "[[screen.emergency]]"),
-];
-
-const DOCUMENT_KEYS: [&str; 20] = [
-    "account",
-    "trunk",
-    "plan",
-    "deck",
-    "exchange",
-    "number",
-    "user",
-    "ported",
-    "dno",
-    "screen",
-    "webhook",
-    "stream",
-    "group",
-    "menu",
-    "zone",
-    "state",
-    "band",
-    "announcement",
-    "schedule",
-    "lookup",
-];
+/// The tables that are not nested in another.
+static DOCUMENT_KEYS: LazyLock<Vec<&str>> =
+    LazyLock::new(|| Kind::all().filter(|kind| kind.parent().is_none()).map(Kind::as_str).collect());

@@ -11,7 +11,7 @@ struct Dormant {
     meanwhile: &'static str,
 }
 
-/// The columns that have no effect yet. When implementing a column, remove it here and from `docs/reference/tables.md`.
+/// The columns that have no effect yet. When implementing a column, remove it here and update its description.
 const DORMANT: &[Dormant] = &[Dormant {
     column: "emergency_address",
     is_used: |row| matches!(row, Row::Number(number) if number.emergency_address.is_some()),

@@ -8,11 +8,12 @@ pub mod increment;
 use crate::country::code_of;
 use crate::digits::Prefix;
 use crate::qualifier::Qualifier;
-use crate::rows::{ImportProfile, Name, is_name};
 use crate::time::{date, in_zone};
+use crate::word::{Name, is_name};
 use increment::steps;
 use jiff::tz::{Offset, TimeZone};
 use primitives::clock::Wall;
+use serde::{Deserialize, Serialize};
 
 /// The most entries of each kind in a profile.
 const MAX_ENTRIES: usize = 256;
@@ -161,6 +162,20 @@ pub struct Scale {
     pub is_cents: bool,
     /// The duration that a rate buys.
     pub seconds: u32,
+}
+
+/// The import options for files of one layout.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ImportProfile {
+    /// The headers of the layout. If empty, the profile applies to every file that no other profile fits.
+    pub headers: Vec<String>,
+    /// Each option's name and value, in the order of `Profile::STORED`.
+    pub options: Vec<(String, String)>,
+}
+
+impl ImportProfile {
+    /// The most profiles of one deck.
+    pub const MAX_PER_DECK: usize = 8;
 }
 
 /// An import profile: the operator's options for interpreting one sender's files. Empty by default.

@@ -9,6 +9,7 @@ mod additions;
 pub mod block;
 mod breakout;
 pub mod change;
+pub mod column;
 pub mod country;
 mod cow_map;
 mod digest;
@@ -27,6 +28,7 @@ pub mod revision;
 pub mod row;
 mod rows;
 pub mod runs;
+mod spelling;
 pub mod tables;
 pub mod time;
 mod validate;
@@ -43,23 +45,7 @@ pub use error::{Error, SourceLine};
 pub use notation::Notation;
 pub use qualifier::{CallClass, Conditions, Jurisdiction, Qualifier};
 pub use row::{Kind, Row, RowKey};
-pub use rows::Stream;
-pub use rows::{
-    Account, BadExtension, Billing, ByReason, CallerPolicy, Cidr, Currency, Deck, Destination, Dials, Dtmf, Egress,
-    Emergency, EventType, Exchange, Extension, Format, Gateway, Identity, ImportProfile, Ingress, MAX_CHAIN, Media,
-    Name, Number, Numbering, Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route,
-    RouteTrunk, Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
-};
-pub use rows::{Announcement, Announcements, Recording};
-pub use rows::{Attestation, Redress, Stir, Verification};
-pub use rows::{Band, Round, Rounding, Zone};
-pub use rows::{Bundle, Coverage, Fee, FeeUnit, Invoicing};
-pub use rows::{CivicPart, Location, Lookup, LookupCalls, LookupFallback, LookupResult, LookupServer};
-pub use rows::{Detector, Fraud, FraudAction, FraudLimit, FraudPeriod};
-pub use rows::{EarlyMedia, Hold, LateOffer, Login, Prack};
-pub use rows::{Group, Menu, MenuOption, OpeningHours, Ring};
-pub use rows::{RowAction, Schedule, ScheduledChange};
-pub use rows::{check_words, is_domain_user, is_name, split_user};
+pub use rows::*;
 pub use tables::Tables;
 
 /// The digest realm of trunks, and of SIP users whose names have no domain.

@@ -1,67 +1,164 @@
 //! Table rows, the unit of storage and change, and their keys.
 
+use crate::column::fields::Fields;
+use crate::column::output::Output;
+use crate::column::table::Declared;
+use crate::column::{Column, Section};
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
     Account, Announcement, Band, Currency, Deck, Exchange, Group, Lookup, Menu, Name, Number, PlanHead, Ported, Price,
-    Rate, Route, Schedule, Screen, Stream, Trunk, User, Webhook, Zone, words,
+    Rate, Route, Schedule, Screen, State, Stream, Trunk, User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-words! {
-    /// The tables, by their configuration keyword.
-    Kind {
-        /// `[[account]]`.
-        Account = "account",
-        /// `[[deck]]`.
-        Deck = "deck",
-        /// `[[deck.rate]]`.
-        Rate = "rate",
-        /// `[[plan]]`.
-        Plan = "plan",
-        /// `[[plan.route]]`.
-        Route = "route",
-        /// `[[trunk]]`.
-        Trunk = "trunk",
-        /// `[[number]]`.
-        Number = "number",
-        /// `[[user]]`.
-        User = "user",
-        /// `[[ported]]`.
-        Ported = "ported",
-        /// `[[screen]]`.
-        Screen = "screen",
-        /// `[[exchange]]`.
-        Exchange = "exchange",
-        /// `[[webhook]]`.
-        Webhook = "webhook",
-        /// `[[zone]]`.
-        Zone = "zone",
-        /// `[[state]]`.
-        State = "state",
-        /// `[[band]]`.
-        Band = "band",
-        /// `[[announcement]]`.
-        Announcement = "announcement",
-        /// `[[schedule]]`.
-        Schedule = "schedule",
-        /// `[[dno]]`.
-        Dno = "dno",
-        /// `[[lookup]]`.
-        Lookup = "lookup",
-        /// `[[stream]]`.
-        Stream = "stream",
-        /// `[[group]]`.
-        Group = "group",
-        /// `[[menu]]`.
-        Menu = "menu",
-    }
+/// Lists the tables, each as `Variant(stored type) = keyword, storage tag, declaration, key`.
+macro_rules! kinds {
+    ($($(#[$doc:meta])+ $kind:ident($stored:ty) = $word:literal, $tag:literal, $declared:ty, key $key:tt;)+) => {
+        words! {
+            /// The tables, by their configuration keyword.
+            Kind { $($(#[$doc])+ $kind = $word,)+ }
+        }
+
+        /// One row of one table.
+        #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+        pub enum Row {
+            $($(#[$doc])+ $kind($stored),)+
+        }
+
+        /// The primary key of a row.
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Serialize, Deserialize)]
+        pub enum RowKey {
+            $($(#[$doc])+ $kind $key,)+
+        }
+
+        impl Kind {
+            /// The table's columns.
+            #[must_use]
+            pub fn section(self) -> &'static Section {
+                match self { $(Self::$kind => <$declared>::section(),)+ }
+            }
+
+            pub(crate) fn read(self, fields: &mut Fields<'_, '_>) -> Option<Row> {
+                Some(match self { $(Self::$kind => Row::$kind(<$declared>::read(fields)?.into()),)+ })
+            }
+        }
+
+        impl Row {
+            fn write(&self, output: &mut Output) {
+                match self { $(Self::$kind(row) => row.write(output),)+ }
+            }
+        }
+
+        impl RowKey {
+            /// The table that the row belongs to.
+            #[must_use]
+            pub const fn kind(&self) -> Kind {
+                match self { $(Self::$kind { .. } => Kind::$kind,)+ }
+            }
+        }
+
+        /// The first byte of a stored key.
+        pub(crate) const fn tag(kind: Kind) -> u8 {
+            match kind { $(Kind::$kind => $tag,)+ }
+        }
+    };
+}
+
+// Only append: a table's position is part of its rows' digests, and its tag is stored on disk.
+kinds! {
+    /// A customer or vendor.
+    Account(Arc<Account>) = "account", b'A', Account, key(Name);
+    /// A rate deck's header.
+    Deck(Arc<Deck>) = "deck", b'D', Deck, key(Name);
+    /// A rate in a deck.
+    Rate(Arc<Rate>) = "rate", b'E', Rate, key {
+        /// The name of the rate deck.
+        deck: Name,
+        /// The destination prefix.
+        prefix: Prefix,
+        /// The effective date.
+        from: Option<Wall>,
+        /// The conditions under which the rate applies.
+        #[serde(default)]
+        qualifier: Qualifier,
+    };
+    /// A routing plan's header.
+    Plan(Arc<PlanHead>) = "plan", b'P', PlanHead, key(Name);
+    /// A route in a plan.
+    Route(Route) = "route", b'R', Route, key {
+        /// The name of the routing plan.
+        plan: Name,
+        /// The destination prefix.
+        prefix: Prefix,
+        /// Opening hours as written.
+        hours: Option<Name>,
+        /// The callers' zone.
+        #[serde(default)]
+        origin: Option<Name>,
+    };
+    /// A SIP trunk.
+    Trunk(Arc<Trunk>) = "trunk", b'T', Trunk, key(Name);
+    /// A DID.
+    Number(Arc<Number>) = "number", b'N', Number, key(E164);
+    /// A SIP user.
+    User(Arc<User>) = "user", b'U', User, key(Name);
+    /// A ported number.
+    Ported(Ported) = "ported", b'O', Ported, key(E164);
+    /// A blocklist.
+    Screen(Arc<Screen>) = "screen", b'S', Screen, key(Name);
+    /// An exchange rate.
+    Exchange(Exchange) = "exchange", b'X', Exchange, key {
+        /// The base currency.
+        from: Currency,
+        /// The quote currency.
+        to: Currency,
+        /// The effective date.
+        since: Option<Wall>,
+    };
+    /// A subscription to events.
+    Webhook(Arc<Webhook>) = "webhook", b'W', Webhook, key(Name);
+    /// An origin zone.
+    Zone(Arc<Zone>) = "zone", b'Z', Zone, key(Name);
+    /// The NPA-NXX codes of a state.
+    State(Arc<Zone>) = "state", b'J', State, key(Name);
+    /// A time band.
+    Band(Arc<Band>) = "band", b'B', Band, key(Name);
+    /// Recorded audio.
+    Announcement(Arc<Announcement>) = "announcement", b'M', Announcement, key(Name);
+    /// Changes that take effect at a set time.
+    Schedule(Arc<Schedule>) = "schedule", b'C', Schedule, key(Name);
+    /// A number on the do-not-originate list.
+    Dno(E164) = "dno", b'Q', E164, key(E164);
+    /// An external lookup.
+    Lookup(Arc<Lookup>) = "lookup", b'K', Lookup, key(Name);
+    /// A WebSocket service that takes calls.
+    Stream(Arc<Stream>) = "stream", b'V', Stream, key(Name);
+    /// A ring group.
+    Group(Arc<Group>) = "group", b'G', Group, key(Name);
+    /// A voice menu.
+    Menu(Arc<Menu>) = "menu", b'I', Menu, key(Name);
 }
 
 impl Kind {
+    /// All tables.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::WORDS.iter().filter_map(|word| Self::of_word(word))
+    }
+
+    /// Whether the table's rows may hold passwords, their hashes, signing keys or URLs with credentials.
+    #[must_use]
+    pub fn has_secrets(self) -> bool {
+        static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
+            let has_any = |kind: &Kind| kind.section().all_columns().iter().any(|column| column.value.is_sensitive);
+            Kind::all().filter(has_any).collect()
+        });
+        KINDS.contains(&self)
+    }
+
     /// The table's name in URLs, such as `numbers`.
     #[must_use]
     pub fn plural(self) -> String {
@@ -71,60 +168,27 @@ impl Kind {
     /// The inverse of [`Kind::plural`].
     #[must_use]
     pub fn of_plural(plural: &str) -> Option<Self> {
-        KINDS.into_iter().find(|kind| kind.plural() == plural)
+        Kind::all().find(|kind| kind.plural() == plural)
     }
 }
 
-/// One row of one table.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub enum Row {
-    /// A customer or vendor.
-    Account(Arc<Account>),
-    /// A rate deck's header.
-    Deck(Arc<Deck>),
-    /// A rate in a deck.
-    Rate(Arc<Rate>),
-    /// A routing plan's header.
-    Plan(Arc<PlanHead>),
-    /// A route in a plan.
-    Route(Route),
-    /// A SIP trunk.
-    Trunk(Arc<Trunk>),
-    /// A DID.
-    Number(Arc<Number>),
-    /// A SIP user.
-    User(Arc<User>),
-    /// A ported number.
-    Ported(Ported),
-    /// A blocklist.
-    Screen(Arc<Screen>),
-    /// An exchange rate.
-    Exchange(Exchange),
-    /// A subscription to events.
-    Webhook(Arc<Webhook>),
-    /// An origin zone.
-    Zone(Arc<Zone>),
-    /// The NPA-NXX codes of a state.
-    State(Arc<Zone>),
-    /// A time band.
-    Band(Arc<Band>),
-    /// Recorded audio.
-    Announcement(Arc<Announcement>),
-    /// Changes that take effect at a set time.
-    Schedule(Arc<Schedule>),
-    /// A number on the do-not-originate list.
-    Dno(E164),
-    /// An external lookup.
-    Lookup(Arc<Lookup>),
-    /// A WebSocket service that takes calls.
-    Stream(Arc<Stream>),
-    /// A ring group.
-    Group(Arc<Group>),
-    /// A voice menu.
-    Menu(Arc<Menu>),
+/// The columns of all tables, including nested ones.
+pub(crate) fn all_columns() -> &'static [&'static Column] {
+    static ALL: LazyLock<Vec<&Column>> =
+        LazyLock::new(|| Kind::all().flat_map(|kind| kind.section().all_columns()).collect());
+    &ALL
 }
 
 impl Row {
+    /// The row's keys as TOML, and the protocol versions that it needs.
+    pub(crate) fn output(&self) -> Output {
+        let (kind, mut output) = (self.key().kind(), Output::default());
+        output.uses(kind.as_str(), kind.section().since, false);
+        self.write(&mut output);
+        kind.section().sort(&mut output);
+        output
+    }
+
     /// The account that the row belongs to. An account belongs to itself.
     #[must_use]
     #[allow(clippy::wildcard_enum_match_arm, reason = "rows of other tables belong to the provider")]
@@ -192,82 +256,6 @@ impl Row {
     }
 }
 
-/// The primary key of a row.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Serialize, Deserialize)]
-pub enum RowKey {
-    /// An account, by name.
-    Account(Name),
-    /// A rate deck, by name.
-    Deck(Name),
-    /// A rate, by deck, prefix, effective date and qualifier.
-    Rate {
-        /// The name of the rate deck.
-        deck: Name,
-        /// The destination prefix.
-        prefix: Prefix,
-        /// The effective date.
-        from: Option<Wall>,
-        /// The conditions under which the rate applies.
-        #[serde(default)]
-        qualifier: Qualifier,
-    },
-    /// A routing plan, by name.
-    Plan(Name),
-    /// A route, by plan, prefix, opening hours and origin.
-    Route {
-        /// The name of the routing plan.
-        plan: Name,
-        /// The destination prefix.
-        prefix: Prefix,
-        /// Opening hours as written.
-        hours: Option<Name>,
-        /// The callers' zone.
-        #[serde(default)]
-        origin: Option<Name>,
-    },
-    /// A trunk, by name.
-    Trunk(Name),
-    /// A DID, by number.
-    Number(E164),
-    /// A SIP user, by name.
-    User(Name),
-    /// A ported number, by the dialled number.
-    Ported(E164),
-    /// A blocklist, by name.
-    Screen(Name),
-    /// An exchange rate, by currency pair and effective date.
-    Exchange {
-        /// The base currency.
-        from: Currency,
-        /// The quote currency.
-        to: Currency,
-        /// The effective date.
-        since: Option<Wall>,
-    },
-    /// A webhook, by name.
-    Webhook(Name),
-    /// A zone, by name.
-    Zone(Name),
-    /// A state, by name.
-    State(Name),
-    /// A band, by name.
-    Band(Name),
-    /// An announcement, by name.
-    Announcement(Name),
-    /// A schedule, by name.
-    Schedule(Name),
-    /// A number on the do-not-originate list.
-    Dno(E164),
-    /// A lookup, by name.
-    Lookup(Name),
-    /// A stream, by name.
-    Stream(Name),
-    /// A ring group, by name.
-    Group(Name),
-    /// A menu, by name.
-    Menu(Name),
-}
-
 impl Price {
     /// The rate's key in the given deck.
     #[must_use]
@@ -277,35 +265,6 @@ impl Price {
 }
 
 impl RowKey {
-    /// The table that the row belongs to.
-    #[must_use]
-    pub const fn kind(&self) -> Kind {
-        match self {
-            Self::Account(_) => Kind::Account,
-            Self::Deck(_) => Kind::Deck,
-            Self::Rate { .. } => Kind::Rate,
-            Self::Plan(_) => Kind::Plan,
-            Self::Route { .. } => Kind::Route,
-            Self::Trunk(_) => Kind::Trunk,
-            Self::Number(_) => Kind::Number,
-            Self::User(_) => Kind::User,
-            Self::Ported(_) => Kind::Ported,
-            Self::Dno(_) => Kind::Dno,
-            Self::Screen(_) => Kind::Screen,
-            Self::Exchange { .. } => Kind::Exchange,
-            Self::Stream(_) => Kind::Stream,
-            Self::Group(_) => Kind::Group,
-            Self::Menu(_) => Kind::Menu,
-            Self::Webhook(_) => Kind::Webhook,
-            Self::Zone(_) => Kind::Zone,
-            Self::State(_) => Kind::State,
-            Self::Announcement(_) => Kind::Announcement,
-            Self::Band(_) => Kind::Band,
-            Self::Schedule(_) => Kind::Schedule,
-            Self::Lookup(_) => Kind::Lookup,
-        }
-    }
-
     /// Encodes a storage key that sorts by table, name, then digits. [`RowKey::of_bytes`] decodes it.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -350,7 +309,7 @@ impl RowKey {
     #[must_use]
     pub fn of_bytes(bytes: &[u8]) -> Option<Self> {
         let (&first, rest) = bytes.split_first()?;
-        let kind = KINDS.into_iter().find(|kind| tag(*kind) == first)?;
+        let kind = Kind::all().find(|kind| tag(*kind) == first)?;
         let name = || std::str::from_utf8(rest).ok().map(Name::from);
         let number = || E164::of_word(word(rest)?);
         Some(match kind {
@@ -393,59 +352,6 @@ impl RowKey {
                 Self::Route { plan, prefix, hours: (!hours.is_empty()).then(|| hours.into()), origin }
             }
         })
-    }
-}
-
-const KINDS: [Kind; Kind::WORDS.len()] = [
-    Kind::Account,
-    Kind::Deck,
-    Kind::Rate,
-    Kind::Plan,
-    Kind::Route,
-    Kind::Trunk,
-    Kind::Number,
-    Kind::User,
-    Kind::Ported,
-    Kind::Screen,
-    Kind::Dno,
-    Kind::Exchange,
-    Kind::Webhook,
-    Kind::Zone,
-    Kind::State,
-    Kind::Band,
-    Kind::Announcement,
-    Kind::Schedule,
-    Kind::Lookup,
-    Kind::Stream,
-    Kind::Group,
-    Kind::Menu,
-];
-
-/// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
-pub(crate) const fn tag(kind: Kind) -> u8 {
-    match kind {
-        Kind::Account => b'A',
-        Kind::Deck => b'D',
-        Kind::Rate => b'E',
-        Kind::Plan => b'P',
-        Kind::Route => b'R',
-        Kind::Trunk => b'T',
-        Kind::Number => b'N',
-        Kind::User => b'U',
-        Kind::Ported => b'O',
-        Kind::Dno => b'Q',
-        Kind::Screen => b'S',
-        Kind::Exchange => b'X',
-        Kind::Stream => b'V',
-        Kind::Group => b'G',
-        Kind::Menu => b'I',
-        Kind::Webhook => b'W',
-        Kind::Zone => b'Z',
-        Kind::State => b'J',
-        Kind::Band => b'B',
-        Kind::Announcement => b'M',
-        Kind::Schedule => b'C',
-        Kind::Lookup => b'K',
     }
 }
 

@@ -1,14 +1,18 @@
 //! The row types, one file per table.
 //!
-//! Field names are the configuration keys. TOML is handled in `document` and `export`, not here. Only plain serde
-//! features are used, so rows work with any format, self-describing or not.
+//! Each is declared together with its [columns](crate::column). Only plain serde features are used, so rows can be stored
+//! in any format, self-describing or not.
 
 mod account;
 mod announcement;
+mod cidr;
 mod deck;
+mod egress;
 mod exchange;
 mod fee;
 mod fraud;
+mod import_profile;
+mod ingress;
 mod interconnect;
 mod invoicing;
 mod location;
@@ -16,9 +20,11 @@ mod lookup;
 mod menu;
 mod number;
 mod numbering;
+mod password;
 mod plan;
 mod recording;
 mod rounding;
+mod rule;
 mod schedule;
 mod screen;
 mod stir;
@@ -28,15 +34,19 @@ mod user;
 mod webhook;
 mod zone;
 
+pub use crate::import_options::ImportProfile;
 pub(crate) use crate::word::words;
-pub use crate::word::{check_words, is_name};
+pub use crate::word::{Name, check_words, is_name};
 pub use account::{Account, Billing, Currency, WithoutLedger};
 pub(crate) use announcement::audio_text;
 pub use announcement::{Announcement, Announcements};
-pub use deck::{Deck, ImportProfile, Price, Rate};
+pub use cidr::Cidr;
+pub use deck::{Deck, Price, Rate};
+pub use egress::{Egress, Gateway, Registration, Transport};
 pub use exchange::Exchange;
 pub use fee::{Bundle, Coverage, Fee, FeeUnit};
 pub use fraud::{Detector, Fraud, FraudAction, FraudLimit, FraudPeriod};
+pub use ingress::{CallerPolicy, Ingress};
 pub use interconnect::{EarlyMedia, Hold, LateOffer, Login, Prack};
 pub use invoicing::Invoicing;
 pub use location::{CivicPart, Location};
@@ -51,18 +61,10 @@ pub use schedule::{RowAction, Schedule, ScheduledChange};
 pub use screen::{Emergency, Redress, Screen};
 pub use stir::{Attestation, Stir, Verification};
 pub use stream::Stream;
-pub(crate) use trunk::split_host_port;
-pub use trunk::{
-    CallerPolicy, Cidr, Dtmf, Egress, Gateway, Ingress, Media, Redirect, Referral, Registration, Srtp, Transport,
-    Trunk, WithoutLeader,
-};
+pub use trunk::{Dtmf, Media, Redirect, Referral, Srtp, Trunk, WithoutLeader};
 pub use user::User;
 pub(crate) use user::is_domain;
 pub use user::{is_domain_user, split_user};
 pub use webhook::{EventType, Webhook, WebhookSecret};
+pub(crate) use zone::State;
 pub use zone::{Band, Zone};
-
-use std::sync::Arc;
-
-/// The name of a row: a short string shared by many rows.
-pub type Name = Arc<str>;

@@ -7,6 +7,7 @@ mod chain;
 mod deck;
 mod dno;
 mod indexed;
+mod named;
 mod ported;
 
 pub use bodies::{Opening, PlanRows};
@@ -20,11 +21,9 @@ pub use ported::PortedRows;
 use crate::change::Change;
 use crate::digits::E164;
 use crate::error::Error;
-use crate::row::{Row, RowKey};
-use crate::rows::{
-    Account, Announcement, Band, Currency, Exchange, Group, Lookup, Menu, Name, Number, Ported, Price, Schedule,
-    Screen, Stream, Trunk, User, Webhook, Zone,
-};
+use crate::row::{Kind, Row, RowKey};
+use crate::rows::{Account, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User};
+use named::{Named, SmallTables};
 use primitives::clock::Wall;
 use prompts::Sound;
 use rust_decimal::Decimal;
@@ -48,18 +47,10 @@ pub struct Tables {
     dno: Arc<DnoRows>,
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
     exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
-    streams: Arc<BTreeMap<Name, Arc<Stream>>>,
-    groups: Arc<BTreeMap<Name, Arc<Group>>>,
-    menus: Arc<BTreeMap<Name, Arc<Menu>>>,
-    webhooks: Arc<BTreeMap<Name, Arc<Webhook>>>,
-    zones: Arc<BTreeMap<Name, Arc<Zone>>>,
-    states: Arc<BTreeMap<Name, Arc<Zone>>>,
-    bands: Arc<BTreeMap<Name, Arc<Band>>>,
-    announcements: Arc<BTreeMap<Name, Arc<Announcement>>>,
-    schedules: Arc<BTreeMap<Name, Arc<Schedule>>>,
-    lookups: Arc<BTreeMap<Name, Arc<Lookup>>>,
+    small: SmallTables,
 }
 
+#[allow(clippy::wildcard_enum_match_arm, reason = "all other tables are keyed by name")]
 impl Tables {
     /// The accounts by name.
     #[must_use]
@@ -115,70 +106,10 @@ impl Tables {
         &self.screens
     }
 
-    /// The streams by name.
-    #[must_use]
-    pub fn streams(&self) -> &BTreeMap<Name, Arc<Stream>> {
-        &self.streams
-    }
-
-    /// The ring groups by name.
-    #[must_use]
-    pub fn groups(&self) -> &BTreeMap<Name, Arc<Group>> {
-        &self.groups
-    }
-
-    /// The menus by name.
-    #[must_use]
-    pub fn menus(&self) -> &BTreeMap<Name, Arc<Menu>> {
-        &self.menus
-    }
-
-    /// The webhooks by name.
-    #[must_use]
-    pub fn webhooks(&self) -> &BTreeMap<Name, Arc<Webhook>> {
-        &self.webhooks
-    }
-
-    /// The zones by name.
-    #[must_use]
-    pub fn zones(&self) -> &BTreeMap<Name, Arc<Zone>> {
-        &self.zones
-    }
-
-    /// The states by name.
-    #[must_use]
-    pub fn states(&self) -> &BTreeMap<Name, Arc<Zone>> {
-        &self.states
-    }
-
-    /// The uploaded announcements by name.
-    #[must_use]
-    pub fn announcements(&self) -> &BTreeMap<Name, Arc<Announcement>> {
-        &self.announcements
-    }
-
     /// The audio of the uploaded or built-in announcement with this name.
     #[must_use]
     pub fn sound(&self, name: &str) -> Option<Sound> {
-        self.announcements.get(name).map(|row| row.audio.clone()).or_else(|| prompts::built_in(name))
-    }
-
-    /// The lookups by name.
-    #[must_use]
-    pub fn lookups(&self) -> &BTreeMap<Name, Arc<Lookup>> {
-        &self.lookups
-    }
-
-    /// The schedules by name.
-    #[must_use]
-    pub fn schedules(&self) -> &BTreeMap<Name, Arc<Schedule>> {
-        &self.schedules
-    }
-
-    /// The bands by name.
-    #[must_use]
-    pub fn bands(&self) -> &BTreeMap<Name, Arc<Band>> {
-        &self.bands
+        self.announcements().get(name).map(|row| row.audio.clone()).or_else(|| prompts::built_in(name))
     }
 
     /// The exchange rates, ordered by currency pair and effective date.
@@ -225,19 +156,10 @@ impl Tables {
             RowKey::Ported(number) => self.ported.get(*number).map(|lrn| Row::Ported(Ported { number: *number, lrn })),
             RowKey::Dno(number) => self.dno.contains(*number).then_some(Row::Dno(*number)),
             RowKey::Screen(name) => self.screens.get(name).cloned().map(Row::Screen),
-            RowKey::Stream(name) => self.streams.get(name).cloned().map(Row::Stream),
-            RowKey::Group(name) => self.groups.get(name).cloned().map(Row::Group),
-            RowKey::Menu(name) => self.menus.get(name).cloned().map(Row::Menu),
-            RowKey::Webhook(name) => self.webhooks.get(name).cloned().map(Row::Webhook),
-            RowKey::Zone(name) => self.zones.get(name).cloned().map(Row::Zone),
-            RowKey::State(name) => self.states.get(name).cloned().map(Row::State),
-            RowKey::Announcement(name) => self.announcements.get(name).cloned().map(Row::Announcement),
-            RowKey::Schedule(name) => self.schedules.get(name).cloned().map(Row::Schedule),
-            RowKey::Lookup(name) => self.lookups.get(name).cloned().map(Row::Lookup),
-            RowKey::Band(name) => self.bands.get(name).cloned().map(Row::Band),
             RowKey::Exchange { from, to, since } => {
                 self.exchanges.get(&(*from, *to, *since)).copied().map(Row::Exchange)
             }
+            _ => self.small.get(key),
         }
     }
 
@@ -256,16 +178,35 @@ impl Tables {
             .chain(self.dno.iter().map(Row::Dno))
             .chain(self.screens.values().cloned().map(Row::Screen))
             .chain(self.exchanges.values().copied().map(Row::Exchange))
-            .chain(self.webhooks.values().cloned().map(Row::Webhook))
-            .chain(self.zones.values().cloned().map(Row::Zone))
-            .chain(self.states.values().cloned().map(Row::State))
-            .chain(self.bands.values().cloned().map(Row::Band))
-            .chain(self.announcements.values().cloned().map(Row::Announcement))
-            .chain(self.schedules.values().cloned().map(Row::Schedule))
-            .chain(self.lookups.values().cloned().map(Row::Lookup))
-            .chain(self.streams.values().cloned().map(Row::Stream))
-            .chain(self.groups.values().cloned().map(Row::Group))
-            .chain(self.menus.values().cloned().map(Row::Menu))
+            .chain(self.small.rows())
+    }
+
+    /// The number of rows in a table.
+    #[must_use]
+    pub fn count(&self, kind: Kind) -> usize {
+        match kind {
+            Kind::Rate => self.decks.values().map(|deck| deck.len()).sum(),
+            Kind::Route => self.plans.values().flat_map(|plan| plan.routes().values()).map(|routes| routes.len()).sum(),
+            Kind::Number => self.numbers.len(),
+            Kind::Ported => self.ported.len(),
+            Kind::Dno => self.dno.len(),
+            Kind::Exchange => self.exchanges.len(),
+            _ => self.by_name(kind).map_or(0, |table| table.count()),
+        }
+    }
+
+    /// The table, if its rows are keyed by name.
+    pub(crate) fn by_name(&self, kind: Kind) -> Option<&dyn Named> {
+        let table: &dyn Named = match kind {
+            Kind::Account => self.accounts(),
+            Kind::Deck => self.decks(),
+            Kind::Plan => self.plans(),
+            Kind::Trunk => self.trunks(),
+            Kind::User => self.users(),
+            Kind::Screen => self.screens(),
+            _ => return self.small.by_name(kind),
+        };
+        Some(table)
     }
 
     /// A copy without the tables that may be large.
@@ -342,19 +283,10 @@ impl Tables {
             Row::Ported(row) => Arc::make_mut(&mut self.ported).put(row),
             Row::Dno(number) => Arc::make_mut(&mut self.dno).put(number),
             Row::Screen(row) => drop(Arc::make_mut(&mut self.screens).insert(row.name.clone(), row)),
-            Row::Stream(row) => drop(Arc::make_mut(&mut self.streams).insert(row.name.clone(), row)),
-            Row::Group(row) => drop(Arc::make_mut(&mut self.groups).insert(row.name.clone(), row)),
-            Row::Menu(row) => drop(Arc::make_mut(&mut self.menus).insert(row.name.clone(), row)),
-            Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
-            Row::Zone(row) => drop(Arc::make_mut(&mut self.zones).insert(row.name.clone(), row)),
-            Row::State(row) => drop(Arc::make_mut(&mut self.states).insert(row.name.clone(), row)),
-            Row::Announcement(row) => drop(Arc::make_mut(&mut self.announcements).insert(row.name.clone(), row)),
-            Row::Schedule(row) => drop(Arc::make_mut(&mut self.schedules).insert(row.name.clone(), row)),
-            Row::Lookup(row) => drop(Arc::make_mut(&mut self.lookups).insert(row.name.clone(), row)),
-            Row::Band(row) => drop(Arc::make_mut(&mut self.bands).insert(row.name.clone(), row)),
             Row::Exchange(row) => {
                 Arc::make_mut(&mut self.exchanges).insert((row.from, row.to, row.since), row);
             }
+            row => self.small.put(row),
         }
     }
 
@@ -412,19 +344,10 @@ impl Tables {
             RowKey::Ported(number) => Arc::make_mut(&mut self.ported).delete(*number),
             RowKey::Dno(number) => Arc::make_mut(&mut self.dno).delete(*number),
             RowKey::Screen(name) => drop(Arc::make_mut(&mut self.screens).remove(name)),
-            RowKey::Stream(name) => drop(Arc::make_mut(&mut self.streams).remove(name)),
-            RowKey::Group(name) => drop(Arc::make_mut(&mut self.groups).remove(name)),
-            RowKey::Menu(name) => drop(Arc::make_mut(&mut self.menus).remove(name)),
-            RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),
-            RowKey::Zone(name) => drop(Arc::make_mut(&mut self.zones).remove(name)),
-            RowKey::State(name) => drop(Arc::make_mut(&mut self.states).remove(name)),
-            RowKey::Announcement(name) => drop(Arc::make_mut(&mut self.announcements).remove(name)),
-            RowKey::Schedule(name) => drop(Arc::make_mut(&mut self.schedules).remove(name)),
-            RowKey::Lookup(name) => drop(Arc::make_mut(&mut self.lookups).remove(name)),
-            RowKey::Band(name) => drop(Arc::make_mut(&mut self.bands).remove(name)),
             RowKey::Exchange { from, to, since } => {
                 Arc::make_mut(&mut self.exchanges).remove(&(*from, *to, *since));
             }
+            _ => self.small.delete(key),
         }
     }
 }

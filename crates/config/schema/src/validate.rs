@@ -164,25 +164,8 @@ impl Rules<'_> {
     /// Checks that a referenced row exists.
     fn refer(&mut self, key: &RowKey, field: &'static str, kind: Kind, name: Option<&Name>) {
         let Some(name) = name else { return };
-        let tables = self.tables;
-        let there = match kind {
-            Kind::Account => tables.accounts().contains_key(name),
-            Kind::Deck | Kind::Rate => tables.decks().contains_key(name),
-            Kind::Plan | Kind::Route => tables.plans().contains_key(name),
-            Kind::Trunk => tables.trunks().contains_key(name),
-            Kind::User => tables.users().contains_key(name),
-            Kind::Screen => tables.screens().contains_key(name),
-            Kind::Stream => tables.streams().contains_key(name),
-            Kind::Group => tables.groups().contains_key(name),
-            Kind::Menu => tables.menus().contains_key(name),
-            Kind::Webhook => tables.webhooks().contains_key(name),
-            Kind::Zone => tables.zones().contains_key(name),
-            Kind::State => tables.states().contains_key(name),
-            Kind::Announcement => tables.announcements().contains_key(name) || prompts::BUILT_IN.contains(&&**name),
-            Kind::Band => tables.bands().contains_key(name),
-            Kind::Lookup => tables.lookups().contains_key(name),
-            Kind::Number | Kind::Ported | Kind::Dno | Kind::Exchange | Kind::Schedule => true,
-        };
+        let is_built_in = kind == Kind::Announcement && prompts::BUILT_IN.contains(&&**name);
+        let there = is_built_in || self.tables.by_name(kind).is_some_and(|table| table.has(name));
         // Finding a suggestion is slow, and a list may have a million wrong names.
         if !there && self.faults.len() < MAX_FAULTS {
             let hint = match self.like(kind, name) {
@@ -196,25 +179,7 @@ impl Rules<'_> {
 
     /// Suggests a similar existing name.
     fn like(&self, kind: Kind, name: &str) -> Option<&str> {
-        let tables = self.tables;
-        let names: Box<dyn Iterator<Item = &Name>> = match kind {
-            Kind::Account => Box::new(tables.accounts().keys()),
-            Kind::Deck | Kind::Rate => Box::new(tables.decks().keys()),
-            Kind::Plan | Kind::Route => Box::new(tables.plans().keys()),
-            Kind::Trunk => Box::new(tables.trunks().keys()),
-            Kind::User => Box::new(tables.users().keys()),
-            Kind::Screen => Box::new(tables.screens().keys()),
-            Kind::Stream => Box::new(tables.streams().keys()),
-            Kind::Group => Box::new(tables.groups().keys()),
-            Kind::Menu => Box::new(tables.menus().keys()),
-            Kind::Webhook => Box::new(tables.webhooks().keys()),
-            Kind::Zone => Box::new(tables.zones().keys()),
-            Kind::State => Box::new(tables.states().keys()),
-            Kind::Announcement => Box::new(tables.announcements().keys()),
-            Kind::Band => Box::new(tables.bands().keys()),
-            Kind::Lookup => Box::new(tables.lookups().keys()),
-            Kind::Number | Kind::Ported | Kind::Dno | Kind::Exchange | Kind::Schedule => Box::new(std::iter::empty()),
-        };
+        let names = self.tables.by_name(kind)?.names();
         let near: Vec<&str> =
             names.map(|known| &**known).filter(|known| known.len().abs_diff(name.len()) < 3).take(LIKE).collect();
         nearest(name, &near)

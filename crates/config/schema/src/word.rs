@@ -1,5 +1,42 @@
 //! Enums configured by keyword, and validation of names and free text.
 
+use primitives::secret::Algorithm;
+use std::sync::Arc;
+
+/// The name of a row: a short string shared by many rows.
+pub type Name = Arc<str>;
+
+/// An enum that is configured by keyword.
+pub(crate) trait Keyword: Copy {
+    const KEYWORDS: &'static [&'static str];
+
+    fn of_keyword(word: &str) -> Option<Self>;
+
+    fn keyword(self) -> &'static str;
+}
+
+/// Implements [`Keyword`] with an enum's own list, parser and formatter.
+macro_rules! keywords {
+    ($name:ty, $all:ident, $parse:ident, $show:ident) => {
+        impl $crate::word::Keyword for $name {
+            const KEYWORDS: &'static [&'static str] = Self::$all;
+
+            fn of_keyword(word: &str) -> Option<Self> {
+                Self::$parse(word)
+            }
+
+            fn keyword(self) -> &'static str {
+                self.$show()
+            }
+        }
+    };
+}
+pub(crate) use keywords;
+
+keywords!(Algorithm, TOKENS, of_token, token);
+keywords!(rules::Action, WORDS, of_word, as_str);
+keywords!(rules::Phase, WORDS, of_word, as_str);
+
 /// Declares an enum with a keyword per variant. The first variant is the default.
 macro_rules! words {
     ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $word:literal,)+ }) => {
@@ -30,6 +67,8 @@ macro_rules! words {
                 }
             }
         }
+
+        $crate::word::keywords!($name, WORDS, of_word, as_str);
 
         impl Default for $name {
             fn default() -> Self {

@@ -170,6 +170,12 @@ impl From<schema::revision::Error> for Problem {
     }
 }
 
+impl From<schema::column::WrongField> for Problem {
+    fn from(wrong: schema::column::WrongField) -> Self {
+        Self::new(422, wrong.what).field(wrong.field).hint(wrong.hint)
+    }
+}
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -9,8 +9,8 @@ use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone, table_title};
 use crate::{Cx, Halt, Menu, Page, Reply, history, icon, row_url, url};
 use api::{Problem, Scope};
-use control::columns::{Section, Type};
 use maud::{Markup, html};
+use schema::column::{Section, Type};
 use schema::resource::{Action, Audience, Edit, Refusal};
 use schema::{Kind, Row, RowKey, Tables};
 use serde_json::Value;
@@ -51,7 +51,7 @@ struct Table<'p> {
 
 impl<'p> Table<'p> {
     fn new(kind: Kind, parent: Option<&'p str>) -> Option<Self> {
-        (kind.parent().is_some() == parent.is_some()).then_some(Self { kind, parent, section: Section::of(kind)? })
+        (kind.parent().is_some() == parent.is_some()).then_some(Self { kind, parent, section: kind.section() })
     }
 
     fn requested(cx: &'p Cx, kind: Option<Kind>) -> Result<Self, Problem> {

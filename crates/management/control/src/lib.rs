@@ -5,7 +5,6 @@
 pub mod accounts;
 pub mod balances;
 pub mod cdr_search;
-pub mod columns;
 pub mod decks;
 pub mod degradation;
 pub mod entries;

@@ -1,29 +1,8 @@
 //! JSON Schemas of rows.
 
-use control::columns::{Column, Section, Type, plain};
+use schema::column::{Column, Section, Type, plain};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
-
-/// Maps the start of a key's type on the reference page to its JSON Schema format.
-const FORMATS: [(&str, &str); 9] = [
-    ("amount", "decimal"),
-    ("positive decimal", "decimal"),
-    ("phone number", "e164"),
-    ("time", "date-time"),
-    ("currency", "iso-4217"),
-    ("two letters", "iso-3166-alpha-2"),
-    ("IP addresses", "cidr"),
-    ("HTTP or HTTPS URL", "uri"),
-    ("host name", "hostname"),
-];
-
-/// Maps the start of a key's type on the reference page to its unit.
-const UNITS: [(&str, &str); 4] = [
-    ("seconds", "seconds"),
-    ("calls per second", "calls per second"),
-    ("amount per minute", "currency units per minute"),
-    ("amount", "currency units"),
-];
 
 /// The fields of a rate that are not columns. They replace names that would reveal a vendor.
 const CUSTOMER_RATE_FIELDS: [(&str, &str); 2] = [
@@ -75,12 +54,12 @@ pub(crate) fn schema(section: &Section, form: Form, generator: &mut SchemaGenera
 fn property(column: &Column, form: Form, generator: &mut SchemaGenerator) -> Value {
     let mut value = match column.kind() {
         Type::Text => text(column, form),
-        Type::Integer => integer(column.written),
+        Type::Integer => json!({ "type": "integer", "minimum": column.value.range.0, "maximum": column.value.range.1 }),
         Type::Boolean => json!({ "type": "boolean" }),
         // A merge patch replaces a list as a whole.
         Type::Object(inner) if column.is_list => {
             let item = schema(inner, if form == Form::Row { form } else { Form::New }, generator);
-            if inner.has_short_form() { json!({ "anyOf": [item, { "type": "string" }] }) } else { item.into() }
+            if inner.short_form().is_some() { json!({ "anyOf": [item, { "type": "string" }] }) } else { item.into() }
         }
         Type::Object(inner) => schema(inner, form, generator).into(),
     };
@@ -92,9 +71,9 @@ fn property(column: &Column, form: Form, generator: &mut SchemaGenerator) -> Val
     }
     // Generated clients send a schema's `default`, which would overwrite the stored value in a patch.
     let default = column.default.as_ref().map(|default| format!(". Default: `{default}`")).unwrap_or_default();
-    value["description"] = format!("{}. Type: {}{default}", plain(column.meaning), plain(column.written)).into();
-    if let Some((_, unit)) = UNITS.iter().find(|(start, _)| column.written.starts_with(start)) {
-        value["x-unit"] = (*unit).into();
+    value["description"] = format!("{}. Type: {}{default}", plain(column.meaning), plain(&column.label)).into();
+    if let Some(unit) = column.value.unit {
+        value["x-unit"] = unit.into();
     }
     if column.is_secret() {
         value["writeOnly"] = true.into();
@@ -106,20 +85,11 @@ fn text(column: &Column, form: Form) -> Value {
     let mut value = json!({ "type": "string" });
     if let Some(words) = column.keywords() {
         value["enum"] = words.into();
-    } else if let Some((_, format)) = FORMATS.iter().find(|(start, _)| column.written.starts_with(start)) {
+    } else if let Some(format) = column.value.format {
         // A request may give a date for a time.
-        if *format != "date-time" || form == Form::Row {
-            value["format"] = (*format).into();
+        if format != "date-time" || form == Form::Row {
+            value["format"] = format.into();
         }
     }
     value
-}
-
-/// Reads a range such as `1 to 300`, `up to 3600` or `90 to 86400, or 0`.
-fn integer(written: &str) -> Value {
-    let words: Vec<&str> = written.split([' ', ',']).collect();
-    let to = words.iter().position(|word| *word == "to");
-    let number = |at: Option<usize>| words.get(at?)?.parse::<u32>().ok();
-    let least = number(to.and_then(|at| at.checked_sub(1))).filter(|_| !written.ends_with("or 0"));
-    json!({ "type": "integer", "minimum": least.unwrap_or(0), "maximum": number(to.map(|at| at + 1)).unwrap_or(u32::MAX) })
 }

@@ -9,26 +9,22 @@ use crate::Error;
 use crate::keyring::{Keyring, Undecryptable};
 use memchr::memmem;
 use schema::{Kind, RowKey};
+use std::sync::LazyLock;
 
 /// The key in [`Family::Meta`] of the ID of the key that the whole store is encrypted with. The value is empty during a
 /// conversion, and absent if nothing is encrypted.
 const KEY_ID: &[u8] = b"encryption";
 /// The column families that hold secrets.
 const FAMILIES: [Family; 5] = [Family::Rows, Family::Changes, Family::Log, Family::Staged, Family::Cluster];
-/// The JSON tags of the rows for which [`has_secrets`] is true.
-const SECRET_TAGS: [&[u8]; 6] =
-    [b"\"Account\":", b"\"Trunk\":", b"\"User\":", b"\"Webhook\":", b"\"Lookup\":", b"\"Stream\":"];
-
-/// Whether the rows of a table may hold passwords, their hashes, signing keys or URLs with credentials.
-pub(crate) const fn has_secrets(kind: Kind) -> bool {
-    matches!(kind, Kind::Account | Kind::Trunk | Kind::User | Kind::Webhook | Kind::Lookup | Kind::Stream)
-}
+/// The JSON tags of the rows that may hold secrets. The variants of `Row` are named like those of `Kind`.
+static SECRET_TAGS: LazyLock<Vec<String>> =
+    LazyLock::new(|| Kind::all().filter(|kind| kind.has_secrets()).map(|kind| format!("\"{kind:?}\":")).collect());
 
 /// Whether a value must be encrypted. Rates and ported numbers are left as they are, so that they still compress.
 fn is_secret(family: Family, key: &[u8], value: &[u8]) -> bool {
     match family {
-        Family::Rows => RowKey::of_bytes(key).is_none_or(|key| has_secrets(key.kind())),
-        Family::Changes => SECRET_TAGS.iter().any(|tag| memmem::find(value, tag).is_some()),
+        Family::Rows => RowKey::of_bytes(key).is_none_or(|key| key.kind().has_secrets()),
+        Family::Changes => SECRET_TAGS.iter().any(|tag| memmem::find(value, tag.as_bytes()).is_some()),
         // These may be compressed, so they cannot be searched.
         Family::Log | Family::Staged => true,
         Family::Cluster => key.starts_with(LOGINS),

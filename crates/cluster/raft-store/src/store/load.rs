@@ -8,7 +8,7 @@ use crate::Error;
 use crate::Revision;
 use crate::content::Sum;
 use crate::history::RevisionInfo;
-use schema::{Row, RowKey, Tables};
+use schema::{Kind, Row, RowKey, Tables};
 use std::collections::VecDeque;
 
 /// The loaded contents of a store.
@@ -46,33 +46,7 @@ pub(crate) fn load(engine: &Engine) -> Result<Loaded, Error> {
 
 /// How many rows the tables have.
 pub(crate) fn count(tables: &Tables) -> u64 {
-    let rates: usize = tables.decks().values().map(|deck| 1 + deck.len()).sum();
-    let routes: usize = tables
-        .plans()
-        .values()
-        .map(|plan| 1 + plan.routes().values().map(|openings| openings.len()).sum::<usize>())
-        .sum();
-    let rest = [
-        tables.accounts().len(),
-        tables.trunks().len(),
-        tables.numbers().len(),
-        tables.users().len(),
-        tables.ported().len(),
-        tables.dno().len(),
-        tables.screens().len(),
-        tables.webhooks().len(),
-        tables.streams().len(),
-        tables.groups().len(),
-        tables.menus().len(),
-        tables.zones().len(),
-        tables.states().len(),
-        tables.bands().len(),
-        tables.announcements().len(),
-        tables.schedules().len(),
-        tables.lookups().len(),
-        tables.exchanges().count(),
-    ];
-    (rates + routes + rest.into_iter().sum::<usize>()) as u64
+    Kind::all().map(|kind| tables.count(kind) as u64).sum()
 }
 
 /// Reads all rows from disk. Returns the tables, the number of rows read, and the tables' digest, which is computed

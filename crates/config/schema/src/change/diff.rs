@@ -66,19 +66,8 @@ impl Tables {
         self.dno().differences(after.dno(), |number, is_added| {
             take(if is_added { RowDiff::Added(Row::Dno(number)) } else { RowDiff::Gone(RowKey::Dno(number), 0) });
         });
-        walk(self.screens(), after.screens(), |was, new| step(take, was, new, Row::Screen, RowKey::Screen));
-        walk(self.webhooks(), after.webhooks(), |was, new| step(take, was, new, Row::Webhook, RowKey::Webhook));
-        walk(self.zones(), after.zones(), |was, new| step(take, was, new, Row::Zone, RowKey::Zone));
-        walk(self.states(), after.states(), |was, new| step(take, was, new, Row::State, RowKey::State));
-        walk(self.announcements(), after.announcements(), |was, new| {
-            step(take, was, new, Row::Announcement, RowKey::Announcement)
-        });
-        walk(self.schedules(), after.schedules(), |was, new| step(take, was, new, Row::Schedule, RowKey::Schedule));
-        walk(self.lookups(), after.lookups(), |was, new| step(take, was, new, Row::Lookup, RowKey::Lookup));
-        walk(self.streams(), after.streams(), |was, new| step(take, was, new, Row::Stream, RowKey::Stream));
-        walk(self.groups(), after.groups(), |was, new| step(take, was, new, Row::Group, RowKey::Group));
-        walk(self.menus(), after.menus(), |was, new| step(take, was, new, Row::Menu, RowKey::Menu));
-        walk(self.bands(), after.bands(), |was, new| step(take, was, new, Row::Band, RowKey::Band));
+        diff_named(self.screens(), after.screens(), take, Row::Screen, RowKey::Screen);
+        self.diff_small_tables(after, take);
         walk(self.exchange_rows(), after.exchange_rows(), |was, new| {
             take(match new {
                 Ok((_, row)) => put(was.is_some(), Row::Exchange(*row)),
@@ -102,6 +91,17 @@ fn step<K: Clone, V>(
         Ok((_, value)) => put(was.is_some(), row(value.clone())),
         Err(gone) => RowDiff::Gone(key(gone.clone()), 0),
     });
+}
+
+/// Reports the differences in a small table whose rows have names.
+pub(crate) fn diff_named<V: PartialEq>(
+    before: &BTreeMap<Name, Arc<V>>,
+    after: &BTreeMap<Name, Arc<V>>,
+    take: Take<'_>,
+    row: fn(Arc<V>) -> Row,
+    key: fn(Name) -> RowKey,
+) {
+    walk(before, after, |was, new| step(take, was, new, row, key));
 }
 
 fn diff_table<K: Ord + Clone, V: PartialEq>(

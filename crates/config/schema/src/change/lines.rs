@@ -1,7 +1,8 @@
 //! Formats a change as human-readable lines, with secrets masked.
 
 use super::Change;
-use crate::export::{Entry, Section, sections};
+use crate::column::output::Entry;
+use crate::export::{Section, sections};
 use crate::row::{Row, RowKey};
 use crate::tables::Tables;
 
@@ -33,26 +34,14 @@ impl Change {
         lines
     }
 
+    #[allow(clippy::wildcard_enum_match_arm, reason = "only plans and decks contain other rows")]
     fn each_line(&self, before: &Tables) -> impl Iterator<Item = String> {
         let deleted = self.delete.iter().map(move |key| match key {
             RowKey::Plan(name) => {
                 with_count(key, before.plans().get(name).map_or(0, |plan| plan.iter().count()), "route")
             }
             RowKey::Deck(name) => with_count(key, before.decks().get(name).map_or(0, |deck| deck.len()), "rate"),
-            RowKey::Rate { .. } | RowKey::Route { .. } | RowKey::Account(_) | RowKey::Trunk(_) => format!("- {key}"),
-            RowKey::Number(_)
-            | RowKey::User(_)
-            | RowKey::Ported(_)
-            | RowKey::Dno(_)
-            | RowKey::Lookup(_)
-            | RowKey::Stream(_)
-            | RowKey::Group(_)
-            | RowKey::Menu(_)
-            | RowKey::Screen(_) => {
-                format!("- {key}")
-            }
-            RowKey::Exchange { .. } | RowKey::Webhook(_) | RowKey::Schedule(_) => format!("- {key}"),
-            RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) | RowKey::Announcement(_) => format!("- {key}"),
+            _ => format!("- {key}"),
         });
         let put = self.put.iter().map(move |row| put_line(before, row));
         deleted.chain(put)

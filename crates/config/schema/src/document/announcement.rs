@@ -1,48 +1,11 @@
-//! Reads announcements, and embeds their audio files in a document before it is uploaded.
+//! Embeds the audio files of announcements in a document before it is uploaded.
 
-use super::fields::Fields;
-use super::value::{Problem, Read, Value, name, text, words};
-use crate::row::Row;
-use crate::rows::{Announcement, Announcements, audio_text};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use crate::rows::audio_text;
 use prompts::Sound;
 use toml::de::DeTable;
 
 /// The largest document in which `file` keys are looked for, in bytes. Parsing takes many times that in memory.
 const MAX_EMBEDDING: usize = 16 << 20;
-
-pub(super) fn announcement(fields: &mut Fields<'_, '_>) -> Option<Row> {
-    let (name, file, audio) = (fields.need("name", name), fields.get("file", words), fields.get("audio", audio));
-    if fields.has("file") == fields.has("audio") {
-        fields.wrong("name", "an announcement needs either `file` or `audio`", "write `file = \"NAME.wav\"`");
-    }
-    let audio = audio.or_else(|| file.map(|_| Sound::default()))?;
-    Some(Row::Announcement(Announcement { name: name?, audio }.into()))
-}
-
-fn audio(value: &Value<'_>) -> Read<Sound> {
-    let problem = |what: String, hint: &str| Problem { span: value.span(), what, hint: hint.into() };
-    let file = BASE64_STANDARD
-        .decode(text(value)?)
-        .map_err(|_| problem("the audio is not Base64".into(), "write the output of `base64 -w0 NAME.wav`"))?;
-    Sound::from_wav(&file).map_err(|error| problem(format!("the audio cannot be used: {error}"), error.hint()))
-}
-
-/// Reads an account's `announcements` table; `None` if it sets nothing.
-pub(super) fn announcements(fields: &mut Fields<'_, '_>) -> Option<Box<Announcements>> {
-    let mut inner = fields.table("announcements")?;
-    let row = Announcements {
-        no_credit: inner.get("no_credit", name),
-        unknown_number: inner.get("unknown_number", name),
-        not_allowed: inner.get("not_allowed", name),
-        low_balance: inner.get("low_balance", name),
-        ringback: inner.get("ringback", name),
-        hold: inner.get("hold", name),
-    };
-    fields.absorb(inner);
-    (row != Announcements::default()).then(|| row.into())
-}
 
 /// Replaces each announcement's `file` in a TOML document with an `audio` key on the same line. `read` returns the
 /// contents of a file, or why it cannot be read. A document that cannot be parsed is returned unchanged.

@@ -1,8 +1,8 @@
 //! Classifies the TOML headers at which a large file is split: those that start a row, and those that continue one.
 
 use super::DOCUMENT_KEYS;
-use super::suggestions::nearest;
 use super::syntax_hints::of_line;
+use crate::spelling::nearest;
 
 /// An error message and its suggested fix.
 pub(super) type Fault = (String, String);
@@ -34,7 +34,7 @@ impl Heading {
         let name = list.or_else(|| heading.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')));
         let Some(name) = name.filter(|name| !name.contains(['[', ']'])) else { return Err(of_line(written)) };
         let (table, within) = name.split_once('.').unwrap_or((name, ""));
-        let known = DOCUMENT_KEYS.into_iter().find(|known| *known == bare(table));
+        let known = DOCUMENT_KEYS.iter().copied().find(|known| *known == bare(table));
         let own = match known {
             Some("deck") => "rate",
             Some("plan") => "route",
@@ -70,7 +70,7 @@ pub(super) fn bare(part: &str) -> &str {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kinds(u64);
 
-const _: () = assert!(DOCUMENT_KEYS.len() <= u64::BITS as usize, "each table needs a bit");
+const _: () = assert!(crate::Kind::WORDS.len() <= u64::BITS as usize, "each table needs a bit");
 
 impl Kinds {
     pub(super) const NONE: Self = Self(0);
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn every_table_has_its_own_bit() {
         let mut kinds = Kinds::NONE;
-        for name in DOCUMENT_KEYS {
+        for name in DOCUMENT_KEYS.iter() {
             assert!(!kinds.has(name), "{name}");
             kinds.add(name);
             assert!(kinds.has(name), "{name}");

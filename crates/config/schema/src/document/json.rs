@@ -4,8 +4,8 @@
 
 use super::source::{Found, Source};
 use super::{Above, Document};
+use crate::column::output::quote;
 use crate::error::Error;
-use crate::export::quote;
 use crate::row::{Kind, Row};
 use crate::rows::Name;
 use serde_json::Value;

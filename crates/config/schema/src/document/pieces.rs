@@ -216,7 +216,7 @@ impl Scan {
         let Some(key) = head.split_once('=').map(|(key, _)| key.trim()).filter(|key| is_key(key)) else {
             return Err(of_line_alone(line));
         };
-        let table = DOCUMENT_KEYS.into_iter().find(|name| self.is_top && *name == bare(key));
+        let table = DOCUMENT_KEYS.iter().copied().find(|name| self.is_top && *name == bare(key));
         if self.is_top && table.is_none() {
             return Err((
                 format!("there is no table `{}`", shown(key)),

@@ -2,6 +2,7 @@
 
 use super::suggestions::instead;
 use super::syntax_hints::{SyntaxHint, slips};
+use crate::column::fields::Reporter;
 use crate::error::{Error, SourceLine};
 use std::cell::RefCell;
 use std::ops::Range;
@@ -83,26 +84,8 @@ impl Source {
         Self { file: file.clone(), lines, above: line - 1, found: RefCell::default(), missing: RefCell::default() }
     }
 
-    /// The number of the line that contains a byte offset.
-    pub(super) fn line(&self, offset: usize) -> u32 {
-        let line = u32::try_from(self.lines.partition_point(|begin| *begin <= offset)).unwrap_or(u32::MAX);
-        line.saturating_add(self.above)
-    }
-
     pub(super) fn place(&self, offset: usize) -> SourceLine {
         SourceLine { file: self.file.clone(), line: self.line(offset) }
-    }
-
-    pub(super) fn report(&self, span: Range<usize>, what: String, hint: String) {
-        self.found.borrow_mut().push(Error::Written { place: self.place(span.start), what, hint });
-    }
-
-    /// Notes that the next error is about `key`, which the table at `offset` lacks.
-    pub(super) fn misses(&self, offset: usize, key: &str) {
-        let found = self.found.borrow();
-        if !found.is_full() && !key.is_empty() {
-            self.missing.borrow_mut().push((found.errors.len(), self.line(offset), key.to_owned()));
-        }
     }
 
     pub(super) fn take_missing(&self) -> Vec<(usize, u32, String)> {
@@ -114,14 +97,31 @@ impl Source {
         slips(text, errors).into_iter().for_each(|SyntaxHint { at, what, hint }| self.report(at..at, what, hint));
     }
 
-    /// Reports a key that `owner` does not have.
-    pub(super) fn unknown(&self, key: &Spanned<DeString<'_>>, owner: &str, known: &[&str]) {
-        let name: &str = key.get_ref();
-        self.report(key.span(), format!("{owner} has no key `{name}`"), instead(owner, name, known));
-    }
-
     /// Appends this chunk's errors to those of the file.
     pub(super) fn append_to(self, all: &mut Found) {
         all.add(self.found.into_inner());
+    }
+}
+
+impl Reporter for Source {
+    fn line(&self, offset: usize) -> u32 {
+        let line = u32::try_from(self.lines.partition_point(|begin| *begin <= offset)).unwrap_or(u32::MAX);
+        line.saturating_add(self.above)
+    }
+
+    fn report(&self, span: Range<usize>, what: String, hint: String) {
+        self.found.borrow_mut().push(Error::Written { place: self.place(span.start), what, hint });
+    }
+
+    fn misses(&self, offset: usize, key: &str) {
+        let found = self.found.borrow();
+        if !found.is_full() && !key.is_empty() {
+            self.missing.borrow_mut().push((found.errors.len(), self.line(offset), key.to_owned()));
+        }
+    }
+
+    fn unknown(&self, key: &Spanned<DeString<'_>>, owner: &str, known: &[&str]) {
+        let name: &str = key.get_ref();
+        self.report(key.span(), format!("{owner} has no key `{name}`"), instead(owner, name, known));
     }
 }

@@ -1,5 +1,7 @@
 //! Suggestions for unknown keys: a similar spelling, or the equivalent of another switch's term.
 
+use crate::spelling::nearest;
+
 /// Tandem's configuration keys, each with the names that other software uses for the same setting.
 const ALIKE: [(&str, &[&str]); 22] = [
     ("udp", &["listen", "bind", "address", "host", "ip", "port"]),
@@ -64,31 +66,6 @@ pub(super) fn instead(owner: &str, key: &str, known: &[&str]) -> String {
         (None, Some(near)) => format!("did you mean `{near}`?"),
         (None, None) => format!("it has {}", known.join(", ")),
     }
-}
-
-/// The known word within an edit distance of two, ignoring case.
-#[must_use]
-pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
-    if word.len() > 64 {
-        return None;
-    }
-    let low = word.to_lowercase();
-    let near = known.iter().map(|known| (distance(&low, &known.to_lowercase()), *known)).min()?;
-    (near.0 <= 2 && near.0 < word.len()).then_some(near.1)
-}
-
-/// The Levenshtein distance between two words.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (at, x) in a.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], at + 1);
-        for (column, y) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(x != y);
-            diagonal = row[column + 1];
-            row[column + 1] = replaced.min(diagonal + 1).min(row[column] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! A document's rows with their source locations. There may be millions, so data that they share is interned.
 
+use crate::column::fields::Marks;
 use crate::error::{Error, SourceLine};
 use crate::row::{Row, RowKey};
 use crate::rows::{Destination, Name};
 use rustc_hash::FxHashSet;
-use std::borrow::Cow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,9 +13,6 @@ const NAMES: usize = 1_000;
 
 /// The most duplicate rows reported.
 const TWICE: usize = 100;
-
-/// The TOML keys of one row, each with its line number.
-pub(super) type Marks = Vec<(Cow<'static, str>, u32)>;
 
 /// A row and its source location.
 #[derive(Clone, Debug)]

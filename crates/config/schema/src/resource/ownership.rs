@@ -1,24 +1,15 @@
 //! What belongs to an account, and what its customer may see and change.
 
 use super::{Code, Refusal};
+use crate::column::CustomerAccess;
 use crate::digits::E164;
-use crate::row::{Kind, Row, RowKey};
+use crate::row::{Kind, Row, RowKey, all_columns};
 use crate::rows::{Cidr, Destination, Name, Trunk};
 use crate::tables::{Tables, Term};
 use crate::validate::MAX_FAULTS;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-/// The fields that a customer may change in its own rows.
-const CUSTOMER_FIELDS: [(Kind, &[&str]); 3] = [
-    (Kind::Number, &["to", "on_failure", "on_busy", "on_no_answer", "on_unreachable", "ring_seconds"]),
-    (Kind::User, &["password"]),
-    (Kind::Trunk, &["ingress.from", "ingress.password"]),
-];
-
-/// The fields that reveal the provider's routing, costs, systems or fraud thresholds.
-const PROVIDER_FIELDS: &[&str] =
-    &["base", "rules", "fraud", "import", "plan", "buy_deck", "vendor_credit_limit", "warn_url", "external_id"];
+use std::sync::LazyLock;
 
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
 const WIDEST_BLOCK: (u8, u8) = (24, 48);
@@ -81,7 +72,11 @@ impl Audience {
     /// Whether this field is hidden from this party, in every table.
     #[must_use]
     pub fn hides(&self, field: &str) -> bool {
-        self.is_customer() && PROVIDER_FIELDS.contains(&field)
+        static HIDDEN: LazyLock<Vec<&str>> = LazyLock::new(|| {
+            let hidden = all_columns().iter().filter(|column| column.customer == CustomerAccess::Hidden);
+            hidden.map(|column| column.key).collect()
+        });
+        self.is_customer() && HIDDEN.contains(&field)
     }
 
     pub(super) const fn is_customer(&self) -> bool {
@@ -90,8 +85,9 @@ impl Audience {
 
     /// Checks that this party may change these fields, given as dotted paths.
     pub(super) fn may_change(&self, kind: Kind, fields: &[String]) -> Result<(), Vec<Refusal>> {
-        let allowed = CUSTOMER_FIELDS.iter().find(|(of, _)| *of == kind).map_or(&[][..], |(_, fields)| fields);
-        match fields.iter().find(|field| self.is_customer() && !allowed.contains(&field.as_str())) {
+        let is_allowed =
+            |path: &str| kind.section().column(path).is_some_and(|column| column.customer == CustomerAccess::Change);
+        match fields.iter().find(|field| self.is_customer() && !is_allowed(field)) {
             Some(field) => Err(vec![forbidden(format!("a customer may not change `{field}`")).field(field)]),
             None => Ok(()),
         }

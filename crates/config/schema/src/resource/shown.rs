@@ -1,7 +1,8 @@
 //! The JSON form of a row, converted from its TOML export.
 
 use super::Audience;
-use crate::export::{Entry, sections};
+use crate::column::output::Entry;
+use crate::export::sections;
 use crate::row::{Row, RowKey};
 use crate::tables::Tables;
 use primitives::secret::Algorithm;

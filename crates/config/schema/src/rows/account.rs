@@ -1,7 +1,14 @@
 //! `[[account]]`: a customer, a vendor or both, to which calls are charged.
 
-use super::{Bundle, Destination, Fee, Name, Numbering, words};
+use super::number::DESTINATION;
+use super::user::realm;
+use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Name, Numbering, is_domain, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{AMOUNT, COUNT, CPS, FLAG, NAME, SIGNED_AMOUNT, Syntax, TEXT, URL, keyword, name_of};
+use crate::column::table::{distinct_tables, nested, table};
+use crate::column::value::{Read, Value, parsed, problem, text};
 use crate::digits::serde_by_text;
+use crate::hours::is_zone;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -67,83 +74,108 @@ impl fmt::Debug for Currency {
 
 serde_by_text!(Currency, "a currency of three letters");
 
-/// A customer, a vendor or both.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Account {
-    /// The name, unique among accounts.
-    pub name: Name,
-    /// The provider's own identifier for this row.
-    #[serde(default)]
-    pub external_id: Option<Name>,
-    /// The lowercase SIP domain of its users named `NAME@DOMAIN`.
-    #[serde(default)]
-    pub domain: Option<Name>,
-    /// The digest realm of `domain`; `None` is the domain itself.
-    #[serde(default)]
-    pub realm: Option<Name>,
-    /// The currency of the balance and limits.
-    pub currency: Currency,
-    /// Whether the account is prepaid or postpaid.
-    pub billing: Billing,
-    /// The opening balance of a prepaid account.
-    pub balance: Option<Decimal>,
-    /// Maximum spend per day.
-    pub daily_spend_limit: Option<Decimal>,
-    /// The rate deck used to bill calls from the account's trunks.
-    pub sell_deck: Option<Name>,
-    /// The monthly fees.
-    #[serde(default)]
-    pub fees: Vec<Fee>,
-    /// The bundles of minutes. A call uses the first one that covers its destination.
-    #[serde(default)]
-    pub bundles: Vec<Bundle>,
-    /// The rate deck by which the account pays for calls to its DIDs.
-    #[serde(default)]
-    pub inbound_deck: Option<Name>,
-    /// How much we may owe the account as a vendor before routes skip its trunks; `None` is unlimited.
-    #[serde(default)]
-    pub vendor_credit_limit: Option<Decimal>,
-    /// The routing plan for the account's SIP users and for calls forwarded by its DIDs.
-    pub plan: Option<Name>,
-    /// Cluster-wide limit on concurrent calls across all its trunks and SIP users; 0 is unlimited.
-    #[serde(default)]
-    pub channels: u32,
-    /// CPS limit across all its trunks and SIP users; 0 is unlimited.
-    #[serde(default)]
-    pub cps: u32,
-    /// Default number format for the account's trunks and SIP users.
-    #[serde(default)]
-    pub numbering: Option<Box<Numbering>>,
-    /// Fraud limits and actions; `None` only alerts.
-    #[serde(default)]
-    pub fraud: Option<Box<super::Fraud>>,
-    /// The details and terms for invoices.
-    #[serde(default)]
-    pub invoice: Option<Box<super::Invoicing>>,
-    /// How far a postpaid balance may go below zero; `None` is unlimited.
-    #[serde(default)]
-    pub credit_limit: Option<Decimal>,
-    /// The IANA time zone for day and month boundaries; `None` is UTC.
-    #[serde(default)]
-    pub timezone: Option<Name>,
-    /// The operator is notified when the balance falls below this.
-    #[serde(default)]
-    pub warn_below: Option<Decimal>,
-    /// The URL to which the low-balance notification (see `warn_below`) is POSTed.
-    #[serde(default)]
-    pub warn_url: Option<Name>,
-    /// How a node that cannot reach the ledger treats the account's calls.
-    #[serde(default)]
-    pub without_ledger: WithoutLedger,
-    /// The announcements that the account's parties hear or play.
-    #[serde(default)]
-    pub announcements: Option<Box<super::Announcements>>,
-    /// Whether all calls from and to the account are rejected, except emergency calls.
-    #[serde(default)]
-    pub suspended: bool,
-    /// Where calls to all the account's DIDs go, in place of their own destinations.
-    #[serde(default)]
-    pub divert: Option<Destination>,
+table! {
+    /// An account represents a customer, a vendor, or a company that is both.
+    #[section(heading = "`[[account]]`", order = &[
+        "name", "external_id", "currency", "billing", "suspended", "divert", "domain", "realm", "balance",
+        "credit_limit", "daily_spend_limit", "sell_deck", "inbound_deck", "vendor_credit_limit", "plan", "channels",
+        "cps",
+    ])]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    pub struct Account {
+        /// Unique account name.
+        name: Name = NAME.required(),
+        /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
+        /// filter by it.
+        #[serde(default)]
+        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        /// The account's own [SIP domain](#sip-domains), such as `"acme.sip.example"`. Unique across accounts.
+        #[serde(default)]
+        domain: Option<Name> = Syntax::text("host name", domain).format("hostname").optional().since(9),
+        /// Digest realm of `domain`. Defaults to the domain itself.
+        #[serde(default)]
+        realm: Option<Name> = TEXT.read_by(realm).optional(),
+        /// Currency of the balance and spending limits. Changing it does not convert them; `tandem apply` warns about
+        /// an existing balance.
+        currency: Currency = CURRENCY.required(),
+        /// Billing mode. Calls of a prepaid account end when its [balance](../operate/accounts.md#credit-control) runs
+        /// out.
+        billing: Billing = keyword().or(Billing::Postpaid).always_exported(),
+        /// Opening balance of a prepaid account. It is posted once; applying the same or a different value later has no
+        /// effect. Use [payments](../operate/accounts.md#payments) to change the balance.
+        balance: Option<Decimal> = SIGNED_AMOUNT.optional(),
+        /// Maximum spend per calendar day in the account's `timezone`.
+        daily_spend_limit: Option<Decimal> = AMOUNT.optional(),
+        /// The rate deck used to bill this account's calls; see [Rating](#rating).
+        sell_deck: Option<Name> = name_of("deck").optional(),
+        /// Monthly fees, at most 32.
+        #[serde(default)]
+        fees: Vec<Fee> = distinct_tables("fees", Fee::check_name)
+            .key("fee")
+            .at_most(32, "merge some of them")
+            .unset("none")
+            .since(10),
+        /// Included minutes per month, at most 32 bundles.
+        #[serde(default)]
+        bundles: Vec<Bundle> = distinct_tables("bundles", Bundle::check_name)
+            .key("bundle")
+            .at_most(32, "merge some of them")
+            .unset("none")
+            .since(10),
+        /// The rate deck by which the account pays for [calls to its DIDs](#inbound-and-toll-free-calls).
+        #[serde(default)]
+        inbound_deck: Option<Name> = name_of("deck").optional().since(10),
+        /// How much you may owe the account as a [vendor](../operate/accounts.md#vendor-balances) before routes skip
+        /// its trunks. Set `"0"` for a prepaid carrier.
+        #[serde(default)]
+        vendor_credit_limit: Option<Decimal> = AMOUNT.optional().since(10).provider_only(),
+        /// Routing plan for the account's SIP users and for calls forwarded by its DIDs.
+        plan: Option<Name> = name_of("plan").optional().provider_only(),
+        /// Maximum concurrent calls across all the account's trunks and users, cluster-wide. 0 means unlimited.
+        /// `tandem trunks` shows the usage as `account:NAME`.
+        #[serde(default)]
+        channels: u32 = COUNT.or(0).since(4),
+        /// Maximum calls per second (CPS) across all the account's trunks and users. 0 means unlimited.
+        #[serde(default)]
+        cps: u32 = CPS.or(0).since(4),
+        /// Default dial plan and number formats for the account's trunks and users.
+        #[serde(default)]
+        numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
+        /// Fraud limits, and the actions that an incident takes. Without it, incidents only alert.
+        #[serde(default)]
+        fraud: Option<Box<Fraud>> = nested().if_any_set().since(10).provider_only(),
+        /// Legal details, tax and terms for invoices.
+        #[serde(default)]
+        invoice: Option<Box<Invoicing>> = nested().optional().since(10),
+        /// How far a postpaid balance may go below zero before the account's calls are ended.
+        #[serde(default)]
+        credit_limit: Option<Decimal> = AMOUNT.optional().since(5),
+        /// Time zone that defines the account's days and months, such as `"Europe/Berlin"`. UTC if unset.
+        #[serde(default)]
+        timezone: Option<Name> = Syntax::text("IANA name", timezone).optional().since(5),
+        /// Low-balance threshold. When the balance minus the cost so far of active calls falls below it, Tandem sends
+        /// the [event](../operate/events.md) `balance.low` and calls `warn_url`, if set.
+        #[serde(default)]
+        warn_below: Option<Decimal> = SIGNED_AMOUNT.optional().since(6),
+        /// URL of the [low-balance webhook](../operate/accounts.md#low-balance-webhook).
+        #[serde(default)]
+        warn_url: Option<Name> = URL.optional().provider_only(),
+        /// What a node does when it has lost quorum and used up its share of the account's credit. `refuse` rejects new
+        /// calls and ends active ones; `allow` lets them continue and charges them later.
+        #[serde(default)]
+        without_ledger: WithoutLedger = keyword().or(WithoutLedger::Refuse).since(6),
+        /// What Tandem plays to the account's parties, such as music on hold.
+        #[serde(default)]
+        announcements: Option<Box<Announcements>> = nested().if_any_set().since(10),
+        /// [Rejects all calls](../operate/interventions.md#suspend-an-account) from and to the account, except
+        /// emergency calls.
+        #[serde(default)]
+        suspended: bool = FLAG.or(false).since(11),
+        /// [Sends calls to all the account's DIDs](../operate/interventions.md#divert-a-customer) to this destination.
+        #[serde(default)]
+        divert: Option<Destination> = DESTINATION.called("destination, like `to` of a DID").optional().since(11),
+    }
 }
 
 impl Account {
@@ -158,4 +190,52 @@ impl Account {
     pub fn is_limited(&self) -> bool {
         self.billing == Billing::Prepaid || self.credit_limit.is_some() || self.daily_spend_limit.is_some()
     }
+}
+
+fn check(row: &Account, fields: &Fields<'_, '_>) {
+    if row.balance.is_some() && row.billing != Billing::Prepaid {
+        fields.wrong(
+            "balance",
+            "`balance` is for prepaid accounts",
+            "write `billing = \"prepaid\"`, or remove `balance`",
+        );
+    }
+    if row.credit_limit.is_some() && row.billing != Billing::Postpaid {
+        fields.wrong(
+            "credit_limit",
+            "`credit_limit` is for postpaid accounts",
+            "write `billing = \"postpaid\"`, or remove `credit_limit`",
+        );
+    }
+    if row.warn_url.is_some() && !fields.has("warn_below") {
+        fields.wrong("warn_url", "`warn_url` needs a threshold", "write `warn_below = \"20.00\"` too");
+    }
+    if fields.has("realm") && !fields.has("domain") {
+        fields.wrong("realm", "`realm` needs a SIP domain", "write `domain` too");
+    }
+}
+
+pub(super) const CURRENCY: Syntax<Currency> = Syntax::text("currency", currency).format("iso-4217");
+
+/// A three-letter currency code, in any case.
+fn currency(value: &Value<'_>) -> Read<Currency> {
+    text(value)?.to_ascii_uppercase().parse().or_else(|_| parsed(value))
+}
+
+fn domain(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?.to_ascii_lowercase();
+    if is_domain(&text) {
+        return Ok(text.into());
+    }
+    let hint = "write a host name without a port, for example \"acme.sip.example\"";
+    problem(value, format!("{text:?} is not a valid SIP domain"), hint)
+}
+
+fn timezone(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?;
+    if is_zone(text) {
+        return Ok(text.into());
+    }
+    let hint = "write one of the IANA names, for example \"Europe/Berlin\"";
+    problem(value, format!("{text:?} is not a known time zone"), hint)
 }

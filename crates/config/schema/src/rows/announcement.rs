@@ -1,19 +1,28 @@
 //! `[[announcement]]`: recorded audio. `[account.announcements]`: when an account's parties hear it.
 
 use super::Name;
+use crate::column::fields::Fields;
+use crate::column::syntax::{NAME, Syntax, TEXT};
+use crate::column::table::{flattened, table};
+use crate::column::value::{Problem, Read, Value, text};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use prompts::Sound;
+use rustc_hash::FxBuildHasher;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use std::hash::BuildHasher as _;
 
-/// Audio that can be played to a party.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Announcement {
-    /// The name, unique among announcements. It replaces a built-in announcement of the same name.
-    pub name: Name,
-    /// The audio, stored as a WAV file in Base64. It is empty only in a document whose `file` was not uploaded.
-    #[serde(serialize_with = "write_audio", deserialize_with = "read_audio")]
-    pub audio: Sound,
+table! {
+    /// Audio for an [announcement](../partners/media-services.md#announcements). It needs either `file` or `audio`.
+    #[section(heading = "`[[announcement]]`", since = 10)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Announcement {
+        /// Unique name. It replaces a built-in announcement of the same name.
+        name: Name = NAME.required(),
+        /// The audio, stored as a WAV file in Base64. It is empty only in a document whose `file` was not uploaded.
+        #[serde(serialize_with = "write_audio", deserialize_with = "read_audio")]
+        audio: Sound = flattened().convert(AudioKeys::stored, AudioKeys::of),
+    }
 }
 
 impl Announcement {
@@ -39,22 +48,26 @@ fn read_audio<'de, D: Deserializer<'de>>(from: D) -> Result<Sound, D::Error> {
     }
 }
 
-/// The announcements that an account uses, by occasion.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Announcements {
-    /// Played before its call is rejected for lack of credit.
-    pub no_credit: Option<Name>,
-    /// Played before its call is rejected because the number is unknown or invalid.
-    pub unknown_number: Option<Name>,
-    /// Played before its call is rejected because the destination is blocked.
-    pub not_allowed: Option<Name>,
-    /// Played to its party shortly before a call runs out of credit.
-    pub low_balance: Option<Name>,
-    /// Repeated to its caller while the callee rings without early media.
-    pub ringback: Option<Name>,
-    /// Repeated to a party that it puts on hold.
-    pub hold: Option<Name>,
+table! {
+    /// Each key names an [announcement](#announcement), or a
+    /// [built-in one](../partners/media-services.md#announcements).
+    #[section(heading = "`[account.announcements]`")]
+    #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Announcements {
+        /// Played before the account's call is rejected for lack of credit.
+        no_credit: Option<Name> = NAME.optional(),
+        /// Played before its call is rejected with 404, 410, 484 or 604.
+        unknown_number: Option<Name> = NAME.optional(),
+        /// Played before its call is rejected because a number is blocked or has no sell rate.
+        not_allowed: Option<Name> = NAME.optional(),
+        /// Played once to its party, in the last minutes of its credit.
+        low_balance: Option<Name> = NAME.optional(),
+        /// Repeated to its caller while the callee rings without early media.
+        ringback: Option<Name> = NAME.optional(),
+        /// Repeated to a party that its trunks or users put on hold.
+        hold: Option<Name> = NAME.optional(),
+    }
 }
 
 impl Announcements {
@@ -70,4 +83,41 @@ impl Announcements {
         ];
         all.into_iter().filter_map(|(key, name)| Some((key, name.as_ref()?)))
     }
+}
+
+table! {
+    /// An announcement's audio as written.
+    #[derive(Clone, PartialEq)]
+    struct AudioKeys {
+        /// Path of a WAV file, relative to the tables file. `tandem apply` uploads its contents.
+        file: Option<Name> = TEXT.optional(),
+        /// The WAV file in Base64. Exports use this form.
+        audio: Option<Sound> = Syntax::new("text", audio, audio_text).masked_by(summary).optional(),
+    }
+}
+
+impl AudioKeys {
+    fn stored(self, fields: &Fields<'_, '_>) -> Option<Sound> {
+        if fields.has("file") == fields.has("audio") {
+            fields.wrong("name", "an announcement needs either `file` or `audio`", "write `file = \"NAME.wav\"`");
+        }
+        self.audio.or_else(|| self.file.map(|_| Sound::default()))
+    }
+
+    fn of(stored: &Sound) -> Self {
+        Self { file: None, audio: Some(stored.clone()) }
+    }
+}
+
+fn audio(value: &Value<'_>) -> Read<Sound> {
+    let problem = |what: String, hint: &str| Problem { span: value.span(), what, hint: hint.into() };
+    let file = BASE64_STANDARD
+        .decode(text(value)?)
+        .map_err(|_| problem("the audio is not Base64".into(), "write the output of `base64 -w0 NAME.wav`"))?;
+    Sound::from_wav(&file).map_err(|error| problem(format!("the audio cannot be used: {error}"), error.hint()))
+}
+
+/// What diffs show instead of the audio.
+fn summary(audio: &Sound) -> String {
+    format!("({audio:?}, digest {:08x})", FxBuildHasher.hash_one(audio.to_wav()) as u32)
 }

@@ -1,80 +1,93 @@
 //! `[[deck]]` and `[[deck.rate]]`: call rates by destination.
 
+use super::account::CURRENCY;
 use super::{Currency, Name, Rounding};
 use crate::breakout::Breakout;
+use crate::column::field::Field;
+use crate::column::fields::Fields;
+use crate::column::syntax::{AMOUNT, FLAG, NAME, PER_MINUTE, PREFIX, SECONDS, Syntax, TEXT, TIME, keyword, name_of};
+use crate::column::table::{flattened, implied, table, tables};
+use crate::column::value::{one_prefix, whole, words};
 use crate::digits::Prefix;
-use crate::qualifier::Qualifier;
+use crate::import_options::ImportProfile;
+use crate::qualifier::{Conditions, Jurisdiction, Qualifier};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-/// A rate deck's header.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Deck {
-    /// The name, unique among decks.
-    pub name: Name,
-    /// The provider's own identifier for this row.
-    #[serde(default)]
-    pub external_id: Option<Name>,
-    /// The currency of all its rates.
-    pub currency: Currency,
-    /// The deck whose rates apply unless this deck has an exception.
-    #[serde(default)]
-    pub base: Option<Name>,
-    /// How durations and amounts are rounded.
-    #[serde(default)]
-    pub rounding: Rounding,
-    /// How to read the deck's rate sheets, newest first. In a document, `None` keeps the stored profiles.
-    #[serde(default)]
-    pub import: Option<Vec<ImportProfile>>,
+table! {
+    /// A rate deck: a list of per-minute rates by prefix. Large decks are usually
+    /// [imported from a rate sheet](../partners/records-and-rates.md#rate-sheets).
+    #[section(heading = "`[[deck]]`", child = rates())]
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    pub struct Deck {
+        /// Unique deck name.
+        name: Name = NAME.required(),
+        /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
+        /// filter by it.
+        #[serde(default)]
+        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        /// Currency of all rates in the deck.
+        currency: Currency = CURRENCY.required(),
+        /// Makes this deck a list of [exceptions](#base-decks) over another deck in the same currency. Customers do not
+        /// see it.
+        #[serde(default)]
+        base: Option<Name> = name_of("deck").optional().since(10).provider_only(),
+        /// How durations and amounts are rounded.
+        #[serde(default)]
+        rounding: Rounding = flattened(),
+        /// How to read the deck's rate sheets; up to 8. `tandem import rates` writes them. A document without this key
+        /// keeps the stored profiles, and `import = []` deletes them. Customers do not see it.
+        #[serde(default)]
+        import: Option<Vec<ImportProfile>> = tables("import profiles")
+            .at_most(ImportProfile::MAX_PER_DECK, "remove those of layouts that are no longer used")
+            .optional()
+            .unset("kept")
+            .since(10)
+            .provider_only(),
+    }
 }
 
-/// The import options for files of one layout.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ImportProfile {
-    /// The headers of the layout. If empty, the profile applies to every file that no other profile fits.
-    pub headers: Vec<String>,
-    /// Each option's name and value, in the order of `Profile::STORED`.
-    pub options: Vec<(String, String)>,
-}
-
-impl ImportProfile {
-    /// The most profiles of one deck.
-    pub const MAX_PER_DECK: usize = 8;
-}
-
-/// The rate for one prefix during one period. Its key is deck, prefix, `from` and qualifier.
-#[derive(Clone, PartialEq, Debug, Deserialize)]
-pub struct Rate {
-    /// The deck that the rate belongs to.
-    pub deck: Name,
-    /// The destination prefix.
-    pub prefix: Prefix,
-    /// The conditions under which the rate applies.
-    #[serde(default)]
-    pub qualifier: Qualifier,
-    /// Price per minute.
-    pub rate: Decimal,
-    /// Price per minute of the initial increment, if it differs from `rate`.
-    #[serde(default)]
-    pub first_rate: Option<Decimal>,
-    /// Charged once per call.
-    pub connect_fee: Decimal,
-    /// Initial billing increment: the minimum billed seconds.
-    pub initial: u32,
-    /// Subsequent billing increment in seconds; at least 1.
-    pub next: u32,
-    /// Start of validity (inclusive); `None` is unbounded.
-    pub from: Option<Wall>,
-    /// End of validity (exclusive); `None` is unbounded.
-    pub to: Option<Wall>,
-    /// The destination is blocked for selling and buying, even if a shorter prefix has a rate.
-    #[serde(default)]
-    pub closed: bool,
-    /// The destination's name in the rate deck.
-    #[serde(default)]
-    pub destination: Breakout,
+table! {
+    /// A rate is identified by its prefix, its effective date (`from`) and its [qualifiers](#rate-qualifiers):
+    /// `origin`, `jurisdiction`, `band` and `surcharge`.
+    #[section(heading = "`[[deck.rate]]`")]
+    #[check(check_rate)]
+    #[derive(Clone, PartialEq, Debug, Deserialize)]
+    pub struct Rate {
+        /// The deck that the rate belongs to.
+        deck: Name = implied(),
+        /// Destination prefix.
+        prefix: Prefix = PREFIX.read_by(|value| one_prefix(value, "deck.rate")).required(),
+        /// The conditions under which the rate applies.
+        #[serde(default)]
+        qualifier: Qualifier = flattened().convert(QualifierKeys::stored, QualifierKeys::of),
+        /// Per-minute rate. Optional if the prefix is `closed`.
+        rate: Decimal = PER_MINUTE.or(Decimal::ZERO).always_exported().unset("required"),
+        /// Per-minute rate of the initial increment, if it differs from `rate`.
+        #[serde(default)]
+        first_rate: Option<Decimal> = PER_MINUTE.optional().since(10),
+        /// Connection fee, charged once per call.
+        connect_fee: Decimal = AMOUNT.or(Decimal::ZERO).always_exported(),
+        /// Initial billing increment (minimum billed duration).
+        initial: u32 = SECONDS.read_by(|value| whole(value, 0..=86_400)).or(1).always_exported(),
+        /// Subsequent billing increment: billed = initial + ceil((duration − initial) / next) × next.
+        next: u32 = SECONDS.read_by(|value| whole(value, 1..=86_400)).or(1).always_exported(),
+        /// Time at which the rate takes effect.
+        from: Option<Wall> = TIME.optional(),
+        /// Time at which the rate expires (exclusive).
+        to: Option<Wall> = TIME.optional(),
+        /// Blocks the destination. The longest prefix wins, so calls do not fall back to the rate of a shorter prefix.
+        #[serde(default)]
+        closed: bool = FLAG.or(false).since(5),
+        /// Destination name, such as `"Ghana mobile"`.
+        #[serde(default)]
+        destination: Breakout = Syntax::text("text", |value| Ok(Breakout::named(&words(value)?)))
+            .or(Breakout::default())
+            .unset("none")
+            .since(5),
+    }
 }
 
 /// Omits an unset `qualifier` and `first_rate` in JSON, because millions of stored rates have neither.
@@ -202,5 +215,57 @@ impl Price {
             closed,
             destination,
         }
+    }
+}
+
+fn rates() -> Field<Vec<Rate>> {
+    tables("rates").named("rate", "The deck's rates, written as `[[deck.rate]]`")
+}
+
+fn check_rate(row: &Rate, fields: &Fields<'_, '_>) {
+    if !row.closed && !fields.has("rate") {
+        fields.lacks("rate");
+    }
+    if row.from.zip(row.to).is_some_and(|(from, to)| to <= from) {
+        fields.wrong("to", "`to` is not after `from`", "write a later time");
+    }
+}
+
+table! {
+    /// A [`Qualifier`] as written.
+    #[derive(Clone, PartialEq)]
+    struct QualifierKeys {
+        /// Restricts the rate to callers in this zone, or to those whose caller ID is missing or invalid.
+        origin: Option<Name> = name_of("zone").optional().label(r#"name of a zone, or `"invalid"`"#).since(10),
+        /// Restricts the rate to North American calls of this jurisdiction.
+        jurisdiction: Option<Jurisdiction> = keyword().optional().since(10),
+        /// Restricts the rate to calls that start in this time band.
+        band: Option<Name> = name_of("band").optional().since(10),
+        /// Adds `rate` and `connect_fee` to the destination's rate, including its `first_rate`, instead of replacing
+        /// it. The increments of that rate apply.
+        surcharge: bool = FLAG.or(false).since(10),
+    }
+}
+
+impl QualifierKeys {
+    fn stored(self, fields: &Fields<'_, '_>) -> Option<Qualifier> {
+        let Self { origin, jurisdiction, band, surcharge } = self;
+        // A rate with an invalid qualifier must not be mistaken for a duplicate of the unqualified rate.
+        let read = [("origin", origin.is_some()), ("jurisdiction", jurisdiction.is_some()), ("band", band.is_some())];
+        if read.into_iter().any(|(key, is_read)| !is_read && fields.has(key)) {
+            return None;
+        }
+        for key in ["closed", "first_rate"].into_iter().filter(|key| surcharge && fields.is_set(key)) {
+            fields.wrong(key, &format!("a surcharge cannot have `{key}`"), "write it in a rate without `surcharge`");
+        }
+        let conditions = Conditions { origin: origin.as_deref(), jurisdiction, band: band.as_deref(), surcharge };
+        Qualifier::new(conditions)
+            .inspect_err(|error| fields.wrong("origin", &error.to_string(), "merge some zones"))
+            .ok()
+    }
+
+    fn of(stored: &Qualifier) -> Self {
+        let Conditions { origin, jurisdiction, band, surcharge } = stored.conditions();
+        Self { origin: origin.map(Name::from), jurisdiction, band: band.map(Name::from), surcharge }
     }
 }

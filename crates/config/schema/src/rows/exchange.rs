@@ -1,19 +1,37 @@
 //! `[[exchange]]`: currency exchange rates.
 
 use super::Currency;
+use super::account::CURRENCY;
+use crate::column::fields::Fields;
+use crate::column::syntax::{DECIMAL, TIME};
+use crate::column::table::table;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-/// An exchange rate with its effective date. Its key is every field except `rate`.
-#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Exchange {
-    /// The base currency.
-    pub from: Currency,
-    /// The quote currency: one unit of `from` is worth `rate` units of it.
-    pub to: Currency,
-    /// The exchange rate; greater than zero.
-    pub rate: Decimal,
-    /// The effective date; `None` is unbounded. The rate applies until the next one for the same pair.
-    pub since: Option<Wall>,
+table! {
+    /// A currency exchange rate. If no rate is defined for a currency pair, Tandem uses the inverse of the opposite
+    /// rate, or else a cross rate through a third currency. Derived rates are rounded to ten decimal places.
+    #[section(heading = "`[[exchange]]`", since = 5)]
+    #[check(check)]
+    #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+    pub struct Exchange {
+        /// Source currency.
+        from: Currency = CURRENCY.required(),
+        /// Target currency.
+        to: Currency = CURRENCY.required(),
+        /// Value of one unit of `from` in `to`, such as `"0.9213"`.
+        rate: Decimal = DECIMAL.called("positive decimal in quotes").required(),
+        /// Time at which the rate takes effect. It applies until the next rate for the same pair starts.
+        since: Option<Wall> = TIME.optional(),
+    }
+}
+
+fn check(row: &Exchange, fields: &Fields<'_, '_>) {
+    if row.rate.is_zero() {
+        fields.wrong("rate", "an exchange `rate` cannot be zero", "write what one unit of `from` is worth");
+    }
+    if row.from == row.to {
+        fields.wrong("to", "`from` and `to` are the same currency", "write two different currencies");
+    }
 }

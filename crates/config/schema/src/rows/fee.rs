@@ -1,9 +1,20 @@
 //! `[[account.fee]]` and `[[account.bundle]]`: an account's monthly fees and included minutes.
 
 use super::{Name, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{AMOUNT, COUNT, NAME, PREFIXES, keyword};
+use crate::column::table::{flattened, table};
+use crate::column::value::{Read, Value, price, problem, whole};
 use crate::digits::Prefix;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
+
+/// The most prefixes in one list. Each is compared with every CDR or DID of the account.
+const MAX_PREFIXES: usize = 1_000;
+/// The decimal places of the ledger.
+const PLACES: u32 = 6;
+/// The highest monthly price, which keeps the ledger's sums far from overflow.
+const MAX_AMOUNT: u32 = 1_000_000_000;
 
 words! {
     /// What a monthly fee is charged for.
@@ -17,13 +28,16 @@ words! {
     }
 }
 
-/// A set of phone numbers, given by prefixes with exceptions.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Coverage {
-    /// The prefixes that are included; all numbers if empty.
-    pub prefixes: Vec<Prefix>,
-    /// The prefixes that are excluded.
-    pub except: Vec<Prefix>,
+table! {
+    /// A set of phone numbers, given by prefixes with exceptions.
+    #[check(check_coverage)]
+    #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    pub struct Coverage {
+        /// With `per = "number"`, only DIDs with these prefixes count. An empty list counts all. At most 1,000.
+        prefixes: Vec<Prefix> = PREFIXES.set().at_most(MAX_PREFIXES, "use shorter prefixes with exceptions"),
+        /// DIDs that do not count. The longest matching prefix of `prefixes` and `except` decides. At most 1,000.
+        except: Vec<Prefix> = PREFIXES.set().at_most(MAX_PREFIXES, "use shorter prefixes with exceptions"),
+    }
 }
 
 impl Coverage {
@@ -36,28 +50,96 @@ impl Coverage {
     }
 }
 
-/// A monthly fee.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Fee {
-    /// The name in the ledger, unique among the account's fees.
-    pub name: Name,
-    /// What is counted.
-    pub per: FeeUnit,
-    /// The price per unit and month, in the account's currency.
-    pub amount: Decimal,
-    /// The DIDs that count, for a fee per number.
-    pub numbers: Coverage,
+table! {
+    /// A monthly fee, [charged in advance and pro rata](../operate/fees.md#monthly-fees). Each fee is counted on its
+    /// own, so a DID that two fees cover is charged by both.
+    #[section(heading = "`[[account.fee]]`")]
+    #[check(check_fee)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Fee {
+        /// The fee's name in the ledger. Unique within the account.
+        name: Name = NAME.required(),
+        /// The unit. `number` counts the DIDs whose `account` is this one. `channel` counts the account's `channels`
+        /// or, if that is 0, the sum of its trunks' `channels`.
+        per: FeeUnit = keyword().or(FeeUnit::Account).always_exported(),
+        /// Price per unit and month in the account's currency, with at most six decimals.
+        amount: Decimal = AMOUNT.read_by(amount).required(),
+        /// The DIDs that count, for a fee per number.
+        numbers: Coverage = flattened(),
+    }
 }
 
-/// Minutes per month to some destinations, which the account is not charged for.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Bundle {
-    /// The name in the ledger, unique among the account's bundles.
-    pub name: Name,
-    /// The included minutes per calendar month.
-    pub minutes: u32,
-    /// The called numbers that the bundle covers.
-    pub destinations: Coverage,
+table! {
+    /// Outbound minutes that are [credited back](../operate/fees.md#bundles-of-minutes) each calendar month. A call
+    /// belongs to the first bundle that covers its destination, even if that bundle is used up. To charge for a bundle,
+    /// add a fee.
+    #[section(heading = "`[[account.bundle]]`")]
+    #[check(check_bundle)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Bundle {
+        /// The bundle's name in the ledger. Unique within the account.
+        name: Name = NAME.required(),
+        /// Included minutes per month, counted in billed seconds.
+        minutes: u32 = COUNT.read_by(|value| whole(value, 1..=u32::MAX)).required(),
+        /// The called numbers that the bundle covers.
+        destinations: Coverage = flattened()
+            .describe_as_required("prefixes")
+            .describe("prefixes", r#"The destinations that the bundle covers. `[""]` covers all. At most 1,000"#)
+            .describe(
+                "except",
+                "Destinations that it does not cover. The longest matching prefix of `prefixes` and `except` decides. \
+                 At most 1,000",
+            ),
+    }
+}
+
+impl Fee {
+    pub(super) fn check_name(&self, earlier: &[Self], fields: &Fields<'_, '_>) {
+        if earlier.iter().any(|other| other.name == self.name) {
+            let what = format!("the account has another fee named `{}`", self.name);
+            fields.wrong("name", &what, "give each its own name");
+        }
+    }
+}
+
+impl Bundle {
+    pub(super) fn check_name(&self, earlier: &[Self], fields: &Fields<'_, '_>) {
+        if earlier.iter().any(|other| other.name == self.name) {
+            let what = format!("the account has another bundle named `{}`", self.name);
+            fields.wrong("name", &what, "give each its own name");
+        }
+    }
+}
+
+fn check_coverage(Coverage { prefixes, except }: &Coverage, fields: &Fields<'_, '_>) {
+    if let Some(both) = except.iter().find(|prefix| prefixes.contains(prefix)) {
+        fields.wrong("except", &format!("\"{both}\" is in both `prefixes` and `except`"), "remove one of them");
+    }
+}
+
+fn check_fee(row: &Fee, fields: &Fields<'_, '_>) {
+    if row.per != FeeUnit::Number && row.numbers != Coverage::default() {
+        let key = if row.numbers.prefixes.is_empty() { "except" } else { "prefixes" };
+        let hint = format!("write `per = \"number\"`, or remove `{key}`");
+        fields.wrong(key, &format!("`{key}` is for fees per number"), &hint);
+    }
+}
+
+fn check_bundle(_: &Bundle, fields: &Fields<'_, '_>) {
+    // Without this, a forgotten key would give away calls to premium-rate and satellite numbers.
+    if !fields.has("prefixes") || fields.is_empty_list("prefixes") {
+        let hint = "write the destinations, for example `prefixes = [\"441\", \"442\"]`, or `[\"\"]` for all";
+        fields.wrong("prefixes", "a bundle needs `prefixes`", hint);
+    }
+}
+
+fn amount(value: &Value<'_>) -> Read<Decimal> {
+    let amount = price(value)?;
+    if amount.normalize().scale() <= PLACES && amount <= Decimal::from(MAX_AMOUNT) {
+        return Ok(amount);
+    }
+    let hint = format!("write at most {PLACES} decimals, and at most {MAX_AMOUNT}");
+    problem(value, format!("{amount} is too precise or too large for a fee"), hint)
 }
 
 #[cfg(test)]

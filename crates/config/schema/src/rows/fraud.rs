@@ -1,8 +1,13 @@
 //! `[account.fraud]`: an account's fraud limits, and what happens when a limit or a detector triggers.
 
 use super::{Name, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{AMOUNT, COUNT, NAME, keyword, one_of};
+use crate::column::table::{defaults, table, tables};
+use crate::column::value::whole;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
+use std::sync::LazyLock;
 
 words! {
     /// What fraud control does about an incident.
@@ -44,17 +49,22 @@ words! {
     }
 }
 
-/// An account's fraud control settings.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Fraud {
-    /// The actions for each new incident, besides the alert.
-    pub actions: Vec<FraudAction>,
-    /// The factor for all thresholds of the detectors.
-    pub tolerance: u32,
-    /// The detectors that are switched off.
-    pub ignore: Vec<Detector>,
-    /// The limits per destination group.
-    pub limits: Vec<FraudLimit>,
+table! {
+    /// The account's settings for [fraud control](../operate/fraud.md).
+    #[section(heading = "`[account.fraud]`")]
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    pub struct Fraud {
+        /// What an incident does besides alerting. An account created through the REST API without this key gets
+        /// `block` and `hangup`.
+        actions: Vec<FraudAction> = keyword().set(),
+        /// Factor for all thresholds of the detectors, for accounts with many high-risk calls.
+        tolerance: u32 = COUNT.read_by(|value| whole(value, 1..=100_000)).or(1),
+        /// [Detectors](../operate/fraud.md#detectors) that are switched off.
+        ignore: Vec<Detector> =
+            one_of(&["new_account", "new_destination", "unusual_hours", "sequential", "short_calls"]).set(),
+        /// Up to 32 limits per destination group.
+        limits: Vec<FraudLimit> = tables("tables").at_most(Fraud::MOST_LIMITS, "use fewer groups").unset("none"),
+    }
 }
 
 impl Fraud {
@@ -64,25 +74,31 @@ impl Fraud {
 
 impl Default for Fraud {
     fn default() -> Self {
-        Self { actions: Vec::new(), tolerance: 1, ignore: Vec::new(), limits: Vec::new() }
+        static DEFAULT: LazyLock<Fraud> = LazyLock::new(|| defaults(""));
+        DEFAULT.clone()
     }
 }
 
-/// Cluster-wide limits on an account's calls to one destination group. 0 is unlimited.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct FraudLimit {
-    /// A built-in destination group, or a zone.
-    pub group: Name,
-    /// The window of `calls`, `minutes` and `spend`.
-    pub per: FraudPeriod,
-    /// Concurrent answered calls.
-    pub channels: u32,
-    /// Calls placed, answered or not.
-    pub calls: u32,
-    /// Minutes of talk time.
-    pub minutes: u32,
-    /// Spend in the account's currency; `None` is unlimited.
-    pub spend: Option<Decimal>,
+table! {
+    /// Exceeding a limit opens an incident. Limits are counted across the cluster. 0 means unlimited, except that
+    /// `spend = "0"` allows no spend.
+    #[section(heading = "`[[account.fraud.limits]]`")]
+    #[check(check_limit)]
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    pub struct FraudLimit {
+        /// The [destination group](../operate/fraud.md#limits): `all`, `international`, `premium` or a zone.
+        group: Name = NAME.required(),
+        /// The sliding window of `calls`, `minutes` and `spend`.
+        per: FraudPeriod = keyword().or(FraudPeriod::Hour).always_exported(),
+        /// Maximum concurrent answered calls.
+        channels: u32 = COUNT.or(0),
+        /// Maximum calls, answered or not.
+        calls: u32 = COUNT.or(0),
+        /// Maximum minutes of talk time, including active calls.
+        minutes: u32 = COUNT.or(0),
+        /// Maximum spend in the account's currency, including active calls.
+        spend: Option<Decimal> = AMOUNT.optional(),
+    }
 }
 
 impl FraudLimit {
@@ -94,4 +110,10 @@ impl FraudLimit {
     pub const PREMIUM: &'static str = "premium";
     /// The groups that need no zone.
     pub const BUILT_IN: &'static [&'static str] = &[Self::ALL, Self::INTERNATIONAL, Self::PREMIUM];
+}
+
+fn check_limit(row: &FraudLimit, fields: &Fields<'_, '_>) {
+    if row.channels == 0 && row.calls == 0 && row.minutes == 0 && !fields.has("spend") {
+        fields.wrong("group", "the limit limits nothing", "set `channels`, `calls`, `minutes` or `spend`");
+    }
 }

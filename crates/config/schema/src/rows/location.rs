@@ -1,11 +1,21 @@
 //! `location` of DIDs and SIP users: the civic address (RFC 5139) that is sent with emergency calls.
 
 use super::{Name, words};
+use crate::column::field::Field;
+use crate::column::fields::Fields;
+use crate::column::syntax::{COUNTRY, PHONE_NUMBER, TEXT};
+use crate::column::table::{table, tagged};
 use crate::country::Country;
 use crate::digits::E164;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+
+/// The postal abbreviations of the states and territories of the US.
+const STATES: &str = "AK AL AR AS AZ CA CO CT DC DE FL GA GU HI IA ID IL IN KS KY LA MA MD ME MI MN MO MP MS MT NC ND \
+                      NE NH NJ NM NV NY OH OK OR PA PR RI SC SD TN TX UT VA VI VT WA WI WV WY";
+/// The postal abbreviations of the provinces and territories of Canada.
+const PROVINCES: &str = "AB BC MB NB NL NS NT NU ON PE QC SK YT";
 
 words! {
     /// A part of a civic address. The order is that of the XML schema (RFC 5139 §4).
@@ -61,15 +71,20 @@ impl CivicPart {
     }
 }
 
-/// Where a caller is, and how the emergency service can call back.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Location {
-    /// The country.
-    pub country: Country,
-    /// The other parts of the address.
-    pub parts: BTreeMap<CivicPart, Name>,
-    /// The caller ID of emergency calls; `None` keeps the usual one.
-    pub callback: Option<E164>,
+table! {
+    /// The civic address that is sent with [emergency calls](../partners/emergency.md), written as `[number.location]`
+    /// or `[user.location]`.
+    #[section(heading = "Location")]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Location {
+        /// ISO 3166 country code.
+        country: Country = COUNTRY.required(),
+        /// The other parts of the address.
+        parts: BTreeMap<CivicPart, Name> = civic_parts(),
+        /// The caller ID of emergency calls. If unset, the usual caller ID is sent.
+        callback: Option<E164> = PHONE_NUMBER.optional(),
+    }
 }
 
 /// Formats the address as one line: `Acme, 1 Main St, floor 2, Denver CO 80202, US`.
@@ -91,5 +106,63 @@ impl fmt::Display for Location {
             }
         }
         f.write_str(self.country.as_str())
+    }
+}
+
+fn civic_parts() -> Field<BTreeMap<CivicPart, Name>> {
+    let optional = |part: CivicPart, meaning| (part, TEXT.field().named(part.as_str(), meaning));
+    let required = |part: CivicPart, meaning| (part, TEXT.required().named(part.as_str(), meaning));
+    let parts = tagged(vec![
+        optional(
+            CivicPart::State,
+            "State, province or region. In the US and Canada it is required, as its two-letter code",
+        ),
+        optional(CivicPart::County, "County or district"),
+        required(CivicPart::City, "City or town"),
+        optional(CivicPart::PreDirection, r#"Direction before the street's name, such as `"N"`"#),
+        required(CivicPart::Street, "The street's name. A post office box is rejected"),
+        optional(CivicPart::StreetType, r#"Such as `"Avenue"`, if the carrier wants it apart from the name"#),
+        optional(CivicPart::PostDirection, r#"Direction after the street's name, such as `"NW"`"#),
+        required(CivicPart::HouseNumber, "House number"),
+        optional(CivicPart::Floor, "Floor"),
+        optional(CivicPart::Name, "Name of the resident or business"),
+        optional(
+            CivicPart::PostalCode,
+            "Postal code. In the US, Canada, France, Germany, Italy and Spain it is required, and its format is \
+             checked",
+        ),
+        optional(CivicPart::Unit, "Apartment or suite"),
+        optional(CivicPart::Room, "Room"),
+    ]);
+    parts.convert(|parts, _| Some(BTreeMap::from_iter(parts)), |parts| Vec::from_iter(parts.clone()))
+}
+
+fn check(row: &Location, fields: &Fields<'_, '_>) {
+    let text = |part| row.parts.get(&part).map_or("", |text| &**text);
+    let country = row.country.as_str();
+    // In a pattern, `9` stands for a digit and `A` for a capital letter.
+    let (states, patterns): (&str, &[&str]) = match country {
+        "US" => (STATES, &["99999", "99999-9999"]),
+        "CA" => (PROVINCES, &["A9A 9A9"]),
+        "DE" | "ES" | "FR" | "IT" => ("", &["99999"]),
+        _ => ("", &[]),
+    };
+    if !states.is_empty() && !states.split_whitespace().any(|state| state == text(CivicPart::State)) {
+        let what = format!("an address in {country} needs the two-letter code of its state or province");
+        fields.wrong("state", &what, &format!("write one of {states}"));
+    }
+    let shape = |sign: char| match sign {
+        '0'..='9' => '9',
+        'A'..='Z' => 'A',
+        other => other,
+    };
+    let code: String = text(CivicPart::PostalCode).chars().map(shape).collect();
+    if !patterns.is_empty() && !patterns.contains(&code.as_str()) {
+        let what = format!("an address in {country} needs a valid `postal_code`");
+        fields.wrong("postal_code", &what, &format!("write it in the form {}", patterns.join(" or ")));
+    }
+    let letters: String = text(CivicPart::Street).to_lowercase().chars().filter(char::is_ascii_alphabetic).collect();
+    if ["pobox", "postofficebox"].iter().any(|name| letters.starts_with(name)) {
+        fields.wrong("street", "help cannot be sent to a post office box", "write the street where the phone is");
     }
 }

@@ -1,6 +1,11 @@
 //! `[[lookup]]`: an external server that is queried about a call before it is routed.
 
-use super::{Gateway, Name, Transport, split_host_port, words};
+use super::{Gateway, Name, Transport, words};
+use crate::column::field::Field;
+use crate::column::fields::Fields;
+use crate::column::syntax::{NAME, PASSWORD, PREFIXES, TEXT, keyword, number, seconds};
+use crate::column::table::{table, tagged};
+use crate::column::value::{Read, Value, http_url, problem, split_host_port, text, words};
 use crate::digits::Prefix;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -41,35 +46,40 @@ words! {
     }
 }
 
-/// An external lookup.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Lookup {
-    /// The name, unique among lookups. They run in the order of their names.
-    pub name: Name,
-    /// The server; see [`LookupServer`].
-    pub url: Name,
-    /// The API key of an HTTP server.
-    pub password: Option<Name>,
-    /// The results that are used. Any others in an answer are ignored.
-    pub provides: Vec<LookupResult>,
-    /// The direction of the calls that it applies to.
-    pub calls: LookupCalls,
-    /// The prefixes of the called numbers that it applies to; empty for all.
-    pub prefixes: Vec<Prefix>,
-    /// The ingress trunks that it applies to; empty for all trunks and SIP users.
-    pub trunks: Vec<Name>,
-    /// The accounts that it applies to: the caller's, or for an inbound call the DID's. Empty for all.
-    pub accounts: Vec<Name>,
-    /// The trunks that the server may route a call to.
-    pub routes: Vec<Name>,
-    /// The longest wait for an answer, in milliseconds.
-    pub timeout_ms: u32,
-    /// How long an answer is reused, in seconds; 0 disables the cache.
-    pub cache_seconds: u32,
-    /// What happens to a call without a usable answer.
-    pub on_failure: LookupFallback,
-    /// The JSON Pointers (RFC 6901) to the results in an HTTP answer that are not at their default place.
-    pub fields: Vec<(LookupResult, Name)>,
+table! {
+    /// An external server that is [queried before a call is routed](../partners/lookups.md). There can be up to 16.
+    #[section(heading = "`[[lookup]]`", since = 12)]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Lookup {
+        /// Unique name. Lookups run one after the other, in the order of their names.
+        name: Name = NAME.required(),
+        /// `sip:HOST:PORT`, optionally with `;transport=tcp` or `tls`; an HTTP or HTTPS URL with `{called}` or
+        /// `{caller}`; or for ENUM `dns:ZONE` or `dns://ADDRESS:PORT/ZONE`.
+        url: Name = TEXT.read_by(url).with_credentials().required(),
+        /// API key of an HTTP server. It replaces `{password}` in the URL, or else is sent as a bearer token.
+        password: Option<Name> = PASSWORD.optional(),
+        /// The results to use. Others in an answer are ignored.
+        provides: Vec<LookupResult> = keyword().set().required().label(r#"`"lrn"`, `"name"`, `"block"` or `"route"`"#),
+        /// The calls that it applies to. Inbound calls are those to your DIDs.
+        calls: LookupCalls = keyword().or(LookupCalls::Outbound).always_exported(),
+        /// Restricts it to called numbers with these prefixes.
+        prefixes: Vec<Prefix> = PREFIXES.set(),
+        /// Restricts it to calls from these trunks.
+        trunks: Vec<Name> = NAME.called("trunk names").set(),
+        /// Restricts it to outbound calls of these accounts, and to calls to their DIDs.
+        accounts: Vec<Name> = NAME.called("account names").set(),
+        /// The trunks that the server may choose. Required with `"route"`.
+        routes: Vec<Name> = NAME.called("trunk names").set(),
+        /// How long a call waits for the answer, in milliseconds.
+        timeout_ms: u32 = number(10..=5000).or(Lookup::TIMEOUT_MS),
+        /// How long each node reuses an answer.
+        cache_seconds: u32 = seconds(0..=604_800).or(0),
+        /// Whether a call without a usable answer continues without it, or is rejected with 503.
+        on_failure: LookupFallback = keyword().or(LookupFallback::Continue).always_exported(),
+        /// The JSON Pointers (RFC 6901) to the results in an HTTP answer that are not at their default place.
+        fields: Vec<(LookupResult, Name)> = pointers(),
+    }
 }
 
 impl Lookup {
@@ -144,4 +154,80 @@ impl LookupServer {
             _ => None,
         }
     }
+}
+
+fn pointers() -> Field<Vec<(LookupResult, Name)>> {
+    let of = |result: LookupResult, meaning| (result, TEXT.read_by(pointer).field().named(result.field_key(), meaning));
+    tagged(vec![
+        of(LookupResult::Lrn, "JSON Pointer to the LRN in an HTTP answer, if it is not `/lrn`"),
+        of(LookupResult::Name, "JSON Pointer to the caller's name, if it is not `/name`"),
+        of(LookupResult::Block, "JSON Pointer to the flag that blocks the call, if it is not `/block`"),
+        of(LookupResult::Route, "JSON Pointer to the list of trunks, if it is not `/route`"),
+    ])
+}
+
+fn check(row: &Lookup, fields: &Fields<'_, '_>) {
+    let server = LookupServer::of_url(&row.url);
+    if row.provides.is_empty() {
+        fields.wrong("provides", "`provides` is empty", &format!("list some of {}", LookupResult::WORDS.join(", ")));
+    }
+    if row.provides(LookupResult::Route) && row.routes.is_empty() {
+        fields.wrong("routes", "a lookup that provides the route needs `routes`", "list the trunks that it may choose");
+    }
+    if !row.provides(LookupResult::Route) && !row.routes.is_empty() {
+        fields.wrong("routes", "`routes` has no effect", "add \"route\" to `provides`, or remove `routes`");
+    }
+    let chooses_carrier = row.provides(LookupResult::Lrn) || row.provides(LookupResult::Route);
+    if chooses_carrier && row.calls == LookupCalls::Inbound {
+        let hint = "remove \"lrn\" and \"route\", or change `calls`";
+        fields.wrong("provides", "calls to DIDs are not routed by an LRN or by a lookup", hint);
+    }
+    if matches!(server, Some(LookupServer::Enum { .. }))
+        && (row.provides(LookupResult::Name) || row.provides(LookupResult::Block))
+    {
+        fields.wrong("provides", "ENUM provides only \"lrn\" and \"route\"", "remove the others");
+    }
+    if server != Some(LookupServer::Http) {
+        let keys = LookupResult::ALL.map(LookupResult::field_key);
+        for key in keys.into_iter().chain(["password"]).filter(|key| fields.has(key)) {
+            fields.wrong(key, &format!("`{key}` is for HTTP lookups"), "remove it");
+        }
+    } else if row.url.contains("{password}") && !fields.has("password") {
+        fields.wrong("url", "`url` contains {password}, but the lookup has no `password`", "write `password`");
+    }
+}
+
+fn url(value: &Value<'_>) -> Read<Name> {
+    let url = text(value)?;
+    match LookupServer::of_url(url) {
+        Some(LookupServer::Sip(_) | LookupServer::Enum { .. }) => Ok(url.into()),
+        Some(LookupServer::Http) => {
+            http_url(value)?;
+            let filled = LookupServer::PLACEHOLDERS.iter().fold(url.to_owned(), |url, name| url.replace(name, ""));
+            // A caller must not be able to choose the server.
+            let authority = url.split(['/', '?']).nth(2).unwrap_or_default();
+            if filled.contains(['{', '}']) || authority.contains('{') {
+                let hint = "write {called}, {caller} or {password}, in the path or the query";
+                return problem(value, "the URL has an unknown or misplaced placeholder", hint);
+            }
+            if !url.contains("{called}") && !url.contains("{caller}") {
+                return problem(value, "the URL contains no number", "put {called} or {caller} in its path or query");
+            }
+            Ok(url.into())
+        }
+        None => problem(
+            value,
+            "the value is not the URL of a lookup server",
+            "write for example \"sip:lrn.example:5060\", \"https://lrn.example/{called}\" or \"dns://192.0.2.53/e164.arpa\"",
+        ),
+    }
+}
+
+fn pointer(value: &Value<'_>) -> Read<Name> {
+    let text = words(value)?;
+    if text.starts_with('/') {
+        return Ok(text);
+    }
+    let hint = format!("write \"/{}\"", text.replace('.', "/"));
+    problem(value, format!("{text:?} is not a JSON Pointer"), hint)
 }

@@ -1,6 +1,11 @@
 //! `[[group]]`: ring groups. `[[menu]]`: voice menus (IVR).
 
+use super::number::{DESTINATION, destination};
 use super::{Destination, Name, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{NAME, Syntax, TEXT, keyword, name_of, number, seconds};
+use crate::column::table::{distinct_tables, flattened, table};
+use crate::column::value::{Read, Value, parsed, problem, text};
 use crate::hours::Hours;
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -32,30 +37,33 @@ impl OpeningHours {
     }
 }
 
-/// A ring group.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Group {
-    /// The name, unique among groups.
-    pub name: Name,
-    /// The owning account.
-    pub account: Option<Name>,
-    /// The SIP users, trunks and numbers that are called.
-    pub members: Vec<Destination>,
-    /// How they are called.
-    pub ring: Ring,
-    /// How long each member may ring.
-    pub ring_seconds: u32,
-    /// The destination if no member answers.
-    pub on_failure: Option<Destination>,
-    /// The opening hours; always open without them.
-    pub opening: Option<OpeningHours>,
+table! {
+    /// A [ring group](../partners/menus-and-groups.md#ring-groups), which is called as the destination `group:NAME`.
+    #[section(heading = "`[[group]]`", since = 13)]
+    #[check(check_group)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Group {
+        /// Unique name of this group.
+        name: Name = NAME.required(),
+        /// The account that owns the group.
+        account: Option<Name> = name_of("account").optional(),
+        /// 1 to 20 destinations to call.
+        members: Vec<Destination> =
+            Syntax::text(r#"`"user:NAME"`, `"trunk:NAME"` or `"number:+…"`"#, member).set().required(),
+        /// Whether the members ring at once or one after the other.
+        ring: Ring = keyword().or(Ring::All),
+        /// How long each member may ring.
+        ring_seconds: u32 = seconds(1..=3600).or(20),
+        /// Where the call goes if no member answers.
+        on_failure: Option<Destination> = ONWARD.optional(),
+        /// The opening hours; always open without them.
+        opening: Option<OpeningHours> = flattened().convert(OpeningKeys::stored, OpeningKeys::of).optional(),
+    }
 }
 
 impl Group {
     /// The most members of a group.
     pub const MAX_MEMBERS: usize = 20;
-    /// The default of `ring_seconds`.
-    pub const RING_SECONDS: u32 = 20;
 
     /// The members and fallback destinations, each with its configuration key.
     pub fn destinations(&self) -> impl Iterator<Item = (&'static str, &Destination)> {
@@ -64,36 +72,44 @@ impl Group {
     }
 }
 
-/// A voice menu, which answers the call, plays a prompt and sends the call on by the digits that the caller presses.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Menu {
-    /// The name, unique among menus.
-    pub name: Name,
-    /// The owning account.
-    pub account: Option<Name>,
-    /// The announcement that lists the options.
-    pub prompt: Name,
-    /// The options, with distinct digits.
-    pub options: Vec<MenuOption>,
-    /// How long to wait for a digit after the prompt or the previous digit.
-    pub timeout_seconds: u32,
-    /// How often the prompt is repeated after a timeout or wrong digits.
-    pub retries: u32,
-    /// The announcement after wrong digits.
-    pub invalid_prompt: Option<Name>,
-    /// The destination if the retries are used up, or the chosen destination does not answer.
-    pub on_failure: Option<Destination>,
-    /// The opening hours; always open without them.
-    pub opening: Option<OpeningHours>,
+table! {
+    /// A [voice menu](../partners/menus-and-groups.md#menus) (IVR), which is called as the destination `menu:NAME`.
+    #[section(heading = "`[[menu]]`", since = 13)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Menu {
+        /// Unique name of this menu.
+        name: Name = NAME.required(),
+        /// The account that owns the menu.
+        account: Option<Name> = name_of("account").optional(),
+        /// Played first, and again for each retry. A digit interrupts it.
+        prompt: Name = name_of("announcement").required(),
+        /// Up to 200 choices. Without any, the call goes to `on_failure` right after the prompt.
+        options: Vec<MenuOption> =
+            distinct_tables("options", check_option).at_most(Menu::MAX_OPTIONS, "move some to a submenu"),
+        /// How long to wait for a digit after the prompt or the previous digit.
+        timeout_seconds: u32 = seconds(1..=60).or(5),
+        /// How often the prompt is repeated after a timeout or wrong digits.
+        retries: u32 = number(0..=9).or(2),
+        /// Played after wrong digits, before the prompt is repeated.
+        invalid_prompt: Option<Name> = name_of("announcement").optional(),
+        /// Where the call goes if the retries are used up or the chosen destination does not answer. Without it, Tandem
+        /// hangs up.
+        on_failure: Option<Destination> = ONWARD.optional(),
+        /// The opening hours; always open without them.
+        opening: Option<OpeningHours> = flattened().convert(OpeningKeys::stored, OpeningKeys::of).optional(),
+    }
 }
 
-/// One option of a menu.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct MenuOption {
-    /// The keys that select it: `0`–`9`, `*` and `#`.
-    pub digits: Name,
-    /// The destination.
-    pub to: Destination,
+table! {
+    /// One option of a menu.
+    #[section(heading = "`[[menu.options]]`")]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct MenuOption {
+        /// 1 to 16 of the keys `0` to `9`, `*` and `#`.
+        digits: Name = TEXT.read_by(digits).required(),
+        /// Where the call goes.
+        to: Destination = ONWARD.required(),
+    }
 }
 
 impl Menu {
@@ -101,10 +117,6 @@ impl Menu {
     pub const MAX_OPTIONS: usize = 200;
     /// The most digits of an option.
     pub const MAX_DIGITS: usize = 16;
-    /// The default of `timeout_seconds`.
-    pub const TIMEOUT_SECONDS: u32 = 5;
-    /// The default of `retries`.
-    pub const RETRIES: u32 = 2;
 
     /// The destinations of the options and the fallback destinations, each with its configuration key.
     pub fn destinations(&self) -> impl Iterator<Item = (&'static str, &Destination)> {
@@ -119,4 +131,73 @@ fn fallbacks<'r>(
 ) -> impl Iterator<Item = (&'static str, &'r Destination)> {
     let on_closed = opening.map(|opening| ("on_closed", &opening.on_closed));
     on_failure.map(|to| ("on_failure", to)).into_iter().chain(on_closed)
+}
+
+table! {
+    /// [`OpeningHours`] as written.
+    #[derive(Clone, PartialEq)]
+    struct OpeningKeys {
+        /// Opening hours, as for a [route](#planroute): `"Mon-Fri 08:00-18:00 Europe/Berlin"`. Always open if unset.
+        hours: Option<Hours> = Syntax::text("text", parsed).optional(),
+        /// Where calls go outside `hours`. Required with `hours`.
+        on_closed: Option<Destination> = ONWARD.optional(),
+    }
+}
+
+impl OpeningKeys {
+    fn stored(self, fields: &Fields<'_, '_>) -> Option<OpeningHours> {
+        match (fields.has("hours"), fields.has("on_closed")) {
+            (true, false) => fields.wrong("hours", "`hours` needs `on_closed`", "write where calls go at other times"),
+            (false, true) => fields.wrong("on_closed", "`on_closed` has no effect", "write `hours`, or remove it"),
+            (true, true) | (false, false) => {}
+        }
+        Some(OpeningHours { hours: self.hours?, on_closed: self.on_closed? })
+    }
+
+    fn of(stored: &OpeningHours) -> Self {
+        Self { hours: Some(stored.hours.clone()), on_closed: Some(stored.on_closed.clone()) }
+    }
+}
+
+fn check_group(row: &Group, fields: &Fields<'_, '_>) {
+    let count = row.members.len();
+    if !(1..=Group::MAX_MEMBERS).contains(&count) {
+        fields.wrong("members", &format!("it has {count} members"), &format!("list 1 to {}", Group::MAX_MEMBERS));
+    }
+}
+
+fn check_option(option: &MenuOption, earlier: &[MenuOption], fields: &Fields<'_, '_>) {
+    if earlier.iter().any(|other| other.digits == option.digits) {
+        fields.wrong("digits", &format!("two options have the digits {:?}", option.digits), "change or remove one");
+    }
+}
+
+fn digits(value: &Value<'_>) -> Read<Name> {
+    let digits = text(value)?;
+    if (1..=Menu::MAX_DIGITS).contains(&digits.len()) && digits.bytes().all(|key| b"0123456789*#".contains(&key)) {
+        return Ok(digits.into());
+    }
+    let hint = format!("write 1 to {} of the keys 0 to 9, * and #", Menu::MAX_DIGITS);
+    problem(value, format!("{digits:?} cannot be pressed on a phone"), hint)
+}
+
+/// Something that rings. Anything else would answer at once, and take every call from the other members.
+fn member(value: &Value<'_>) -> Read<Destination> {
+    let member = destination(value)?;
+    if matches!(member, Destination::User(_) | Destination::Trunk(_) | Destination::Number(_)) {
+        return Ok(member);
+    }
+    let hint = "list only `user:NAME`, `trunk:NAME` and `number:+…`; `on_failure` can lead to anything else";
+    problem(value, format!("`{member}` cannot be a member"), hint)
+}
+
+const ONWARD: Syntax<Destination> = DESTINATION.read_by(onward);
+
+/// A destination other than a plan, which would route the number of whichever DID led here.
+fn onward(value: &Value<'_>) -> Read<Destination> {
+    let to = destination(value)?;
+    if matches!(to, Destination::Plan(_)) {
+        return problem(value, format!("`{to}` names no number to call"), "write `number:+…`");
+    }
+    Ok(to)
 }

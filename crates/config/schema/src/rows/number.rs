@@ -1,6 +1,13 @@
 //! `[[number]]`: DIDs. `[[ported]]`: numbers ported to another network.
 
-use super::{Location, Name};
+use super::{Location, Name, Recording, is_name};
+use crate::column::Section;
+use crate::column::field::Field;
+use crate::column::fields::Fields;
+use crate::column::output::Output;
+use crate::column::syntax::{PHONE_NUMBER, STRING, Syntax, TEXT, name_of, seconds};
+use crate::column::table::{Declared, flattened, nested, table};
+use crate::column::value::{Read, Value, problem, text, words};
 use crate::digits::{E164, serde_by_text};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -75,34 +82,39 @@ impl fmt::Display for Destination {
 
 serde_by_text!(Destination, "a destination");
 
-/// A DID.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Number {
-    /// The primary key.
-    pub number: E164,
-    /// The provider's own identifier for this row.
-    #[serde(default)]
-    pub external_id: Option<Name>,
-    /// The owning account.
-    pub account: Option<Name>,
-    /// The destination of calls to this DID.
-    pub to: Destination,
-    /// Fallback if `to` is unreachable or does not answer within `ring_seconds`, unless `by_reason` has a more specific
-    /// one.
-    pub on_failure: Option<Destination>,
-    /// Fallbacks by failure reason.
-    #[serde(default)]
-    pub by_reason: Option<Box<ByReason>>,
-    /// How long `to` may ring.
-    pub ring_seconds: Option<u32>,
-    /// The caller's address as free text, which is not sent with calls.
-    pub emergency_address: Option<String>,
-    /// The address that is sent with emergency calls from this number.
-    #[serde(default)]
-    pub location: Option<Arc<Location>>,
-    /// How calls to this DID are recorded.
-    #[serde(default)]
-    pub recording: Option<Box<super::Recording>>,
+table! {
+    /// A DID: a phone number hosted on this switch.
+    #[section(heading = "`[[number]]`")]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Number {
+        /// The DID. Must be unique.
+        number: E164 = PHONE_NUMBER.required(),
+        /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
+        /// filter by it.
+        #[serde(default)]
+        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        /// The account that owns the DID.
+        account: Option<Name> = name_of("account").optional(),
+        /// Destination of calls to the DID. A forwarding chain may contain at most 8 DIDs.
+        to: Destination = did_destination().required().label(DESTINATION_FORMS),
+        /// Fallback destination when `to` is unreachable or does not answer. `on_busy`, `on_no_answer` and
+        /// `on_unreachable` take precedence.
+        on_failure: Option<Destination> = did_destination().optional(),
+        /// Fallbacks by failure reason.
+        #[serde(default)]
+        by_reason: Option<Box<ByReason>> = flattened().if_any_set(),
+        /// Ring timeout for `to`, unless that is a group, which has its own. Defaults to 30 if `on_no_answer` is set.
+        ring_seconds: Option<u32> = seconds(1..=3600).optional().customer_may_change(),
+        /// The address as free text, for your own records. It is not sent with calls.
+        emergency_address: Option<String> = STRING.read_by(|value| Ok(words(value)?.to_string())).optional(),
+        /// The address and callback number for emergency calls that present this DID.
+        #[serde(default)]
+        location: Option<Arc<Location>> = nested().optional().since(12),
+        /// How calls to this DID are recorded.
+        #[serde(default)]
+        recording: Option<Box<Recording>> =
+            flattened().if_any_set().describe("record", "[Records](../operate/recording.md) calls to this DID"),
+    }
 }
 
 impl Number {
@@ -120,22 +132,81 @@ impl Number {
     }
 }
 
-/// Fallback destinations by the reason that `to` failed. Few DIDs have any.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ByReason {
-    /// When `to` is busy, or declines.
-    pub busy: Option<Destination>,
-    /// When `to` rings without answer.
-    pub no_answer: Option<Destination>,
-    /// When `to` is unregistered or unreachable.
-    pub unreachable: Option<Destination>,
+table! {
+    /// Fallback destinations by the reason that `to` failed. Few DIDs have any.
+    #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    pub struct ByReason {
+        /// Forwarding destination when `to` is busy or declines the call.
+        busy: Option<Destination> = did_destination().optional().key("on_busy").since(4),
+        /// Forwarding destination when `to` rings but does not answer.
+        no_answer: Option<Destination> = did_destination().optional().key("on_no_answer").since(4),
+        /// Forwarding destination when `to` is not registered or is unreachable.
+        unreachable: Option<Destination> = did_destination().optional().key("on_unreachable").since(4),
+    }
 }
 
-/// A ported number, whose calls are routed by its LRN.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Ported {
-    /// The dialled number; the primary key.
-    pub number: E164,
-    /// The routing number (LRN, RFC 4694 `rn`).
-    pub lrn: E164,
+table! {
+    /// Number portability data for a number that has moved to another network. These rows are usually
+    /// [imported](commands.md#tandem-import-ported).
+    #[section(heading = "`[[ported]]`")]
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Ported {
+        /// The ported number.
+        number: E164 = PHONE_NUMBER.required(),
+        /// Location routing number (LRN), used instead of the dialled number for the route lookup.
+        lrn: E164 = PHONE_NUMBER.required(),
+    }
+}
+
+table! {
+    /// A number on the do-not-originate (DNO) list. Calls that present it are [blocked](../partners/call-blocking.md).
+    /// These rows are usually [imported](commands.md#tandem-import-dno).
+    #[section(heading = "`[[dno]]`", since = 12)]
+    #[derive(Clone, PartialEq)]
+    struct Dno {
+        /// A number that never places calls.
+        number: E164 = PHONE_NUMBER.required(),
+    }
+}
+
+pub(super) const DESTINATION: Syntax<Destination> = Syntax::text("destination", destination);
+const DESTINATION_FORMS: &str = concat!(
+    r#"`"trunk:NAME"`, `"user:NAME"`, `"number:+…"`, `"plan:NAME"`, `"group:NAME"`, "#,
+    r#"`"menu:NAME"`, `"stream:NAME"` or `"announcement:NAME"`"#
+);
+
+fn did_destination() -> Field<Destination> {
+    DESTINATION.called("same as `to`").field().value_since("announcement:", 10).customer_may_change()
+}
+
+/// A destination such as `trunk:acme-pbx`. A space after the colon is allowed.
+pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
+    let text = text(value)?;
+    let bare: String = text.split_whitespace().collect();
+    if let Some(number) = bare.strip_prefix("number:").and_then(crate::phone::read) {
+        return Ok(Destination::Number(number));
+    }
+    match bare.parse() {
+        Ok(destination) => Ok(destination),
+        Err(_) if is_name(&bare) => {
+            let hint = format!("write \"trunk:{bare}\", or \"user:{bare}\" if it is a phone");
+            problem(value, format!("{text:?} does not specify the type of destination"), hint)
+        }
+        Err(error) => problem(value, format!("{text:?} cannot be read"), error),
+    }
+}
+
+/// A row of the DNO list is stored as its number alone.
+impl Declared for E164 {
+    fn section() -> &'static Section {
+        Dno::section()
+    }
+
+    fn read(fields: &mut Fields<'_, '_>) -> Option<Self> {
+        Dno::read(fields).map(|row| row.number)
+    }
+
+    fn write(&self, output: &mut Output) {
+        Dno { number: *self }.write(output);
+    }
 }

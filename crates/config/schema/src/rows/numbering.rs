@@ -4,6 +4,9 @@
 //! Trunks and SIP users inherit unset values from their account. By default, numbers are international.
 
 use super::{Name, words};
+use crate::column::syntax::{COUNTRY, FLAG, HOST, Syntax, keyword, linked_keyword, one_of};
+use crate::column::table::table;
+use crate::column::value::{Read, Value, prefix, problem};
 use crate::country::Country;
 use crate::digits::{Prefix, serde_by_text};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -79,32 +82,46 @@ words! {
     }
 }
 
-/// A peer's dialling formats, and the number and identity formats it expects.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Numbering {
-    /// The peer's country.
-    pub country: Option<Country>,
-    /// The area code for local numbers, without the trunk prefix.
-    pub area_code: Option<Prefix>,
-    /// The accepted dialling formats; empty means the country's usual ones.
-    pub dials: Vec<Dials>,
-    /// The format of called numbers sent to the peer.
-    pub called: Option<Format>,
-    /// The format of calling numbers sent to the peer.
-    pub caller: Option<Format>,
-    /// The format of short numbers sent to the peer.
-    pub short: Option<Short>,
-    /// The format of emergency numbers sent to the peer.
-    pub emergency: Option<Short>,
-    /// The headers that carry the caller's identity to the peer; empty means From and P-Asserted-Identity.
-    pub identity: Vec<Identity>,
-    /// Whether caller names are sent to the peer.
-    pub names: Option<bool>,
-    /// The host part of our URIs, as the peer expects it.
-    pub domain: Option<Name>,
-    /// The Request-URI to use if the peer has registered.
-    pub request_uri: Option<RequestUri>,
+table! {
+    /// `[account.numbering]`, `[trunk.numbering]` and `[user.numbering]` set a peer's country, the formats in which it
+    /// dials, and the formats in which it receives called and calling numbers. Trunks and users inherit unset keys from
+    /// their account. With no numbering settings, all numbers are treated as international, starting with `+`, `00` or
+    /// the country code. The [examples](../partners/examples.md) show a British PBX, an American PBX and a company with
+    /// three offices.
+    #[section(heading = "Numbering")]
+    #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Numbering {
+        /// The peer's country, such as `"GB"` or `"US"`.
+        country: Option<Country> = COUNTRY.called("two letters (ISO 3166)").optional(),
+        /// Area code added to locally dialled numbers, without the leading `0` or `1`: `"20"` for London, `"202"` for
+        /// Washington.
+        area_code: Option<Prefix> = Syntax::text("digits", area_code).optional(),
+        /// Formats accepted from the peer in addition to `+` numbers. Other numbers are rejected with 404 and a
+        /// `Reason` header that explains the rule.
+        dials: Vec<Dials> =
+            linked_keyword("[dialling formats](#dialling-formats)").set().unset("the country's usual formats"),
+        /// Format of called numbers sent to the peer.
+        called: Option<Format> =
+            linked_keyword("a [format](#number-formats)").optional().unset(r#"`"+e164"` if unset"#),
+        /// Format of calling numbers sent to the peer.
+        caller: Option<Format> =
+            linked_keyword("a [format](#number-formats)").optional().unset(r#"`"+e164"` if unset"#),
+        /// Format of short codes sent to the peer: `118500` or `+44118500`.
+        short: Option<Short> = one_of(&["dialled", "e164"]).optional().unset("as dialled"),
+        /// Format of emergency numbers sent to the peer: `112`, `+44112` or `urn:service:sos`.
+        emergency: Option<Short> = keyword().optional().unset("as dialled"),
+        /// Headers that carry the caller ID to the peer. If `from` is not listed, the From header contains your account
+        /// name at that peer.
+        identity: Vec<Identity> = keyword().set().unset("From and P-Asserted-Identity"),
+        /// Whether callers' display names are sent to the peer.
+        names: Option<bool> = FLAG.optional().unset("sent"),
+        /// Host part of From and of other URIs sent to the peer.
+        domain: Option<Name> =
+            HOST.called("host").optional().unset("the registrar's domain, otherwise the node's address"),
+        /// What a registered PBX receives in the Request-URI: its registered contact, or the called number.
+        request_uri: Option<RequestUri> = keyword().optional().unset("the contact"),
+    }
 }
 
 /// An extension or a range of extensions: `101`, `2xxx`, where `x` matches any digit.
@@ -169,6 +186,14 @@ impl fmt::Debug for Extension {
 }
 
 serde_by_text!(Extension, "a short number");
+
+fn area_code(value: &Value<'_>) -> Read<Prefix> {
+    let code = prefix(value)?;
+    if (1..=6).contains(&code.len()) && code.symbols().all(|sign| sign.is_ascii_digit()) {
+        return Ok(code);
+    }
+    problem(value, format!("\"{code}\" is not a valid area code"), "write 1 to 6 digits")
+}
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,11 @@
 //! `[[plan]]` and `[[plan.route]]`: routing by prefix.
 
 use super::{Name, words};
+use crate::column::field::Field;
+use crate::column::fields::Fields;
+use crate::column::syntax::{FLAG, HOURS, NAME, PER_MINUTE, PREFIX, Syntax, TEXT, keyword, name_of, range, seconds};
+use crate::column::table::{implied, table, tables};
+use crate::column::value::{Read, Value, money, one_prefix, problem, text};
 use crate::digits::Prefix;
 use crate::hours::Hours;
 use rust_decimal::Decimal;
@@ -21,56 +26,118 @@ words! {
     }
 }
 
-/// A routing plan's header; its routes are separate rows.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct PlanHead {
-    /// The name, unique among plans.
-    pub name: Name,
-    /// The provider's own identifier for this row.
-    #[serde(default)]
-    pub external_id: Option<Name>,
-    /// How the trunks of a route are ordered.
-    pub order: Order,
-    /// Minimum margin per minute; a route that earns less is dropped. `None` disables the check.
-    pub margin: Option<Decimal>,
-    /// Minimum margin as a percentage of the sell price. Mutually exclusive with `margin`.
-    #[serde(default)]
-    pub margin_percent: Option<Decimal>,
-    /// The duration of a short call that must also earn the margin; `None` checks only the standard call.
-    #[serde(default)]
-    pub short_call_seconds: Option<u32>,
+table! {
+    /// A routing plan maps destination prefixes to trunks.
+    #[section(heading = "`[[plan]]`", child = routes())]
+    #[check(check_plan)]
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    pub struct PlanHead {
+        /// Unique plan name.
+        name: Name = NAME.required(),
+        /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
+        /// filter by it.
+        #[serde(default)]
+        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        /// How the trunks of a route are ordered. See [least-cost routing (LCR)](#least-cost-routing) and
+        /// [quality-based routing](#quality-based-routing).
+        order: Order = keyword().or(Order::Priority).always_exported(),
+        /// Minimum margin. Trunks on which a call would earn less are skipped.
+        margin: Option<Decimal> = PER_MINUTE
+            .called(r#"amount per minute, or a percentage of the sell price such as `"5%"`"#)
+            .read_by(money)
+            .optional()
+            .only_if(|fields| !has_percent_margin(fields)),
+        /// Minimum margin as a percentage of the sell price. Mutually exclusive with `margin`.
+        #[serde(default)]
+        margin_percent: Option<Decimal> = Syntax::new("percentage", percentage, |percent| format!("{percent}%"))
+            .optional()
+            .key("margin")
+            .only_if(has_percent_margin)
+            .since(5),
+        /// A call of this duration must earn the `margin` too; see [Short calls](#short-calls).
+        #[serde(default)]
+        short_call_seconds: Option<u32> = seconds(1..=179).optional().since(10),
+    }
 }
 
-/// The trunks for one prefix of a plan. Its key is plan, prefix, hours and origin.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Route {
-    /// The plan that the route belongs to.
-    pub plan: Name,
-    /// The destination prefix; empty is the default route.
-    pub prefix: Prefix,
-    /// The trunks to try; shared between routes with the same list.
-    pub trunks: Arc<[RouteTrunk]>,
-    /// When the route is open; `None` is always.
-    pub hours: Option<Hours>,
-    /// The zone of the callers that the route is for; `None` is every other caller.
-    #[serde(default)]
-    pub origin: Option<Name>,
+table! {
+    /// A call uses the route with the longest matching prefix among those active at that time. A route is identified by
+    /// its prefix, its `hours` and its `origin`.
+    #[section(heading = "`[[plan.route]]`")]
+    #[check(check_route)]
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    pub struct Route {
+        /// The plan that the route belongs to.
+        plan: Name = implied(),
+        /// Destination prefix. `""` is the default route.
+        prefix: Prefix = PREFIX.read_by(|value| one_prefix(value, "plan.route")).required(),
+        /// The trunks to try, in order.
+        trunks: Arc<[RouteTrunk]> = tables::<RouteTrunk>("tables")
+            .convert::<Arc<[RouteTrunk]>>(|trunks, _| Some(trunks.into()), |trunks| trunks.to_vec())
+            .required()
+            .label("names or [tables](#trunks-of-a-route)"),
+        /// Time-of-day schedule, such as `"Mon-Fri 08:00-18:00 Europe/Berlin"` or `"daily 22:00-06:00 Europe/London"`.
+        /// Separate several periods with `;`. If unset, the route is always active.
+        hours: Option<Hours> = HOURS.optional(),
+        /// Restricts the route to callers in this [zone](#zone), or to those without a valid caller ID. Other callers
+        /// use the prefix's route without `origin`, or else a shorter prefix.
+        #[serde(default)]
+        origin: Option<Name> = name_of("zone").optional().label(r#"name of a zone, or `"invalid"`"#).since(10),
+    }
 }
 
-/// One trunk of a route.
-#[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
-pub struct RouteTrunk {
-    /// The trunk's name.
-    pub trunk: Name,
-    /// The priority; lower is tried first. Defaults to the 1-based position in the list.
-    pub priority: Option<u16>,
-    /// The share of calls among trunks of equal priority.
-    pub weight: u16,
-    /// Whether a call may go back to the trunk that it came from.
-    pub hairpin: bool,
+table! {
+    /// Each entry of `trunks` is a trunk name or an inline table:
+    /// `trunks = ["alpha", { trunk = "beta", weight = 30 }]`.
+    #[section(heading = "Trunks of a route")]
+    #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
+    pub struct RouteTrunk {
+        /// The egress trunk. It must be configured to receive calls.
+        trunk: Name = name_of("trunk").required(),
+        /// Trunks with a lower value are tried first.
+        priority: Option<u16> = range(0..=65_535).optional().unset("position in the list, starting at 1"),
+        /// Relative share of calls among trunks of equal priority.
+        weight: u16 = range(0..=65_535).or(100),
+        /// Allow a call to be routed back to its ingress trunk. If the ingress account has a `sell_deck`, this also
+        /// allows that account's other trunks that have a `buy_deck`.
+        hairpin: bool = FLAG.or(false),
+    }
 }
 
-impl RouteTrunk {
-    /// The default weight.
-    pub const DEFAULT_WEIGHT: u16 = 100;
+fn routes() -> Field<Vec<Route>> {
+    tables("routes").named("route", "The plan's routes, written as `[[plan.route]]`")
+}
+
+fn check_plan(row: &PlanHead, fields: &Fields<'_, '_>) {
+    if row.short_call_seconds.is_some() && !fields.has("margin") {
+        fields.wrong("short_call_seconds", "`short_call_seconds` needs a margin", "write `margin = \"0\"` too");
+    }
+}
+
+fn check_route(Route { trunks, .. }: &Route, fields: &Fields<'_, '_>) {
+    if fields.is_empty_list("trunks") {
+        fields.wrong("trunks", "the route's list of trunks is empty", "name at least one trunk");
+    }
+    for (at, item) in trunks.iter().enumerate() {
+        if trunks[..at].iter().any(|before| before.trunk == item.trunk) {
+            fields.wrong("trunks", &format!("trunk `{}` is listed twice", item.trunk), "remove one of them");
+        }
+    }
+}
+
+fn has_percent_margin(fields: &Fields<'_, '_>) -> bool {
+    fields.text("margin").is_some_and(|text| text.trim_end().ends_with('%'))
+}
+
+fn percentage(value: &Value<'_>) -> Read<Decimal> {
+    let percent = text(value)?.trim_end().strip_suffix('%').unwrap_or_default();
+    match Decimal::from_str_exact(percent.trim()) {
+        Ok(percent) if percent <= Decimal::ONE_HUNDRED => Ok(percent),
+        Ok(_) => problem(value, "a margin cannot exceed the sell price", "write at most \"100%\""),
+        Err(_) => problem(
+            value,
+            "the margin is not a valid percentage of the price",
+            "write for example \"5%\", or \"0.0020\" a minute",
+        ),
+    }
 }

@@ -1,18 +1,32 @@
 //! The recording keys of trunks, SIP users and DIDs.
 
 use super::Name;
+use crate::column::fields::Fields;
+use crate::column::syntax::{FLAG, NAME};
+use crate::column::table::table;
 use serde::{Deserialize, Serialize};
 
-/// How the calls of a trunk, SIP user or DID are recorded. At least one of `record` and `siprec` is set.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Recording {
-    /// Whether Tandem stores the audio itself.
-    pub record: bool,
-    /// The trunk of an external recorder (RFC 7866).
-    pub siprec: Option<Name>,
-    /// Whether a call that cannot be recorded is ended.
-    pub record_required: bool,
-    /// The announcement that both parties hear when recording starts.
-    pub record_notice: Option<Name>,
+table! {
+    /// How the calls of a trunk, SIP user or DID are recorded. At least one of `record` and `siprec` is set.
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct Recording {
+        /// [Records](../operate/recording.md) the trunk's calls, in both directions.
+        record: bool = FLAG.or(false).since(13),
+        /// The trunk of an external recorder that receives these calls by [SIPREC](../operate/siprec.md).
+        siprec: Option<Name> = NAME.optional().since(13),
+        /// Ends a call that cannot be recorded, except an emergency call.
+        record_required: bool = FLAG.or(false),
+        /// The announcement that both parties hear when recording starts.
+        record_notice: Option<Name> = NAME.optional(),
+    }
+}
+
+fn check(row: &Recording, fields: &Fields<'_, '_>) {
+    for (key, is_set) in [("record_required", row.record_required), ("record_notice", row.record_notice.is_some())] {
+        if is_set && !row.record && row.siprec.is_none() {
+            fields.wrong(key, "the calls are not recorded", "write `record = true` or `siprec`, or remove this key");
+        }
+    }
 }

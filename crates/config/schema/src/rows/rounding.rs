@@ -1,6 +1,8 @@
 //! How a rate deck rounds durations and amounts, as agreed in the contract with a customer or vendor.
 
 use super::words;
+use crate::column::syntax::{keyword, range};
+use crate::column::table::table;
 use serde::{Deserialize, Serialize};
 
 words! {
@@ -15,15 +17,17 @@ words! {
     }
 }
 
-/// The rounding rules of a rate deck.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Rounding {
-    /// How a call's duration is rounded to whole seconds, before the billing increments apply.
-    pub seconds: Round,
-    /// How a call's amount is rounded to `decimals`.
-    pub amount: Round,
-    /// The decimal places of a call's amount, at most [`Rounding::MAX_DECIMALS`].
-    pub decimals: u8,
+table! {
+    /// The rounding rules of a rate deck.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Rounding {
+        /// How a call's duration is rounded to whole seconds, before the billing increments apply.
+        seconds: Round = keyword().or(Rounding::DEFAULT.seconds).key("round_seconds").since(10),
+        /// How a call's amount is rounded to `decimals` places.
+        amount: Round = keyword().or(Rounding::DEFAULT.amount).key("round_amount").since(10),
+        /// Decimal places of a call's amount.
+        decimals: u8 = range(0..=Rounding::MAX_DECIMALS.into()).or(Rounding::DEFAULT.decimals).since(10),
+    }
 }
 
 impl Rounding {

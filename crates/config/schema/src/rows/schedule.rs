@@ -1,6 +1,9 @@
 //! `[[schedule]]`: changes of other rows that take effect at a set time.
 
 use super::{Name, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{FLAG, NAME, TEXT, TIME, keyword};
+use crate::column::table::{table, tables};
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 
@@ -16,19 +19,27 @@ words! {
     }
 }
 
-/// Changes that become one revision at a set time. That revision also deletes this row.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Schedule {
-    /// The name, unique among schedules.
-    pub name: Name,
-    /// When the changes are due.
-    pub at: Wall,
-    /// The changes, in order. Never empty.
-    pub changes: Vec<ScheduledChange>,
-    /// Whether the changes may remove limits and prices, and move rows between accounts.
-    pub confirm: bool,
-    /// Why the changes were not made. A schedule with an error is not tried again.
-    pub error: Option<Name>,
+table! {
+    /// Changes of other rows that [take effect at a set time](../operate/interventions.md#schedule-a-change), as one
+    /// revision. That revision deletes the schedule. There can be up to 10,000.
+    #[section(heading = "`[[schedule]]`", since = 11)]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Schedule {
+        /// Unique name of this schedule.
+        name: Name = NAME.required(),
+        /// When the changes are made.
+        at: Wall = TIME.required(),
+        /// 1 to 1,000 changes, applied in order.
+        changes: Vec<ScheduledChange> =
+            tables("changes").required().at_most(Schedule::MOST_CHANGES, "use several schedules"),
+        /// Allows what a request needs
+        /// [`confirm`, `move` or `allow_foreign`](resources.md#parameters-and-headers-of-a-change) for, such as
+        /// removing a limit or ending a suspension.
+        confirm: bool = FLAG.or(false),
+        /// Why the changes were not made. Tandem sets it, and does not try again until it is removed.
+        error: Option<Name> = TEXT.optional(),
+    }
 }
 
 impl Schedule {
@@ -38,17 +49,28 @@ impl Schedule {
     pub const MOST_CHANGES: usize = 1000;
 }
 
-/// A change of one row.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ScheduledChange {
-    /// What to do.
-    pub action: RowAction,
-    /// The table as in its URL, such as `numbers`.
-    pub table: Name,
-    /// The deck of a rate, or the plan of a route.
-    pub parent: Option<Name>,
-    /// The row's key as in its URL; `None` for a new row.
-    pub key: Option<Name>,
-    /// The new row or the merge patch, as a JSON object. It is text because TOML has no null.
-    pub row: Option<Name>,
+table! {
+    /// A change of one row.
+    #[section(heading = "`[[schedule.changes]]`")]
+    #[check(ScheduledChange::check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct ScheduledChange {
+        /// Like PATCH, POST or DELETE on the row's [resource](resources.md).
+        action: RowAction = keyword().required(),
+        /// The table as in its URL, such as `"numbers"`.
+        table: Name = TEXT.read_by(ScheduledChange::read_table).required(),
+        /// The deck of a rate, or the plan of a route.
+        parent: Option<Name> = NAME.optional(),
+        /// The row's [key](resources.md#keys). Required to patch or delete.
+        key: Option<Name> = TEXT.optional(),
+        /// The new row or the merge patch, such as `'{"to": "trunk:acme-pbx"}'`. It cannot contain a password or
+        /// secret.
+        row: Option<Name> = TEXT.called("JSON object in a string").read_by(ScheduledChange::read_row).optional(),
+    }
+}
+
+fn check(_: &Schedule, fields: &Fields<'_, '_>) {
+    if fields.is_empty_list("changes") {
+        fields.wrong("changes", "it has 0 changes", &format!("list 1 to {} changes", Schedule::MOST_CHANGES));
+    }
 }

@@ -2,60 +2,82 @@
 //! call.
 
 use super::Name;
+use crate::column::fields::Fields;
+use crate::column::syntax::{COUNTRY, FLAG, NAME, PHONE_NUMBER, PREFIX, PREFIXES, TEXT, number};
+use crate::column::table::{nested, table, tables};
+use crate::column::value::{Read, Value, problem, text};
 use crate::country::Country;
 use crate::digits::{E164, Prefix};
 use serde::{Deserialize, Serialize};
 
-/// A set of call screening rules.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Screen {
-    /// The name, unique among screens.
-    pub name: Name,
-    /// The provider's own identifier for this row.
-    #[serde(default)]
-    pub external_id: Option<Name>,
-    /// Blocked prefixes of called numbers.
-    pub block_called: Vec<Prefix>,
-    /// Blocked prefixes of calling numbers.
-    pub block_caller: Vec<Prefix>,
-    /// Whether calling numbers that no numbering plan allows are blocked.
-    #[serde(default)]
-    pub block_invalid_callers: bool,
-    /// Where a blocked caller can object. With it, blocked callers get 603 instead of 403.
-    #[serde(default)]
-    pub redress: Option<Box<Redress>>,
-    /// Numbers routed to emergency services regardless of the plan. The first also serves `urn:service:sos`.
-    pub emergency: Vec<Emergency>,
+table! {
+    /// Call screening: blocklists for called and calling numbers, and the list of emergency numbers. Every `[[screen]]`
+    /// applies to all calls.
+    #[section(heading = "`[[screen]]`")]
+    #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    pub struct Screen {
+        /// Unique name of this `[[screen]]`.
+        name: Name = NAME.required(),
+        /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
+        /// filter by it.
+        #[serde(default)]
+        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        /// Calls to numbers with these prefixes are rejected with 403.
+        block_called: Vec<Prefix> = PREFIXES.set(),
+        /// Calls from numbers with these prefixes are rejected with 403, or with 603 if a screen has `redress`.
+        block_caller: Vec<Prefix> = PREFIXES.set(),
+        /// Also rejects calls from [numbers that cannot exist](../partners/call-blocking.md#invalid-caller-ids).
+        #[serde(default)]
+        block_invalid_callers: bool = FLAG.or(false).since(12),
+        /// Where a blocked caller can object.
+        #[serde(default)]
+        redress: Option<Box<Redress>> = nested().optional().since(12),
+        /// Emergency numbers, written as `[[screen.emergency]]`.
+        emergency: Vec<Emergency> = tables("emergency numbers"),
+    }
 }
 
-/// The contacts in the Reason header of `603 Network Blocked` (ATIS-1000099). At least one is set, and none contains a
-/// character that is special in that header.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Redress {
-    /// An HTTPS URL.
-    pub url: Option<Name>,
-    /// A phone number.
-    pub tel: Option<E164>,
-    /// An email address.
-    pub email: Option<Name>,
+table! {
+    /// The contacts in the Reason header of [`603 Network Blocked`](../partners/call-blocking.md#the-response). At
+    /// least one is required. If several screens have `redress`, the first by name applies.
+    #[section(heading = "`[screen.redress]`")]
+    #[check(check_redress)]
+    #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    pub struct Redress {
+        /// An HTTPS URL.
+        url: Option<Name> = TEXT.read_by(url).optional(),
+        /// A phone number.
+        tel: Option<E164> = PHONE_NUMBER.optional(),
+        /// An email address.
+        email: Option<Name> = TEXT.read_by(email).optional(),
+    }
 }
 
-/// An emergency number and the trunks that serve it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Emergency {
-    /// The number as dialled, such as `112`.
-    pub number: Prefix,
-    /// The trunks, in the order in which they are tried.
-    pub trunks: Vec<Name>,
-    /// The country of the callers served; `None` is all countries.
-    #[serde(default)]
-    pub country: Option<Country>,
-    /// Whether this is a test number, such as 933, which reaches no emergency service.
-    #[serde(default)]
-    pub test: bool,
-    /// For how many minutes after an emergency call the calls to its caller pass blocks and limits.
-    #[serde(default = "callback_minutes")]
-    pub callback_minutes: u32,
+table! {
+    /// Emergency calls bypass all blocklists and limits, and fail over to the next trunk after any error response. A
+    /// trunk that does not respond within one second is skipped, and retried once after all others have failed. The
+    /// first number listed for a country, other than a test number, also handles its callers' calls to
+    /// `urn:service:sos`, and to 112, 911 and 999 if those are not that country's own emergency numbers.
+    #[section(heading = "`[[screen.emergency]]`")]
+    #[check(check_emergency)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Emergency {
+        /// The emergency number as dialled, such as `"112"`.
+        number: Prefix = PREFIX.called("digits").required(),
+        /// The trunks to try, in order.
+        trunks: Vec<Name> = NAME.called("trunk names").list().required(),
+        /// Restricts the entry to callers in this country (see [Numbering](#numbering)). If unset, it applies to all
+        /// callers whose country has no entry.
+        #[serde(default)]
+        country: Option<Country> = COUNTRY.optional().since(4),
+        /// Marks a test number such as 933. It is routed like an emergency number, but no callback is expected.
+        #[serde(default)]
+        test: bool = FLAG.or(false).since(12),
+        /// For how long after an emergency call the [calls to its caller](../partners/emergency.md#callbacks) pass
+        /// blocks and limits.
+        #[serde(default = "callback_minutes")]
+        callback_minutes: u32 = number(0..=1440).or(Emergency::CALLBACK_MINUTES).since(12),
+    }
 }
 
 impl Emergency {
@@ -66,4 +88,38 @@ impl Emergency {
 /// The default `callback_minutes`, for rows stored before this column existed.
 const fn callback_minutes() -> u32 {
     Emergency::CALLBACK_MINUTES
+}
+
+fn check_emergency(row: &Emergency, fields: &Fields<'_, '_>) {
+    if row.number.is_empty() || row.trunks.is_empty() {
+        fields.wrong("number", "an emergency number needs digits and at least one trunk", "write both");
+    }
+}
+
+fn check_redress(_: &Redress, fields: &Fields<'_, '_>) {
+    if !["url", "tel", "email"].iter().any(|key| fields.has(key)) {
+        fields.wrong("", "it names no contact", "write `url`, `tel` or `email`");
+    }
+}
+
+fn url(value: &Value<'_>) -> Read<Name> {
+    let is_url = |url: &str| url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
+    contact(value, is_url, "https://example.com/blocked")
+}
+
+fn email(value: &Value<'_>) -> Read<Name> {
+    let is_email = |email: &str| email.split_once('@').is_some_and(|(user, host)| !user.is_empty() && !host.is_empty());
+    contact(value, is_email, "blocked@example.com")
+}
+
+/// Reads a contact. It is sent within a quoted list whose separator is `;`.
+fn contact(value: &Value<'_>, has_form: impl Fn(&str) -> bool, example: &str) -> Read<Name> {
+    const LONGEST: usize = 256;
+    let text = text(value)?;
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\";\\".contains(&byte));
+    if has_form(text) && is_plain && text.len() <= LONGEST {
+        return Ok(text.into());
+    }
+    let hint = format!("write it like \"{example}\", without spaces, quotes, backslashes or semicolons");
+    problem(value, format!("{text:?} is not a valid contact"), hint)
 }

@@ -1,6 +1,8 @@
 //! `[trunk.stir]`: a trunk's STIR/SHAKEN policy (RFC 8224, RFC 8588).
 
 use super::{Name, words};
+use crate::column::syntax::{FLAG, NAME, keyword, seconds};
+use crate::column::table::table;
 use serde::{Deserialize, Serialize};
 
 words! {
@@ -29,19 +31,25 @@ words! {
     }
 }
 
-/// A trunk's STIR/SHAKEN policy.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Stir {
-    /// The key in node.toml that signs calls to the trunk; `None` signs none.
-    pub sign: Option<Name>,
-    /// Whether calls to the trunk carry the verification result.
-    pub verstat: bool,
-    /// The attestation of calls from the trunk whose number does not belong to its account.
-    pub attestation: Option<Attestation>,
-    /// The verification of calls from the trunk.
-    pub verify: Verification,
-    /// How far a signature's time may be from ours, in seconds.
-    pub max_age_seconds: u32,
+table! {
+    /// The trunk's [STIR/SHAKEN](../partners/stir-shaken.md) policy.
+    #[section(heading = "`[trunk.stir]`")]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Stir {
+        /// Signs calls to the trunk with this key of [`[stir]`](node-toml.md#stir) in node.toml, unless they are
+        /// already signed.
+        sign: Option<Name> = NAME.optional(),
+        /// Whether calls to the trunk carry the verification result, as `verstat` in P-Asserted-Identity.
+        verstat: bool = FLAG.or(Stir::DEFAULT.verstat),
+        /// The attestation of calls from the trunk whose caller ID is not its account's. If unset,
+        /// [B or C](../partners/stir-shaken.md#attestation).
+        attestation: Option<Attestation> = keyword().optional(),
+        /// [Verifies](../partners/stir-shaken.md#verification) calls from the trunk. `mark` rejects none,
+        /// `reject_invalid` those that fail, and `require` also unsigned ones.
+        verify: Verification = keyword().or(Stir::DEFAULT.verify),
+        /// How far the time in a signature may be from the node's clock.
+        max_age_seconds: u32 = seconds(1..=3600).or(Stir::DEFAULT.max_age_seconds),
+    }
 }
 
 impl Stir {

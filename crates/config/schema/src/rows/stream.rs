@@ -1,28 +1,85 @@
 //! `[[stream]]`: a WebSocket service that takes calls, such as a voice agent.
 
+use super::number::DESTINATION;
 use super::{Destination, Name};
+use crate::column::fields::Fields;
+use crate::column::syntax::{NAME, PASSWORD, Syntax, TEXT, seconds};
+use crate::column::table::table;
+use crate::column::value::{Read, Value, problem, split_host_port, text, words};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
-/// A service that exchanges live audio with the calls that are routed to it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Stream {
-    /// The name, unique among streams.
-    pub name: Name,
-    /// The `ws://` or `wss://` URL, without credentials.
-    pub url: Name,
-    /// The key with which the node authenticates to the service.
-    pub password: Option<Name>,
-    /// The names and values of the custom parameters. The values may contain [`Self::PLACEHOLDERS`].
-    pub parameters: Vec<(Name, Name)>,
-    /// How long an answered call waits for a lost connection before it goes to `on_disconnect`.
-    pub reconnect_seconds: u32,
-    /// Where such a call goes. Without it, the node keeps reconnecting until the caller hangs up.
-    pub on_disconnect: Option<Destination>,
+table! {
+    /// A WebSocket service, such as a voice agent, that [takes calls](../partners/audio-streams.md) as the destination
+    /// `stream:NAME`.
+    #[section(heading = "`[[stream]]`", since = 13)]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Stream {
+        /// Unique name of this stream.
+        name: Name = NAME.required(),
+        /// The service's `ws://` or `wss://` URL. It is visible to every login and token that can read the tables.
+        url: Name = TEXT.read_by(url).required(),
+        /// Key that authenticates Tandem. It is sent as a bearer token, and signs `X-Twilio-Signature`.
+        password: Option<Name> = PASSWORD.read_by(password).optional(),
+        /// Custom parameters of the `start` message, each as `"NAME=VALUE"`. A value may contain `{caller}`, `{called}`
+        /// and `{call_id}`.
+        parameters: Vec<(Name, Name)> =
+            Syntax::new("text", parameter, |(name, value)| format!("{name}={value}")).free_text().list(),
+        /// How long an answered call waits for a lost connection before it goes to `on_disconnect`.
+        reconnect_seconds: u32 = seconds(1..=300).or(10),
+        /// Where such a call goes. Without it, Tandem keeps reconnecting until the caller hangs up.
+        on_disconnect: Option<Destination> = DESTINATION.optional(),
+    }
 }
 
 impl Stream {
-    /// The default of `reconnect_seconds`.
-    pub const RECONNECT_SECONDS: u32 = 10;
     /// The placeholders in the values of parameters.
     pub const PLACEHOLDERS: [&str; 3] = ["{caller}", "{called}", "{call_id}"];
+}
+
+fn check(row: &Stream, fields: &Fields<'_, '_>) {
+    let mut names = BTreeSet::new();
+    if let Some((name, _)) = row.parameters.iter().find(|(name, _)| !names.insert(name.clone())) {
+        fields.wrong("parameters", &format!("the parameter {name:?} is listed twice"), "remove one");
+    }
+}
+
+/// The longest URL, in bytes.
+const LONGEST_URL: usize = 1024;
+
+/// Reads a WebSocket URL (RFC 6455 §3). The error message never quotes it, because its query may hold a key.
+fn url(value: &Value<'_>) -> Read<Name> {
+    let url = text(value)?;
+    let rest = url.strip_prefix("wss://").or_else(|| url.strip_prefix("ws://")).unwrap_or_default();
+    let authority = rest.split(['/', '?']).next().unwrap_or_default();
+    if authority.contains('@') {
+        return problem(value, "the URL contains credentials", "write the key as `password`");
+    }
+    let is_allowed = |sign: u8| sign.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&sign);
+    if split_host_port(authority).is_none() || url.len() > LONGEST_URL || !url.bytes().all(is_allowed) {
+        return problem(value, "the value is not a WebSocket URL", "write for example \"wss://agent.example/calls\"");
+    }
+    Ok(url.into())
+}
+
+/// Reads a key that fits into an HTTP header.
+fn password(value: &Value<'_>) -> Read<Name> {
+    let password = text(value)?;
+    if password.is_empty() || !password.bytes().all(|sign| sign.is_ascii_graphic()) {
+        return problem(value, "the password cannot be sent in an HTTP header", "use ASCII characters without spaces");
+    }
+    Ok(password.into())
+}
+
+fn parameter(value: &Value<'_>) -> Read<(Name, Name)> {
+    let pair = words(value)?;
+    let Some((name, content)) = pair.split_once('=').filter(|(name, _)| !name.is_empty()) else {
+        return problem(value, format!("{pair:?} is not a parameter"), "write \"NAME=VALUE\"");
+    };
+    if Stream::PLACEHOLDERS.iter().fold(content.to_owned(), |rest, known| rest.replace(known, "")).contains('{') {
+        let hint = format!("use only {}", Stream::PLACEHOLDERS.join(", "));
+        return problem(value, format!("{pair:?} has an unknown placeholder"), hint);
+    }
+    Ok((name.into(), content.into()))
 }

@@ -1,15 +1,18 @@
 //! `[[trunk]]`: a SIP trunk to a peer, with its ingress and egress rules.
 
-use super::{EarlyMedia, Hold, LateOffer, Login, Prack};
-use super::{Extension, Name, Numbering, Stir, words};
-use crate::digits::{E164, Prefix, serde_by_text};
+use super::cidr::ADDRESSES;
+use super::{
+    CallerPolicy, Cidr, Egress, Extension, Hold, Ingress, LateOffer, Name, Numbering, Prack, Recording, Stir, words,
+};
+use crate::column::fields::Fields;
+use crate::column::syntax::{COUNT, CPS, FLAG, NAME, SECONDS, Syntax, TEXT, TIME, keyword, name_of, seconds};
+use crate::column::table::{defaults, flattened, nested, table};
+use crate::column::value::{Problem, Read, Value, parsed, problem, text, whole};
 use primitives::clock::Wall;
-use primitives::secret::{Algorithm, Ha1};
-use rules::Rules;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::str::FromStr;
+use primitives::codec::{CONVERTIBLE, NAMES, NO_DIGITS, codec_name};
+use rustc_hash::FxHashSet;
+use serde::{Deserialize, Serialize};
+use std::sync::LazyLock;
 
 words! {
     /// Whether media is relayed.
@@ -77,113 +80,116 @@ words! {
     }
 }
 
-words! {
-    /// How the caller ID that a trunk presents is treated.
-    CallerPolicy {
-        /// The caller ID is passed unchanged.
-        Pass = "pass",
-        /// Only numbers of the account pass, any other is replaced with `default_caller`.
-        Owned = "owned",
-        /// The caller ID is always replaced with `default_caller`.
-        Replace = "replace",
+table! {
+    /// A SIP trunk to a carrier or customer. `[trunk.ingress]` configures calls received from the peer, and
+    /// `[trunk.egress]` configures calls sent to it. At least one of the two is required.
+    #[section(heading = "`[[trunk]]`")]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+    pub struct Trunk {
+        /// Unique trunk name.
+        name: Name = NAME.required(),
+        /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
+        /// filter by it.
+        #[serde(default)]
+        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        /// The account that is billed for the trunk's calls, and whose DIDs the trunk may use as caller ID.
+        account: Option<Name> = name_of("account").optional(),
+        /// [Takes the trunk out of all routing](../operate/interventions.md#disable-a-trunk). Calls from the trunk are
+        /// still accepted.
+        #[serde(default)]
+        disabled: bool = FLAG.or(false).since(11),
+        /// Like `disabled`, until this time. Tandem then removes the key.
+        #[serde(default)]
+        disabled_until: Option<Wall> = TIME.optional().since(11),
+        /// Maximum concurrent calls, inbound and outbound combined, cluster-wide. 0 means unlimited.
+        channels: u32 = COUNT.or(0),
+        /// Maximum calls per second (CPS), cluster-wide. 0 means unlimited.
+        cps: u32 = CPS.or(0),
+        /// What a node does when it cannot reach the node that coordinates this trunk's limits. `spend` uses the quota
+        /// it already holds; `refuse` rejects all calls. With `spend`, a node
+        /// [without quorum](../operate/lose-a-site.md#running-without-quorum) may use at least an equal share of the
+        /// limits.
+        #[serde(default)]
+        without_leader: WithoutLeader = keyword().or(WithoutLeader::Spend).always_exported(),
+        /// Maximum call duration. 0 means the built-in maximum of four hours.
+        max_call_seconds: u32 = SECONDS.or(0),
+        /// `relay` sends media through the node. Media flows directly between the endpoints only if both trunks of a
+        /// call have `bypass`.
+        media: Media = keyword().or(Media::Relay).always_exported(),
+        /// [SRTP policy](../partners/encryption.md): Tandem does not encrypt, encrypts when the peer supports it, or
+        /// always encrypts. `required` forces media through the node regardless of `media`.
+        srtp: Srtp = keyword().or(Srtp::Off).always_exported().value_since("required", 6),
+        /// Allowed codecs in order of preference, such as `["PCMA", "PCMU"]`. An empty list allows all. See
+        /// [Codec filtering](#codec-filtering).
+        codecs: Vec<String> = Syntax::text("codecs", codec).list().convert(distinct_codecs, Vec::clone).or(Vec::new()),
+        /// [Transcodes](../partners/media-services.md#transcoding) the trunk's calls between PCMA, PCMU, G722 and opus
+        /// if their legs share no codec. Each leg is offered its own codecs, whatever the other leg offers.
+        #[serde(default)]
+        transcode: bool = FLAG.or(false).since(10),
+        /// Which of `G729`, `AMR` and `AMR-WB` Tandem may decode and encode on this trunk. They need
+        /// [system libraries and possibly a licence](../partners/media-services.md#g729-and-amr). Any other is only
+        /// relayed.
+        #[serde(default)]
+        licensed_codecs: Vec<String> = Syntax::text("codecs", licensed_codec).list().since(13),
+        /// The peer's DTMF method. Digits are [converted](../partners/media-services.md#dtmf-conversion) to and from
+        /// the other leg's method. Without it on either trunk, digits pass unchanged.
+        #[serde(default)]
+        dtmf: Option<Dtmf> = keyword().optional().since(10),
+        /// How the trunk's calls are recorded.
+        #[serde(default)]
+        recording: Option<Box<Recording>> = flattened().if_any_set(),
+        /// Session timer interval to request (RFC 4028). 0 requests no session timer.
+        session_expires: u32 =
+            seconds(0..=86_400).read_by(session_expires).or(1800).label("seconds, 90 to 86400, or 0"),
+        /// Handling of 3xx responses from this trunk. `follow`
+        /// [calls the returned numbers](#forwarded-redirected-and-transferred-calls); `pass` forwards the response to
+        /// the caller.
+        redirect: Redirect = keyword().or(Redirect::Follow).always_exported(),
+        /// Handling of REFER from this trunk. `pass` forwards it to the other leg if its
+        /// [target is allowed](#forwarded-redirected-and-transferred-calls), `follow` makes Tandem perform the blind
+        /// transfer, and `refuse` answers 603. Tandem always performs attended transfers itself, unless this is
+        /// `"refuse"`.
+        refer: Referral = keyword().or(Referral::Pass).always_exported(),
+        /// [Reliable provisional responses](../partners/trunk-options.md#prack-on-one-leg) (RFC 3262): end to end,
+        /// between Tandem and this peer only, or never with this peer.
+        #[serde(default)]
+        prack: Prack = keyword().or(Prack::Pass).since(12),
+        /// `inactive` puts this peer on hold with `a=inactive` instead of `a=sendonly`, so it hears no music.
+        #[serde(default)]
+        hold: Hold = keyword().or(Hold::Pass).since(12),
+        /// `never` sends this peer
+        /// [no INVITE without SDP](../partners/trunk-options.md#peers-that-need-sdp-in-every-invite).
+        #[serde(default)]
+        late_offer: LateOffer = keyword().or(LateOffer::Pass).since(12),
+        /// Put before the node's TLS host name in Contact. It also selects the trunk among those with the same
+        /// `certificate`; see [Several tenants](../partners/teams.md#several-tenants).
+        #[serde(default)]
+        tenant: Option<Name> = Syntax::text("DNS label", tenant).optional().since(12),
+        /// Requests to this peer are sent from a
+        /// [listener with one of these addresses](../partners/trunk-options.md#local-address). An empty list allows
+        /// all.
+        #[serde(default)]
+        local_address: Vec<Cidr> = ADDRESSES.set().since(12),
+        /// Whether the peer's [routing numbers](../partners/lookups.md#routing-numbers-from-peers) (`rn`) decide routes
+        /// and rates. If unset, those in its INVITEs do unless it has a sell deck, and those in its 3xx responses do
+        /// unless it has a buy deck.
+        #[serde(default)]
+        trust_rn: Option<bool> = FLAG.optional().since(12),
+        /// Extension ranges within the account that are routed to this trunk: `["2xxx"]` matches 2000 to 2999.
+        #[serde(default)]
+        extensions: Vec<Extension> = Syntax::text("extension patterns", parsed).set().since(4),
+        /// The peer's dial plan and number formats.
+        #[serde(default)]
+        numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
+        /// STIR/SHAKEN signing and verification.
+        #[serde(default)]
+        stir: Option<Box<Stir>> = nested().if_any_set().since(12),
+        /// Settings for calls received from the peer.
+        ingress: Option<Ingress> = nested().optional(),
+        /// Settings for calls sent to the peer.
+        egress: Option<Egress> = nested().optional(),
     }
-}
-
-words! {
-    /// The SIP transport to a gateway.
-    Transport {
-        /// UDP.
-        Udp = "udp",
-        /// TCP.
-        Tcp = "tcp",
-        /// TLS over TCP.
-        Tls = "tls",
-    }
-}
-
-/// A SIP trunk. [`Ingress`] configures calls from it, and [`Egress`] calls to it.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Trunk {
-    /// The name, unique among trunks.
-    pub name: Name,
-    /// The provider's own identifier for this row.
-    #[serde(default)]
-    pub external_id: Option<Name>,
-    /// The account that its calls are charged to.
-    pub account: Option<Name>,
-    /// Whether routing skips the trunk until further notice.
-    #[serde(default)]
-    pub disabled: bool,
-    /// Routing skips the trunk before this time.
-    #[serde(default)]
-    pub disabled_until: Option<Wall>,
-    /// Cluster-wide limit on concurrent calls, in both directions combined; 0 is unlimited.
-    pub channels: u32,
-    /// Cluster-wide CPS limit; 0 is unlimited.
-    pub cps: u32,
-    /// How a node treats new calls while the node that coordinates the trunk's `channels` and `cps` limits is
-    /// unreachable.
-    #[serde(default)]
-    pub without_leader: WithoutLeader,
-    /// Maximum call duration in seconds; 0 is unlimited.
-    pub max_call_seconds: u32,
-    /// Whether media is relayed.
-    pub media: Media,
-    /// Whether the trunk's media is encrypted.
-    pub srtp: Srtp,
-    /// The allowed codecs, in order; empty allows all.
-    pub codecs: Vec<String>,
-    /// Whether the trunk's calls are transcoded if their legs share no codec.
-    #[serde(default)]
-    pub transcode: bool,
-    /// The codecs of [`primitives::codec::LICENSED`] that may be decoded and encoded on the trunk's legs.
-    #[serde(default)]
-    pub licensed_codecs: Vec<String>,
-    /// The peer's DTMF method, to and from which digits are converted. With `None` they pass unchanged.
-    #[serde(default)]
-    pub dtmf: Option<Dtmf>,
-    /// How the trunk's calls are recorded.
-    #[serde(default)]
-    pub recording: Option<Box<super::Recording>>,
-    /// Session interval to request, in seconds (RFC 4028). At least 90, or 0 to request none.
-    pub session_expires: u32,
-    /// How 3xx responses from the trunk are handled.
-    pub redirect: Redirect,
-    /// How REFER requests from the trunk are handled.
-    pub refer: Referral,
-    /// How reliable provisional responses are used with the peer.
-    #[serde(default)]
-    pub prack: Prack,
-    /// How a hold is signalled to the peer.
-    #[serde(default)]
-    pub hold: Hold,
-    /// Whether the peer accepts an INVITE without SDP.
-    #[serde(default)]
-    pub late_offer: LateOffer,
-    /// The lowercase DNS label that precedes the node's host name for this trunk. It tells apart the trunks that share
-    /// a certificate.
-    #[serde(default)]
-    pub tenant: Option<Name>,
-    /// The listeners from which requests to the peer may be sent; empty allows all.
-    #[serde(default)]
-    pub local_address: Vec<Cidr>,
-    /// Whether a routing number (RFC 4694) from the peer decides routes and rates. With `None` it does, unless the
-    /// peer's own prices depend on it.
-    #[serde(default)]
-    pub trust_rn: Option<bool>,
-    /// The account's extensions that route to this trunk.
-    #[serde(default)]
-    pub extensions: Vec<Extension>,
-    /// The trunk's dialling and number formats.
-    #[serde(default)]
-    pub numbering: Option<Box<Numbering>>,
-    /// The STIR/SHAKEN policy, if it is not the default.
-    #[serde(default)]
-    pub stir: Option<Box<Stir>>,
-    /// Settings for calls from the trunk; `None` allows none.
-    pub ingress: Option<Ingress>,
-    /// Settings for calls to the trunk; with `None`, calls go only to its registered contacts.
-    pub egress: Option<Egress>,
 }
 
 impl Trunk {
@@ -193,44 +199,11 @@ impl Trunk {
         self.ingress.as_ref().is_none_or(|ingress| !ingress.registers && ingress.caller_policy == CallerPolicy::Pass)
     }
 
-    /// The default session interval in seconds, as recommended by RFC 4028 §4.
-    pub const SESSION_EXPIRES: u32 = 1800;
-
     /// Creates a trunk with default settings, which neither sends nor receives calls.
     #[must_use]
     pub fn named(name: &str) -> Self {
-        Self {
-            name: name.into(),
-            external_id: None,
-            account: None,
-            disabled: false,
-            disabled_until: None,
-            channels: 0,
-            cps: 0,
-            without_leader: WithoutLeader::default(),
-            max_call_seconds: 0,
-            media: Media::default(),
-            srtp: Srtp::default(),
-            codecs: Vec::new(),
-            transcode: false,
-            licensed_codecs: Vec::new(),
-            dtmf: None,
-            recording: None,
-            session_expires: Self::SESSION_EXPIRES,
-            redirect: Redirect::default(),
-            refer: Referral::default(),
-            prack: Prack::default(),
-            hold: Hold::default(),
-            late_offer: LateOffer::default(),
-            tenant: None,
-            local_address: Vec::new(),
-            trust_rn: None,
-            extensions: Vec::new(),
-            numbering: None,
-            stir: None,
-            ingress: None,
-            egress: None,
-        }
+        static DEFAULT: LazyLock<Trunk> = LazyLock::new(|| defaults("name = 'default'"));
+        Self { name: name.into(), ..DEFAULT.clone() }
     }
 
     /// The prefix of the stand-in trunks of announcements. A configured trunk's name cannot contain a colon.
@@ -353,275 +326,92 @@ impl Trunk {
     }
 }
 
-/// Settings for calls from a trunk.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Ingress {
-    /// Source addresses that identify the trunk.
-    pub from: Vec<Cidr>,
-    /// The digest username that identifies the trunk, together with `ha1`.
-    pub username: Option<Name>,
-    /// The password, hashed with [`crate::REALM`].
-    pub ha1: Option<Ha1>,
-    /// The digest algorithm used in challenges, and the weakest one accepted.
-    #[serde(default)]
-    pub digest: Algorithm,
-    /// The lowercase TLS certificate name that identifies the trunk.
-    #[serde(default)]
-    pub certificate: Option<Name>,
-    /// Whether the peer registers with us, so that calls to it go to its contact.
-    pub registers: bool,
-    /// The tech prefix that is stripped from called numbers.
-    pub tech_prefix: String,
-    /// The routing plan for its calls; with `None`, only our DIDs can be called.
-    pub plan: Option<Name>,
-    /// The rate deck used to bill its calls, instead of the account's.
-    #[serde(default)]
-    pub sell_deck: Option<Name>,
-    /// The rate deck by which the carrier charges us for calls to our DIDs.
-    #[serde(default)]
-    pub buy_deck: Option<Name>,
-    /// How the caller ID that the trunk presents is treated.
-    pub caller_policy: CallerPolicy,
-    /// The caller ID used when `caller_policy` does not allow the one that the trunk presents.
-    pub default_caller: Option<E164>,
-    /// Allowed destination prefixes; empty allows all.
-    pub allow: Vec<Prefix>,
-    /// Blocked destination prefixes; overrides `allow`.
-    pub deny: Vec<Prefix>,
-    /// The rules for calls from the trunk.
-    #[serde(default)]
-    pub rules: Rules,
-}
-
-/// Settings for calls to a trunk.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Egress {
-    /// The trunk's gateways. May be empty only if the peer registers with us.
-    pub gateways: Vec<Gateway>,
-    /// The tech prefix that is prepended to called numbers.
-    pub tech_prefix: String,
-    /// The rate deck by which the carrier charges us.
-    pub buy_deck: Option<Name>,
-    /// Seconds to wait for any provisional response before failing over.
-    pub timeout_seconds: u32,
-    /// Seconds to wait for ringing, or any response above 100, before failing over.
-    #[serde(default = "progress_seconds")]
-    pub progress_seconds: u32,
-    /// Final status codes that trigger failover.
-    pub reroute: Vec<u16>,
-    /// Our registration with the carrier, if it requires one.
-    pub register: Option<Registration>,
-    /// Our credentials for calls, if they are not those of `register`.
-    #[serde(default)]
-    pub login: Option<Login>,
-    /// The outbound proxy's host, with an optional port (RFC 3261 §8.1.2).
-    #[serde(default)]
-    pub proxy: Option<Name>,
-    /// What happens to the trunk's audio before the answer.
-    #[serde(default)]
-    pub early_media: EarlyMedia,
-    /// The rules for calls to the trunk.
-    #[serde(default)]
-    pub rules: Rules,
-}
-
-impl Egress {
-    /// Default seconds to wait for any provisional response before failing over.
-    pub const TIMEOUT_SECONDS: u32 = 4;
-    /// Default seconds to wait for ringing. Paging a mobile phone can take fifteen.
-    pub const PROGRESS_SECONDS: u32 = 20;
-    /// Default status codes that trigger failover.
-    pub const REROUTE: [u16; 6] = [408, 480, 500, 502, 503, 504];
-
-    /// The user name and password that answer the carrier's challenges in calls.
-    #[must_use]
-    pub fn credentials(&self) -> Option<(&str, &str)> {
-        let own = self.login.as_ref().map(|login| (&*login.username, &*login.password));
-        own.or_else(|| self.register.as_ref().map(|register| (&*register.username, &*register.password)))
+fn check(row: &Trunk, fields: &Fields<'_, '_>) {
+    if row.codecs.iter().all(|codec| codec == NO_DIGITS) && !row.codecs.is_empty() {
+        fields.wrong("codecs", "the list allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
     }
-}
-
-impl Default for Egress {
-    fn default() -> Self {
-        Self {
-            gateways: Vec::new(),
-            tech_prefix: String::new(),
-            buy_deck: None,
-            timeout_seconds: Self::TIMEOUT_SECONDS,
-            progress_seconds: Self::PROGRESS_SECONDS,
-            reroute: Self::REROUTE.to_vec(),
-            register: None,
-            login: None,
-            proxy: None,
-            early_media: EarlyMedia::default(),
-            rules: Rules::default(),
+    let is_convertible = |codec: &String| CONVERTIBLE.contains(&codec.as_str()) || row.licensed_codecs.contains(codec);
+    if !row.codecs.is_empty() && !row.codecs.iter().any(is_convertible) {
+        let hint = format!("add one of {} to `codecs`, or set `licensed_codecs`", CONVERTIBLE.join(", "));
+        if row.transcode {
+            fields.wrong("transcode", "none of the trunk's codecs can be transcoded", &hint);
+        } else if row.dtmf == Some(Dtmf::Inband) {
+            fields.wrong("dtmf", "tones cannot be generated in any of the trunk's codecs", &hint);
         }
     }
-}
-
-/// The default `progress_seconds`, for rows stored before this column existed.
-const fn progress_seconds() -> u32 {
-    Egress::PROGRESS_SECONDS
-}
-
-/// A host of the peer that accepts calls.
-#[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
-pub struct Gateway {
-    /// Host name or IP address (IPv6 in brackets), with an optional port. Without a port, RFC 3263 lookup applies.
-    pub address: Name,
-    /// The SIP transport.
-    pub transport: Transport,
-    /// The gateway's priority; lower is tried first.
-    pub priority: u16,
-    /// The share of calls among gateways of equal priority.
-    pub weight: u16,
-    /// Seconds between OPTIONS pings. 0 disables pings, and the gateway then counts as up.
-    pub ping_seconds: u32,
-}
-
-impl Gateway {
-    /// The default priority.
-    pub const PRIORITY: u16 = 1;
-    /// The default weight.
-    pub const WEIGHT: u16 = 100;
-
-    /// Host (IPv6 without its brackets) and port of `address`.
-    #[must_use]
-    pub fn host_port(&self) -> (&str, Option<u16>) {
-        split_host_port(&self.address).unwrap_or((&self.address, None))
+    if row.dtmf == Some(Dtmf::Rfc4733) && row.codecs.iter().any(|codec| codec == NO_DIGITS) {
+        fields.wrong("dtmf", "`codecs` excludes RFC 4733 events", &format!("remove \"{NO_DIGITS}\" from `codecs`"));
+    }
+    if !fields.has("ingress") && !fields.has("egress") {
+        fields.wrong(
+            "name",
+            "the trunk has neither `ingress` nor `egress`",
+            "write [trunk.ingress], [trunk.egress] or both",
+        );
+    }
+    // Look at the text, because an invalid gateway is missing from the row and has already been reported.
+    let gateways = fields.peek("egress").and_then(|egress| egress.get("gateways"));
+    let lists_none = gateways.is_none_or(|list| list.get_ref().as_array().is_some_and(|list| list.is_empty()));
+    if row.egress.is_some() && lists_none && !row.registers() {
+        fields.wrong(
+            "egress",
+            "the trunk has no address to send calls to",
+            "write `gateways` in [trunk.egress], or let the peer register",
+        );
     }
 }
 
-/// Splits `host`, `host:port`, `[v6]` or `[v6]:port`; returns `None` for anything else.
-#[must_use]
-pub(crate) fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
-    if let Some(rest) = text.strip_prefix('[') {
-        let (host, after) = rest.split_once(']')?;
-        host.parse::<Ipv6Addr>().ok()?;
-        return match after.strip_prefix(':') {
-            Some(port) => Some((host, Some(nonzero(port)?))),
-            None => after.is_empty().then_some((host, None)),
-        };
-    }
-    let (host, port) = match text.split_once(':') {
-        Some((host, port)) => (host, Some(nonzero(port)?)),
-        None => (text, None),
-    };
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-    (!host.is_empty() && host.len() <= 253 && host.bytes().all(plain)).then_some((host, port))
+/// Removes the codecs that are listed again, under any alias.
+fn distinct_codecs(mut codecs: Vec<String>, _: &Fields<'_, '_>) -> Option<Vec<String>> {
+    let mut seen = FxHashSet::default();
+    codecs.retain(|codec| seen.insert(codec.clone()));
+    Some(codecs)
 }
 
-fn nonzero(port: &str) -> Option<u16> {
-    port.parse().ok().filter(|port| *port != 0)
-}
-
-/// Our registration with a carrier (RFC 3261 §10).
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Registration {
-    /// The registrar's host, with an optional port.
-    pub registrar: Name,
-    /// Our username at the carrier.
-    pub username: Name,
-    /// Our password at the carrier. It is stored unhashed, because the realm of the carrier's challenge is not known in
-    /// advance.
-    pub password: Name,
-    /// The expiry to request, in seconds.
-    pub expires: u32,
-}
-
-impl Registration {
-    /// The default expiry to request, in seconds.
-    pub const EXPIRES: u32 = 300;
-}
-
-/// Omits the password.
-impl fmt::Debug for Registration {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Registration({}@{})", self.username, self.registrar)
+/// Reads a codec by any common alias and returns its SDP name (RFC 8866 §6.6). An unknown name is accepted as written,
+/// because some phone may support it.
+fn codec(value: &Value<'_>) -> Read<String> {
+    let text = text(value)?;
+    let is_of_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+    let word = Some(text).filter(|text| !text.is_empty() && text.bytes().all(is_of_word));
+    let shuts_out = text.strip_prefix("no-").and_then(codec_name) == NO_DIGITS.strip_prefix("no-");
+    match codec_name(text).or(shuts_out.then_some(NO_DIGITS)).or(word) {
+        Some(name) => Ok(name.to_owned()),
+        None => problem(
+            value,
+            format!("{text:?} is not a valid codec"),
+            format!("write one of {}; or {NO_DIGITS}", NAMES.join(", ")),
+        ),
     }
 }
 
-/// A CIDR block: `192.0.2.0/24`, `2001:db8::/32`, or a single address.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Cidr {
-    network: IpAddr,
-    length: u8,
+fn licensed_codec(value: &Value<'_>) -> Read<String> {
+    let text = text(value)?;
+    codec_name(text).filter(|name| primitives::codec::LICENSED.contains(name)).map(str::to_owned).ok_or_else(|| {
+        Problem {
+            span: value.span(),
+            what: format!("{text:?} is not a codec that can be enabled"),
+            hint: format!(
+                "write one of {}; {} are always enabled",
+                primitives::codec::LICENSED.join(", "),
+                CONVERTIBLE.join(", ")
+            ),
+        }
+    })
 }
 
-/// An error parsing a CIDR block.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum BadCidr {
-    /// Invalid address, or invalid prefix length for its family.
-    #[error("write an IP address alone, such as 192.0.2.11, or a block of them: 192.0.2.0/24")]
-    Form,
-    /// Host bits are set.
-    #[error("the address has bits set beyond its prefix length; the block is {0}")]
-    Bits(Cidr),
+/// Reads a session interval in seconds. No session interval may be shorter than 90 seconds (RFC 4028 §4).
+fn session_expires(value: &Value<'_>) -> Read<u32> {
+    if let Ok(0) = whole(value, 0..=u32::MAX) { Ok(0) } else { whole(value, 90..=86_400) }
 }
 
-impl Cidr {
-    /// The block with prefix length `length` that contains `address`; `None` if the length is too large for the address
-    /// family.
-    #[must_use]
-    pub fn holding(address: IpAddr, length: u8) -> Option<Self> {
-        let network = match address {
-            IpAddr::V4(v4) if length <= 32 => {
-                let mask = u32::MAX.checked_shl(32 - u32::from(length)).unwrap_or(0);
-                IpAddr::V4(Ipv4Addr::from(u32::from(v4) & mask))
-            }
-            IpAddr::V6(v6) if length <= 128 => {
-                let mask = u128::MAX.checked_shl(128 - u32::from(length)).unwrap_or(0);
-                IpAddr::V6(Ipv6Addr::from(u128::from(v6) & mask))
-            }
-            IpAddr::V4(_) | IpAddr::V6(_) => return None,
-        };
-        Some(Self { network, length })
+/// Reads one label of a host name (RFC 1035 §2.3.1).
+fn tenant(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?;
+    let is_label = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    if is_label && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {
+        return Ok(text.to_ascii_lowercase().into());
     }
-
-    /// The network address.
-    #[must_use]
-    pub const fn network(&self) -> IpAddr {
-        self.network
-    }
-
-    /// The prefix length.
-    #[must_use]
-    pub const fn length(&self) -> u8 {
-        self.length
-    }
-
-    /// Whether the block contains `address`.
-    #[must_use]
-    pub fn holds(&self, address: IpAddr) -> bool {
-        address.is_ipv4() == self.network.is_ipv4() && Self::holding(address, self.length) == Some(*self)
-    }
+    let hint = "write only the first part of the tenant's host name: \"acme\" for acme.sbc1.example.com";
+    problem(value, format!("{text:?} is not a DNS label"), hint)
 }
-
-impl FromStr for Cidr {
-    type Err = BadCidr;
-
-    fn from_str(text: &str) -> Result<Self, BadCidr> {
-        let (address, length) = match text.split_once('/') {
-            Some((address, length)) => (address, Some(length.parse::<u8>().map_err(|_| BadCidr::Form)?)),
-            None => (text, None),
-        };
-        let address: IpAddr = address.parse().map_err(|_| BadCidr::Form)?;
-        let whole = if address.is_ipv4() { 32 } else { 128 };
-        let block = Self::holding(address, length.unwrap_or(whole)).ok_or(BadCidr::Form)?;
-        if block.network == address { Ok(block) } else { Err(BadCidr::Bits(block)) }
-    }
-}
-
-impl fmt::Display for Cidr {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.network, self.length)
-    }
-}
-
-impl fmt::Debug for Cidr {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self}")
-    }
-}
-
-serde_by_text!(Cidr, "a block of addresses");

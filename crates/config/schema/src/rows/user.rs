@@ -1,52 +1,79 @@
 //! `[[user]]`: a SIP user, that is, one phone.
 
-use super::{Extension, Location, Name, Numbering, Srtp};
+use super::password::{Password, check_digest};
+use super::{Extension, Location, Name, Numbering, Recording, Srtp};
+use crate::column::fields::Fields;
+use crate::column::syntax::{COUNT, PHONE_NUMBER, Syntax, TEXT, keyword, name_of};
+use crate::column::table::{flattened, nested, table};
+use crate::column::value::{Read, Value, name, parsed, problem, text, words};
 use crate::digits::E164;
 use primitives::secret::{Algorithm, Ha1};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A SIP user.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct User {
-    /// Unique among users: the [login](User::login), followed by `@DOMAIN` in its account's SIP domain.
-    pub name: Name,
-    /// The provider's own identifier for this row.
-    #[serde(default)]
-    pub external_id: Option<Name>,
-    /// The digest realm with which the password of a user in a SIP domain was hashed; `None` if the password was given
-    /// as a hash.
-    #[serde(default)]
-    pub realm: Option<Name>,
-    /// The owning account.
-    pub account: Option<Name>,
-    /// The password, hashed with the realm of its domain, or else [`crate::REALM`].
-    pub ha1: Ha1,
-    /// The digest algorithm used in challenges, and the weakest one accepted.
-    #[serde(default)]
-    pub digest: Algorithm,
-    /// The user's caller ID.
-    pub caller: Option<E164>,
-    /// The routing plan for its calls; defaults to the account's plan.
-    pub plan: Option<Name>,
-    /// Limit on concurrent calls placed by the user; 0 is unlimited. Each node counts only the calls that it receives.
-    #[serde(default = "channels")]
-    pub channels: u32,
-    /// Whether the user's audio is encrypted.
-    #[serde(default)]
-    pub srtp: Srtp,
-    /// The user's extension within its account.
-    #[serde(default)]
-    pub extension: Option<Extension>,
-    /// The user's dialling and number formats.
-    #[serde(default)]
-    pub numbering: Option<Box<Numbering>>,
-    /// The address that is sent with the user's emergency calls, instead of that of its caller ID.
-    #[serde(default)]
-    pub location: Option<Arc<Location>>,
-    /// How the user's calls are recorded.
-    #[serde(default)]
-    pub recording: Option<Box<super::Recording>>,
+table! {
+    /// A SIP user: the credentials with which a phone registers and places calls. Deleting the user or changing its
+    /// password ends its registrations.
+    #[section(heading = "`[[user]]`", order = &[
+        "name", "external_id", "account", "realm", "password", "ha1", "ha1_sha256", "digest", "caller", "plan",
+        "extension",
+    ])]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct User {
+        /// Unique user name. Without its [domain](#sip-domains), it is also the digest user name and the user part of
+        /// the SIP address.
+        name: Name = Syntax::text("name, or `NAME@DOMAIN`", user_name).required(),
+        /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
+        /// filter by it.
+        #[serde(default)]
+        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        /// The digest realm with which the password of a user in a SIP domain was hashed; `None` if the password was
+        /// given as a hash.
+        #[serde(default)]
+        realm: Option<Name> = flattened().convert(RealmKey::stored, RealmKey::of).optional(),
+        /// The user's account. Users of the same account can call each other by name.
+        account: Option<Name> = name_of("account").optional(),
+        /// The password, hashed with the realm of its domain, or else [`crate::REALM`].
+        ha1: Ha1 = flattened()
+            .convert(hashed, Password::of)
+            .describe("password", "Digest password. Either this or `ha1` is required. Only its hashes are stored")
+            .describe(
+                "ha1",
+                "Alternative to `password`: the MD5 hash of `name:realm:password`. The realm is `tandem` for a name \
+                 without a domain",
+            ),
+        /// Digest algorithm used in challenges, and the weakest one accepted. See
+        /// [Authentication](../partners/connect.md#authentication).
+        #[serde(default)]
+        digest: Algorithm = keyword().or(Algorithm::Md5).since(4),
+        /// The user's caller ID. The user may also present any other DID of its account.
+        caller: Option<E164> = PHONE_NUMBER.optional(),
+        /// Routing plan for the user's calls. Defaults to the account's plan.
+        plan: Option<Name> = name_of("plan").optional().provider_only(),
+        /// Maximum concurrent outbound calls, counted separately on each node. 0 means unlimited. This limits the
+        /// damage from a stolen password.
+        #[serde(default = "channels")]
+        channels: u32 = COUNT.or(User::CHANNELS).since(4),
+        /// [SRTP policy](../partners/encryption.md) for the user's calls.
+        #[serde(default)]
+        srtp: Srtp = keyword().or(Srtp::Off).since(6),
+        /// The user's extension number within the account, such as `"101"`.
+        #[serde(default)]
+        extension: Option<Extension> = Syntax::text("digits", extension).optional().since(4),
+        /// The user's dial plan and number formats.
+        #[serde(default)]
+        numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
+        /// The address and callback number for the user's emergency calls. Defaults to that of the DID that it
+        /// presents.
+        #[serde(default)]
+        location: Option<Arc<Location>> = nested().optional().since(12),
+        /// How the user's calls are recorded.
+        #[serde(default)]
+        recording: Option<Box<Recording>> = flattened()
+            .if_any_set()
+            .describe("record", "[Records](../operate/recording.md) the user's calls, in both directions"),
+    }
 }
 
 impl User {
@@ -87,4 +114,71 @@ pub(crate) fn is_domain(text: &str) -> bool {
 /// Whether `text` is a valid user name with a SIP domain.
 pub fn is_domain_user(text: &str) -> bool {
     matches!(split_user(text), (login, Some(domain)) if super::is_name(login) && is_domain(domain))
+}
+
+table! {
+    /// A user's realm as written. With a password, it defaults to the user's SIP domain.
+    #[derive(Clone, PartialEq)]
+    struct RealmKey {
+        /// The realm to hash `password` for. Needed in TOML only if the account's `realm` differs from its domain.
+        realm: Option<Name> = TEXT.read_by(realm).optional(),
+    }
+}
+
+impl RealmKey {
+    fn stored(self, fields: &Fields<'_, '_>) -> Option<Name> {
+        self.realm.or_else(|| split_user(fields.text("name")?).1.filter(|_| fields.has("password")).map(Name::from))
+    }
+
+    fn of(stored: &Name) -> Self {
+        Self { realm: Some(stored.clone()) }
+    }
+}
+
+fn hashed(password: Password, fields: &Fields<'_, '_>) -> Option<Ha1> {
+    let (login, domain) = fields.text("name").map(split_user).unzip();
+    let ha1 = password.hashed(login, fields.text("realm").or(domain.flatten()).unwrap_or(crate::REALM), fields);
+    if !fields.has("password") && !fields.has("ha1") {
+        fields.misses("password");
+        fields.wrong("name", "the row has neither `password` nor `ha1`", "write `password = \"…\"`");
+    }
+    ha1
+}
+
+fn check(row: &User, fields: &Fields<'_, '_>) {
+    if row.realm.is_some() && row.domain().is_none() {
+        fields.wrong("realm", "`realm` is for users in a SIP domain", "write `name` as \"NAME@DOMAIN\"");
+    }
+    check_digest(Some(&row.ha1), row.digest, fields);
+}
+
+/// A user's name, with or without a SIP domain.
+fn user_name(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?;
+    if is_domain_user(text) {
+        return Ok(text.into());
+    }
+    let lowered = text.split_once('@').map(|(login, domain)| format!("{login}@{}", domain.to_ascii_lowercase()));
+    let Some(lowered) = lowered.filter(|lowered| is_domain_user(lowered)) else { return name(value) };
+    let what = format!("the SIP domain in {text:?} is not in lower case");
+    problem(value, what, format!("write {lowered:?}"))
+}
+
+/// Reads a digest realm. A realm is sent in a quoted string, where many phones do not handle escapes.
+pub(super) fn realm(value: &Value<'_>) -> Read<Name> {
+    let text = words(value)?;
+    if !text.contains(['"', '\\']) {
+        return Ok(text);
+    }
+    problem(value, "the realm contains a quote or backslash", "remove it")
+}
+
+/// A SIP user's extension, which must be a single number and not a range.
+fn extension(value: &Value<'_>) -> Read<Extension> {
+    let extension: Extension = parsed(value)?;
+    if extension.as_str().contains('x') {
+        let what = format!("\"{extension}\" is a range, but a user has a single extension");
+        return problem(value, what, "write the digits of one number");
+    }
+    Ok(extension)
 }

@@ -1,11 +1,14 @@
 //! `[[webhook]]`: an HTTP endpoint that receives events, and the types of those events.
 
 use super::{Name, words};
+use crate::column::syntax::{NAME, Syntax, URL, linked_keyword};
+use crate::column::table::table;
+use crate::column::value::{Problem, Read, Value, text};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 words! {
-    /// The types of events. A new type must also be listed in `additions.rs`, because webhook rows store it.
+    /// The types of events. A new type also needs a `value_since` in [`Webhook::events`], which stores it.
     EventType {
         /// A call was sent to its first destination, or was rejected.
         CallStarted = "call.started",
@@ -36,19 +39,31 @@ words! {
     }
 }
 
-/// A subscription to events, delivered as signed HTTP requests.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Webhook {
-    /// The name, unique among webhooks.
-    pub name: Name,
-    /// The HTTP or HTTPS URL that events are posted to.
-    pub url: Name,
-    /// The signing key. `None` only in a document, where it means that the stored key is kept.
-    pub secret: Option<WebhookSecret>,
-    /// The event types to deliver; empty for all.
-    pub events: Vec<EventType>,
-    /// Delivers only this account's events, with the fields that the account may see.
-    pub account: Option<Name>,
+table! {
+    /// An HTTP endpoint that receives [events](../operate/events.md). There can be up to 100.
+    #[section(heading = "`[[webhook]]`", since = 9)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Webhook {
+        /// Unique name of this webhook.
+        name: Name = NAME.required(),
+        /// Where events are posted. It may contain `user:password@` for Basic authentication. Redirects are not
+        /// followed.
+        url: Name = URL.required(),
+        /// The signing key: `whsec_` and 24 to 64 bytes in Base64. Required for a new webhook. It is never shown or
+        /// exported.
+        secret: Option<WebhookSecret> = Syntax::new("text", secret, WebhookSecret::text)
+            .secret()
+            .optional()
+            .never_exported()
+            .unset("the stored one"),
+        /// The types to deliver; all if empty.
+        events: Vec<EventType> = linked_keyword("[event types](../operate/events.md#event-types)")
+            .set()
+            .value_since("fraud.", 10)
+            .value_since("call.emergency", 12),
+        /// Deliver only this account's events, with the fields that it may see.
+        account: Option<Name> = NAME.optional(),
+    }
 }
 
 impl Webhook {
@@ -85,4 +100,13 @@ impl fmt::Debug for WebhookSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("WebhookSecret(..)")
     }
+}
+
+/// Reads a webhook's signing secret. The error message never quotes the value.
+fn secret(value: &Value<'_>) -> Read<WebhookSecret> {
+    WebhookSecret::parse(text(value)?).ok_or_else(|| Problem {
+        span: value.span(),
+        what: "the secret is not `whsec_` followed by 24 to 64 bytes in Base64".into(),
+        hint: "generate one with `echo whsec_$(openssl rand -base64 32)`".into(),
+    })
 }

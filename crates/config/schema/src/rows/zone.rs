@@ -1,17 +1,27 @@
 //! `[[zone]]`, `[[state]]` and `[[band]]`: the tables that classify a call for rate qualifiers.
 
 use super::Name;
+use crate::column::fields::Fields;
+use crate::column::syntax::{HOURS, NAME, PREFIXES};
+use crate::column::table::table;
 use crate::digits::Prefix;
 use crate::hours::Hours;
+use crate::qualifier::INVALID_ORIGIN;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
-/// A named set of number prefixes: an origin zone of callers, or the NPA-NXX codes of a North American state.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Zone {
-    /// The name, unique within its table.
-    pub name: Name,
-    /// The leading E.164 digits of its numbers.
-    pub prefixes: Vec<Prefix>,
+table! {
+    /// An origin zone: a set of callers for which rates and routes can differ. Zones may overlap, so each carrier can
+    /// have its own definition of the EEA. There can be up to 10,000.
+    #[section(heading = "`[[zone]]`", since = 10)]
+    #[check(check_zone)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Zone {
+        /// Unique zone name. `invalid` is reserved.
+        name: Name = NAME.required(),
+        /// Leading digits of the callers' E.164 numbers. `""` matches every valid caller ID.
+        prefixes: Vec<Prefix> = PREFIXES.set().required(),
+    }
 }
 
 impl Zone {
@@ -25,16 +35,65 @@ impl Zone {
     }
 }
 
-/// A time band, such as peak or weekend.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Band {
-    /// The name, unique among bands.
-    pub name: Name,
-    /// The band's weekly periods, in local time.
-    pub hours: Hours,
+table! {
+    /// A time band, such as peak or weekend. There can be up to 100.
+    #[section(heading = "`[[band]]`", since = 10)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Band {
+        /// Unique band name.
+        name: Name = NAME.required(),
+        /// The band's periods in local time, such as `"Mon-Fri 08:00-18:00 Europe/Berlin"`. Separate several with `;`.
+        hours: Hours = HOURS.required(),
+    }
 }
 
 impl Band {
     /// The most bands. Each is tested for every call that is rated by a deck with qualifiers.
     pub const MOST: usize = 100;
+}
+
+table! {
+    /// The NPA-NXX codes of a North American state or province, which decide a call's jurisdiction. The longest prefix
+    /// wins. These rows are usually [imported](commands.md#tandem-import-states).
+    #[section(heading = "`[[state]]`", since = 10)]
+    #[check(check_state)]
+    #[derive(Clone, PartialEq)]
+    pub(crate) struct State {
+        /// Unique name, such as `"NJ"`.
+        name: Name = NAME.required(),
+        /// 1 and the NPA, optionally with the NXX and the thousands block, such as `"1201200"`. A prefix can be in only
+        /// one state.
+        prefixes: Vec<Prefix> = PREFIXES.set().required(),
+    }
+}
+
+impl From<State> for Arc<Zone> {
+    fn from(State { name, prefixes }: State) -> Self {
+        Self::new(Zone { name, prefixes })
+    }
+}
+
+fn check_zone(zone: &Zone, fields: &Fields<'_, '_>) {
+    check_e164(&zone.prefixes, fields);
+    if &*zone.name == INVALID_ORIGIN {
+        fields.wrong("name", "the name `invalid` is reserved for calls without a valid caller ID", "choose another");
+    }
+}
+
+fn check_state(state: &State, fields: &Fields<'_, '_>) {
+    check_e164(&state.prefixes, fields);
+    if let Some(wrong) = state.prefixes.iter().find(|prefix| prefix.len() < 4 || prefix.symbols().next() != Some(b'1'))
+    {
+        let what = format!("{wrong:?} is not a North American prefix");
+        fields.wrong("prefixes", &what, "write 1, the NPA and optionally the NXX, such as \"1201200\"");
+    }
+}
+
+fn check_e164(prefixes: &[Prefix], fields: &Fields<'_, '_>) {
+    let is_e164 =
+        |prefix: &Prefix| prefix.symbols().all(|sign| sign.is_ascii_digit()) && prefix.symbols().next() != Some(b'0');
+    if let Some(wrong) = prefixes.iter().find(|prefix| !is_e164(prefix)) {
+        let what = format!("no E.164 number begins with {wrong:?}");
+        fields.wrong("prefixes", &what, "begin with the country code, such as \"33\"");
+    }
 }

@@ -71,31 +71,9 @@ impl Tables {
 
     /// Reports tables that become empty.
     fn emptied(&self, after: &Self, lines: &mut Vec<String>) {
-        let counts = |tables: &Self| {
-            [
-                (Kind::Account, tables.accounts().len()),
-                (Kind::Deck, tables.decks().len()),
-                (Kind::Plan, tables.plans().len()),
-                (Kind::Trunk, tables.trunks().len()),
-                (Kind::Number, tables.numbers().len()),
-                (Kind::User, tables.users().len()),
-                (Kind::Ported, tables.ported().len()),
-                (Kind::Dno, tables.dno().len()),
-                (Kind::Screen, tables.screens().len()),
-                (Kind::Webhook, tables.webhooks().len()),
-                (Kind::Stream, tables.streams().len()),
-                (Kind::Group, tables.groups().len()),
-                (Kind::Menu, tables.menus().len()),
-                (Kind::Zone, tables.zones().len()),
-                (Kind::State, tables.states().len()),
-                (Kind::Announcement, tables.announcements().len()),
-                (Kind::Band, tables.bands().len()),
-                (Kind::Schedule, tables.schedules().len()),
-                (Kind::Lookup, tables.lookups().len()),
-            ]
-        };
-        for ((kind, was), (_, now)) in counts(self).into_iter().zip(counts(after)) {
-            if was > 0 && now == 0 {
+        for kind in Kind::all().filter(|kind| kind.parent().is_none() && *kind != Kind::Exchange) {
+            let was = self.count(kind);
+            if was > 0 && after.count(kind) == 0 {
                 lines.push(format!("every {kind} is deleted ({was})"));
             }
         }

@@ -43,6 +43,7 @@ struct WarningKinds<'t> {
 impl Tables {
     /// Returns the warnings for a document, one line per kind. `self` must already include the document.
     #[must_use]
+    #[allow(clippy::wildcard_enum_match_arm, reason = "other tables have no warnings")]
     pub fn doubts(&self, document: &Document) -> Vec<String> {
         let mut doubts = WarningKinds { after: self, document, found: Vec::new() };
         let mut numbers = 0;
@@ -61,9 +62,7 @@ impl Tables {
                     doubts.number(row);
                 }
                 Row::Exchange(row) => doubts.exchange(row),
-                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Lookup(_) | Row::Webhook(_) => {}
-                Row::Stream(_) | Row::Group(_) | Row::Menu(_) => {}
-                Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => {}
+                _ => {}
             }
         }
         let describe = |WarningKind { text, more, .. }: WarningKind| match more {

@@ -7,13 +7,16 @@ mod documented;
 mod fees;
 mod lookups;
 mod pieces;
+mod released;
 mod resources;
 mod schedules;
 mod streams;
 mod validation;
 mod webhooks;
 
-use schema::{Change, Document, Error, Scope, Tables};
+use schema::column::{Column, Section};
+use schema::{Change, Document, Error, Kind, Scope, Tables};
+use std::collections::BTreeMap;
 
 /// The example of the documentation, whole.
 pub(crate) const EXAMPLE: &str = include_str!("example.toml");
@@ -44,4 +47,10 @@ pub(crate) fn tables_of(text: &str) -> Tables {
     let change = change_of(&tables, text, Scope::Declare);
     tables.apply(&change).expect("what was planned applies");
     tables
+}
+
+/// All tables and nested tables, by their headings.
+pub(crate) fn sections() -> BTreeMap<&'static str, &'static Section> {
+    let nested = Kind::all().flat_map(|kind| kind.section().all_columns()).filter_map(Column::nested);
+    Kind::all().map(Kind::section).chain(nested).map(|section| (section.heading, section)).collect()
 }

@@ -6,9 +6,9 @@ use super::values::{label, referenced, text};
 use crate::Cx;
 use crate::ui::{self, Field};
 use api::Problem;
-use control::columns::{Column, Section, Type, plain};
 use maud::{Markup, Render as _, html};
 use schema::Kind;
+use schema::column::{Column, Section, Type, plain};
 use serde_json::{Map, Value};
 
 /// The keys that the form leaves alone: hashes follow the password, and the others are written by imports.
@@ -109,8 +109,8 @@ fn field(cx: &Cx, column: &Column, name: &str, value: &Value, has_hint: bool) ->
     }
     if has_hint {
         // The type of such a column is the only place that shows its syntax.
-        let has_syntax = column.written.starts_with("`\"") && (column.is_list || column.keywords().is_none());
-        let syntax = has_syntax.then(|| ui::sentence(&plain(column.written).replace('"', "")));
+        let has_syntax = column.label.starts_with("`\"") && (column.is_list || column.keywords().is_none());
+        let syntax = has_syntax.then(|| ui::sentence(&plain(&column.label).replace('"', "")));
         field = field.hint(html! { (hint(column)) @if let Some(syntax) = syntax { " " (syntax) } });
     }
     field.value(typed(value)).render()
@@ -120,7 +120,8 @@ fn field(cx: &Cx, column: &Column, name: &str, value: &Value, has_hint: bool) ->
 pub(super) fn patch(cx: &Cx, kind: Kind, section: &Section, original: &Value) -> Result<Value, Problem> {
     let posted = |name: &str| cx.form.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str());
     let patch = Value::Object(Reader { kind, posted: &posted }.changes(section, original, "")?);
-    section.check(&patch, "").map(|()| patch)
+    section.check(&patch, "")?;
+    Ok(patch)
 }
 
 struct Reader<'f> {
@@ -160,7 +161,7 @@ impl Reader<'_> {
     fn simple(&self, column: &Column, old: &Value, name: &str) -> Result<Option<Value>, Problem> {
         let Some(posted) = (self.posted)(name) else { return Ok(None) };
         // Free text may contain commas.
-        let is_separator = |sign: char| column.is_list && (sign == '\n' || sign == ',' && column.written != "text");
+        let is_separator = |sign: char| column.is_list && (sign == '\n' || sign == ',' && !column.value.is_free_text);
         let items: Vec<&str> = posted.split(is_separator).map(str::trim).filter(|item| !item.is_empty()).collect();
         // The default route has the empty prefix.
         if items.is_empty() && old.is_null() && name == "prefix" {
@@ -188,7 +189,7 @@ mod tests {
 
     fn read(kind: Kind, original: &Value, form: &[(&'static str, &'static str)]) -> Result<Value, Problem> {
         let posted = |name: &str| form.iter().find(|(own, _)| *own == name).map(|(_, value)| *value);
-        Reader { kind, posted: &posted }.changes(Section::of(kind).unwrap(), original, "").map(Value::Object)
+        Reader { kind, posted: &posted }.changes(kind.section(), original, "").map(Value::Object)
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use crate::list::Cell;
 use crate::row_url;
-use control::columns::{Column, Section, Type};
 use maud::{Markup, html};
+use schema::column::{Column, Section, Type};
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
@@ -24,13 +24,12 @@ pub(super) fn label(key: &str) -> String {
 }
 
 pub(super) fn is_number(column: &Column) -> bool {
-    !column.is_list && (matches!(column.kind(), Type::Integer) || column.written.starts_with("amount"))
+    !column.is_list && (matches!(column.kind(), Type::Integer) || column.value.unit.is_some())
 }
 
 /// The table whose rows a column names.
 pub(super) fn referenced(column: &Column) -> Option<Kind> {
-    let (_, rest) = column.written.strip_prefix("name of ")?.split_once(' ')?;
-    Kind::of_word(rest.split([' ', ',']).next()?)
+    Kind::of_word(column.value.table?)
 }
 
 /// A value on one line.

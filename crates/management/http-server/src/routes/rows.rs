@@ -14,7 +14,7 @@ use axum::Extension;
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use control::columns::Section;
+use schema::column::Section;
 use schema::resource::{Audience, Refusal};
 use schema::{Kind, RowKey};
 use schemars::json_schema;
@@ -35,12 +35,12 @@ struct Table {
 }
 
 impl Table {
-    fn of(kind: Kind) -> Option<Self> {
-        Section::of(kind).map(|columns| Self { kind, columns })
+    fn of(kind: Kind) -> Self {
+        Self { kind, columns: kind.section() }
     }
 
     fn all() -> impl Iterator<Item = Self> {
-        Kind::WORDS.iter().filter_map(|word| Self::of(Kind::of_word(word)?))
+        Kind::all().map(Self::of)
     }
 
     /// The URL of the collection, with `parent` as the deck or plan.

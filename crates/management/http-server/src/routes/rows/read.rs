@@ -158,8 +158,8 @@ impl RowOptions {
         for item in items.into_iter().flatten() {
             let id = item.get("name").or(item.get("number")).and_then(Value::as_str);
             let row = id.and_then(|id| tables.get(&RowKey::of_id(kind, None, id)?));
-            if let Some((table, row)) = Table::of(kind).zip(row) {
-                item["row"] = table.json(tables, &row, &self.audience);
+            if let Some(row) = row {
+                item["row"] = Table::of(kind).json(tables, &row, &self.audience);
             }
         }
         Json(listing)
@@ -171,11 +171,9 @@ pub(in crate::routes) fn rows_in_schema<T: JsonSchema + 'static, I: JsonSchema +
     let item = I::schema_name();
     Content::new(JSON, move |generator| {
         let listing = generator.subschema_for::<T>();
-        if let Some(table) = Table::of(kind) {
-            let mut row = Value::from(schema(table.columns, Form::Row, generator));
-            row["description"] = "The configuration; only with `include_row=true`.".into();
-            generator.definitions_mut()[&*item]["properties"]["row"] = row;
-        }
+        let mut row = Value::from(schema(kind.section(), Form::Row, generator));
+        row["description"] = "The configuration; only with `include_row=true`.".into();
+        generator.definitions_mut()[&*item]["properties"]["row"] = row;
         listing
     })
 }

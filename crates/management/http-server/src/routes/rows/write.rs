@@ -227,7 +227,7 @@ pub(super) async fn batch(
         error
     })?;
     let result = |Shown { key, mut row, etag }: Shown| {
-        Table::of(key.kind()).inspect(|table| table.columns.add_defaults(&mut row));
+        key.kind().section().add_defaults(&mut row);
         ChangedRow { key: Some(key.id()), etag: Some(etag), row: serde_json::from_value(row).ok() }
     };
     let headers = headers_of(&reply);

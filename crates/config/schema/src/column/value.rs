@@ -1,37 +1,37 @@
 //! Reads single TOML values: type and range checks, and their error messages.
 
 use crate::digits::{BadDigits, Prefix};
-use crate::rows::{Currency, Destination, Name, check_words, is_name, split_host_port};
+use crate::word::{Name, check_words, is_name};
 use rust_decimal::Decimal;
 use rustc_hash::FxHashSet;
 use std::fmt::Display;
 use std::hash::Hash;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::{Range, RangeInclusive};
 use std::str::FromStr;
 use toml::Spanned;
 use toml::de::DeValue;
 
 /// A value with its source span.
-pub(super) type Value<'i> = Spanned<DeValue<'i>>;
+pub(crate) type Value<'i> = Spanned<DeValue<'i>>;
 
 /// What is wrong with a value.
-pub(super) struct Problem {
+pub(crate) struct Problem {
     /// The span of the value itself, which may be an item within a longer one.
-    pub(super) span: Range<usize>,
-    pub(super) what: String,
-    pub(super) hint: String,
+    pub(crate) span: Range<usize>,
+    pub(crate) what: String,
+    pub(crate) hint: String,
 }
 
 /// The result of reading a value.
-pub(super) type Read<T> = Result<T, Problem>;
+pub(crate) type Read<T> = Result<T, Problem>;
 
-fn problem<T>(value: &Value<'_>, what: impl Display, hint: impl Display) -> Read<T> {
+pub(crate) fn problem<T>(value: &Value<'_>, what: impl Display, hint: impl Display) -> Read<T> {
     Err(Problem { span: value.span(), what: what.to_string(), hint: hint.to_string() })
 }
 
 /// The name of a TOML type, with its article.
-pub(super) const fn kind_of(value: &DeValue<'_>) -> &'static str {
+pub(crate) const fn kind_of(value: &DeValue<'_>) -> &'static str {
     match value {
         DeValue::String(_) => "a string",
         DeValue::Integer(_) => "a whole number",
@@ -44,7 +44,7 @@ pub(super) const fn kind_of(value: &DeValue<'_>) -> &'static str {
 }
 
 /// Reads a string.
-pub(super) fn text<'v>(value: &'v Value<'_>) -> Read<&'v str> {
+pub(crate) fn text<'v>(value: &'v Value<'_>) -> Read<&'v str> {
     let hint = match value.get_ref() {
         DeValue::String(text) => return Ok(text),
         DeValue::Array(_) => "write one string, without brackets",
@@ -55,8 +55,13 @@ pub(super) fn text<'v>(value: &'v Value<'_>) -> Read<&'v str> {
     problem(value, format!("it is {}, not a string", kind_of(value.get_ref())), hint)
 }
 
+/// Like [`text`], but owned.
+pub(crate) fn string(value: &Value<'_>) -> Read<String> {
+    text(value).map(str::to_owned)
+}
+
 /// Reads a string that is not empty and holds no control character.
-pub(super) fn words(value: &Value<'_>) -> Read<Name> {
+pub(crate) fn words(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     match check_words(text) {
         Ok(()) => Ok(text.into()),
@@ -65,7 +70,7 @@ pub(super) fn words(value: &Value<'_>) -> Read<Name> {
 }
 
 /// Reads the name of a row.
-pub(super) fn name(value: &Value<'_>) -> Read<Name> {
+pub(crate) fn name(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     if is_name(text) {
         return Ok(text.into());
@@ -83,7 +88,7 @@ pub(super) fn name(value: &Value<'_>) -> Read<Name> {
 }
 
 /// A digest user name: characters that need no escaping in quotes, and no `:` (RFC 7616 §3.4).
-pub(super) fn username(value: &Value<'_>) -> Read<Name> {
+pub(crate) fn username(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b':' | b'"' | b'\\');
     if !text.is_empty() && text.len() <= 128 && text.bytes().all(plain) {
@@ -93,7 +98,7 @@ pub(super) fn username(value: &Value<'_>) -> Read<Name> {
 }
 
 /// Reads a host with or without a port.
-pub(super) fn host(value: &Value<'_>) -> Read<Name> {
+pub(crate) fn host(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     if let Some((host, _)) = split_host_port(text) {
         // An all-numeric host must be an IP address.
@@ -113,8 +118,48 @@ pub(super) fn host(value: &Value<'_>) -> Read<Name> {
     problem(value, format!("{text:?} is not a valid host"), hint)
 }
 
+/// Splits `host`, `host:port`, `[v6]` or `[v6]:port`; returns `None` for anything else.
+#[must_use]
+pub(crate) fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
+    if let Some(rest) = text.strip_prefix('[') {
+        let (host, after) = rest.split_once(']')?;
+        host.parse::<Ipv6Addr>().ok()?;
+        return match after.strip_prefix(':') {
+            Some(port) => Some((host, Some(nonzero(port)?))),
+            None => after.is_empty().then_some((host, None)),
+        };
+    }
+    let (host, port) = match text.split_once(':') {
+        Some((host, port)) => (host, Some(nonzero(port)?)),
+        None => (text, None),
+    };
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+    (!host.is_empty() && host.len() <= 253 && host.bytes().all(plain)).then_some((host, port))
+}
+
+fn nonzero(port: &str) -> Option<u16> {
+    port.parse().ok().filter(|port| *port != 0)
+}
+
+/// An HTTP or HTTPS URL with a host.
+pub(crate) fn http_url(value: &Value<'_>) -> Read<Name> {
+    const LONGEST: usize = 1024;
+    let text = text(value)?;
+    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
+    let is_host = |rest: &str| rest.starts_with(|sign: char| sign.is_ascii_alphanumeric() || sign == '[');
+    let is_plain = text.len() <= LONGEST && text.bytes().all(|sign| sign.is_ascii_graphic());
+    if rest.is_some_and(is_host) && is_plain {
+        return Ok(text.into());
+    }
+    let hint = match rest.is_some_and(|rest| rest.starts_with("***@")) {
+        true => "write the credentials in place of `***`",
+        false => "write the full URL, for example \"https://billing.example/low-balance\"",
+    };
+    problem(value, format!("{text:?} is not an HTTP URL"), hint)
+}
+
 /// A string parsed with `FromStr`.
-pub(super) fn parsed<T>(value: &Value<'_>) -> Read<T>
+pub(crate) fn parsed<T>(value: &Value<'_>) -> Read<T>
 where
     T: FromStr,
     T::Err: Display,
@@ -129,30 +174,8 @@ where
     })
 }
 
-/// A three-letter currency code, in any case.
-pub(super) fn currency(value: &Value<'_>) -> Read<Currency> {
-    text(value)?.to_ascii_uppercase().parse().or_else(|_| parsed(value))
-}
-
-/// A destination such as `trunk:acme-pbx`. A space after the colon is allowed.
-pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
-    let text = text(value)?;
-    let bare: String = text.split_whitespace().collect();
-    if let Some(number) = bare.strip_prefix("number:").and_then(crate::phone::read) {
-        return Ok(Destination::Number(number));
-    }
-    match bare.parse() {
-        Ok(destination) => Ok(destination),
-        Err(_) if is_name(&bare) => {
-            let hint = format!("write \"trunk:{bare}\", or \"user:{bare}\" if it is a phone");
-            problem(value, format!("{text:?} does not specify the type of destination"), hint)
-        }
-        Err(error) => problem(value, format!("{text:?} cannot be read"), error),
-    }
-}
-
 /// A number such as `+442071230000`.
-pub(super) fn e164(value: &Value<'_>) -> Read<crate::digits::E164> {
+pub(crate) fn e164(value: &Value<'_>) -> Read<crate::digits::E164> {
     if value.get_ref().is_array() {
         return problem(value, "the value is a list, but a row has only one number", "write a row for each");
     }
@@ -173,7 +196,7 @@ pub(super) fn e164(value: &Value<'_>) -> Read<crate::digits::E164> {
 }
 
 /// A prefix such as `44`.
-pub(super) fn prefix(value: &Value<'_>) -> Read<Prefix> {
+pub(crate) fn prefix(value: &Value<'_>) -> Read<Prefix> {
     let text = text(value)?;
     if let Some(rest) = text.strip_prefix('+') {
         return problem(value, format!("the prefix {text:?} begins with `+`"), format!("write \"{rest}\""));
@@ -183,26 +206,38 @@ pub(super) fn prefix(value: &Value<'_>) -> Read<Prefix> {
     })
 }
 
+/// Reads a single prefix. Several prefixes need one row each.
+pub(crate) fn one_prefix(value: &Value<'_>, row: &str) -> Read<Prefix> {
+    if value.get_ref().is_array() {
+        return problem(
+            value,
+            "the value is a list, but a row has only one prefix",
+            format!("write a `[[{row}]]` for each"),
+        );
+    }
+    prefix(value)
+}
+
 /// Reads a tech prefix: digits that are added to or stripped from called numbers.
-pub(super) fn tech_prefix(value: &Value<'_>) -> Read<String> {
+pub(crate) fn tech_prefix(value: &Value<'_>) -> Read<String> {
     prefix(value).map(|prefix| prefix.to_string())
 }
 
 /// Reads one keyword of an enumeration, ignoring case.
-pub(super) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: &[&str]) -> Read<T> {
+pub(crate) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: &[&str]) -> Read<T> {
     let Some(text) = value.get_ref().as_str() else {
         let hint = format!("write one in quotes: {}", known.join(", "));
         return problem(value, format!("the value is {}, not a keyword", kind_of(value.get_ref())), hint);
     };
     let alike = known.iter().find(|known| known.eq_ignore_ascii_case(text));
-    match of_word(alike.map_or(text, |known| known)) {
+    match alike.and_then(|known| of_word(known)) {
         Some(word) => Ok(word),
         None => problem(value, format!("{text:?} is not an allowed value"), format!("write {}", known.join(", "))),
     }
 }
 
 /// A whole number within limits.
-pub(super) fn whole(value: &Value<'_>, limits: RangeInclusive<u32>) -> Read<u32> {
+pub(crate) fn whole(value: &Value<'_>, limits: RangeInclusive<u32>) -> Read<u32> {
     let (low, high) = (*limits.start(), *limits.end());
     let hint = match (low, high) {
         (0, u32::MAX) => "write a number without quotes; 0 is no limit".to_owned(),
@@ -218,14 +253,8 @@ pub(super) fn whole(value: &Value<'_>, limits: RangeInclusive<u32>) -> Read<u32>
     }
 }
 
-/// A whole number that fits 16 bits.
-pub(super) fn short(value: &Value<'_>, limits: RangeInclusive<u16>) -> Read<u16> {
-    let wide = u32::from(*limits.start())..=u32::from(*limits.end());
-    whole(value, wide).map(|number| u16::try_from(number).unwrap_or(u16::MAX))
-}
-
 /// `true` or `false`.
-pub(super) fn flag(value: &Value<'_>) -> Read<bool> {
+pub(crate) fn flag(value: &Value<'_>) -> Read<bool> {
     match value.get_ref().as_bool() {
         Some(flag) => Ok(flag),
         None => problem(value, format!("it is {}, not true or false", kind_of(value.get_ref())), "write true or false"),
@@ -233,7 +262,7 @@ pub(super) fn flag(value: &Value<'_>) -> Read<bool> {
 }
 
 /// An exact amount: a string or an integer, never a float.
-pub(super) fn money(value: &Value<'_>) -> Read<Decimal> {
+pub(crate) fn money(value: &Value<'_>) -> Read<Decimal> {
     let hint = "write it as a decimal in quotes, for example \"0.0100\"";
     let written = match value.get_ref() {
         DeValue::String(text) => text.to_string(),
@@ -264,7 +293,7 @@ fn bare_money(text: &str) -> Option<String> {
 }
 
 /// A non-negative amount.
-pub(super) fn price(value: &Value<'_>) -> Read<Decimal> {
+pub(crate) fn price(value: &Value<'_>) -> Read<Decimal> {
     match money(value)? {
         money if money.is_sign_negative() && !money.is_zero() => {
             problem(value, format!("{money} is below zero"), "write zero or more")
@@ -274,7 +303,7 @@ pub(super) fn price(value: &Value<'_>) -> Read<Decimal> {
 }
 
 /// An RFC 3339 time with its UTC offset, or a date as midnight UTC. Either a string or a native TOML date.
-pub(super) fn moment(value: &Value<'_>) -> Read<primitives::clock::Wall> {
+pub(crate) fn moment(value: &Value<'_>) -> Read<primitives::clock::Wall> {
     let written = match value.get_ref() {
         DeValue::String(text) => text.to_string(),
         DeValue::Datetime(date) => date.to_string(),
@@ -293,7 +322,7 @@ pub(super) fn moment(value: &Value<'_>) -> Read<primitives::clock::Wall> {
 }
 
 /// The items of a list. A list of one may be written without brackets.
-pub(super) fn items<'v, 'i>(value: &'v Value<'i>) -> Read<Vec<&'v Value<'i>>> {
+pub(crate) fn items<'v, 'i>(value: &'v Value<'i>) -> Read<Vec<&'v Value<'i>>> {
     match value.get_ref() {
         DeValue::Array(items) => Ok(items.iter().collect()),
         DeValue::String(text) if text.contains(',') => {
@@ -309,12 +338,12 @@ pub(super) fn items<'v, 'i>(value: &'v Value<'i>) -> Read<Vec<&'v Value<'i>>> {
 }
 
 /// A list whose items are all read the same way. Only the first invalid item is reported.
-pub(super) fn list<T>(value: &Value<'_>, read: impl Fn(&Value<'_>) -> Read<T>) -> Read<Vec<T>> {
+pub(crate) fn list<T>(value: &Value<'_>, read: impl Fn(&Value<'_>) -> Read<T>) -> Read<Vec<T>> {
     items(value)?.into_iter().map(read).collect()
 }
 
 /// A list without duplicates.
-pub(super) fn set<T: Eq + Hash + Display>(value: &Value<'_>, read: impl Fn(&Value<'_>) -> Read<T>) -> Read<Vec<T>> {
+pub(crate) fn set<T: Eq + Hash + Display>(value: &Value<'_>, read: impl Fn(&Value<'_>) -> Read<T>) -> Read<Vec<T>> {
     let items = list(value, read)?;
     let mut seen = FxHashSet::default();
     match items.iter().find(|item| !seen.insert(*item)) {

@@ -7,7 +7,7 @@ use crate::hours::Hours;
 const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// Reads opening hours: days, times and a time zone.
-pub(super) fn hours(value: &Value<'_>) -> Read<Hours> {
+pub(crate) fn hours(value: &Value<'_>) -> Read<Hours> {
     let written = text(value)?;
     let plain = || written.split(';').map(plain).collect::<Vec<_>>().join("; ").parse().ok();
     written.parse().ok().or_else(plain).map_or_else(|| parsed(value), Ok)

@@ -1,0 +1,246 @@
+//! The `table!` macro, and the fields that hold other declared tables.
+
+use super::field::{Field, Stored};
+use super::fields::Fields;
+use super::output::Output;
+use super::{Column, Section, Type, ValueType};
+use std::sync::Arc;
+
+/// Declares a struct together with its columns, or with `impl NAME` the columns of an existing struct.
+///
+/// A field is written `name: Type = FIELD`, where `FIELD` is a [`Field`] of that type. The doc comments are the
+/// descriptions in the manual, the API and the console. Fields are stored in the order of their declaration,
+/// which is part of a row's digest, so do not reorder them.
+///
+/// - `#[section(heading = "…", since = 13)]` calls these methods of [`Section`].
+/// - `#[check(function)]` checks columns against each other, once the required ones have been read.
+macro_rules! table {
+    (
+        $(#[doc = $about:literal])+ $(#[section $section:tt])? $(#[check $check:tt])?
+        #[derive $derive:tt] $(#[serde $serde:tt])?
+        $vis:vis struct $name:ident {
+            $($(#[doc = $doc:literal])+ $(#[serde $stored:tt])? $field:ident: $ty:ty = $declaration:expr,)+
+        }
+    ) => {
+        $(#[doc = $about])+ #[derive $derive] $(#[serde $serde])?
+        $vis struct $name {
+            $($(#[doc = $doc])+ $(#[serde $stored])? $vis $field: $ty,)+
+        }
+
+        $crate::column::table::table! {
+            $(#[doc = $about])+ $(#[section $section])? $(#[check $check])?
+            impl $name { $($(#[doc = $doc])+ $field: $ty = $declaration,)+ }
+        }
+    };
+    (
+        $(#[doc = $about:literal])+ $(#[section($($option:ident = $setting:expr),+)])? $(#[check($check:path)])?
+        impl $name:ident { $($(#[doc = $doc:literal])+ $field:ident: $ty:ty = $declaration:expr,)+ }
+    ) => {
+        const _: () = {
+            use $crate::column::{Section, field::Field, fields::Fields, output::Output, table::Declared};
+            use std::sync::LazyLock;
+
+            struct Declarations {
+                $($field: Field<$ty>,)+
+            }
+            static DECLARED: LazyLock<Declarations> = LazyLock::new(|| Declarations {
+                $($field: Field::<$ty>::named($declaration, stringify!($field), concat!($($doc),+)),)+
+            });
+            static SECTION: LazyLock<Section> = LazyLock::new(|| {
+                Section::new(concat!($($about, "\n"),+), &[$(DECLARED.$field.columns()),+])
+                    $($(.$option($setting))+)?
+            });
+
+            impl Declared for $name {
+                fn section() -> &'static Section {
+                    &SECTION
+                }
+
+                fn read(fields: &mut Fields<'_, '_>) -> Option<Self> {
+                    let declared = &*DECLARED;
+                    // Read every key before giving up, or the rest would be reported as unknown.
+                    $(let $field = declared.$field.read(fields);)+
+                    let row = Self { $($field: $field?,)+ };
+                    $($check(&row, fields);)?
+                    Some(row)
+                }
+
+                fn write(&self, output: &mut Output) {
+                    let declared = &*DECLARED;
+                    $(declared.$field.write(&self.$field, output);)+
+                }
+            }
+        };
+    };
+}
+pub(crate) use table;
+
+/// A type whose columns are declared with `table!`.
+pub(crate) trait Declared: Stored {
+    fn section() -> &'static Section;
+
+    /// Reads the keys and reports their errors; `None` if a required one is missing or invalid.
+    fn read(fields: &mut Fields<'_, '_>) -> Option<Self>;
+
+    fn write(&self, output: &mut Output);
+}
+
+macro_rules! declared_behind {
+    ($($pointer:ident),+) => {$(
+        impl<T: Declared> Declared for $pointer<T> {
+            fn section() -> &'static Section {
+                T::section()
+            }
+
+            fn read(fields: &mut Fields<'_, '_>) -> Option<Self> {
+                T::read(fields).map(Self::new)
+            }
+
+            fn write(&self, output: &mut Output) {
+                T::write(self, output);
+            }
+        }
+    )+};
+}
+declared_behind!(Box, Arc);
+
+impl Section {
+    pub(crate) fn new(about: &str, fields: &[&[Column]]) -> Self {
+        let mut columns = fields.concat();
+        // Adjacent fields may share a key. The first describes it.
+        columns.dedup_by_key(|column| column.key);
+        Self { heading: "", about: about.trim().replace("\n ", "\n"), columns, since: 1, order: &[] }
+    }
+
+    pub(crate) fn heading(self, heading: &'static str) -> Self {
+        Self { heading, ..self }
+    }
+
+    /// Rows are refused until all nodes support this inter-node protocol version.
+    pub(crate) fn since(self, since: u32) -> Self {
+        Self { since, ..self }
+    }
+
+    /// Puts these keys first in exports, forms and the manual.
+    pub(crate) fn order(mut self, order: &'static [&'static str]) -> Self {
+        self.columns.sort_by_key(|column| rank(order, column.key));
+        Self { order, ..self }
+    }
+
+    /// Adds the key below which the rows of another table are written.
+    pub(crate) fn child<T>(mut self, rows: Field<T>) -> Self {
+        self.columns.push(rows.column);
+        self
+    }
+
+    /// Sorts the keys of a row like the columns.
+    pub(crate) fn sort(&self, output: &mut Output) {
+        output.entries.sort_by_key(|entry| rank(self.order, entry.key));
+    }
+
+    fn link(&'static self, noun: &str) -> Column {
+        let anchor = self.heading.to_lowercase().replace(' ', "-").replace(['`', '[', ']', '.'], "");
+        Column::new(ValueType::new(Type::Object(self)), format!("[{noun}](#{anchor})"))
+    }
+}
+
+fn rank(order: &[&str], key: &str) -> usize {
+    order.iter().position(|first| *first == key).unwrap_or(order.len())
+}
+
+/// A row with the declared defaults. `required` has its other keys, as TOML.
+pub(crate) fn defaults<T: Declared>(required: &str) -> T {
+    Fields::unchecked(required, T::read).expect("all required keys are given")
+}
+
+/// A nested table.
+pub(crate) fn nested<T: Declared>() -> Field<T> {
+    Field::new(
+        T::section().link("table"),
+        Box::new(|column, fields| {
+            let mut inner = fields.table(column.key)?;
+            let row = T::read(&mut inner);
+            fields.absorb(inner);
+            row
+        }),
+        Box::new(write_table),
+    )
+}
+
+fn write_table<T: Declared>(column: &Column, row: &T, output: &mut Output) {
+    let start = output.entries.len();
+    row.write(output);
+    output.put_table(column, start);
+}
+
+/// A list of nested tables, which is empty by default. `noun` names them in the manual.
+pub(crate) fn tables<T: Declared>(noun: &str) -> Field<Vec<T>> {
+    distinct_tables(noun, |_, _, _| {})
+}
+
+/// Like [`tables`]. `check` compares each entry with those before it.
+pub(crate) fn distinct_tables<T: Declared>(noun: &str, check: fn(&T, &[T], &Fields<'_, '_>)) -> Field<Vec<T>> {
+    let short_form = T::section().short_form();
+    let field = Field::<Vec<T>>::new(
+        Column { is_list: true, ..T::section().link(noun) },
+        Box::new(move |column, fields| {
+            let mut rows = Vec::new();
+            fields.each_table(column.key, short_form, &mut |entry| {
+                if let Some(row) = T::read(entry) {
+                    check(&row, &rows, entry);
+                    rows.push(row);
+                }
+            })?;
+            Some(rows)
+        }),
+        Box::new(|column, rows, output| {
+            let start = output.entries.len();
+            for row in rows {
+                write_table(column, row, output);
+            }
+            output.put_list(column, start);
+        }),
+    );
+    field.or(Vec::new())
+}
+
+/// A struct whose keys are written directly in the enclosing table.
+pub(crate) fn flattened<T: Declared>() -> Field<T> {
+    let columns = T::section().columns.clone();
+    Field::<T>::group(columns, Box::new(|_, fields| T::read(fields)), Box::new(|_, row, output| row.write(output)))
+}
+
+/// Several keys of one type, which are stored as pairs of a tag and a value.
+pub(crate) fn tagged<K: Stored, T: Stored>(members: Vec<(K, Field<T>)>) -> Field<Vec<(K, T)>> {
+    let columns = members.iter().map(|(_, field)| field.column.clone()).collect();
+    let readers = Arc::new(members);
+    let writers = Arc::clone(&readers);
+    Field::<Vec<(K, T)>>::group(
+        columns,
+        Box::new(move |_, fields| {
+            Some(readers.iter().filter_map(|(tag, field)| Some((tag.clone(), field.read(fields)?))).collect())
+        }),
+        Box::new(move |_, pairs, output| {
+            for (tag, value) in pairs {
+                writers.iter().filter(|(own, _)| own == tag).for_each(|(_, field)| field.write(value, output));
+            }
+        }),
+    )
+}
+
+/// A field without a key, which the reader of the enclosing table fills in.
+pub(crate) fn implied<T: Stored + Default>() -> Field<T> {
+    Field::group(Vec::new(), Box::new(|_, _| Some(T::default())), Box::new(|_, _, _| {}))
+}
+
+impl<T: Declared> Field<T> {
+    /// The field is `None` if all keys of its table have their defaults.
+    pub(crate) fn if_any_set(self) -> Field<Option<T>> {
+        let store = |row: T, _: &Fields<'_, '_>| {
+            let mut output = Output::default();
+            row.write(&mut output);
+            (!output.entries.is_empty()).then_some(row)
+        };
+        self.convert(store, T::clone).optional()
+    }
+}

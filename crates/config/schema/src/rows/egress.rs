@@ -1,0 +1,183 @@
+//! `[trunk.egress]`: where and how calls are sent to a trunk.
+
+use super::rule::trunk_rules;
+use super::{EarlyMedia, Login, Name, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{HOST, PASSWORD, TECH_PREFIX, USERNAME, keyword, name_of, number, range, seconds};
+use crate::column::table::{defaults, flattened, nested, table, tables};
+use crate::column::value::split_host_port;
+use rules::Rules;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::LazyLock;
+
+words! {
+    /// The SIP transport to a gateway.
+    Transport {
+        /// UDP.
+        Udp = "udp",
+        /// TCP.
+        Tcp = "tcp",
+        /// TLS over TCP.
+        Tls = "tls",
+    }
+}
+
+table! {
+    /// Settings for calls to a trunk.
+    #[section(heading = "`[trunk.egress]`")]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Egress {
+        /// The gateways that calls are sent to. May be empty only if the peer registers with Tandem.
+        gateways: Vec<Gateway> = tables("gateways"),
+        /// Tech prefix that replaces the `+` of the called number.
+        tech_prefix: String = TECH_PREFIX.or(String::new()),
+        /// The rate deck with this carrier's rates; see [Rating](#rating).
+        buy_deck: Option<Name> = name_of("deck").optional().provider_only(),
+        /// Fail over to the next route if no provisional response arrives within this time.
+        timeout_seconds: u32 = seconds(1..=300).or(Egress::TIMEOUT_SECONDS),
+        /// Fail over to the next route if 100 Trying is not followed by ringing or early media within this time.
+        #[serde(default = "progress_seconds")]
+        progress_seconds: u32 = seconds(1..=300).or(Egress::PROGRESS_SECONDS).since(4),
+        /// Response codes that trigger failover to the next route; see [Route failover](#route-failover).
+        reroute: Vec<u16> = number(300..=699).called("SIP codes").set().or(Egress::REROUTE.to_vec()),
+        /// Credentials for registering with the carrier.
+        register: Option<Registration> = nested().optional().label("[registration](#trunkegressregister)"),
+        /// Our credentials for calls, if they are not those of `register`.
+        #[serde(default)]
+        login: Option<Login> = flattened().convert(LoginKeys::stored, LoginKeys::of).optional(),
+        /// The [outbound proxy](../partners/trunk-options.md#outbound-proxy) that receives the requests for the
+        /// gateways and the registrar.
+        #[serde(default)]
+        proxy: Option<Name> = HOST.optional().since(12),
+        /// `suppress` replaces the trunk's [early media](../partners/trunk-options.md#early-media) with 180 Ringing.
+        #[serde(default)]
+        early_media: EarlyMedia = keyword().or(EarlyMedia::Pass).since(12),
+        /// Header, number and response rules for calls to this trunk.
+        #[serde(default)]
+        rules: Rules = trunk_rules().since(12).provider_only(),
+    }
+}
+
+impl Egress {
+    /// Default seconds to wait for any provisional response before failing over.
+    pub const TIMEOUT_SECONDS: u32 = 4;
+    /// Default seconds to wait for ringing. Paging a mobile phone can take fifteen.
+    pub const PROGRESS_SECONDS: u32 = 20;
+    /// Default status codes that trigger failover.
+    pub const REROUTE: [u16; 6] = [408, 480, 500, 502, 503, 504];
+
+    /// The user name and password that answer the carrier's challenges in calls.
+    #[must_use]
+    pub fn credentials(&self) -> Option<(&str, &str)> {
+        let own = self.login.as_ref().map(|login| (&*login.username, &*login.password));
+        own.or_else(|| self.register.as_ref().map(|register| (&*register.username, &*register.password)))
+    }
+}
+
+impl Default for Egress {
+    fn default() -> Self {
+        static DEFAULT: LazyLock<Egress> = LazyLock::new(|| defaults(""));
+        DEFAULT.clone()
+    }
+}
+
+fn check(row: &Egress, fields: &Fields<'_, '_>) {
+    for (at, gateway) in row.gateways.iter().enumerate() {
+        let same = |before: &Gateway| before.address == gateway.address && before.transport == gateway.transport;
+        if row.gateways[..at].iter().any(same) {
+            fields.wrong("gateways", &format!("gateway `{}` is listed twice", gateway.address), "remove one of them");
+        }
+    }
+}
+
+/// The default `progress_seconds`, for rows stored before this column existed.
+const fn progress_seconds() -> u32 {
+    Egress::PROGRESS_SECONDS
+}
+
+table! {
+    /// Each entry of `gateways` in `[trunk.egress]` is an inline table:
+    /// `gateways = [{ address = "192.0.2.1:5060", ping_seconds = 10 }]`. If you need only the address, a string is
+    /// enough: `gateways = ["192.0.2.1:5060"]`.
+    #[section(heading = "Gateways")]
+    #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
+    pub struct Gateway {
+        /// Gateway address. Without a port, the gateway is located through DNS SRV (RFC 3263).
+        address: Name = HOST.required(),
+        /// SIP transport. `tls` requires [`[sip.tls]`](node-toml.md#siptls) on the nodes, and a
+        /// [trusted certificate](../partners/tls.md) that matches `address`.
+        transport: Transport = keyword().or(Transport::Udp).always_exported(),
+        /// Gateways with a lower value are tried first.
+        priority: u16 = range(0..=65_535).or(1),
+        /// Relative share of calls among gateways of equal priority.
+        weight: u16 = range(0..=65_535).or(100),
+        /// Interval between OPTIONS pings. With 0, no pings are sent and the gateway's status is inferred from calls.
+        ping_seconds: u32 = seconds(0..=3600).or(0),
+    }
+}
+
+impl Gateway {
+    /// Host (IPv6 without its brackets) and port of `address`.
+    #[must_use]
+    pub fn host_port(&self) -> (&str, Option<u16>) {
+        split_host_port(&self.address).unwrap_or((&self.address, None))
+    }
+}
+
+table! {
+    /// Registration with the carrier (RFC 3261 §10).
+    #[section(heading = "`[trunk.egress.register]`")]
+    #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+    pub struct Registration {
+        /// The carrier's registrar. Its name is also used as the From domain in calls to the carrier.
+        registrar: Name = HOST.required(),
+        /// Your user name at the carrier.
+        username: Name = USERNAME.required(),
+        /// Your password at the carrier. Also used to answer digest challenges on calls.
+        // It is stored unhashed, because the realm of the carrier's challenge is not known in advance.
+        password: Name = PASSWORD.required(),
+        /// Registration expiry to request.
+        expires: u32 = seconds(60..=86_400).or(300),
+    }
+}
+
+/// Omits the password.
+impl fmt::Debug for Registration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Registration({}@{})", self.username, self.registrar)
+    }
+}
+
+table! {
+    /// A [`Login`] as written.
+    #[derive(Clone, PartialEq)]
+    struct LoginKeys {
+        /// Your user name at a carrier that
+        /// [challenges calls without registration](../partners/trunk-options.md#credentials-without-registration). For
+        /// calls, it overrides that of `register`.
+        username: Option<Name> = USERNAME.optional().since(12),
+        /// The password for `username`.
+        password: Option<Name> = PASSWORD.optional(),
+    }
+}
+
+impl LoginKeys {
+    fn stored(self, fields: &Fields<'_, '_>) -> Option<Login> {
+        for (has, lacks) in [("username", "password"), ("password", "username")] {
+            if fields.has(has) && !fields.has(lacks) {
+                fields.wrong(
+                    lacks,
+                    &format!("the trunk has a `{has}` and no `{lacks}`"),
+                    &format!("write `{lacks} = \"…\"`"),
+                );
+            }
+        }
+        Some(Login { username: self.username?, password: self.password? })
+    }
+
+    fn of(stored: &Login) -> Self {
+        Self { username: Some(stored.username.clone()), password: Some(stored.password.clone()) }
+    }
+}

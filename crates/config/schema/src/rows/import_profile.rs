@@ -1,0 +1,87 @@
+//! `[[deck.import]]`: how to read a deck's rate sheets.
+
+use crate::column::field::Field;
+use crate::column::fields::Fields;
+use crate::column::syntax::STRING;
+use crate::column::table::table;
+use crate::column::value::{Problem, Read, Value, items, text};
+use crate::import_options::{BadOption, ImportProfile, Profile};
+
+table! {
+    /// The options of [`tandem import rates`](commands.md#tandem-import-rates) for sheets of one layout. See
+    /// [Import profiles](../partners/records-and-rates.md#import-profiles).
+    #[section(heading = "Import profiles")]
+    impl ImportProfile {
+        /// The headers of the layout, in order. Without them, the profile applies to every sheet that no other profile
+        /// fits.
+        headers: Vec<String> = STRING.list(),
+        /// The import options.
+        options: Vec<(String, String)> = options(),
+    }
+}
+
+/// The descriptions of [`Profile::STORED`].
+const OPTIONS: [(&str, &str); Profile::STORED.len()] = [
+    ("sheet", "The sheet to import from a workbook"),
+    ("column", r#"`"HEADER=FIELD"`: the field of a column"#),
+    ("ignore_column", "Columns to skip"),
+    ("remark", "The meaning of a remark: open, closed or deleted"),
+    ("ignore_note", "Skip titles and notes that contain this text, or the sheet of this name"),
+    ("from_note", "Read the effective date from the title that contains this text"),
+    ("increment", "Billing increment for rows without one, such as 60/1"),
+    ("prefix_increment", "The same for the rows below a prefix, such as 52=60/60"),
+    ("timezone", "Time zone of dates without an offset, such as Europe/Berlin or +01:00"),
+    ("country_prefix", "The country code that the prefixes of the file lack, such as 44"),
+    ("prefix", "The destination prefix of all rows, if the file has no column for it"),
+    ("origin", "The zone for a label in the origin column, or any, or invalid"),
+    ("band", "The time band for a label in the band column, or any"),
+    ("dash", "Whether 20-22 is a range of prefixes, or joins to 2022"),
+    ("dates", "How to read 03/02/2027 if no other date in the file settles it"),
+    ("decimal", "The decimal sign, if prices such as 1,250 are ambiguous"),
+    (
+        "deleted",
+        "Prefixes that the file marks as deleted: closed (the default) blocks them, removed lets a shorter prefix \
+         apply",
+    ),
+    ("duplicates", "Which of two rates for one prefix and date to import"),
+    ("rate_unit", "Rates are in whole units or cents, per minute or per so many seconds: whole, cents, cents/30"),
+    ("fee_unit", "Connection fees are in whole units or cents"),
+];
+
+/// The options are read by the parser of the command line, which also checks them against each other.
+fn options() -> Field<Vec<(String, String)>> {
+    let declare = |(key, meaning)| (STRING.list().named(key, meaning), STRING.optional().named(key, meaning));
+    let declared = OPTIONS.map(|option| (option.0, declare(option)));
+    let columns = declared
+        .iter()
+        .flat_map(|(key, (list, one))| if Profile::is_repeatable(key) { list.columns() } else { one.columns() });
+    let columns = columns.cloned().collect();
+    Field::<Vec<(String, String)>>::group(
+        columns,
+        Box::new(|_, fields| Some(read_options(fields))),
+        Box::new(move |_, options, output| {
+            for (key, (list, one)) in &declared {
+                let mut values = options.iter().filter(|(name, _)| name == key).map(|(_, value)| value.clone());
+                match Profile::is_repeatable(key) {
+                    true => list.write(&values.collect(), output),
+                    false => one.write(&values.next_back(), output),
+                }
+            }
+        }),
+    )
+}
+
+fn read_options(fields: &mut Fields<'_, '_>) -> Vec<(String, String)> {
+    let mut profile = Profile::default();
+    for &option in Profile::STORED {
+        fields.get(option, |value| match Profile::is_repeatable(option) {
+            true => items(value)?.into_iter().try_for_each(|item| set(&mut profile, option, item)),
+            false => set(&mut profile, option, value),
+        });
+    }
+    profile.to_stored(Vec::new()).options
+}
+
+fn set(profile: &mut Profile, option: &str, value: &Value<'_>) -> Read<()> {
+    profile.set(option, text(value)?).map_err(|BadOption { what, hint }| Problem { span: value.span(), what, hint })
+}

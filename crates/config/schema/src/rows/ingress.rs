@@ -1,0 +1,126 @@
+//! `[trunk.ingress]`: how calls from a trunk are authenticated and routed.
+
+use super::cidr::ADDRESSES;
+use super::password::{Password, check_digest};
+use super::rule::trunk_rules;
+use super::{Cidr, Name, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{FLAG, PHONE_NUMBER, PREFIXES, Syntax, TECH_PREFIX, USERNAME, keyword, name_of};
+use crate::column::table::{flattened, table};
+use crate::column::value::{Read, Value, problem, text};
+use crate::digits::{E164, Prefix};
+use primitives::secret::{Algorithm, Ha1};
+use rules::Rules;
+use serde::{Deserialize, Serialize};
+
+words! {
+    /// How the caller ID that a trunk presents is treated.
+    CallerPolicy {
+        /// The caller ID is passed unchanged.
+        Pass = "pass",
+        /// Only numbers of the account pass, any other is replaced with `default_caller`.
+        Owned = "owned",
+        /// The caller ID is always replaced with `default_caller`.
+        Replace = "replace",
+    }
+}
+
+table! {
+    /// Defines how inbound calls are authenticated as this trunk: by source address, digest, TLS client certificate, or
+    /// a combination. Two trunks may share a source address if they have different `tech_prefix` values.
+    #[section(heading = "`[trunk.ingress]`")]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    pub struct Ingress {
+        /// Allowed source addresses, such as `["192.0.2.0/24", "2001:db8::1"]`. Required unless `username` or
+        /// `certificate` is set; over WebSocket, one of those is needed too.
+        from: Vec<Cidr> = ADDRESSES.set().customer_may_change(),
+        /// Digest user name (realm `tandem`). Must be unique across users and trunks.
+        username: Option<Name> = USERNAME.optional(),
+        /// The password, hashed with [`crate::REALM`].
+        ha1: Option<Ha1> = flattened().convert(hashed, Password::of).optional(),
+        /// Digest algorithm used in challenges, and the weakest one accepted. See
+        /// [Authentication](../partners/connect.md#authentication).
+        #[serde(default)]
+        digest: Algorithm = keyword().or(Algorithm::Md5).since(4),
+        /// A name that must appear in the peer's TLS client certificate, such as `"sip.acme.example"`. Unique across
+        /// trunks with the same `tenant`. The issuing CA must be in [`client_ca`](node-toml.md#siptls). If `from` or
+        /// `username` is also set, that check must pass too.
+        #[serde(default)]
+        certificate: Option<Name> = Syntax::text("host name", certificate).format("hostname").optional().since(5),
+        /// The peer registers with Tandem, and calls to it go to its registered contact. Requires digest
+        /// authentication.
+        registers: bool = FLAG.or(false),
+        /// Tech prefix that the peer must send before the called number. Tandem strips it, and rejects calls without
+        /// it.
+        tech_prefix: String = TECH_PREFIX.or(String::new()),
+        /// Routing plan for calls from this trunk. Without a plan, the trunk can call only local DIDs.
+        plan: Option<Name> = name_of("plan").optional().provider_only(),
+        /// The rate deck for this trunk's calls, instead of the account's; see
+        /// [Several products](#several-products-on-one-balance). Requires `account`.
+        #[serde(default)]
+        sell_deck: Option<Name> = name_of("deck").optional().since(10),
+        /// The rate deck by which this carrier charges you for [calls to your DIDs](#inbound-and-toll-free-calls).
+        #[serde(default)]
+        buy_deck: Option<Name> = name_of("deck").optional().since(10).provider_only(),
+        /// Caller ID policy. `pass` trusts any number. `owned` accepts only the account's DIDs and the original caller
+        /// of a [forwarded call](../partners/asterisk.md#forwarding-and-caller-id), and replaces others with
+        /// `default_caller`. `replace` always uses `default_caller`. Withheld numbers are disclosed only to trunks that
+        /// have `pass` and do not register.
+        caller_policy: CallerPolicy = keyword().or(CallerPolicy::Pass).always_exported(),
+        /// Replacement caller ID used by `caller_policy`. If unset, no number is presented in that case.
+        default_caller: Option<E164> = PHONE_NUMBER.optional(),
+        /// Destination prefixes that the trunk may call. An empty list allows all.
+        allow: Vec<Prefix> = PREFIXES.set(),
+        /// Destination prefixes that the trunk may not call. Overrides `allow`.
+        deny: Vec<Prefix> = PREFIXES.set(),
+        /// Header, number and response rules for calls from this trunk.
+        #[serde(default)]
+        rules: Rules = trunk_rules().since(12).provider_only(),
+    }
+}
+
+fn check(row: &Ingress, fields: &Fields<'_, '_>) {
+    check_digest(row.ha1.as_ref(), row.digest, fields);
+    let digest = fields.has("username");
+    let secret = fields.has("password") || fields.has("ha1") || fields.has("ha1_sha256");
+    if !digest && !fields.has("certificate") && (!fields.has("from") || fields.is_empty_list("from")) {
+        fields.wrong(
+            "from",
+            "the trunk has no way to authenticate callers",
+            "write `from`, `username` and `password`, or `certificate`",
+        );
+    }
+    if digest && !secret {
+        fields.wrong("username", "the trunk has a `username` and no `password`", "write `password = \"…\"`");
+    }
+    if secret && !digest {
+        fields.wrong("password", "the trunk has a `password` and no `username`", "write `username = \"…\"`");
+    }
+    if row.registers && !digest {
+        fields.wrong("registers", "a trunk that registers needs digest credentials", "write `username` and `password`");
+    }
+    if row.caller_policy == CallerPolicy::Replace && !fields.has("default_caller") {
+        fields.wrong(
+            "caller_policy",
+            "the caller policy `replace` needs a caller ID to present",
+            "write `default_caller = \"+…\"`",
+        );
+    }
+}
+
+fn hashed(password: Password, fields: &Fields<'_, '_>) -> Option<Ha1> {
+    password.hashed(fields.text("username"), crate::REALM, fields)
+}
+
+/// Reads the certificate name that identifies a trunk, which must be a full host name. A wildcard would admit anyone
+/// with a name under that domain.
+fn certificate(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?;
+    let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));
+    if is_name && text.contains(char::is_alphabetic) {
+        return Ok(text.to_ascii_lowercase().into());
+    }
+    let hint = "write the name in its certificate, for example \"sip.acme.example\"";
+    problem(value, format!("{text:?} is not a valid host name"), hint)
+}
