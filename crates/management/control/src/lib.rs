@@ -6,7 +6,6 @@ pub mod accounts;
 pub mod advice;
 mod balances;
 pub mod cdr_search;
-pub mod columns;
 pub mod decks;
 pub mod degradation;
 pub mod entries;
