@@ -31,10 +31,9 @@ use schema::digits::{E164, Prefix};
 use schema::notation::Notation;
 use schema::row::{Kind, Row, RowKey};
 use schema::tables::{DeckRows, Tables};
-use schema::{Account, Name, Number, Order, Price, Trunk, User};
+use schema::{Account, Emergency, Name, Number, Order, Price, Trunk, User};
 use smallvec::SmallVec;
 use sources::Sources;
-use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -298,15 +297,25 @@ impl View {
         self.accounts.members.get(of.account()?)?.find(dialled)
     }
 
-    /// Recognises `dialled` as an emergency number, or as a SIP user or extension of the caller's account, which need
-    /// no normalisation.
+    /// Whether `dialled` is a SIP user or an extension of the caller's account, which need no normalisation.
     #[must_use]
-    pub fn short_number<'d>(&self, of: Origin<'_>, dialled: &'d str) -> Option<Cow<'d, str>> {
-        if let Some(emergency) = self.screening.emergency(dialled, self.notation(of).country) {
-            return Some(Cow::Owned(emergency.number.to_string()));
+    pub fn is_internal_number(&self, of: Origin<'_>, dialled: &str) -> bool {
+        self.colleague(of, dialled).is_some() || self.user_in(of.account().map(|name| &**name), dialled).is_some()
+    }
+
+    /// The emergency number that a caller reaches with `dialled`. This alone decides whether a call is an emergency
+    /// call. A form that no screen lists, such as 9911, yields to an extension with that number.
+    #[must_use]
+    pub fn emergency(&self, of: Origin<'_>, dialled: &str) -> Option<&Emergency> {
+        if self.screening.is_too_long_for_emergency(dialled) {
+            return None;
         }
-        let is_line = || self.user_in(of.account().map(|name| &**name), dialled).is_some();
-        (self.colleague(of, dialled).is_some() || is_line()).then_some(Cow::Borrowed(dialled))
+        let country = self.notation(of).country;
+        // A PBX that sends us a number of its own range has no such extension.
+        let is_own = |trunk: &Trunk| self.colleague(of, dialled) == Some(ExtensionOwner::Trunk(&trunk.name));
+        let is_outside = || !self.is_internal_number(of, dialled) || of.trunk().is_some_and(is_own);
+        let implied = || self.screening.implied_emergency(dialled, country).filter(|_| is_outside());
+        self.screening.emergency(dialled, country).or_else(implied)
     }
 
     /// The DIDs that forwarded a call to `dialled` on its way to an attempt, most recent first.
@@ -323,17 +332,10 @@ impl View {
         crate::plan::stands_in(self, dialled, failed, next, why)
     }
 
-    /// Whether `dialled` is an emergency number in any country, or `urn:service:sos`.
-    #[must_use]
-    pub fn is_emergency(&self, dialled: &str) -> bool {
-        self.screening.emergency(dialled, None).is_some()
-    }
-
-    /// Like [`Self::is_emergency`], but also true for the well-known numbers that reach a caller's local emergency
-    /// service from any country.
+    /// Whether `dialled` is an emergency number for any caller. Use [`Self::emergency`] once the caller is known.
     #[must_use]
     pub fn may_be_emergency(&self, dialled: &str) -> bool {
-        screening::KNOWN_ABROAD.contains(&dialled) || self.is_emergency(dialled)
+        screening::KNOWN_ABROAD.contains(&dialled) || self.screening.emergency(dialled, None).is_some()
     }
 
     /// Plans a call's attempts, in order.

@@ -10,7 +10,7 @@ mod written;
 pub use dialled::{Read, Unread};
 
 use routing::{Origin, View};
-use schema::Notation;
+use schema::{Emergency, Notation};
 use std::borrow::Cow;
 
 /// The fewest digits of an international number without `+` or `00`. Anything shorter is a short code or an emergency
@@ -25,6 +25,23 @@ pub fn has_tech_prefix(dialled: &str, tech_prefix: &str) -> bool {
     without_prefix(&plain(dialled), tech_prefix).is_some()
 }
 
+/// The emergency number in a dial string, with or without the tech prefix, separators, a service code such as `*67` or
+/// a final `#`.
+#[must_use]
+pub fn emergency<'v>(view: &'v View, origin: Origin<'_>, dialled: &str) -> Option<&'v Emergency> {
+    emergency_in_plain(view, origin, &plain(dialled))
+}
+
+fn emergency_in_plain<'v>(view: &'v View, origin: Origin<'_>, plain: &str) -> Option<&'v Emergency> {
+    let find = |number: &str| {
+        let number = dialled::without_terminator(number);
+        view.emergency(origin, dialled::behind_code(number).unwrap_or(number))
+    };
+    // An emergency number may itself begin with the digits of the tech prefix.
+    let rest = without_own_prefix(origin, plain);
+    find(rest).or_else(|| (rest.len() < plain.len()).then(|| find(plain))?)
+}
+
 /// Normalises a dialled number to the internal format and reports the rule that matched. Strips any tech prefix,
 /// separators and a final `#`, and adds `+` to an international number. A number inside a service code is normalised in
 /// place (`*67+12025550199`). `dialled` is the user part of the Request-URI, or a `tel:` URI.
@@ -36,12 +53,13 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Un
         return Ok(Read::as_it_is(dialled));
     }
     let (plain, rewritten) = (plain(dialled), called_by_rule(view, origin, dialled));
-    let number = rewritten.as_ref().map_or_else(|| without_own_prefix(origin, &plain), |(number, _)| number);
-    let number = dialled::without_terminator(number);
-    // A habit of dialling *67 first must not block an emergency call.
-    let emergency = dialled::behind_code(number).filter(|rest| view.is_emergency(rest));
-    if let Some(known) = view.short_number(origin, emergency.unwrap_or(number)) {
-        return Ok(Read::as_it_is(&known));
+    let rewritten = rewritten.as_ref().map(|(number, _)| number.as_str());
+    if let Some(emergency) = emergency_in_plain(view, origin, rewritten.unwrap_or(&plain)) {
+        return Ok(Read::as_it_is(&emergency.number.to_string()));
+    }
+    let number = dialled::without_terminator(rewritten.unwrap_or_else(|| without_own_prefix(origin, &plain)));
+    if view.is_internal_number(origin, number) {
+        return Ok(Read::as_it_is(number));
     }
     let notation = view.notation(origin);
     if dialled::is_service_code(number) {
@@ -57,9 +75,7 @@ pub fn called_by_rule(view: &View, origin: Origin<'_>, dialled: &str) -> Option<
     let ingress = origin.trunk()?.ingress.as_ref().filter(|ingress| !ingress.rules.is_empty())?;
     let plain = plain(dialled);
     let number = without_own_prefix(origin, &plain);
-    let bare = dialled::without_terminator(number);
-    let bare = dialled::behind_code(bare).unwrap_or(bare);
-    let is_emergency = view.is_emergency(view.short_number(origin, bare).as_deref().unwrap_or(bare));
+    let is_emergency = emergency_in_plain(view, origin, &plain).is_some();
     ingress.rules.number(rules::Number::Called, number).filter(|_| !is_emergency && !dialled.starts_with("urn:"))
 }
 

@@ -47,6 +47,7 @@ pub(crate) struct Caller {
     /// Our session timer policy. `None`: no timer unless the caller requests one.
     pub(crate) session: Option<Policy>,
     pub(crate) codecs: Codecs,
+    /// The called number is an emergency number for this caller. Known before any check that could reject the call.
     pub(crate) emergency: bool,
     /// The caller requested privacy, which also applies towards parties that a transfer connects later.
     pub(crate) hidden: bool,
@@ -84,6 +85,7 @@ impl Caller {
         }
         Self {
             codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
+            emergency: env.view.emergency(numbers::origin(&source), &called).is_some(),
             stir: None,
             roams: source.roams(),
             source,
@@ -102,7 +104,6 @@ impl Caller {
             options: supported,
             required: required.into_iter().collect(),
             session: (seconds > 0).then_some(Policy { seconds, min_seconds: env.settings.min_se }),
-            emergency: false,
             early_tags: Box::default(),
         }
     }
@@ -128,9 +129,11 @@ impl Caller {
         attempt.plan.is_none() && self.is_callback()
     }
 
-    /// Whether the call needs an ingress channel. Emergency calls and their callbacks never wait for one.
+    /// Whether the call needs an ingress channel. An emergency call does not, nor does a callback
+    /// unless its caller is a paying customer.
     pub(crate) fn needs_channel(&self, env: &Env<'_>) -> bool {
-        !env.view.is_emergency(&self.called) && !self.is_callback()
+        let pays = || env.view.sell_deck_of(numbers::origin(&self.source)).is_some();
+        !self.emergency && (!self.is_callback() || pays())
     }
 
     /// Records the To tags of early dialogs that we have ended without notifying the caller.

@@ -36,7 +36,7 @@ pub(crate) fn delivery(caller: &Caller, target: &Target) -> Option<Delivery> {
 /// does not own, and Diversion (RFC 5806) or History-Info (RFC 7044) has one that it owns.
 pub(crate) fn claim(env: &Env<'_>, caller: &Caller, invite: &Message) -> Option<Delivery> {
     let account = restricted_account(caller.source.trunk()?)?;
-    if caller.identity.privacy || env.view.is_emergency(&caller.called) {
+    if caller.identity.privacy || caller.emergency {
         return None;
     }
     let notation = notation(env, &caller.source);

@@ -4,18 +4,18 @@
 //! address is challenged, and an unknown name is treated like a wrong password.
 
 use crate::context::Env;
-use crate::identity::numbers::{account_called, dialled};
+use crate::identity::numbers::{account_called, dialled, is_own, presented};
 use crate::identity::rejected;
 use crate::identity::source::Source;
 use crate::note::By;
 use protection::auth::Exchange;
 use protection::rejections::Reason;
-use routing::View;
 use routing::view::AuthDomain;
+use routing::{Origin, View};
 use schema::Trunk;
 use sip::digest::{Credentials, Verdict};
 use sip::uri::Uri;
-use sip::{Flow, Message, Transport};
+use sip::{Flow, Message, Name, Transport};
 use std::borrow::Cow;
 use std::sync::Arc;
 use trunk::translate;
@@ -52,8 +52,8 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
         let prefix = trunk.ingress.as_ref().map_or(0, |ingress| ingress.tech_prefix.len());
         (account_called(trunk, &dialled).is_some(), prefix)
     };
-    let open = |trunk: &&Arc<Trunk>| trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_none());
-    if let Some(trunk) = trunks.iter().filter(fits).filter(open).max_by_key(belongs) {
+    let by_prefix = trunks.iter().filter(fits).filter(|trunk| is_open(trunk)).max_by_key(belongs);
+    if let Some(trunk) = of_emergency_call(env, invite, &dialled, &trunks, by_prefix).or(by_prefix) {
         let by = match trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some()) {
             true => By::Certificate,
             false if trunks.len() > 1 => By::TechPrefix,
@@ -66,7 +66,7 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
     let credentials = exchange.credentials();
     let verdict = match &credentials {
         Some(credentials) => by_digest(env, exchange, flow, credentials, domain),
-        None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, exchange, &trunks, domain),
+        None if trunks.iter().any(|trunk| !is_open(trunk)) => asked(env, exchange, &trunks, domain),
         None if !trunks.is_empty() && !claims_known_name(env, invite, domain) => AuthOutcome::Refused(403),
         // A caller from an unknown address is identified only by its credentials: From may hold a number, and the
         // response must not reveal whether a name exists.
@@ -80,6 +80,43 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
     let name = domain.qualify(login.as_deref().unwrap_or_else(|| from_user(invite)));
     record(env, exchange, (&name, &trunks), &verdict, login.is_some());
     verdict
+}
+
+/// Whether a trunk needs no password.
+fn is_open(trunk: &Trunk) -> bool {
+    trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_none())
+}
+
+/// The trunk of an emergency call, which needs no tech prefix. Among `trunks` that share an address, the one that owns
+/// the caller ID has the right location. `by_prefix` is the trunk that an ordinary call would belong to.
+fn of_emergency_call<'t>(
+    env: &Env<'_>,
+    invite: &Message,
+    dialled: &str,
+    trunks: &'t [Arc<Trunk>],
+    by_prefix: Option<&Arc<Trunk>>,
+) -> Option<&'t Arc<Trunk>> {
+    if trunks.len() == 1 && by_prefix.is_some() {
+        return None;
+    }
+    let owns = |trunk: &Arc<Trunk>| {
+        let source = Source::Trunk(trunk.clone());
+        let number = presented(env, &source, invite).and_then(|number| number.parse().ok());
+        number.is_some_and(|number| is_own(env.view, &source, number))
+    };
+    let trunk = trunks
+        .iter()
+        .filter(|trunk| is_open(trunk) && translate::emergency(env.view, Origin::Trunk(trunk), dialled).is_some())
+        .max_by_key(|trunk| (owns(trunk), by_prefix.is_some_and(|usual| usual.name == trunk.name)))?;
+    // A phone or a trunk with a password at the same address has its own location, so it must still authenticate.
+    let may_authenticate = invite.has(Name::Authorization)
+        || claims_known_name(env, invite, domain_of(env.view, invite, trunks))
+        || (!owns(trunk) && trunks.iter().any(|trunk| !is_open(trunk)));
+    let is_identified = match by_prefix {
+        Some(usual) => translate::emergency(env.view, Origin::Trunk(usual), dialled).is_some(),
+        None => !may_authenticate,
+    };
+    is_identified.then_some(trunk)
 }
 
 /// Updates the list of rejected sources. `claim` is the sender's user name, and the trunks with its address.

@@ -3,8 +3,8 @@
 use crate::context::Env;
 use crate::identity::asserted::{asserted_number, wants_privacy};
 use crate::identity::source::Source;
-use routing::Origin;
-use schema::{CallerPolicy, E164, Notation, Registration, Trunk};
+use routing::{Origin, View};
+use schema::{CallerPolicy, Destination, E164, Notation, Registration, Trunk};
 use sip::Message;
 use sip::addr::NameAddr;
 use sip::uri::Uri;
@@ -91,6 +91,15 @@ pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Id
         .is_some_and(|number| env.view.owns(&source.account(), number));
     let is_line = matches!(source, Source::User(user) if *user.login() == *number);
     (is_owned || is_line).then(|| Identity { asserted: shown, names: Names::WithoutNumbers, ..Identity::default() })
+}
+
+/// Whether a number belongs to the caller's account, or is a DID that leads to the caller.
+pub(crate) fn is_own(view: &View, source: &Source, number: E164) -> bool {
+    let here = match source {
+        Source::Trunk(trunk) => Destination::Trunk(trunk.name.clone()),
+        Source::User(user) => Destination::User(user.name.clone()),
+    };
+    view.owns(&source.account(), number) || view.number(number).is_some_and(|did| did.to == here)
 }
 
 /// The source as a routing origin.

@@ -24,13 +24,12 @@ impl Callee {
         self.ask(core, now);
     }
 
-    /// An emergency callback to one of our customers has none: it is charged, but never ended for lack of credit.
+    /// An emergency callback to one of our customers is charged as usual, but needs only its caller's credit.
     fn new_meters(&self, env: &Env<'_>, caller: Option<&Caller>) -> Meters {
         let is_inbound = self.payer.is_none() && self.destination.direction() == CallDirection::Inbound;
-        if is_inbound && caller.is_some_and(Caller::is_callback) {
-            return Meters::default();
-        }
-        self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started)).map(Meter::new).collect()
+        let only = caller.filter(|caller| is_inbound && caller.is_callback()).map(|caller| caller.source.account());
+        let meters = self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started)).map(Meter::new);
+        meters.filter(|meter| only.as_ref().is_none_or(|account| account == meter.account())).collect()
     }
 
     /// Requests the next reservation from each account for which it is due.
@@ -112,7 +111,7 @@ impl Connected {
 /// The credit reservations that an attempt needs before it starts. `payer` is the transferor; without one, the caller
 /// pays.
 pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Reservations {
-    let pays_first = |caller: &&Caller| !caller.emergency && !caller.is_callback_to(plan);
+    let pays_first = |caller: &&Caller| !caller.emergency;
     let Some(caller) = payer.or(core.caller.as_deref()).filter(pays_first) else {
         return Reservations::new();
     };
@@ -131,5 +130,6 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
         let others = deal.other_charges.iter().filter(|new| !is_charged(charged, new.role, &new.account, &new.number));
         deal.other_charges = others.cloned().collect();
     }
-    deal.iter().flat_map(|deal| Price::all(env, deal, at)).map(|price| price.wants(0)).collect()
+    let wants = deal.iter().flat_map(|deal| Price::all(env, deal, at)).map(|price| price.wants(0));
+    wants.filter(|wants| !caller.is_callback_to(plan) || wants.account == account).collect()
 }

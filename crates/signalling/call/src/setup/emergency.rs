@@ -5,12 +5,13 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::effect::Effect;
+use crate::identity::numbers::is_own;
 use crate::identity::source::Source;
 use crate::message::pidf::{self, Attached};
 use crate::note::Note;
 use crate::record::EmergencyRole;
 use routing::{Plan, View};
-use schema::{Destination, E164, Location};
+use schema::{E164, Location};
 use sip::Message;
 use std::time::Duration;
 use trunk::Failure;
@@ -41,15 +42,6 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, plan: &Plan) {
         let period = Duration::from_secs(60 * u64::from(plan.callback_minutes));
         core.out.push_back(Effect::ExpectCallback { number, period });
     }
-}
-
-/// Whether a number belongs to the caller's account, or is a DID that leads to the caller.
-fn is_own(view: &View, source: &Source, number: E164) -> bool {
-    let here = match source {
-        Source::Trunk(trunk) => Destination::Trunk(trunk.name.clone()),
-        Source::User(user) => Destination::User(user.name.clone()),
-    };
-    view.owns(&source.account(), number) || view.number(number).is_some_and(|did| did.to == here)
 }
 
 /// The location of a SIP user, or else that of the DID that the caller presents.

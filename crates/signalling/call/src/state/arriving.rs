@@ -87,7 +87,7 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
 /// Makes `source` the call's caller, and returns its INVITE as the trunk's rules leave it.
 ///
 /// # Errors
-/// Fails if the rules make the INVITE too large.
+/// Fails if the rules make the INVITE too large. An emergency call then continues without them.
 pub(crate) fn adopt(
     core: &mut Core,
     env: &Env<'_>,
@@ -100,6 +100,7 @@ pub(crate) fn adopt(
     let mut caller = Caller::of_invite(env, source, server, invite, flow, tag);
     core.invite = Some(Arc::clone(invite));
     let rewritten = trunk_rules::received_invite(core, &caller, invite).map(|new| new.map(Arc::new));
+    let rewritten = if caller.emergency { rewritten.or(Ok(None)) } else { rewritten };
     if let Ok(Some(invite)) = &rewritten {
         caller = Caller::of_invite(env, caller.source, server, invite, flow, caller.tag);
         core.invite = Some(Arc::clone(invite));
@@ -153,7 +154,7 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, invite: &Message) -> Option<Stat
 
 /// Whether the caller must use SRTP but offers no keys. A caller without an offer is offered keys later.
 fn lacks_keys(core: &mut Core, env: &Env<'_>) -> bool {
-    let needs = |caller: &Caller| caller.source.srtp() == Srtp::Required && !env.view.is_emergency(&caller.called);
+    let needs = |caller: &Caller| caller.source.srtp() == Srtp::Required && !caller.emergency;
     let offer = if core.caller.as_deref().is_some_and(needs) { core.callers_offer() } else { return false };
     env.settings.key_secret.is_none() || offer.is_ok_and(|offer| offer.is_some_and(|offer| !is_keyed(&offer)))
 }

@@ -32,7 +32,7 @@ impl Inquiring {
     /// Makes the inquiries that apply to a new call, and then routes it. The caller has been waiting since `since`.
     pub(crate) fn enter(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
         let Some(caller) = &core.caller else { return State::Over };
-        if caller.is_callback() || env.view.may_be_emergency(&caller.called) {
+        if caller.emergency || caller.is_callback() || env.view.may_be_emergency(&caller.called) {
             return Acquiring::plan(core, env, Ok(()), since);
         }
         portability::read_invite(core, env);

@@ -16,6 +16,9 @@ const OTHER: usize = 2;
 const DESK: &str = "+13035550101";
 const RECEPTION: &str = "+13035550100";
 const FORWARDING: &str = "+13035550199";
+/// Markers for [`world_with`].
+const PBX_KEYS: &str = r#"name = "pbx","#;
+const PBX_INGRESS: &str = "ingress = {";
 
 /// `ACME` stands for further keys of the account.
 const TABLES: &str = r#"
@@ -58,6 +61,17 @@ callback = "+13035550100"
 fn world(acme: &str, caller: Script) -> World {
     let mut world = World::new(4, Faults::default(), caller, vec![Script::default(); 2]);
     world.node.view = view(&TABLES.replace("ACME", acme));
+    world
+}
+
+/// A world whose tables have each text inserted after the first occurrence of its marker.
+fn world_with(insertions: &[(&str, &str)]) -> World {
+    let insert = |tables: String, (marker, text): &(&str, &str)| {
+        assert!(tables.contains(marker), "{marker}");
+        tables.replacen(marker, &format!("{marker} {text}"), 1)
+    };
+    let mut world = world("", Script::default());
+    world.node.view = view(&insertions.iter().fold(TABLES.to_owned(), insert).replace("ACME", ""));
     world
 }
 
@@ -221,5 +235,90 @@ fn only_an_emergency_trunk_may_mark_a_callback_and_a_suspended_account_cannot_fo
     let marked = || Script { headers: vec![("Priority", "psap-callback".to_owned())], ..Script::default() };
     for (who, number, status) in [(CARRIER, DESK, 200), (OTHER, DESK, 480), (CARRIER, FORWARDING, 480)] {
         assert_eq!(dial(&mut world("suspended = true,", Script::default()), who, marked(), number), status, "{who}");
+    }
+}
+
+#[test]
+fn every_dial_form_passes_tech_prefix_rules_blocks_and_limits() {
+    for prefix in ["7701", "9"] {
+        for dialled in
+            ["911", "9911", "1911", "91911", "+1911", "*67911", "112", &format!("{prefix}911"), "urn:service:sos"]
+        {
+            let rule = "{ action = 'called', match = '^(.+)$', value = '020${1}' }";
+            let mut world = world_with(&[
+                ("ACME", "numbering.country = 'US',"),
+                (PBX_INGRESS, &format!("tech_prefix = '{prefix}', rules = [{rule}],")),
+                ("block_caller = [", "'1303',"),
+            ]);
+            world.node.policy.admit = Some(Refused::Channels);
+            assert_eq!(dial(&mut world, PBX, from(DESK), dialled), 200, "{dialled}");
+            assert_eq!(sent(&world).uri(), "sip:911@192.0.2.2:5060");
+            assert_located(sent(&world), 2);
+        }
+    }
+    let mut world = world_with(&[(PBX_INGRESS, "tech_prefix = '7701',")]);
+    assert_eq!(dial(&mut world, PBX, from(DESK), "411"), 403, "other numbers need the prefix");
+    assert_eq!(dial(&mut world, PBX, from(DESK), "+1911"), 200, "without a country");
+}
+
+#[test]
+fn extension_takes_precedence_over_an_unlisted_form() {
+    let mut world = world_with(&[(r#"name = "other","#, "account = 'acme', extensions = ['9911'],")]);
+    dial(&mut world, PBX, from(DESK), "9911");
+    assert!(world.agents[OTHER].is_talking(), "{}", world.trace());
+}
+
+#[test]
+fn caller_id_selects_among_trunks_that_share_an_address() {
+    let neighbour = "{ name = 'neighbour', ingress.from = ['192.0.2.1'] },";
+    let mut world = world_with(&[(PBX_INGRESS, "tech_prefix = '7701',"), ("trunk = [", neighbour)]);
+    dial(&mut world, PBX, from(DESK), "911");
+    assert_located(sent(&world), 2);
+}
+
+#[test]
+fn sub_service_reaches_its_number_in_the_callers_country() {
+    let listed = "{ number = '110', trunks = ['e911'] }, { number = '112', trunks = ['e911'] },";
+    for (country, service, number) in
+        [("DE", "fire", 112), ("DE", "police", 110), ("DE", "gas", 112), ("KR", "police", 112)]
+    {
+        let mut world =
+            world_with(&[("ACME", &format!("numbering.country = '{country}',")), ("emergency = [", listed)]);
+        dial(&mut world, PBX, from(DESK), &format!("urn:service:sos.{service}"));
+        assert_eq!(sent(&world).uri(), format!("sip:{number}@192.0.2.2:5060"), "{country} {service}");
+    }
+}
+
+#[test]
+fn callback_does_not_lift_the_limits_of_a_paying_caller() {
+    let bravo = "{ name = 'bravo', currency = 'USD', sell_deck = 'in', credit_limit = '1' },";
+    for (ingress, credit, admit, status) in [
+        ("", None, None, 200),
+        (", deny = ['1303']", None, None, 403),
+        ("", Some(Money(0)), None, 402),
+        ("", None, Some(Refused::Channels), 503),
+    ] {
+        let mut world = world_with(&[
+            ("ACME", "suspended = true,"),
+            ("account = [", bravo),
+            (r#"name = "other","#, "account = 'bravo',"),
+            (r#"["192.0.2.3"]"#, ingress),
+        ]);
+        dial(&mut world, PBX, from(DESK), "911");
+        hang_up(&mut world, PBX);
+        (world.node.policy.credit, world.node.policy.admit) = (credit, admit);
+        assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), status);
+    }
+}
+
+#[test]
+fn callback_tries_the_callers_phone_before_the_accounts_diversion() {
+    for (pbx, answers) in [(Script::default(), PBX), (Script::refuses(503), OTHER)] {
+        let mut world = world("divert = 'number:+12025550199', sell_deck = 'in',", Script::default());
+        dial(&mut world, PBX, from(DESK), "911");
+        hang_up(&mut world, PBX);
+        world.agents[PBX].script = pbx;
+        dial(&mut world, CARRIER, Script::default(), RECEPTION);
+        assert!(world.agents[answers].is_talking(), "{}", world.trace());
     }
 }

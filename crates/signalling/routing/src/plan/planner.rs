@@ -154,7 +154,7 @@ impl<'a> Planner<'a> {
         if let Some(trunk) = self.query.origin.trunk().and_then(Trunk::tested) {
             return self.call_tested(trunk, dialled);
         }
-        if let Some(emergency) = view.screening().emergency(dialled, self.country) {
+        if let Some(emergency) = view.emergency(self.query.origin, dialled) {
             return self.call_emergency(emergency);
         }
         if self.hints.is_callback
@@ -162,13 +162,8 @@ impl<'a> Planner<'a> {
         {
             return self.call_back(row);
         }
-        if view.is_suspended(self.query.origin.account()) {
-            if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
-                return self.call_emergency(emergency);
-            }
-            if !gate::is_well_known_emergency(dialled) {
-                return Err(Refusal::Suspended);
-            }
+        if view.is_suspended(self.query.origin.account()) && !gate::is_well_known_emergency(dialled) {
+            return Err(Refusal::Suspended);
         }
         if view.screening().blocks_caller(Prefix::leading(self.query.caller)) {
             return Err(self.blocked("caller not allowed"));
@@ -178,10 +173,6 @@ impl<'a> Planner<'a> {
         }
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
             return self.call_colleague(colleague, dialled);
-        }
-        // A normal route would reach another country's emergency services.
-        if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
-            return self.call_emergency(emergency);
         }
         // Calls within an account are exempt from these two, and so is an emergency number that no screen lists.
         if !gate::is_well_known_emergency(dialled) {

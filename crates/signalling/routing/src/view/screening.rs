@@ -1,7 +1,7 @@
 //! All screens (blocklists and emergency numbers), merged and indexed for lookups.
 
 use crate::index::PrefixIndex;
-use schema::country::{Country, is_valid_caller};
+use schema::country::{Country, code_of, is_valid_caller};
 use schema::digits::{E164, Prefix};
 use schema::tables::Tables;
 use schema::{Emergency, Redress, Screen};
@@ -9,6 +9,22 @@ use std::collections::BTreeSet;
 
 /// Well-known emergency numbers that people dial in any country.
 pub(super) const KNOWN_ABROAD: [&str; 3] = ["112", "911", "999"];
+/// The usual prefixes for an outside line, which a PBX may fail to remove.
+const OUTSIDE_LINE: [char; 2] = ['9', '0'];
+/// The most characters before an emergency number: `+` and a country code.
+const LONGEST_LEAD: usize = 4;
+/// The sub-services of `urn:service:sos` (RFC 5031 §4.2) that have their own numbers in some countries.
+const SERVICES: [&str; 3] = ["police", "fire", "ambulance"];
+/// The numbers of [`SERVICES`]. They depend on the country: 112 is the fire service in Germany, the police in Korea.
+const SERVICE_NUMBERS: [(&str, [&str; 3]); 7] = [
+    ("BR", ["190", "193", "192"]),
+    ("CH", ["117", "118", "144"]),
+    ("CN", ["110", "119", "120"]),
+    ("DE", ["110", "112", "112"]),
+    ("FR", ["17", "18", "15"]),
+    ("JP", ["110", "119", "119"]),
+    ("KR", ["112", "119", "119"]),
+];
 
 /// The blocked called and calling prefixes, and the emergency numbers.
 #[derive(Debug, Default)]
@@ -55,6 +71,12 @@ impl Screening {
             && !caller.parse().is_ok_and(|number: E164| is_valid_caller(number.digits()))
     }
 
+    /// Rules out most numbers by their length, before the caller's country is looked up.
+    pub(crate) fn is_too_long_for_emergency(&self, called: &str) -> bool {
+        !called.starts_with(['u', 'U'])
+            && self.emergency.iter().all(|entry| called.len() > entry.number.len() + LONGEST_LEAD)
+    }
+
     /// Matches `called` against the emergency numbers for a caller's country, or `urn:service:sos` (RFC 5031 §4.2) with
     /// or without a sub-service. A leading `+`, with or without the country code, is accepted because no ordinary
     /// number is that short.
@@ -63,22 +85,47 @@ impl Screening {
             return None;
         }
         if let Some(service) = called.get(..15).filter(|head| head.eq_ignore_ascii_case("urn:service:sos")) {
-            let exact = called.len() == service.len() || called.as_bytes()[15] == b'.';
-            return self.serving(country, |entry| exact && !entry.test);
+            let first = self.serving(country, |entry| !entry.test)?;
+            return match &called[service.len()..] {
+                "" => Some(first),
+                rest => self.of_service(rest.strip_prefix('.')?, country.or(first.country)).or(Some(first)),
+            };
         }
         let dialled = called.strip_prefix('+');
         let digits: Prefix = dialled.unwrap_or(called).parse().ok()?;
         let national = || {
-            let rest = dialled?.strip_prefix(country?.code())?.parse().ok()?;
-            self.serving(country, |entry| entry.number == rest)
+            let code = code_of(digits)?;
+            let rest = dialled?.get(code.len()..)?.parse().ok()?;
+            let has_code = |country: Country| Prefix::leading(country.code()) == code;
+            self.serving(country, |entry| entry.number == rest && country.or(entry.country).is_none_or(has_code))
         };
         self.serving(country, |entry| entry.number == digits).or_else(national)
     }
 
-    /// The local emergency entry for a caller who dials another country's emergency number.
-    pub(crate) fn emergency_here(&self, called: &str, country: Option<Country>) -> Option<&Emergency> {
-        let known = country.is_some() && KNOWN_ABROAD.contains(&called.strip_prefix('+').unwrap_or(called));
-        if known { self.serving(country, |entry| !entry.test) } else { None }
+    /// The entry for a sub-service such as `fire`: its own number, or else one that reaches all services.
+    fn of_service(&self, service: &str, country: Option<Country>) -> Option<&Emergency> {
+        let listed = |numbers: &[&str]| {
+            self.serving(country, |entry| {
+                !entry.test && numbers.iter().any(|number| entry.number == Prefix::leading(number))
+            })
+        };
+        let own = || {
+            let (_, numbers) = SERVICE_NUMBERS.iter().find(|(name, _)| country.map(Country::as_str) == Some(*name))?;
+            listed(&[numbers[SERVICES.iter().position(|known| known.eq_ignore_ascii_case(service))?]])
+        };
+        own().or_else(|| listed(&KNOWN_ABROAD))
+    }
+
+    /// The entry that a caller means by an unlisted number: another country's emergency number, or its own after the
+    /// prefix for an outside line or the North American 1.
+    pub(crate) fn implied_emergency(&self, called: &str, country: Option<Country>) -> Option<&Emergency> {
+        if KNOWN_ABROAD.contains(&called.strip_prefix('+').unwrap_or(called)) {
+            return self.serving(Some(country?), |entry| !entry.test);
+        }
+        let rest = called.strip_prefix(OUTSIDE_LINE).unwrap_or(called);
+        let number: Prefix = if rest == "1911" { "911" } else { rest }.parse().ok()?;
+        // With a prefix, a two-digit number cannot be told from another short code.
+        self.serving(country, |entry| entry.number == number && number.len() > 2)
     }
 
     /// The emergency number entry for the caller's country, or else the global one. If the caller's country is unknown,

@@ -8,22 +8,39 @@ use schema::{Destination, MAX_CHAIN, Name, Number, Prefix, Trunk};
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
-    /// Routes an emergency callback to a DID, without screening it. If the DID would still reject the call, it goes to
-    /// the DID's own trunk or SIP user. A suspended account therefore receives the call, but cannot forward it.
+    /// Routes an emergency callback to a DID. It is exempt from the restrictions of the called account, but a paying
+    /// caller keeps its own. If the DID is diverted or would reject the call, it goes to the DID's own trunk or SIP
+    /// user. A suspended account therefore receives the call, but cannot forward it.
     pub(super) fn call_back(&mut self, row: &'a Arc<Number>) -> Result<(), Refusal> {
-        let view = self.view;
-        self.plan.number = Some(row.clone());
-        let usual = self.through_number(row, None);
-        if !self.plan.attempts.is_empty() {
-            return Ok(());
+        if self.view.sell_deck_of(self.query.origin).is_some() {
+            gate::screen(self.view, self.query.origin.trunk(), &Called::of_number(row.number))?;
+            self.authorize_on_net(row)?;
         }
+        self.plan.number = Some(row.clone());
+        // The person who needs help is at the DID's own phone. The diversion remains as the fallback.
+        if gate::diversion(self.view, row).is_some() {
+            self.call_own_destination(row)?;
+        }
+        let usual = self.through_number(row, None);
+        if self.plan.attempts.is_empty() {
+            self.call_own_destination(row)?;
+        }
+        if self.plan.attempts.is_empty() { usual } else { Ok(()) }
+    }
+
+    /// Plans the trunk or SIP user that a DID leads to, if any, even if it is out of service.
+    fn call_own_destination(&mut self, row: &'a Arc<Number>) -> Result<(), Refusal> {
+        let view = self.view;
         let next = |row: &&'a Arc<Number>| if let Destination::Number(to) = row.to { view.number(to) } else { None };
         let is_last = |row: &&'a Arc<Number>| matches!(row.to, Destination::Trunk(_) | Destination::User(_));
-        let Some(last) = std::iter::successors(Some(row), next).take(MAX_CHAIN).find(is_last) else { return usual };
+        let Some(last) = std::iter::successors(Some(row), next).take(MAX_CHAIN).find(is_last) else { return Ok(()) };
         let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
         self.inbound.extend(inbound.into_iter().flatten());
         self.is_calling_back = true;
-        self.lead_to(last, &last.to, Led { by: Some(last), ..Led::default() })
+        let planned = self.lead_to(last, &last.to, Led { by: Some(last), ..Led::default() });
+        self.is_calling_back = false;
+        self.inbound.clear();
+        planned
     }
 
     /// Routes a test call to the trunk under test and nowhere else. The screens still apply.
