@@ -136,7 +136,7 @@ impl Call {
                 core.on_return(mark, flow);
                 None
             }
-            Input::Hangup { reason } => Some(Event::Hangup { reason }),
+            Input::Hangup { reason } => self.on_hangup(reason),
         };
         self.run(&env, event);
     }
@@ -186,11 +186,15 @@ impl Call {
         Some(Event::Timer)
     }
 
+    /// A leg that fraud control counts may since have been transferred to an emergency number.
+    fn on_hangup(&self, reason: &'static str) -> Option<Event> {
+        (reason != crate::record::FRAUD || !self.core.has_emergency_transfer()).then_some(Event::Hangup { reason })
+    }
+
     fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
         self.count_unheard(Some(side.other()));
         // For an emergency call one-way audio is better than none.
-        let is_emergency = self.core.caller.as_ref().is_some_and(|caller| caller.emergency);
-        (!is_emergency).then_some(Event::Hangup { reason: UNREADABLE })
+        (!self.core.is_emergency()).then_some(Event::Hangup { reason: UNREADABLE })
     }
 
     /// Processes expired timers. Does nothing if none is due.
@@ -208,6 +212,9 @@ impl Call {
     fn pay(&mut self, env: &Env<'_>) -> bool {
         let (core, state) = (&mut self.core, &mut self.state);
         let Some(call) = state.answered_mut().filter(|_| !core.has_run_dry) else { return false };
+        if core.has_emergency_transfer() {
+            call.postpone_limits(env.now.mono, core.route.is_some());
+        }
         core.has_run_dry = call.pay(core, env);
         if core.has_run_dry {
             let ending = Ending::new(200, 16, EndedBy::Switch, NO_CREDIT);

@@ -474,6 +474,17 @@ impl Core {
         self.resources.acquired_target(attempt).map(Source::at)
     }
 
+    /// Whether an emergency number was dialled, or is the target of a transfer.
+    pub(crate) fn is_emergency(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.emergency) || self.has_emergency_transfer()
+    }
+
+    /// Whether a transfer's leg to an emergency number is ringing or connected.
+    pub(crate) fn has_emergency_transfer(&self) -> bool {
+        let mut legs = self.resources.acquired_targets().iter();
+        self.caller.as_ref().is_some_and(|caller| legs.any(|(attempt, _)| caller.is_emergency_transfer(*attempt)))
+    }
+
     /// Adds the `User-Agent` or `Server` header.
     pub(crate) fn sign(env: &Env<'_>, builder: &mut Builder, name: Name) {
         if !env.settings.user_agent.is_empty() {

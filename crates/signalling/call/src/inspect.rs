@@ -46,7 +46,7 @@ impl Call {
     /// Whether this is an emergency call.
     #[must_use]
     pub fn is_emergency(&self) -> bool {
-        self.core.caller.as_ref().is_some_and(|caller| caller.emergency)
+        self.core.is_emergency()
     }
 
     /// Whether the call is established with no transaction or re-INVITE in progress, so that its checkpoint is

@@ -95,7 +95,7 @@ impl Call {
             payers: Vec::new(),
             recording: core.media.recording_state(),
             emergency: caller.is_some_and(|caller| {
-                caller.emergency || caller.is_callback() || is_well_known_emergency(&caller.called_in)
+                core.is_emergency() || caller.is_callback() || is_well_known_emergency(&caller.called_in)
             }),
         };
         match &self.state {

@@ -24,6 +24,8 @@ use trunk::Failure;
 /// a 100. A live peer sends 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE is retransmitted once within the
 /// first timeout.
 const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
+/// The maximum duration of an emergency call. It only clears a call whose parties have vanished.
+const LONGEST_EMERGENCY: Duration = Duration::from_secs(24 * 3600);
 
 /// The attempts that routing has planned for a call and that are still to be tried, and the results of those made so
 /// far.
@@ -151,6 +153,8 @@ pub(crate) struct Try {
     pub(crate) refuses_feedback: bool,
     /// The hop is connected over WebSocket but rejected DTLS-SRTP, so it is not a WebRTC client.
     pub(crate) is_plain: bool,
+    /// TCP to the hop has failed, so even a large emergency INVITE goes over UDP.
+    pub(crate) stays_on_udp: bool,
     /// The claims that we signed in the attempt's INVITE.
     pub(crate) signed: Option<Box<crate::record::StirRecord>>,
 }
@@ -209,6 +213,7 @@ impl Try {
             offers_handshake: false,
             refuses_feedback: false,
             is_plain: false,
+            stays_on_udp: false,
             signed: None,
         }
     }
@@ -271,6 +276,17 @@ impl Try {
     pub(crate) fn reroutes(&self, failure: Failure) -> bool {
         let usual: &[u16] = &Egress::REROUTE;
         failure.reroutes(self.egress().map_or(usual, |egress| &egress.reroute), self.rang)
+    }
+
+    /// When a call must end if this attempt is answered now. `from` is the trunk that requested the attempt, and `until`
+    /// the call's limit so far.
+    pub(crate) fn deadline(&self, env: &Env<'_>, from: Option<&Arc<Trunk>>, until: Instant) -> Instant {
+        if self.flags.is_emergency {
+            return until.max(env.now.mono + LONGEST_EMERGENCY);
+        }
+        let trunks = [from, trunk_of(&self.plan.target)];
+        let limits = trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0);
+        limits.map(|seconds| env.now.mono + Duration::from_secs(seconds.into())).fold(until, Instant::min)
     }
 
     /// The timeouts for any response and for progress after 100. They are shorter for an emergency call that has other

@@ -118,6 +118,11 @@ impl Caller {
         Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })
     }
 
+    /// Whether an attempt transfers this caller's call to an emergency number.
+    pub(crate) fn is_emergency_transfer(&self, attempt: u32) -> bool {
+        self.findings.as_ref().is_some_and(|findings| findings.of_transfer(attempt).is_some())
+    }
+
     /// Whether the call may be a callback from an emergency service, and so passes blocks and limits.
     pub(crate) fn is_callback(&self) -> bool {
         self.findings.as_ref().is_some_and(|findings| findings.emergency() == EmergencyRole::Callback)

@@ -2,11 +2,12 @@
 
 use primitives::clock::Wall;
 use schema::Location;
-use sip::Builder;
 use sip::param::Params;
+use sip::uri::unescape;
+use sip::{Builder, Message};
 
 /// The header that refers to a location.
-pub(crate) const GEOLOCATION: &str = "Geolocation";
+const GEOLOCATION: &str = "Geolocation";
 /// The header that allows routing by the location.
 const ROUTING: &str = "Geolocation-Routing";
 /// The headers that go with a location.
@@ -25,6 +26,24 @@ impl Attached {
         builder.add_as(GEOLOCATION, format_args!("<cid:{}>", self.content_id));
         builder.add_as(ROUTING, "yes");
     }
+}
+
+/// Whether an INVITE conveys a location, by a URI or in its body. A proxy may have removed the body part that a `cid:`
+/// URI names (RFC 6442).
+pub(crate) fn is_supplied(invite: &Message) -> bool {
+    let body = invite.body();
+    let resolves = |value: &str| {
+        let uri = value.trim().trim_start_matches('<').split('>').next().unwrap_or_default();
+        match uri.split_once(':') {
+            Some((scheme, id)) if scheme.eq_ignore_ascii_case("cid") => {
+                unescape(id).is_some_and(|id| String::from_utf8_lossy(&body).contains(&*id))
+            }
+            other => other.is_some(),
+        }
+    };
+    let mut lines =
+        invite.fields().iter().filter(|field| invite.field_name(field).eq_ignore_ascii_case(GEOLOCATION.as_bytes()));
+    lines.any(|field| String::from_utf8_lossy(invite.field_value(field)).split(',').any(resolves))
 }
 
 /// The child elements of `civicAddress`.

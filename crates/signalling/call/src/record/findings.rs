@@ -59,12 +59,18 @@ pub struct Findings {
     /// The XML elements of the civic address to send with an emergency call.
     #[prost(string, tag = "9")]
     pub(crate) civic: String,
-    /// The caller ID of an emergency call, if it is not the usual one.
+    /// The caller ID of an emergency call.
     #[prost(string, optional, tag = "10")]
     pub(crate) callback: Option<String>,
-    /// The trunks that rejected the emergency call because of its location.
+    /// The trunks at which the emergency call failed with its location.
     #[prost(string, repeated, tag = "11")]
     pub(crate) without_location: Vec<String>,
+    /// The details of the call's last transfer to an emergency number.
+    #[prost(message, optional, boxed, tag = "12")]
+    pub(crate) transfer: Option<Box<Findings>>,
+    /// The attempts that `transfer` describes.
+    #[prost(uint32, repeated, tag = "13")]
+    pub(crate) transfer_attempts: Vec<u32>,
 }
 
 impl Findings {
@@ -76,6 +82,11 @@ impl Findings {
     /// Records that the dialled number is ported to `lrn`, or is not ported.
     pub(crate) fn set_lrn(&mut self, lrn: Option<E164>) {
         (self.is_dipped, self.packed_lrn) = (true, lrn.map_or(0, |lrn| lrn.digits().word()));
+    }
+
+    /// The details of an attempt that transfers the call to an emergency number; `None` for any other attempt.
+    pub(crate) fn of_transfer(&self, attempt: u32) -> Option<&Self> {
+        self.transfer.as_deref().filter(|_| self.transfer_attempts.contains(&attempt))
     }
 
     /// A copy with only the fields that are CDR columns.

@@ -212,7 +212,7 @@ impl Callee {
 
     /// The rates in effect when the call began or, after a transfer, when this attempt began.
     fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Arc<Deal>> {
-        let caller = core.caller.as_deref()?;
+        let caller = core.caller.as_deref().filter(|caller| !caller.is_emergency_transfer(attempt.number))?;
         let (payer, at) = match &self.payer {
             Some(payer) => (payer.account.clone(), attempt.started.wall),
             None if caller.emergency => return None,
@@ -292,7 +292,7 @@ fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -
         }
         return Some(dialled);
     }
-    if caller.emergency {
+    if caller.emergency || caller.is_emergency_transfer(callee.attempt) {
         destination.set_direction(CallDirection::Outbound);
     } else if destination.direction() == CallDirection::Inbound && !account.is_empty() && *account == *callee.account {
         destination.set_direction(CallDirection::Internal);
@@ -332,7 +332,10 @@ pub(crate) fn row(
     let headers =
         core.recorded.iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
     let [unrated_sell_destination, unrated_buy_destination] = callee.unrated.map(|name| name.as_str().to_owned());
-    let findings = caller.findings.as_ref().filter(|_| callee.payer.is_none()).map(|known| known.for_cdr().into());
+    let findings = caller.findings.as_deref();
+    let findings =
+        findings.and_then(|own| if callee.payer.is_some() { own.of_transfer(callee.attempt) } else { Some(own) });
+    let findings = findings.map(|known| known.for_cdr().into());
     Row {
         call: core.id,
         attempt: callee.attempt.max(1),

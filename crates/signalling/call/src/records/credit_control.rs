@@ -74,6 +74,16 @@ impl Connected {
         })
     }
 
+    /// Postpones the limits that a call had before its transfer to an emergency number. They move by only a second at
+    /// a time, so that they apply again if the transfer fails.
+    pub(crate) fn postpone_limits(&mut self, now: Instant, is_ringing: bool) {
+        let later = now + std::time::Duration::from_secs(1);
+        if is_ringing {
+            self.until = self.until.max(later);
+        }
+        self.callees_mut().flat_map(|callee| callee.meters.iter_mut()).for_each(|meter| meter.postpone(now, later));
+    }
+
     /// Requests more credit when due, and returns whether a leg's credit is exhausted. The call then counts as ended
     /// when the credit ran out, so the delay in noticing is not charged.
     pub(crate) fn pay(&mut self, core: &mut Core, env: &Env<'_>) -> bool {

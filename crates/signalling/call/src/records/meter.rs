@@ -153,6 +153,11 @@ impl Meter {
         self.until.filter(|until| *until <= now)
     }
 
+    /// Lets the leg continue until `later` if its reservation has run out.
+    pub(crate) fn postpone(&mut self, now: Instant, later: Instant) {
+        self.until = self.ended(now).map(|_| later).or(self.until);
+    }
+
     /// Whether the account's credit is about to run out, judged by a request that raises the reservation to `total`
     /// after `talked` seconds. A small reservation alone does not say so, because low credit is granted in parts.
     pub(crate) fn is_running_dry(&self, talked: u64, total: Money) -> bool {

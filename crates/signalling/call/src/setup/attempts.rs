@@ -16,7 +16,12 @@ impl Core {
     /// Starts the next attempt, if any, by requesting its channel and credit. `payer` is the transferor; without one,
     /// the caller pays.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>, payer: Option<&Caller>) -> Option<Try> {
-        let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
+        // The emergency service may pass its caller on to an ordinary number.
+        let continues = |caller: &Caller| {
+            caller.emergency && payer.is_none_or(|payer| payer.source.party() != caller.source.party())
+        };
+        let is_emergency_transfer = payer.is_some_and(|payer| payer.emergency);
+        let is_emergency = is_emergency_transfer || self.caller.as_deref().is_some_and(continues);
         if !self.has_attempt_left(env) {
             return None;
         }
@@ -28,6 +33,9 @@ impl Core {
         let since = route.since;
         self.unfit = None;
         self.attempts += 1;
+        if let Some(caller) = self.caller.as_mut().filter(|_| is_emergency_transfer) {
+            caller.findings.get_or_insert_default().transfer_attempts.push(self.attempts);
+        }
         let number = self.attempts;
         let seed = self.rng.next();
         self.note(Note::attempt(number, &plan));
@@ -45,7 +53,8 @@ impl Core {
 
     /// Whether [`Self::begin_attempt`] would begin one.
     pub(crate) fn has_attempt_left(&self, env: &Env<'_>) -> bool {
-        let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
+        let is_emergency =
+            self.caller.as_ref().is_some_and(|caller| caller.emergency || caller.is_emergency_transfer(self.attempts));
         let may_go_on = |route: &Route| is_emergency || route.made < env.settings.max_attempts;
         self.route.as_deref().is_some_and(|route| !route.attempts.is_empty() && may_go_on(route))
     }
@@ -92,18 +101,11 @@ impl Core {
     /// Returns whether the call fails over to another attempt after this failure, and drops the planned attempts that
     /// could only repeat the failure. `dialled` is the originally called number.
     pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &Try, failure: Failure) -> bool {
-        let Some(route) = &mut self.route else { return false };
         if attempt.flags.is_emergency {
-            if self.caller.as_deref_mut().is_some_and(|caller| emergency::drops_location(caller, attempt, failure)) {
-                route.attempts.push_front(attempt.plan.clone());
-            }
-            // The attempt timed out early in favour of other routes. If they fail too, retry it with the full timeout.
-            let is_silent = matches!(failure, Failure::Timeout | Failure::Absent) && !attempt.hops.is_empty();
-            if attempt.flags.has_others && is_silent {
-                route.put_off(attempt.plan.clone());
-            }
-            return !route.attempts.is_empty();
+            emergency::plan_retry(self, attempt, failure);
+            return self.has_attempt_left(env);
         }
+        let Some(route) = &mut self.route else { return false };
         let (repeats, why) = (attempt.reroutes(failure), failure.missed(attempt.rang));
         // A DID may specify a destination for this kind of failure. Otherwise the next attempt calls the same number
         // through another carrier.

@@ -1,89 +1,197 @@
-//! Emergency calls: the caller's location (RFC 6442), the callback number, and the recognition of callbacks.
+//! Emergency calls: the caller's location (RFC 6442) and callback number, the transport and retries of the INVITE, and
+//! the recognition of callbacks.
 
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
-use crate::effect::Effect;
-use crate::identity::numbers::is_own;
+use crate::effect::{Effect, MediaSide};
+use crate::identity::numbers::{self, is_own};
 use crate::identity::source::Source;
 use crate::message::pidf::{self, Attached};
 use crate::note::Note;
-use crate::record::EmergencyRole;
+use crate::record::{EmergencyRole, Findings};
+use bytes::Bytes;
 use routing::{Plan, View};
 use schema::{E164, Location};
-use sip::Message;
+use sip::{Flow, Message, Transport};
 use std::time::Duration;
 use trunk::Failure;
 
 /// The CDR's address of a call whose INVITE has a location, which is passed on unread.
 const SUPPLIED: &str = "caller-supplied";
+/// The largest request in bytes that is safe over UDP (RFC 3261 §18.1.1).
+const LARGEST_DATAGRAM: usize = 1300;
+
+/// Where an emergency caller is, and how to call it back.
+struct CallerSite {
+    location: Option<Location>,
+    number: Option<E164>,
+    /// `number` leads back to the caller, so calls to it may be callbacks.
+    expects_callback: bool,
+}
+
+impl CallerSite {
+    /// The site of a party that `presented` a number, which its caller ID policy turned into `shown`.
+    fn of(view: &View, source: &Source, presented: Option<E164>, shown: Option<E164>) -> Self {
+        let (of_user, default) = match source {
+            Source::User(user) => (user.location.as_deref(), user.caller),
+            Source::Trunk(trunk) => (None, trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller)),
+        };
+        // A caller that may present any number must not get the address or the callbacks of another account.
+        let of_did = |number: E164| view.number(number).filter(|_| is_own(view, source, number))?.location.as_deref();
+        // The policy may have replaced a branch office's DID with the main number.
+        let candidates = [shown.filter(|_| shown != default), presented];
+        let did = candidates.into_iter().flatten().find(|number| of_did(*number).is_some());
+        let number = did.or(shown).or(default).or_else(|| main_number(view, source));
+        let location = of_user.or_else(|| number.into_iter().chain(default).find_map(of_did));
+        let callback = location.and_then(|location| location.callback);
+        let expects_callback = callback.is_some() || number.is_some_and(|number| is_own(view, source, number));
+        Self { location: location.cloned(), number: callback.or(number), expects_callback }
+    }
+
+    /// Stores the site in `caller`, and expects a callback. `is_supplied` means that the INVITE has its own location.
+    fn apply(self, core: &mut Core, caller: &mut Caller, plan: &Plan, is_supplied: bool) {
+        let findings = caller.findings.get_or_insert_default();
+        findings.set_emergency(if plan.is_test { EmergencyRole::Test } else { EmergencyRole::Call });
+        findings.callback = self.number.map(|number| number.to_string());
+        if is_supplied {
+            SUPPLIED.clone_into(&mut findings.address);
+        } else if let Some(location) = &self.location {
+            (findings.address, findings.civic) = (location.to_string(), pidf::civic_address(location));
+        }
+        let address = if findings.address.is_empty() { "none" } else { &findings.address };
+        core.note(Note::Found { what: format!("emergency location: {address}").into() });
+        present_callback(caller);
+        if let Some(number) = self.number.filter(|_| self.expects_callback && plan.callback_minutes > 0) {
+            let period = Duration::from_secs(60 * u64::from(plan.callback_minutes));
+            core.out.push_back(Effect::ExpectCallback { number, period });
+        }
+    }
+}
+
+/// The `default_caller` of the trunks of a party's account, unless they have different ones.
+fn main_number(view: &View, source: &Source) -> Option<E164> {
+    let account = numbers::origin(source).account()?;
+    let trunks = view.trunks().filter(|trunk| trunk.account.as_ref() == Some(account));
+    let mut defaults = trunks.filter_map(|trunk| trunk.ingress.as_ref()?.default_caller);
+    defaults.next().filter(|first| defaults.all(|other| other == *first))
+}
 
 /// Finds the location and the callback number of a call that was planned as an emergency call.
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, plan: &Plan) {
-    let (Some(caller), Some(invite)) = (core.caller.as_deref_mut(), &core.invite) else { return };
-    // A caller that may present any number must not get the address or the callbacks of another account.
-    let own = caller.number().filter(|number| is_own(env.view, &caller.source, *number));
-    let location = location(env.view, &caller.source, own).cloned();
-    let callback = location.as_ref().and_then(|location| location.callback);
-    let findings = caller.findings.get_or_insert_default();
-    findings.set_emergency(if plan.is_test { EmergencyRole::Test } else { EmergencyRole::Call });
-    findings.callback = callback.map(|number| number.to_string());
-    if invite.get_other(pidf::GEOLOCATION).is_some() {
-        SUPPLIED.clone_into(&mut findings.address);
-    } else if let Some(location) = &location {
-        (findings.address, findings.civic) = (location.to_string(), pidf::civic_address(location));
-    }
-    let address = if findings.address.is_empty() { "none" } else { &findings.address };
-    let what = format!("emergency location: {address}").into();
-    present_callback(caller);
-    core.note(Note::Found { what });
-    if let Some(number) = callback.or(own).filter(|_| plan.callback_minutes > 0) {
-        let period = Duration::from_secs(60 * u64::from(plan.callback_minutes));
-        core.out.push_back(Effect::ExpectCallback { number, period });
+    let Some(invite) = core.invite.clone() else { return };
+    let Some(mut caller) = core.caller.take() else { return };
+    let presented = numbers::presented(env, &caller.source, &invite).and_then(|number| number.parse().ok());
+    let site = CallerSite::of(env.view, &caller.source, presented, caller.number());
+    site.apply(core, &mut caller, plan, pidf::is_supplied(&invite));
+    core.caller = Some(caller);
+}
+
+/// Like [`prepare`], for a transfer by `payer` on side `by`. `known_as` has the numbers of legs A and B. The site is the
+/// remaining party's if that is a colleague with a location, or else the transferor's.
+pub(crate) fn prepare_transfer(
+    core: &mut Core,
+    env: &Env<'_>,
+    plan: &Plan,
+    payer: &mut Caller,
+    by: MediaSide,
+    known_as: &[Option<String>; 2],
+) {
+    let number = |party: &Source, side: MediaSide| -> Option<E164> {
+        trunk::translate::shown(known_as[side.index()].as_ref()?, &numbers::notation(env, party))?.parse().ok()
+    };
+    // The transferor's CDR shows the address, so it must not be another account's.
+    let colleague = core.party(by.other()).filter(|party| party.account() == payer.source.account());
+    let site = colleague
+        .map(|party| CallerSite::of(env.view, &party, None, number(&party, by.other())))
+        .filter(|site| site.location.is_some() && site.expects_callback)
+        .unwrap_or_else(|| CallerSite::of(env.view, &payer.source, number(&payer.source, by), payer.number()));
+    site.apply(core, payer, plan, false);
+    if let Some(caller) = &mut core.caller {
+        let findings = caller.findings.get_or_insert_default();
+        findings.transfer = payer.findings.take();
+        findings.transfer_attempts.retain(|attempt| core.resources.acquired_target(*attempt).is_some());
+        findings.without_location.clear();
     }
 }
 
-/// The location of a SIP user, or else that of the DID that the caller presents.
-fn location<'a>(view: &'a View, source: &'a Source, own: Option<E164>) -> Option<&'a Location> {
-    let of_user = if let Source::User(user) = source { user.location.as_deref() } else { None };
-    of_user.or_else(|| view.number(own?)?.location.as_deref())
-}
-
-/// Replaces the caller ID with the callback number, if the call has one.
+/// Presents the callback number, if the call has one. A caller cannot withhold it from the emergency service.
 pub(crate) fn present_callback(caller: &mut Caller) {
     let Some(number) = caller.findings.as_ref().and_then(|findings| findings.callback.clone()) else { return };
     let identity = &mut caller.identity;
     (identity.from, identity.asserted, identity.privacy) = (Some(number.clone()), Some(number), false);
+    identity.extension = None;
     caller.hidden = false;
 }
 
-/// Adds the caller's location to the body of an attempt's INVITE, if there is one to add. `content` is its type and
-/// bytes.
+/// The details of an attempt of the call that `caller` placed.
+fn findings_of<'c>(caller: &'c Caller, attempt: &Try) -> Option<&'c Findings> {
+    caller.findings.as_deref().map(|findings| findings.of_transfer(attempt.number).unwrap_or(findings))
+}
+
+/// Adds the location to the body of an attempt's INVITE, if there is one to add. `caller` is the call's original
+/// caller, and `content` is the body's type and bytes.
 pub(crate) fn attach(env: &Env<'_>, caller: &Caller, attempt: &Try, content: (&str, &[u8])) -> Option<Attached> {
-    let findings = caller.findings.as_ref().filter(|findings| !findings.civic.is_empty())?;
+    let findings = findings_of(caller, attempt).filter(|findings| !findings.civic.is_empty())?;
     let is_accepted = attempt.plan.target.trunk().is_some() && !omits_location(caller, attempt);
     is_accepted.then(|| pidf::attach(&findings.civic, &attempt.call_id, env.now.wall, content))
 }
 
-/// Whether an attempt's trunk has rejected the call's location, and now gets only the SDP.
+/// Whether the call has failed at an attempt's trunk with its location, so that the trunk now gets only the SDP.
 pub(crate) fn omits_location(caller: &Caller, attempt: &Try) -> bool {
     let (Some(findings), Some(trunk)) = (&caller.findings, attempt.plan.target.trunk()) else { return false };
     findings.without_location.iter().any(|name| **name == *trunk.name)
 }
 
-/// Whether an attempt is to be repeated without the location, because its trunk rejects it: with 415 for
-/// the multipart body, 424 for the location (RFC 6442 §4.3), or 400, 413, 488 or 513 for want of better. Reaching the
-/// emergency service matters more than the address.
-pub(crate) fn drops_location(caller: &mut Caller, attempt: &Try, failure: Failure) -> bool {
-    let located =
-        caller.findings.as_mut().filter(|findings| !findings.civic.is_empty() || findings.address == SUPPLIED);
-    let Some(findings) = located else { return false };
-    let Some(trunk) = attempt.plan.target.trunk().map(|trunk| trunk.name.to_string()) else { return false };
-    let is_new =
-        matches!(failure.code(), 400 | 413 | 415 | 424 | 488 | 513) && !findings.without_location.contains(&trunk);
-    findings.without_location.extend(is_new.then_some(trunk));
-    is_new
+/// The caller's headers that an attempt leaves out, because it has our location or none.
+pub(crate) fn omitted_headers(caller: &Caller, attempt: &Try) -> &'static [&'static str] {
+    let has_ours = caller.findings.as_ref().is_some_and(|findings| !findings.civic.is_empty());
+    if has_ours || omits_location(caller, attempt) { &pidf::HEADERS } else { &[] }
+}
+
+/// Moves an emergency INVITE that is too large for UDP to TCP (RFC 3261 §18.1.1), because a firewall may drop its
+/// fragments. `number` is its transaction. Returns `None` to leave it on `flow`.
+pub(crate) fn over_tcp(
+    core: &Core,
+    env: &Env<'_>,
+    attempt: &Try,
+    number: u32,
+    flow: &Flow,
+    invite: &[u8],
+) -> Option<(Flow, Bytes)> {
+    let is_large = attempt.flags.is_emergency && flow.transport == Transport::Udp && invite.len() > LARGEST_DATAGRAM;
+    if !is_large || attempt.stays_on_udp || attempt.hops.front()?.flow.is_some() {
+        return None;
+    }
+    let local = env.locals.for_trunk(attempt.plan.target.as_origin().trunk()).at(Transport::Tcp, flow.local)?.bound;
+    let tcp = Flow::new(Transport::Tcp, local, flow.remote);
+    let [old, new] = [flow, &tcp].map(|flow| core.via(env, flow, number));
+    let at = invite.windows(old.len()).position(|window| window == old.as_bytes())?;
+    Some((tcp, [&invite[..at], new.as_bytes(), &invite[at + old.len()..]].concat().into()))
+}
+
+/// Plans the repetition of a failed emergency attempt. Reaching the emergency service matters more than the address, so
+/// each trunk is tried without the location before the call fails.
+pub(crate) fn plan_retry(core: &mut Core, attempt: &Try, failure: Failure) {
+    let (Some(route), Some(caller), false) = (&mut core.route, &mut core.caller, attempt.hops.is_empty()) else {
+        return;
+    };
+    // The attempt timed out early in favour of other routes. If they fail too, retry it with the full timeout.
+    if attempt.flags.has_others && matches!(failure, Failure::Timeout | Failure::Absent) {
+        return route.put_off(attempt.plan.clone());
+    }
+    let had_location = !omits_location(caller, attempt)
+        && findings_of(caller, attempt)
+            .is_some_and(|findings| !findings.civic.is_empty() || findings.address == SUPPLIED);
+    let Some(trunk) = attempt.plan.target.trunk().filter(|_| had_location) else { return };
+    caller.findings.get_or_insert_default().without_location.push(trunk.name.to_string());
+    // These statuses point at the body or the location (RFC 6442 §4.3). After others, another trunk is more promising.
+    if matches!(failure.code(), 400 | 413 | 415 | 424 | 488 | 513) {
+        route.attempts.push_front(attempt.plan.clone());
+    } else {
+        route.put_off(attempt.plan.clone());
+    }
 }
 
 /// Marks a new call that may be a callback from an emergency service. Most such calls look like any other, so every

@@ -15,8 +15,8 @@ use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::media::{Codecs, LinkSecurity, Recording, Services, codecs_of, is_keyed, is_shaken};
+use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
-use crate::message::{body, pidf};
 use crate::note::Note;
 use crate::setup::{emergency, gate, lookups, portability, redirect, reliability, shaken};
 use bytes::Bytes;
@@ -193,10 +193,6 @@ pub(crate) fn forward(
     content: &Content<'_>,
 ) -> Result<(), Failure> {
     let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
-    let location = emergency::attach(env, &caller, attempt, (content.content_type, content.body));
-    let located =
-        location.as_ref().map(|with| Content { content_type: &with.content_type, body: &with.body, ..*content });
-    let content = located.as_ref().unwrap_or(content);
     let name = lookups::display_name(&caller);
     let mut details = CallerDetails::of(invite);
     if let Some(name) = &name {
@@ -215,10 +211,9 @@ pub(crate) fn forward(
     } else if caller.stir.is_some() && keeps_signature(env, &caller, invite, &callee) {
         details.signature = Carried::Callers;
     }
-    let omitted: &[&str] = if emergency::omits_location(&caller, attempt) { &pidf::HEADERS } else { &[] };
+    let omitted = emergency::omitted_headers(&caller, attempt);
     let sent = send(core, env, &caller, &details, attempt, content, |builder, host| {
         TopologyHiding::of_setup(env, &caller, invite, host, &callee).without(omitted).copy(builder, invite);
-        location.iter().for_each(|location| location.add_headers(builder));
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
     });
     core.caller = Some(caller);
@@ -278,13 +273,17 @@ pub(crate) fn send(
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
     write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, attempt));
     fill(&mut builder, &host);
+    let plain = (content.content_type, content.body);
+    let location = emergency::attach(env, core.caller.as_deref().unwrap_or(caller), attempt, plain);
+    location.iter().for_each(|location| location.add_headers(&mut builder));
+    let (content_type, body) = location.as_ref().map_or(plain, |with| (&with.content_type, &with.body));
     shaken::sign(core, env, caller, details, attempt, &mut builder);
     Core::sign(env, &mut builder, Name::UserAgent);
     for (name, value) in &attempt.credentials {
         builder.add(*name, value);
     }
-    let bytes =
-        trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content.content_type, content.body))?;
+    let bytes = trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content_type, body))?;
+    let (flow, bytes) = emergency::over_tcp(core, env, attempt, number, &flow, &bytes).unwrap_or((flow, bytes));
     let timers = &env.settings.timers;
     let mut client = Client::invite(env.now.mono, number, content.side, flow, bytes.clone(), timers);
     client.purpose = Purpose::Setup;

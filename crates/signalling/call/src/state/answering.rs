@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::Try;
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::onward::Origin;
@@ -185,14 +185,9 @@ fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message,
 fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
     let mut callee = Callee::of(attempt);
     callee.answer(core, env, attempt, None, None);
-    let mut limit = env.settings.max_call;
     if let Some(caller) = &core.caller {
         let ending = Ending::new(200, 16, EndedBy::Switch, "");
         let row = charging::row(core, env, caller, &callee, &ending, true);
-        let trunks = [caller.source.trunk(), trunk_of(&attempt.plan.target)];
-        for seconds in trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0) {
-            limit = limit.min(std::time::Duration::from_secs(u64::from(seconds)));
-        }
         let (ingress, customer) = (caller.source.metric(), caller.source.customer());
         core.out.push_back(Effect::Record(Record::Open(Box::new(row))));
         core.out.push_back(Effect::Event(Count::Answered { trunk: ingress, direction: Direction::Ingress }));
@@ -204,5 +199,7 @@ fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
     }
     core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
     core.out.push_back(Effect::Checkpoint(Point::C2));
-    Box::new(Connected::new(callee, env.now.mono, env.now.mono + limit))
+    let from = core.caller.as_ref().and_then(|caller| caller.source.trunk());
+    let until = attempt.deadline(env, from, env.now.mono + env.settings.max_call);
+    Box::new(Connected::new(callee, env.now.mono, until))
 }

@@ -11,9 +11,9 @@ use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
 use crate::setup::dialling::{self, Dialler, Dialling, Failed, Progress};
-use crate::setup::gate;
+use crate::setup::{emergency, gate};
 use crate::state::State;
-use crate::transfer::blind::Transfer;
+use crate::transfer::blind::{Transfer, number_of};
 use crate::transfer::onward;
 use crate::transfer::refer::{self, Refused};
 use primitives::clock::Instant;
@@ -249,6 +249,10 @@ fn plan(core: &mut Core, env: &Env<'_>, transfer: &mut Transfer) -> Result<(), R
     let plan = gate::plan(env, payer, seed).map_err(|refusal| Refused::Code(refusal.sip_code()))?;
     payer.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
     payer.emergency = plan.emergency;
+    if plan.emergency {
+        let known_as = [MediaSide::A, MediaSide::B].map(|side| number_of(core, env, side));
+        emergency::prepare_transfer(core, env, &plan, payer, transfer.by, &known_as);
+    }
     let transferor = Some(payer.source.clone());
     core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
     Ok(())

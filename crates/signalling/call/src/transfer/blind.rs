@@ -197,10 +197,7 @@ impl Transfer {
             core.out.extend(rows.into_iter().map(|row| Effect::Record(Record::Open(Box::new(row)))));
         }
         core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
-        let trunks = [self.payer.source.trunk(), trunk_of(&attempt.plan.target)];
-        let limits = trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0);
-        let until = limits
-            .fold(until, |until, seconds| until.min(env.now.mono + std::time::Duration::from_secs(u64::from(seconds))));
+        let until = attempt.deadline(env, self.payer.source.trunk(), until);
         Box::new(Connected { callee, side: self.by, other: stays, until, answered, left: None, over_since: None })
     }
 }

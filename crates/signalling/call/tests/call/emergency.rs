@@ -4,7 +4,7 @@ use call::input::Refused;
 use call::record::EmergencyRole;
 use ledger::credit::Money;
 use sip::multipart::Multipart;
-use sip::{Message, Name};
+use sip::{Message, Name, Transport};
 use std::time::Duration;
 use testkit::tables::view;
 use testkit::{Agent, Faults, Script, World};
@@ -189,7 +189,7 @@ fn carrier_that_rejects_the_location_is_called_once_more_without_it() {
 fn carrier_that_rejects_the_location_of_the_pbx_is_called_once_more_without_it() {
     let mut world = world("", Script::default());
     world.agents[CARRIER].script = Script::refuses(415);
-    let headers = vec![("Geolocation", "<cid:7@pbx.example>".to_owned())];
+    let headers = vec![("Geolocation", "<https://pbx.example/7>".to_owned())];
     dial(&mut world, PBX, Script { multipart: true, headers, ..from(DESK) }, "911");
     assert_eq!((world.node.rows.len(), sent(&world).get(Name::ContentType)), (2, Some("application/sdp")));
     assert_eq!(sent(&world).get_other("Geolocation"), None);
@@ -320,5 +320,100 @@ fn callback_tries_the_callers_phone_before_the_accounts_diversion() {
         world.agents[PBX].script = pbx;
         dial(&mut world, CARRIER, Script::default(), RECEPTION);
         assert!(world.agents[answers].is_talking(), "{}", world.trace());
+    }
+}
+
+#[test]
+fn number_and_address_come_from_the_presented_did_or_else_a_default() {
+    let with = |name, value: &str| Script { headers: vec![(name, value.to_owned())], ..from(DESK) };
+    let sibling = format!(
+        "{{ name = 'main', account = 'acme', ingress = {{ from = ['192.0.2.9'], default_caller = '{DESK}' }} }},"
+    );
+    for (marker, text, script) in [
+        (PBX_INGRESS, format!("default_caller = '{DESK}',"), from("204")),
+        ("trunk = [", sibling, from("204")),
+        (PBX_INGRESS, format!("caller_policy = 'replace', default_caller = '{FORWARDING}',"), from(DESK)),
+        (PBX_INGRESS, String::new(), with("Geolocation", "<cid:lost@pbx.example>")),
+    ] {
+        let mut world = world_with(&[(marker, &text)]);
+        dial(&mut world, PBX, script, "911");
+        assert_located(sent(&world), 2);
+    }
+    let mut world = world_with(&[]);
+    dial(&mut world, PBX, Script { user: FORWARDING, ..with("Privacy", "id") }, "911");
+    assert!(sent(&world).get(Name::From).is_some_and(|from| from.contains(FORWARDING)), "even if withheld");
+}
+
+#[test]
+fn every_trunk_is_tried_with_the_location_and_then_without() {
+    for (failing, rounds) in [(Script::refuses(500), 2), (Script::unresponsive(), 3)] {
+        let mut world = world_with(&[(r#""911", trunks = ["e911""#, ", 'other'")]);
+        (world.agents[CARRIER].script, world.agents[OTHER].script) = (failing.clone(), failing);
+        world.agents[PBX].script = from(DESK);
+        world.call("911");
+        world.run_for(200 * SECOND);
+        let trunks: Vec<&str> = world.node.rows.iter().map(|row| &*row.egress_trunk).collect();
+        assert_eq!(trunks, ["e911", "other"].repeat(rounds));
+        assert!(rounds == 3 || sent(&world).get_other("Geolocation").is_none());
+        assert!(world.node.books.is_balanced());
+    }
+}
+
+#[test]
+fn large_invite_uses_tcp_and_falls_back_to_udp() {
+    for (over_tcp, via) in [(Script::default(), "TCP"), (Script::unresponsive(), "UDP"), (Script::refuses(403), "UDP")]
+    {
+        let mut world = world("", from(DESK));
+        let tcp = call::Local { transport: Transport::Tcp, ..world.node.locals.sip[0].clone() };
+        world.node.locals.sip.push(tcp);
+        world.agents[CARRIER].script = over_tcp;
+        world.call("911");
+        world.run_for(Duration::from_millis(2));
+        world.agents[CARRIER].script = Script::default();
+        world.run_for(5 * SECOND);
+        assert!(world.agents[PBX].is_talking(), "{}", world.trace());
+        assert!(sent(&world).get(Name::Via).is_some_and(|top| top.contains(via)), "{}", world.trace());
+        assert_located(sent(&world), 2);
+        assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::Outcome::Alive));
+    }
+}
+
+#[test]
+fn call_outlasts_duration_limits() {
+    let mut world = world_with(&[(PBX_KEYS, "max_call_seconds = 10,")]);
+    world.node.settings.max_call = 20 * SECOND;
+    dial(&mut world, PBX, from(DESK), "911");
+    world.run_for(60 * SECOND);
+    assert!(world.agents[PBX].is_talking(), "{}", world.trace());
+}
+
+#[test]
+fn transfer_carries_the_location_and_passes_limits_also_after_a_takeover() {
+    let mut world = world_with(&[
+        ("ACME", "sell_deck = 'in',"),
+        (PBX_KEYS, "max_call_seconds = 10,"),
+        (PBX_INGRESS, "plan = 'us',"),
+        ("trunk = [", "{ name = 'broken', egress.gateways = ['192.0.2.4:5060'] },"),
+        (r#""911", trunks = ["#, "'broken',"),
+    ]);
+    let broken = "192.0.2.4:5060".parse().expect("an address");
+    world.agents.push(Agent::new(broken, world.node.address, Script::refuses(403)));
+    assert_eq!(dial(&mut world, PBX, from(DESK), "+12025550199"), 200);
+    (world.node.policy.full, world.node.policy.credit) = (vec!["e911"], Some(Money(0)));
+    // The duration limit expires while the emergency service rings.
+    world.agents[CARRIER].script.answers[0].after = 15 * SECOND;
+    world.act(PBX, |agent, now| agent.refer(now, "<sip:911@192.0.2.100>"));
+    world.run_for(20 * SECOND);
+    assert_located(sent(&world), 2);
+    world.fail_over(SECOND);
+    world.run_for(600 * SECOND);
+    world.node.input(world.now, &mut world.net, 0, call::Input::Hangup { reason: call::record::FRAUD });
+    world.run_for(SECOND);
+    assert!(world.agents[CARRIER].is_talking() && world.agents[OTHER].is_talking(), "{}", world.trace());
+    hang_up(&mut world, OTHER);
+    assert_eq!(world.node.rows.len(), 3);
+    for row in &world.node.rows {
+        let is_marked = row.extension.findings.as_ref().is_some_and(|findings| findings.address.contains("Denver"));
+        assert_eq!(is_marked, &*row.egress_trunk != "other");
     }
 }
