@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use tests::process::wait_until;
 use tests::sipp::Running;
-use tests::tables::{CALLER, GATEWAY, Tables};
-use tests::{Lab, Node, Sipp, timing};
+use tests::tables::{CALLER, GATEWAY, PORT, Tables};
+use tests::{Agent, Lab, Node, Sipp, timing};
 
 /// The target for clearing the remaining calls.
 const CLEARING: Duration = Duration::from_secs(8);
@@ -60,6 +60,22 @@ fn at_the_deadline_the_calls_that_are_left_are_hung_up() {
     let rows = node.cdrs();
     let row = rows.iter().find(|row| row.last).expect("a record");
     assert_eq!((row.ended_by.as_str(), row.reason.as_str()), ("switch", "shutdown"), "{row:#?}");
+}
+
+#[test]
+fn stopping_node_accepts_an_emergency_call_and_waits_for_it_past_the_deadline() {
+    let lab = Lab::shared();
+    let tables =
+        Tables::usual(&lab).with("[[screen]]\nname = 'sos'\nemergency = [{ number = '112', trunks = ['alpha'] }]");
+    let mut node = Node::start_draining(&lab, &tables, 0);
+    let [pbx, carrier] = [CALLER, GATEWAY].map(|host| Agent::bind(&lab, host, PORT));
+    pbx.dial(&node.sip(), "112", CLEARING).expect("answered");
+    node.terminate();
+    wait_until("the deadline has passed", CLEARING, || node.log().contains("waiting for an emergency call"));
+    assert_eq!(pbx.dial(&node.sip(), "441234", CLEARING), Err(503));
+    pbx.dial(&node.sip(), "112", CLEARING).expect("answered while stopping");
+    assert!(carrier.talks(2, CLEARING) && pbx.hang_up_all(CLEARING));
+    assert!(node.wait_end().success());
 }
 
 #[test]

@@ -137,6 +137,11 @@ impl Calls {
         if self.stopping.load(Ordering::Relaxed) {
             return Err("stopping");
         }
+        self.takes_emergency()
+    }
+
+    /// Like [`Self::takes_new`], for an emergency call, which a stopping node still accepts.
+    pub(crate) fn takes_emergency(&self) -> Result<(), &'static str> {
         if !self.cluster.names_calls() {
             return Err("no_shard");
         }
@@ -151,6 +156,12 @@ impl Calls {
     pub fn carried(&self) -> usize {
         let in_part = |part| self.directory.part(part).iter().filter(|(_, call)| call.slot.holds_any()).count();
         (0..self.directory.parts()).map(in_part).sum()
+    }
+
+    /// Whether this node controls an active emergency call. Visits every call.
+    pub(crate) fn has_emergency_call(&self) -> bool {
+        let mut calls = (0..self.directory.parts()).flat_map(|part| self.directory.part(part));
+        calls.any(|(_, call)| call.slot.holds_any() && !call.slot.has_left() && call.slot.turn().is_emergency())
     }
 
     /// Counts other nodes' calls that signal through this node's sockets. `None` if a node that is up does not respond,

@@ -233,12 +233,14 @@ impl Dispatcher {
             {
                 return;
             }
-            counters::reject(why);
-            // During startup, do not reject over UDP; the caller retransmits within half a second.
-            if !calls.cluster.is_starting() || flow.transport.is_reliable() {
-                self.busy(bytes, flow);
+            if calls.takes_emergency().is_err() || !self.is_for_emergency(peek, &flow) {
+                counters::reject(why);
+                // During startup, do not reject over UDP; the caller retransmits within half a second.
+                if !calls.cluster.is_starting() || flow.transport.is_reliable() {
+                    self.busy(bytes, flow);
+                }
+                return;
             }
-            return;
         }
         let request = calls.directory.request_key(peek, called(bytes));
         let message = (Bytes::copy_from_slice(bytes), flow);

@@ -28,15 +28,13 @@ const AGAIN: Duration = Duration::from_secs(1);
 const SURE: u32 = 10;
 
 /// Drains the node for shutdown, for at most `timeout`: hands its calls over, then waits for other nodes' calls that
-/// are moving or being set up through its sockets. Returns the number of calls left on this node.
+/// are moving or being set up through its sockets. Only an emergency call extends the wait. Returns the number of
+/// calls left on this node.
 pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration) -> usize {
     here.stopping.store(true, Ordering::Relaxed);
-    if timeout.is_zero() {
-        return here.carried();
-    }
     let began = Instant::now();
     let deadline = began + timeout;
-    if here.carried() > 0 {
+    if !timeout.is_zero() && here.carried() > 0 {
         hand_over(&here, &data_dir, deadline).await;
     }
     let mut unanswered = 0;
@@ -49,6 +47,12 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration
         // On a busy node some call is always ringing. Refusing new ones lets the last of them finish in time.
         here.closing.store(began.elapsed() >= timeout / 2, Ordering::Relaxed);
         sleep(ASK).await;
+    }
+    if here.has_emergency_call() {
+        tracing::warn!("shutdown: waiting for an emergency call to end; a second signal hangs it up");
+        while here.has_emergency_call() {
+            sleep(ASK).await;
+        }
     }
     here.carried()
 }

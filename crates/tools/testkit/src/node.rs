@@ -61,6 +61,8 @@ pub struct Policy {
     pub credit_account: Option<&'static str>,
     /// No media port is free.
     pub no_ports: bool,
+    /// Media ports are free for only one stream.
+    pub one_stream: bool,
     /// The relay also has an IPv6 address.
     pub has_v6: bool,
     /// Contacts of SIP users and registered trunks, best first.
@@ -428,6 +430,9 @@ impl Node {
             Effect::ReleaseIngress { .. } => self.books.admitted -= 1,
             Effect::ReleaseEgress { target } => self.books.acquired -= i64::from(is_counted(&target)),
             Effect::Outcome { trunk, outcome, .. } => self.outcomes.push((trunk.to_string(), outcome)),
+            Effect::Anchor { ports } if self.policy.one_stream && ports.len() > 1 => {
+                return Some(Input::Anchored(None));
+            }
             Effect::Anchor { .. } if self.policy.no_ports => return Some(Input::Anchored(None)),
             Effect::Anchor { ports } => {
                 self.books.anchored += i64::from(ports.iter().flatten().all(|port| port.held.is_none()));

@@ -27,8 +27,6 @@ const HISTORIES: usize = 16;
 /// How far back the leader looks for actions whose event may be missing, in milliseconds. This covers a change of
 /// leader; the event log drops duplicates.
 const EVENTS_MS: u64 = 120_000;
-/// The CDR reason of a call that an incident ends.
-const REASON: &str = "ended by fraud control";
 
 fn ticks(every: Duration) -> Interval {
     let mut ticks = tokio::time::interval(every);
@@ -50,7 +48,7 @@ impl Control {
             meter.retain(|call| parts.calls.is_here(call));
             let view = parts.tables.view();
             for (call, _) in meter.legs().filter(|(_, leg)| view.blocks().ends(view.tables(), leg)) {
-                parts.calls.hangup(call, REASON);
+                parts.calls.hangup(call, ::call::record::FRAUD);
             }
             drop(view);
             let activity = meter.report(supervise::now().mono);

@@ -65,6 +65,11 @@ impl Dispatcher {
         true
     }
 
+    /// Whether a request may be an emergency call, as far as can be told before authentication.
+    pub(super) fn is_for_emergency(&self, peek: &Peek<'_>, flow: &Flow) -> bool {
+        self.caller(peek, flow).is_none()
+    }
+
     /// The source that overload control attributes a new call to: its trunk, if one is recognised. `None` for a
     /// possible emergency call, which is never rejected.
     fn caller(&self, peek: &Peek<'_>, flow: &Flow) -> Option<Source> {

@@ -19,6 +19,8 @@ use trunk::Failure;
 pub(crate) struct Anchoring {
     pub(super) until: Instant,
     pub(crate) attempt: Try,
+    /// The number of streams for which ports were requested.
+    streams: usize,
 }
 
 impl Anchoring {
@@ -29,9 +31,14 @@ impl Anchoring {
         if ports.iter().flatten().all(Port::fits) {
             return start(core, env, attempt);
         }
+        Self::request(core, env, attempt, ports)
+    }
+
+    fn request(core: &mut Core, env: &Env<'_>, attempt: Try, ports: Wanted) -> State {
+        let streams = ports.len();
         core.resources.anchor(&mut core.out, ports);
         let until = env.now.mono + env.settings.max_wait;
-        State::Anchoring(Box::new(Self { until, attempt }))
+        State::Anchoring(Box::new(Self { until, attempt, streams }))
     }
 
     pub(super) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
@@ -42,6 +49,12 @@ impl Anchoring {
             }
             // Fall back to the previous attempt's ports.
             Event::Anchored(None) if core.resources.is_anchored() => start(core, env, self.attempt),
+            // Audio usually comes first, and a stream without ports is rejected in the SDP.
+            Event::Anchored(None) if self.attempt.flags.is_emergency && self.streams > 1 => {
+                let mut ports = wanted(core, &self.attempt);
+                ports.truncate(self.streams - 1);
+                Self::request(core, env, self.attempt, ports)
+            }
             // Do not fail over: another trunk would need ports too.
             Event::Anchored(None) => {
                 Clearing::refused_at(core, env, Some(&self.attempt), 503, 47, "no media port free")

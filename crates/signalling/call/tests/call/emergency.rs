@@ -417,3 +417,12 @@ fn transfer_carries_the_location_and_passes_limits_also_after_a_takeover() {
         assert_eq!(is_marked, &*row.egress_trunk != "other");
     }
 }
+
+#[test]
+fn video_is_dropped_if_ports_are_left_only_for_audio() {
+    let mut world = world("", Script::default());
+    world.node.policy.one_stream = true;
+    world.agents[CARRIER].script.more_sdp = "m=video 0 RTP/AVP 31\r\n";
+    assert_eq!(dial(&mut world, PBX, Script { more_sdp: "m=video 5004 RTP/AVP 31\r\n", ..from(DESK) }, "911"), 200);
+    assert!(String::from_utf8_lossy(&sent(&world).body()).contains("m=video 0 "));
+}
