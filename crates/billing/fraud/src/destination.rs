@@ -29,7 +29,8 @@ pub(crate) fn is_international(account: &Account, number: Prefix) -> bool {
 }
 
 /// Whether a North American number belongs to one of the Caribbean countries, which are priced as international.
-fn is_caribbean(number: Prefix) -> bool {
+#[must_use]
+pub fn is_caribbean(number: Prefix) -> bool {
     const AREAS: [&str; 21] = [
         "1242", "1246", "1264", "1268", "1284", "1345", "1441", "1473", "1649", "1658", "1664", "1721", "1758", "1767",
         "1784", "1809", "1829", "1849", "1868", "1869", "1876",

@@ -20,6 +20,7 @@ mod store;
 mod usage;
 
 pub use blocks::Blocks;
+pub use destination::is_caribbean;
 pub use history::History;
 pub use incident::{Finding, Incident, Rule, Stamp, Taken};
 pub use leg::{Class, Leg};

@@ -16,7 +16,7 @@ pub use fallback::Missed;
 pub(crate) use fallback::stands_in;
 pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
-pub use gate::is_well_known_emergency;
+pub use gate::{is_domestic_lrn, is_well_known_emergency};
 pub(crate) use planner::{onward, plan};
 pub use replay::{Made, Tried, replay};
 pub use repriced::repriced;

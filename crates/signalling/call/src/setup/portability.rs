@@ -91,6 +91,7 @@ pub(crate) fn add_parameters(caller: &Caller, attempt: &Attempt, parameters: &mu
     }
     let is_other = |one: &&str| !one.is_empty() && !one.split('=').next().is_some_and(gate::is_portability_parameter);
     let others: String = parameters.split(';').filter(is_other).flat_map(|one| [";", one]).collect();
-    let rn = known.lrn().map(|lrn| format!(";rn={lrn}")).unwrap_or_default();
+    let lrn = known.lrn().filter(|_| caller.ported().is_none_or(routing::plan::is_domestic_lrn));
+    let rn = lrn.map(|lrn| format!(";rn={lrn}")).unwrap_or_default();
     *parameters = format!(";npdi{rn}{others}");
 }

@@ -116,7 +116,7 @@ fn cases() -> impl Strategy<Value = Case> {
         rate,
         limit,
         // Only a trunk has `deny`.
-        is_denied: bars[0] && !matches!(call.0, F::PhoneRedirect | F::AlwaysForwarded),
+        is_denied: bars[0] && call.0 != F::PhoneRedirect,
         is_screened: bars[1],
         is_broke: bars[2] && !limit.is_empty(),
         has_country: keys[0],

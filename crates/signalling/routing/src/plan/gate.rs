@@ -8,7 +8,8 @@ use crate::called::{Called, Kind, NotANumber};
 use crate::view::View;
 use primitives::clock::Wall;
 use rating::{Quote, Role};
-use schema::{Destination, Name, Number, Ported, Prefix, Trunk};
+use schema::tables::Term;
+use schema::{Destination, E164, Name, Number, Ported, Prefix, Trunk};
 use std::sync::Arc;
 
 /// Emergency numbers that need no price and no active account even if no screen lists them, so that a gap in the tables
@@ -30,18 +31,46 @@ impl From<NotANumber> for Refusal {
 /// Applies the screens, then `deny` and `allow` of the trunk that asks for the leg.
 pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &Called) -> Result<(), Refusal> {
     for digits in called.screened() {
-        if view.screening().blocks_called(digits) {
-            return Err(Refusal::DeniedCalled("screen"));
-        }
+        check_blocklists(view, trunk, digits)?;
         let Some(ingress) = trunk.and_then(|trunk| trunk.ingress.as_ref()) else { continue };
-        if ingress.deny.iter().any(|prefix| prefix.begins(digits)) {
-            return Err(Refusal::DeniedCalled("deny"));
-        }
         if !ingress.allow.is_empty() && !ingress.allow.iter().any(|prefix| prefix.begins(digits)) {
             return Err(Refusal::DeniedCalled("allow"));
         }
     }
     Ok(())
+}
+
+fn check_blocklists(view: &View, trunk: Option<&Trunk>, digits: Prefix) -> Result<(), Refusal> {
+    if view.screening().blocks_called(digits) {
+        return Err(Refusal::DeniedCalled("screen"));
+    }
+    let mut denied = trunk.and_then(|trunk| trunk.ingress.as_ref()).into_iter().flat_map(|ingress| &ingress.deny);
+    if denied.any(|prefix| prefix.begins(digits)) { Err(Refusal::DeniedCalled("deny")) } else { Ok(()) }
+}
+
+/// A ported number is screened as dialled and priced by its LRN. This checks the reverse, so that neither number opens
+/// what the other has blocked. `allow` is left out, because it lists what may be dialled.
+pub(super) fn screen_ported(
+    view: &View,
+    trunk: Option<&Trunk>,
+    payer: &BillTo,
+    ported: Ported,
+    caller: CallerId,
+    at: Wall,
+) -> Result<(), Refusal> {
+    check_blocklists(view, trunk, ported.lrn.digits())?;
+    let deck = view.deck_name(payer).and_then(|deck| view.tables().deck_chain(deck)).filter(|deck| deck.has_closed());
+    match deck.map(|deck| view.quote(&deck, (ported.number.digits(), false), caller.network(), at)) {
+        Some(Quote::Closed(_)) => Err(Refusal::DeniedCalled("price list")),
+        Some(Quote::Unknown | Quote::Price(_)) | None => Ok(()),
+    }
+}
+
+/// Whether an LRN is in the country of its number. Numbers are not ported abroad, so any other LRN is wrong.
+#[must_use]
+pub fn is_domestic_lrn(ported: Ported) -> bool {
+    let country = |number: E164| (schema::country::code_of(number.digits()), fraud::is_caribbean(number.digits()));
+    country(ported.number) == country(ported.lrn)
 }
 
 /// Rejects a destination that a fraud incident or the paying account's sell deck blocks. Also rejects one without a rate
@@ -58,14 +87,17 @@ pub(super) fn authorize(
         return Err(FRAUD_BLOCK);
     }
     let Some(account) = view.account(&payer.account) else { return Ok(()) };
-    let Some(deck) = payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.tables().deck_chain(deck))
-    else {
-        return Ok(());
+    let is_to_did = || called.routed_number().is_some_and(|number| view.number(number).is_some());
+    let quote = match payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.tables().deck_chain(deck))
+    {
+        Some(deck) if account.is_limited() || deck.has_closed() => {
+            view.quote(&deck, view.rated_digits(called, ported), caller.network(), at)
+        }
+        // A carrier has no sell deck, and must reach our DIDs whatever limits its account has.
+        None if account.is_limited() && !(payer.role == Role::Caller && is_to_did()) => Quote::Unknown,
+        Some(_) | None => return Ok(()),
     };
-    if !account.is_limited() && !deck.has_closed() {
-        return Ok(());
-    }
-    match view.quote(&deck, view.rated_digits(called, ported), caller.network(), at) {
+    match quote {
         Quote::Closed(_) => Err(Refusal::DeniedCalled("price list")),
         Quote::Unknown if called.kind == Kind::Short && is_well_known_emergency(&called.digits.to_string()) => Ok(()),
         Quote::Unknown if account.is_limited() => Err(Refusal::Unpriced),
@@ -117,10 +149,27 @@ pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str
     [of_carrier, of_owner]
 }
 
-/// The trunk whose `deny` and `allow` lists apply when a DID forwards a call: the trunk to which the DID routes.
-pub(super) fn home_trunk<'v>(view: &'v View, row: &Number) -> Option<&'v Trunk> {
-    let Destination::Trunk(name) = &row.to else { return None };
-    view.trunk(name).map(|trunk| &**trunk)
+/// The trunk on whose terms a DID forwards a call to `called`: the trunk to which the DID routes, and none if it routes
+/// to a SIP user. For any other DID it is a trunk of the owner that could dial the number itself, preferably one with a
+/// sell deck. If all of them forbid the number, one of those is returned.
+pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &Called) -> Option<&'v Trunk> {
+    if let Destination::Trunk(name) = &row.to {
+        return view.trunk(name).map(|trunk| &**trunk);
+    }
+    let owner = owner(view, row).filter(|_| !matches!(row.to, Destination::User(_)))?;
+    let trunks = view.tables().trunks().find(Term::Account(owner)).map(|trunk| &**trunk);
+    trunks
+        .filter(|trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some()))
+        .min_by_key(|trunk| (screen(view, Some(*trunk), called).is_err(), trunk.sell_deck().is_none()))
+}
+
+/// The deck by which `owner` pays for a call that its DID forwards, unless it is the account's own. A trunk that the DID
+/// does not name lends its deck only to an account without one.
+pub(super) fn forwarding_deck(view: &View, row: &Number, owner: &Name, called: &Called) -> Option<Name> {
+    if !matches!(row.to, Destination::Trunk(_)) && view.sell_deck(owner, None).is_some() {
+        return None;
+    }
+    home_trunk(view, row, called).filter(|trunk| trunk.account.as_ref() == Some(owner))?.sell_deck().cloned()
 }
 
 impl View {
@@ -149,7 +198,7 @@ impl View {
         let originator = origin.account().map_or("", |account| account);
         let sale = redirected.sale(originator, at);
         let forwarder = redirected.forwarded_by.as_ref().filter(|_| sale.payer != originator);
-        screen(self, forwarder.map_or(origin.trunk(), |row| home_trunk(self, row)), &called)?;
+        screen(self, forwarder.map_or(origin.trunk(), |row| home_trunk(self, row, &called)), &called)?;
         let bill_to = redirected.payer(originator);
         if let Some(trunk) = redirected.target.trunk()
             && !is_internal(sale.payer, Origin::Trunk(trunk))

@@ -380,16 +380,16 @@ impl<'a> Planner<'a> {
                 self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
                 Ok(())
             }
-            Destination::Plan(plan) => self.forward(row, text(row.number), |planner, text| {
+            Destination::Plan(plan) => self.forward(row, row.number, |planner, text| {
                 planner.by_plan(plan, text, &Called::of_number(row.number), led)
             }),
             Destination::Number(number) => {
                 let called = Called::of_number(*number);
-                gate::screen(self.view, gate::home_trunk(self.view, row), &called).inspect_err(|refusal| {
+                gate::screen(self.view, gate::home_trunk(self.view, row, &called), &called).inspect_err(|refusal| {
                     let by = || by_words(None, Prefix::EMPTY, led);
                     self.note(false, || (format!("number {number}"), by(), refusal.to_string()));
                 })?;
-                self.forward(row, text(*number), |planner, text| match planner.view.number(*number) {
+                self.forward(row, *number, |planner, text| match planner.view.number(*number) {
                     Some(next) => planner.through_number(next, led.ring_seconds),
                     None => planner.by_plan(planner.plan_of_number(row).ok_or(Refusal::NoPlan)?, text, &called, led),
                 })
@@ -402,15 +402,16 @@ impl<'a> Planner<'a> {
     fn forward(
         &mut self,
         row: &Number,
-        number: Arc<str>,
+        number: E164,
         onward: impl FnOnce(&mut Self, &Arc<str>) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
         let depth = self.requests.len();
+        let text: Arc<str> = number.to_string().into();
         if let Some(owner) = gate::owner(self.view, row) {
-            let home = gate::home_trunk(self.view, row).filter(|trunk| trunk.account.as_ref() == Some(owner));
-            self.request(owner.clone(), number.clone(), home.and_then(Trunk::sell_deck).cloned());
+            let deck = gate::forwarding_deck(self.view, row, owner, &Called::of_number(number));
+            self.request(owner.clone(), text.clone(), deck);
         }
-        let planned = onward(self, &number);
+        let planned = onward(self, &text);
         self.requests.truncate(depth);
         planned
     }
@@ -418,10 +419,11 @@ impl<'a> Planner<'a> {
     /// Whether a call would hairpin to its source: on the same trunk, or on another trunk of an account that is both
     /// customer and vendor. A company's PBXs may reach each other and its own carriers, and a call forwarded by a DID
     /// no longer counts as the caller's.
-    fn returns(&self, trunk: &Trunk, led: Led<'_>) -> bool {
+    fn returns(&self, trunk: &Trunk, called: &Called, led: Led<'_>) -> bool {
         let Origin::Trunk(from) = self.query.origin else { return false };
         if trunk.name == from.name {
-            return true;
+            // A call that is forwarded to another number does not come back.
+            return led.by.is_none_or(|row| Some(row.number) == called.number);
         }
         let is_own = led.by.is_none() && from.account.is_some() && from.account == trunk.account;
         let sells = || trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());

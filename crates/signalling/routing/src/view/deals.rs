@@ -3,7 +3,7 @@
 use super::View;
 use crate::CallerId;
 use crate::called::{Called, Kind};
-use crate::plan::{BillTo, Origin};
+use crate::plan::{BillTo, Origin, is_domestic_lrn};
 use primitives::clock::Wall;
 use rating::{Charge, Deal, Quote, Role, Tariff, exchange};
 use schema::digits::Prefix;
@@ -65,7 +65,8 @@ impl<'a> Sale<'a> {
 impl View {
     /// The LRN of `number`: that in `ported`, or else that in the tables.
     pub(crate) fn routing_number(&self, number: schema::E164, ported: Option<Ported>) -> Option<schema::E164> {
-        ported.filter(|ported| ported.number == number).map(|ported| ported.lrn).or_else(|| self.lrn(number))
+        let ported = ported.filter(|ported| ported.number == number && is_domestic_lrn(*ported));
+        ported.map(|ported| ported.lrn).or_else(|| self.lrn(number))
     }
 
     /// The digits that decks are searched for, and whether they are priced as a short number. A ported number is priced

@@ -10,7 +10,7 @@ use crate::view::PlanIndex;
 use rust_decimal::Decimal;
 use schema::digits::{E164, Prefix};
 use schema::tables::Opening;
-use schema::{Currency, Order, RouteTrunk, Trunk};
+use schema::{Currency, Order, Ported, RouteTrunk, Trunk};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -29,6 +29,14 @@ impl<'a> Planner<'a> {
         let lrn = called.routed_number().and_then(|number| self.view.routing_number(number, self.hints.ported));
         if self.plan.lrn.is_none() {
             self.plan.lrn = lrn;
+        }
+        if let Some((number, lrn)) = called.number.zip(lrn) {
+            let (view, Query { origin, at, .. }) = (self.view, *self.query);
+            let trunk = led.by.map_or(origin.trunk(), |row| gate::home_trunk(view, row, called));
+            let verdict = gate::screen_ported(view, trunk, self.requester(), Ported { number, lrn }, self.caller, at);
+            verdict.inspect_err(|refusal| {
+                self.note(false, || (format!("number {number}"), format!("LRN {lrn}"), refusal.to_string()));
+            })?;
         }
         let index = self.view.plan_index(plan).ok_or(Refusal::NoRoute)?;
         let payer = &self.requester().account;
@@ -122,7 +130,7 @@ impl<'a> Planner<'a> {
         let mut open: SmallVec<[&'a Arc<Trunk>; 8]> = SmallVec::with_capacity(trunks.len());
         for item in order(trunks, index.order, self.query.seed) {
             let Some(trunk) = self.view.trunk(&item.trunk) else { continue };
-            if self.returns(trunk, led) && !item.hairpin {
+            if self.returns(trunk, called, led) && !item.hairpin {
                 let by = || format!("plan {} prefix {prefix:?}", index.name);
                 let why = || "the call came from it, or from its account; `hairpin = true` would allow it".to_owned();
                 self.note(false, || (format!("trunk {}", item.trunk), by(), why()));
