@@ -14,7 +14,8 @@ pub mod view;
 pub use caller_id::CallerId;
 pub use exhausted::ExhaustedVendors;
 pub use plan::{
-    Answered, Attempt, BillTo, Candidate, Forwarder, Hints, Member, Missed, Origin, Plan, Query, Refusal, Target,
+    Answered, Attempt, AttemptDetails, BillTo, Candidate, Forwarder, Hints, Member, Missed, Origin, Plan, Query,
+    Refusal, Target,
 };
 pub use quality::Quality;
 pub use view::{Sale, Touched, View};

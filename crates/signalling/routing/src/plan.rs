@@ -220,9 +220,24 @@ impl fmt::Display for Target {
     }
 }
 
-/// One attempt to route the call.
+/// One attempt to route the call, which has been screened, authorised and given its payers.
+///
+/// A call dials nothing else. Other crates can read an attempt, but cannot change its target, number or payers. The two
+/// ways around the planner are [`Attempt::restored`] and [`Attempt::emergency_redirect`].
 #[derive(Clone, Debug)]
-pub struct Attempt {
+pub struct Attempt(AttemptDetails);
+
+impl std::ops::Deref for Attempt {
+    type Target = AttemptDetails;
+
+    fn deref(&self) -> &AttemptDetails {
+        &self.0
+    }
+}
+
+/// The contents of an [`Attempt`].
+#[derive(Clone, Debug)]
+pub struct AttemptDetails {
     /// The destination.
     pub target: Target,
     /// The number to call there, with its `+` if it is an international one; without the trunk's tech prefix.
@@ -290,6 +305,37 @@ impl BillTo {
 }
 
 impl Attempt {
+    /// An attempt from a checkpoint, which was planned on the call's previous node.
+    #[must_use]
+    pub const fn restored(details: AttemptDetails) -> Self {
+        Self(details)
+    }
+
+    /// The attempt that follows a carrier's 3xx in an emergency call, which no check may stop.
+    #[must_use]
+    pub fn emergency_redirect(&self, number: &str) -> Self {
+        Self(AttemptDetails { called: number.into(), ..self.0.clone() })
+    }
+
+    /// Replaces the parameters of the called number, such as `;npdi`, with those of the user part `user`.
+    #[must_use]
+    pub fn with_parameters_of(mut self, user: &str) -> Self {
+        let number = self.called.split(';').next().unwrap_or_default();
+        self.0.called = [number, user.find(';').map_or("", |at| &user[at..])].concat().into();
+        self
+    }
+
+    /// Fills in what this attempt inherits from the `redirected` one, and the DID that counts as its `forwarder`.
+    #[must_use]
+    pub fn in_place_of(self, redirected: &Self, forwarder: Option<&Arc<Number>>) -> Self {
+        Self(AttemptDetails {
+            forwarded_by: self.0.forwarded_by.or_else(|| forwarder.cloned()),
+            ring_seconds: self.0.ring_seconds.or(redirected.ring_seconds),
+            member: self.0.member.or_else(|| redirected.member.clone()),
+            ..self.0
+        })
+    }
+
     /// The name of the ring group, if this attempt rings at the same time as those of the group's other members.
     #[must_use]
     pub fn parallel_group(&self) -> Option<&Name> {

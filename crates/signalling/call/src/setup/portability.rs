@@ -73,7 +73,7 @@ pub(crate) fn read_redirect(
     core.out.push_back(Effect::Note(Note::Found { what: format!("trunk {}: LRN {lrn}", trunk.name).into() }));
     // If the same trunk is in the new route, it gets the number as it wrote it.
     let as_redirected = |next: Attempt| match &followed {
-        Some(followed) if followed.target.same(&next.target) => Attempt { called: followed.called.clone(), ..next },
+        Some(followed) if followed.target.same(&next.target) => next.with_parameters_of(&followed.called),
         Some(_) | None => next,
     };
     route.attempts.extend(gate::plan(env, caller, core.rng.next())?.attempts.into_iter().map(as_redirected));

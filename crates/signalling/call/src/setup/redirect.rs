@@ -103,8 +103,9 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
             continue;
         }
         let Some(number) = number else { continue };
-        let next = match is_same_number || is_emergency {
+        let next = match is_same_number {
             true => Ok(redirected.clone()),
+            false if is_emergency => Ok(redirected.emergency_redirect(&number)),
             false => env.view.carrier_redirect(numbers::origin(&originator), redirected, &number, env.now.wall),
         };
         let Ok(next) = next else {
@@ -114,7 +115,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
         if route.sign(&number, identities(message, &uri)) {
             signed.push(number.clone());
         }
-        found.push(Attempt { called: ported(number, &uri).into(), ..next });
+        found.push(next.with_parameters_of(&ported(number, &uri)));
     }
     if found.is_empty() {
         return refused.map_or(Followed::No, Followed::Refused);
@@ -192,13 +193,7 @@ fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attem
         Origin::Trunk(_) => None,
     };
     let forwarder = by.forwarded_by.clone().or(own);
-    let led = |next: Attempt| Attempt {
-        forwarded_by: next.forwarded_by.or_else(|| forwarder.clone()),
-        ring_seconds: next.ring_seconds.or(by.ring_seconds),
-        member: next.member.or_else(|| by.member.clone()),
-        ..next
-    };
-    Ok(plan.attempts.into_iter().map(led).collect())
+    Ok(plan.attempts.into_iter().map(|next| next.in_place_of(by, forwarder.as_ref())).collect())
 }
 
 /// The Identity headers for one Contact of a 3xx: those embedded in the Contact, or else the response's own.

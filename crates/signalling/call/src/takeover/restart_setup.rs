@@ -15,7 +15,7 @@ use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
-use routing::{Attempt, BillTo, CallerId};
+use routing::{Attempt, AttemptDetails, BillTo, CallerId};
 use schema::Ported;
 use sip::{Flow, Message, Method, Name, Transport};
 use std::net::SocketAddr;
@@ -162,7 +162,7 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerI
             previous: None,
         }))
     };
-    Attempt {
+    Attempt::restored(AttemptDetails {
         target: restore_target(&part.target, env),
         called: part.called.clone(),
         plan: part.plan.clone(),
@@ -173,5 +173,5 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerI
         caller,
         ported,
         member: part.member.clone(),
-    }
+    })
 }

@@ -2,7 +2,7 @@
 //! screening, and authorisation by the payer's sell deck. The planner applies them to each number that it follows.
 
 use super::trade::{Buyer, Trade};
-use super::{Attempt, BillTo, Origin, Refusal};
+use super::{Attempt, AttemptDetails, BillTo, Origin, Refusal};
 use crate::CallerId;
 use crate::called::{Called, Kind, NotANumber};
 use crate::view::View;
@@ -219,6 +219,6 @@ impl View {
                 return Err(Refusal::NoRoute);
             }
         }
-        Ok(Attempt { called: number.into(), bill_to: Some(Arc::new(bill_to)), ..redirected.clone() })
+        Ok(Attempt(AttemptDetails { called: number.into(), bill_to: Some(Arc::new(bill_to)), ..redirected.0.clone() }))
     }
 }

@@ -7,7 +7,8 @@ mod service;
 use super::fallback::{Branch, branches};
 use super::gate;
 use super::{
-    Answered, Attempt, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query, Refusal, Target,
+    Answered, Attempt, AttemptDetails, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query,
+    Refusal, Target,
 };
 use crate::CallerId;
 use crate::called::Called;
@@ -514,7 +515,7 @@ impl<'a> Planner<'a> {
         if why_not.is_none() {
             self.rows.push(row);
             let bill_to = self.bill_to(&target, called);
-            self.plan.attempts.push(Attempt {
+            self.plan.attempts.push(Attempt(AttemptDetails {
                 target,
                 called: called.clone(),
                 plan: plan.cloned(),
@@ -525,7 +526,7 @@ impl<'a> Planner<'a> {
                 caller: self.caller,
                 ported: self.hints.ported,
                 member: self.member.clone(),
-            });
+            }));
         }
     }
 
