@@ -72,6 +72,8 @@ pub(crate) enum Purpose {
         seed: u64,
         /// The attempt's flags: emergency, and whether other attempts remain.
         flags: AttemptFlags,
+        /// The accounts that need a channel, besides that of `target`.
+        payers: Box<[schema::Name]>,
         /// The credit that is still to be reserved from the payers.
         wants: Reservations,
     },
@@ -161,8 +163,10 @@ impl CallEffects {
                 Some(me) => self.admit(&me, &from, now),
                 None => Performed::Answer(Input::Admitted(Err(Refused::Gone))),
             },
-            Effect::AcquireEgress { attempt, target, seed, flags, wants } => match me(slot, actor) {
-                Some(me) => self.acquire_egress(&me, now, Purpose::Egress { attempt, target, seed, flags, wants }),
+            Effect::AcquireEgress { attempt, target, seed, flags, payers, wants } => match me(slot, actor) {
+                Some(me) => {
+                    self.acquire_egress(&me, now, Purpose::Egress { attempt, target, seed, flags, payers, wants })
+                }
                 None => Performed::Answer(Input::EgressAcquired { attempt, result: Err(Refused::Gone) }),
             },
             Effect::Watch { attempt, leg } => self.done(|| {
@@ -348,7 +352,7 @@ impl CallEffects {
         let trunk = match purpose.leg() {
             Target::User(_) => return self.on_acquired(me, now, purpose),
             // A local party takes no channel.
-            Target::Trunk(trunk) if trunk.is_local_party() => return self.admitted(me, now, purpose),
+            Target::Trunk(trunk) if trunk.is_local_party() => return self.on_acquired(me, now, purpose),
             Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
                 return Performed::Answer(purpose.refusal().input(Refused::Down));
             }
@@ -371,8 +375,12 @@ impl CallEffects {
     pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: Waited) -> Performed {
         let Waited { purpose, step, result } = waited;
         match result {
-            Ok(()) if step == AdmissionStage::Channel => self.on_acquired(me, now, purpose),
-            Ok(()) => self.admitted(me, now, purpose),
+            Ok(()) if step == AdmissionStage::Money => self.admitted(me, now, purpose),
+            Ok(()) => self.on_acquired(me, now, purpose),
+            // Another member of a ring group has got the account's last channel for this call.
+            Err(_) if step == AdmissionStage::Pool && self.holds_pools(&me.slot, &purpose) => {
+                self.admitted(me, now, purpose)
+            }
             Err(why) => {
                 if step != AdmissionStage::Channel {
                     self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
@@ -385,7 +393,7 @@ impl CallEffects {
     /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring the account's
     /// channel.
     fn on_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
-        match self.enter_pool(me, now, purpose) {
+        match self.enter_pools(me, now, purpose) {
             ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),
             ControlFlow::Break(performed) => performed,
         }

@@ -69,6 +69,9 @@ pub enum Effect {
         seed: u64,
         /// Whether other attempts remain, and whether this is an emergency call.
         flags: AttemptFlags,
+        /// The accounts that must have a channel for the call, besides that of `target`. The call keeps it while
+        /// [`crate::Call::accounts`] lists them.
+        payers: Box<[schema::Name]>,
         /// The credit that each paying account must have. Otherwise the result is
         /// [`crate::input::Refused::Credit`].
         wants: Reservations,

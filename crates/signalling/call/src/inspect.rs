@@ -2,12 +2,11 @@
 
 use crate::call::Call;
 use crate::effect::Event;
-use crate::identity::source::Source;
+use crate::identity::numbers;
 use crate::records::answered::{Connected, answered_legs};
 use crate::state::State;
 use ledger::credit::Money;
-use routing::Target;
-use schema::Trunk;
+use schema::{Name, Trunk};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,15 +17,11 @@ impl Call {
         self.core.resources.channels()
     }
 
-    /// The caller, and every callee that holds a channel.
-    #[must_use]
-    pub fn parties(&self) -> Vec<Target> {
-        let caller = self.core.caller.as_ref().map(|caller| match &caller.source {
-            Source::Trunk(trunk) => Target::Trunk(trunk.clone()),
-            Source::User(user) => Target::User(user.clone()),
-        });
-        let callees = self.core.resources.acquired_targets().iter().map(|(_, target)| target.clone());
-        caller.into_iter().chain(callees.filter(|target| !target.is_local_party())).collect()
+    /// The accounts against whose `channels` the call counts, possibly repeated: those of its parties, and those that
+    /// placed, forwarded or transferred it, even if their own party has left.
+    pub fn accounts(&self) -> impl Iterator<Item = &Name> {
+        let caller = self.core.caller.as_ref().filter(|_| !matches!(self.state, State::Clearing(_) | State::Over));
+        self.core.resources.accounts().chain(caller.and_then(|caller| numbers::origin(&caller.source).account()))
     }
 
     /// The credit reserved for each leg: attempt number, paying account and amount.

@@ -293,11 +293,15 @@ pub struct BillTo {
     /// The rate deck, if it is not the account's sell deck.
     pub deck: Option<Name>,
     /// The leg's further charges: the inbound charges of its DIDs, and the previous payers in the forwarding chain.
-    /// Accounts without a rate deck are left out.
     pub previous: Option<Arc<BillTo>>,
 }
 
 impl BillTo {
+    /// The accounts in the chain that placed or forwarded the call.
+    pub fn requesters(&self) -> impl Iterator<Item = &Name> {
+        self.chain().filter(|party| !party.role.is_inbound() && !party.account.is_empty()).map(|party| &party.account)
+    }
+
     /// This payer and all earlier ones, latest first.
     pub fn chain(&self) -> impl Iterator<Item = &Self> {
         std::iter::successors(Some(self), |later| later.previous.as_deref())
@@ -351,7 +355,8 @@ impl Attempt {
 
     /// The account that pays for this leg, with the number that it is billed for. `originator` is the account that
     /// placed the call, or empty.
-    pub(crate) fn payer(&self, originator: &str) -> BillTo {
+    #[must_use]
+    pub fn payer(&self, originator: &str) -> BillTo {
         let dialled = || BillTo {
             account: originator.into(),
             number: self.called.clone(),

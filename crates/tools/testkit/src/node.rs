@@ -51,7 +51,7 @@ pub struct Policy {
     pub replies: std::collections::VecDeque<Option<call::inquiry::Reply>>,
     /// The ingress trunk's rejection, if any.
     pub admit: Option<Refused>,
-    /// Trunks that have no channel.
+    /// Trunks that have no channel, and as `account:NAME` the accounts that have none for a leg that they forward.
     pub full: Vec<&'static str>,
     /// Trunks whose gateways are known to be down.
     pub down: Vec<&'static str>,
@@ -417,9 +417,10 @@ impl Node {
                 self.books.admitted += i64::from(self.policy.admit.is_none());
                 return Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)));
             }
-            Effect::AcquireEgress { attempt, target, flags, wants, .. } => {
+            Effect::AcquireEgress { attempt, target, flags, payers, wants, .. } => {
                 let is_paid = wants.iter().all(|wants| self.credit(wants).is_none_or(|credit| wants.least <= credit));
                 let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(Refused::Credit) };
+                let result = self.acquire_accounts(&payers, flags).and(result);
                 self.books.acquired += i64::from(result.is_ok() && is_counted(&target));
                 return Some(Input::EgressAcquired { attempt, result });
             }
@@ -592,6 +593,12 @@ impl Node {
         };
         let hops: SmallVec<[Hop; 1]> = self.policy.contacts.iter().zip(preferences).map(hop).collect();
         if hops.is_empty() { Err(Refused::NotRegistered) } else { Ok(hops) }
+    }
+
+    fn acquire_accounts(&self, payers: &[Arc<str>], flags: AttemptFlags) -> Result<(), Refused> {
+        let mut full = self.policy.full.iter().copied().filter_map(routing::view::pool_of);
+        let is_full = full.any(|full| payers.iter().any(|payer| **payer == *full));
+        if is_full && !flags.is_emergency && !flags.is_callback { Err(Refused::Channels) } else { Ok(()) }
     }
 
     fn acquire_egress(&self, target: &Target, flags: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {

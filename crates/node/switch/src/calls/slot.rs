@@ -380,9 +380,11 @@ impl CallSlot {
         self.shared.lock().channels.iter().filter(|held| ***held == *trunk).count()
     }
 
-    /// The trunks and SIP users on which the call holds channels, one entry per channel.
-    pub(crate) fn held(&self) -> SmallVec<[Arc<str>; 2]> {
-        self.shared.lock().channels.clone()
+    /// Removes and returns the first channel that `is_spare` selects, given its name and the names before it.
+    pub(crate) fn take_channel(&self, is_spare: impl Fn(&Name, &[Name]) -> bool) -> Option<Name> {
+        let channels = &mut self.shared.lock().channels;
+        let at = (0..channels.len()).find(|at| is_spare(&channels[*at], &channels[..*at]))?;
+        Some(channels.swap_remove(at))
     }
 
     /// Removes one channel of `trunk` from those that the call holds; returns `false` if it holds none.

@@ -460,7 +460,7 @@ impl Turn<'_> {
         while permission != SendPermission::Mute && self.slot.held_until().is_none() {
             let stashed = self.memory.stash.take();
             let is_new = stashed.is_none();
-            let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.call.poll_effect()) else { break };
+            let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.next_effect()) else { break };
             // Once a party has hung up here, the call is over on every node.
             let asked = self.asked && is_new || self.call.is_ended_by_party();
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
@@ -521,6 +521,16 @@ impl Turn<'_> {
         if !self.over {
             self.arm_next(now, permission);
         }
+    }
+
+    /// Takes the call's next effect. Account channels are released together with a leg's, and after the last effect,
+    /// because a refused leg has no channel to release.
+    fn next_effect(&mut self) -> Option<Effect> {
+        let effect = self.call.poll_effect();
+        if matches!(effect, None | Some(Effect::ReleaseIngress { .. } | Effect::ReleaseEgress { .. })) {
+            self.here.effects.release_pools(self.slot, self.call);
+        }
+        effect
     }
 
     fn arm_next(&self, now: Now, permission: SendPermission) {

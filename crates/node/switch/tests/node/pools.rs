@@ -32,3 +32,21 @@ async fn a_call_takes_one_channel_of_its_account_and_the_next_is_refused() {
     until("the next call has the channel", || used(&bench) == each(1)).await;
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forwarded_call_takes_a_channel_of_the_account_that_forwards_it() {
+    let (caller, other, callee) = (Peer::bind(83).await, Peer::bind(83).await, Peer::bind(84).await);
+    let forwarder = "account = [{ name = 'acme', currency = 'EUR', channels = 1 }]\n\
+                     number = [{ number = '+447700900001', account = 'acme', to = 'number:+447700900002' }]\n";
+    let bench = Bench::start(83, 41_780, Vec::new(), &format!("{forwarder}{}", tables(&caller, callee.address))).await;
+    let each = |calls: u32| ["account:acme", "in", "out"].map(|name| (name.to_owned(), calls));
+    caller.send(&invite(&caller, bench.address), bench.address).await;
+    let (offered, from) = callee.request(Method::Invite).await;
+    assert_eq!(used(&bench), each(1));
+    other.send(&invite(&other, bench.address), bench.address).await;
+    response(&other, 503).await;
+    callee.answer(&offered, from, 486, &[]).await;
+    response(&caller, 486).await;
+    until("everything is given back", || used(&bench) == each(0)).await;
+    bench.stop().await;
+}

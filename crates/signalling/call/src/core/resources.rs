@@ -1,20 +1,30 @@
 //! Resources that a call holds and must release on every code path: channels, ports and its open CDR.
 
-use crate::effect::{AttemptFlags, Effect, Reservations, Wanted};
-use routing::Target;
-use schema::Trunk;
+use crate::effect::{Effect, Wanted};
+use routing::{BillTo, Target};
+use schema::{Name, Trunk};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+/// The accounts that pay for a forwarded or transferred leg. Each of them holds a channel for the call.
+#[derive(Clone, Debug)]
+pub(crate) struct LegPayers {
+    pub(crate) attempt: u32,
+    pub(crate) bill_to: Arc<BillTo>,
+    /// The charges of an answered leg outlast its transfer, and so do these channels.
+    pub(crate) is_answered: bool,
+}
+
 /// The resources held, and the pending requests that may still grant more.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Resources {
-    admitted: Option<Target>,
+    /// The trunk or SIP user whose ingress channel is held or, while `is_admitting`, requested.
+    ingress: Option<Target>,
+    is_admitting: bool,
+    payers: Vec<LegPayers>,
     acquired: SmallVec<[(u32, Target); 1]>,
     anchored: bool,
-    /// The trunk or SIP user for which an ingress channel has been requested, until the result arrives.
-    admitting: Option<Target>,
     /// The pending egress channel requests: attempt number, target, and whether the result is no longer wanted.
     acquiring: SmallVec<[(u32, Target, bool); 1]>,
     anchoring: bool,
@@ -25,25 +35,55 @@ pub(crate) struct Resources {
 impl Resources {
     /// Requests an ingress channel from the trunk or SIP user `from`.
     pub(crate) fn admit(&mut self, out: &mut VecDeque<Effect>, from: Target) {
-        self.admitting = Some(from.clone());
+        (self.ingress, self.is_admitting) = (Some(from.clone()), true);
         out.push_back(Effect::AcquireIngress { from });
     }
 
     /// Records the result of the ingress channel request.
     pub(crate) fn admitted(&mut self, granted: bool) {
-        self.admitted = self.admitting.take().filter(|_| granted);
+        self.is_admitting = false;
+        self.ingress.take_if(|_| !granted);
     }
 
-    /// Requests an egress channel.
-    pub(crate) fn acquire_egress(
-        &mut self,
-        out: &mut VecDeque<Effect>,
-        attempt: u32,
-        target: Target,
-        (seed, flags, wants): (u64, AttemptFlags, Reservations),
-    ) {
-        self.acquiring.push((attempt, target.clone(), false));
-        out.push_back(Effect::AcquireEgress { attempt, target, seed, flags, wants });
+    /// Records the request for an egress channel. `bill_to` is absent for a leg that the caller has dialled.
+    pub(crate) fn await_egress(&mut self, attempt: u32, target: Target, bill_to: Option<Arc<BillTo>>) {
+        self.acquiring.push((attempt, target, false));
+        self.payers.extend(bill_to.map(|bill_to| LegPayers { attempt, bill_to, is_answered: false }));
+    }
+
+    /// Keeps the payers of an answered attempt until the call ends.
+    pub(crate) fn answered(&mut self, attempt: u32) {
+        let Some(leg) = self.payers.iter_mut().find(|leg| leg.attempt == attempt) else { return };
+        leg.is_answered = true;
+        let new = leg.bill_to.clone();
+        // Repeated transfers must not lengthen the list without limit.
+        let is_covered = |old: &BillTo| old.requesters().all(|old| new.requesters().any(|new| new == old));
+        self.prune_payers(|leg| leg.is_answered && !is_covered(&leg.bill_to));
+    }
+
+    /// Forgets the payers of the attempts that have ended, except those that `keep` selects.
+    fn prune_payers(&mut self, keep: impl Fn(&LegPayers) -> bool) {
+        let live = self.acquired.iter().map(|held| held.0).chain(self.acquiring.iter().map(|pending| pending.0));
+        self.payers.retain(|leg| keep(leg) || live.clone().any(|attempt| attempt == leg.attempt));
+    }
+
+    /// The payers of the forwarded and transferred legs.
+    pub(crate) fn payers(&self) -> &[LegPayers] {
+        &self.payers
+    }
+
+    /// Adds the payers from a checkpoint to [`Self::restored`].
+    pub(crate) fn restore_payers(&mut self, payers: impl Iterator<Item = LegPayers>) {
+        self.payers.extend(payers);
+        self.prune_payers(|leg| leg.is_answered);
+    }
+
+    /// The accounts of the callees and payers, possibly repeated. A local party takes no channel.
+    pub(crate) fn accounts(&self) -> impl Iterator<Item = &Name> {
+        let targets = self.acquired.iter().map(|held| &held.1).chain(self.acquiring.iter().map(|pending| &pending.1));
+        let callees =
+            targets.filter(|target| !target.is_local_party()).filter_map(|target| target.as_origin().account());
+        callees.chain(self.payers.iter().flat_map(|leg| leg.bill_to.requesters()))
     }
 
     /// Marks the pending egress channel request of `attempt` as no longer wanted. A channel that is still granted is
@@ -63,6 +103,7 @@ impl Resources {
             } else if granted {
                 self.acquired.push((attempt, target));
             }
+            self.prune_payers(|leg| leg.is_answered);
         }
     }
 
@@ -97,13 +138,14 @@ impl Resources {
     pub(crate) fn release_egress(&mut self, out: &mut VecDeque<Effect>, attempt: u32) {
         if let Some(at) = self.acquired.iter().position(|(number, _)| *number == attempt) {
             let (_, target) = self.acquired.remove(at);
+            self.prune_payers(|leg| leg.is_answered);
             out.push_back(Effect::ReleaseEgress { target });
         }
     }
 
     /// Releases the ingress channel when the caller leaves a call that continues.
     pub(crate) fn leave(&mut self, out: &mut VecDeque<Effect>) {
-        if let Some(from) = self.admitted.take() {
+        if let Some(from) = self.ingress.take_if(|_| !self.is_admitting) {
             out.push_back(Effect::ReleaseIngress { from });
         }
     }
@@ -113,6 +155,7 @@ impl Resources {
         for (_, target) in self.acquired.drain(..) {
             out.push_back(Effect::ReleaseEgress { target });
         }
+        self.payers.clear();
         self.leave(out);
     }
 
@@ -133,12 +176,12 @@ impl Resources {
 
     /// Whether a pending request may still grant a resource that has to be released.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.admitting.is_some() || !self.acquiring.is_empty() || self.anchoring
+        self.is_admitting || !self.acquiring.is_empty() || self.anchoring
     }
 
     /// Whether the call holds no channels and no relay ports.
     pub(crate) fn is_balanced(&self) -> bool {
-        self.admitted.is_none() && self.acquired.is_empty() && !self.anchored
+        (self.ingress.is_none() || self.is_admitting) && self.acquired.is_empty() && !self.anchored
     }
 
     /// Rebuilds the list of channels and other resources that a restored call held on its previous node.
@@ -147,12 +190,12 @@ impl Resources {
         acquired: impl Iterator<Item = (u32, Target)>,
         anchored: bool,
     ) -> Self {
-        Self { admitted: admitted.map(Target::Trunk), acquired: acquired.collect(), anchored, ..Self::default() }
+        Self { ingress: admitted.map(Target::Trunk), acquired: acquired.collect(), anchored, ..Self::default() }
     }
 
     /// The ingress trunk whose channel is held, for a checkpoint. Calls of a SIP user are counted per node.
     pub(crate) fn admitted_trunk(&self) -> Option<&Arc<Trunk>> {
-        self.admitted.as_ref()?.trunk()
+        self.ingress.as_ref().filter(|_| !self.is_admitting)?.trunk()
     }
 
     /// All egress channels held, with their attempt numbers.
@@ -191,15 +234,9 @@ mod tests {
     #[test]
     fn a_channel_that_comes_too_late_goes_back_at_once() {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
-        resources.acquire_egress(
-            &mut out,
-            1,
-            Target::Trunk(trunk()),
-            (0, AttemptFlags::default(), Reservations::new()),
-        );
+        resources.await_egress(1, Target::Trunk(trunk()), None);
         resources.forget_acquiring(1);
         assert!(resources.is_waiting());
-        out.clear();
         resources.on_acquired(&mut out, 1, true);
         assert!(matches!(out.pop_front(), Some(Effect::ReleaseEgress { .. })));
         assert!(resources.is_balanced() && !resources.is_waiting());
@@ -210,12 +247,7 @@ mod tests {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
         resources.admit(&mut out, Target::Trunk(trunk()));
         resources.admitted(true);
-        resources.acquire_egress(
-            &mut out,
-            1,
-            Target::Trunk(trunk()),
-            (0, AttemptFlags::default(), Reservations::new()),
-        );
+        resources.await_egress(1, Target::Trunk(trunk()), None);
         resources.on_acquired(&mut out, 1, true);
         resources.anchor(&mut out, Wanted::new());
         resources.anchored(true);

@@ -165,6 +165,7 @@ impl Callee {
         } else {
             self.begin_to_pay(core, env);
         }
+        core.resources.answered(attempt.number);
         if self.pdd_ms.is_none() {
             let delay = env.now.mono.since(attempt.since);
             self.pdd_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));

@@ -6,7 +6,6 @@ use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
-use crate::records::credit_control;
 use crate::setup::emergency;
 use routing::Attempt;
 use sip::Message;
@@ -37,18 +36,12 @@ impl Core {
             caller.findings.get_or_insert_default().transfer_attempts.push(self.attempts);
         }
         let number = self.attempts;
-        let seed = self.rng.next();
         self.note(Note::attempt(number, &plan));
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));
-        if let Some(caller) = payer.or(self.caller.as_deref()).filter(|_| !is_emergency)
-            && let Some(leg) = env.view.fraud_leg(&plan.sale(&caller.source.account(), env.now.wall))
-        {
-            self.out.push_back(crate::effect::Effect::Watch { attempt: number, leg: Box::new(leg) });
-        }
-        let wants = credit_control::wanted(self, env, payer, &plan);
-        self.resources.acquire_egress(&mut self.out, number, plan.target.clone(), (seed, flags, wants));
-        Some(Try { flags, ..Try::new(number, plan, env.now, since) })
+        let attempt = Try { flags, ..Try::new(number, plan, env.now, since) };
+        self.reserve(env, payer, &attempt);
+        Some(attempt)
     }
 
     /// Whether [`Self::begin_attempt`] would begin one.

@@ -1,18 +1,45 @@
 //! The checks on every outbound leg (the "outbound gate"). The number is normalised (`trunk::translate`), then
-//! screened, authorised and assigned a paying account (`routing`). Credit is reserved later, when the attempt begins
-//! (`attempts.rs`).
+//! screened, authorised and assigned a paying account (`routing`), which yields a read-only [`routing::Attempt`].
+//! [`Core::reserve`] requests its channels and credit, and only their grant gives it next hops to send an INVITE to.
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
+use crate::effect::Effect;
 use crate::identity::numbers;
 use crate::identity::source::Source;
+use crate::records::credit_control;
+use rating::Role;
 use routing::{CallerId, Hints, Origin, Plan, Query, Refusal};
 use schema::country::is_american_alone;
 use sip::param::Params;
 use sip::uri::unescape;
+use std::sync::Arc;
 
 impl Core {
+    /// Counts an attempt for fraud control, and requests its trunk's channel and its payers' channels, CPS and credit.
+    /// `payer` is the transferor; without one, the caller pays.
+    pub(crate) fn reserve(&mut self, env: &Env<'_>, payer: Option<&Caller>, attempt: &Try) {
+        let (plan, flags, attempt) = (&attempt.plan, attempt.flags, attempt.number);
+        if let Some(caller) = payer.or(self.caller.as_deref()).filter(|_| !flags.is_emergency)
+            && let Some(leg) = env.view.fraud_leg(&plan.sale(&caller.source.account(), env.now.wall))
+        {
+            self.out.push_back(Effect::Watch { attempt, leg: Box::new(leg) });
+        }
+        let bill_to = match payer {
+            Some(payer) => Some(Arc::new(plan.payer(&payer.source.account()))),
+            None => plan.bill_to.clone().filter(|bill_to| bill_to.role == Role::Forwarder),
+        };
+        // The caller's account got its channel at admission, which an emergency call skips.
+        let own = self.caller.as_ref().and_then(|caller| numbers::origin(&caller.source).account());
+        let others = bill_to.iter().flat_map(|bill_to| bill_to.requesters()).filter(|account| Some(*account) != own);
+        let payers = others.chain(own.filter(|_| flags.is_emergency || flags.is_callback)).cloned().collect();
+        let (wants, seed) = (credit_control::wanted(self, env, payer, plan), self.rng.next());
+        self.resources.await_egress(attempt, plan.target.clone(), bill_to);
+        self.out.push_back(Effect::AcquireEgress { attempt, target: plan.target.clone(), seed, flags, payers, wants });
+    }
+
     /// The numbers of the call's original caller.
     pub(crate) fn caller_id(&self) -> CallerId {
         self.caller.as_ref().map(|caller| caller.identity.caller_id()).unwrap_or_default()

@@ -9,7 +9,6 @@ use crate::input::Refused;
 use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
-use crate::records::credit_control;
 use crate::setup::{blocking, emergency, gate};
 use crate::state::{Anchoring, Announcing, Clearing, Ringing, State};
 use primitives::clock::Instant;
@@ -83,9 +82,7 @@ impl Acquiring {
             return Anchoring::enter(core, env, attempt);
         }
         core.resources.release_egress(&mut core.out, number);
-        let seed = core.rng.next();
-        let wants = credit_control::wanted(core, env, None, &attempt.plan);
-        core.resources.acquire_egress(&mut core.out, number, attempt.plan.target.clone(), (seed, attempt.flags, wants));
+        core.reserve(env, None, &attempt);
         State::Acquiring(Box::new(Self { until: env.now.mono + env.settings.max_wait, attempt }))
     }
 

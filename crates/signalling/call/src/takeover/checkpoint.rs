@@ -15,7 +15,7 @@ use crate::records::charging::Callee;
 use crate::records::meter::Meter;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
-use crate::takeover::extension::{Extension, LegCharges, ReservedCredit};
+use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredLegPayers};
 use crate::takeover::format::{
     AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
     TransferPart, TryPart, VERSION,
@@ -152,6 +152,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             recorded: core.recorded.clone(),
             services,
             attempt_payers,
+            leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,
             is_group_ringing: matches!(state, State::Ringing(_)),
             onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),

@@ -2,6 +2,7 @@
 
 mod onward;
 
+use crate::core::resources::LegPayers;
 use crate::media::StoredServices;
 use crate::record::{DealTerms, Destination, RecordedHeader, StirRecord, StoredCharge};
 use onward::StoredOnward;
@@ -18,6 +19,9 @@ pub(crate) struct Extension {
     /// listed latest first, because a node with cluster protocol version 8 reads only the first.
     #[prost(message, repeated, tag = "25")]
     pub(crate) attempt_payers: Vec<AttemptPayer>,
+    /// The accounts that hold a channel for a forwarded or transferred leg.
+    #[prost(message, repeated, tag = "26")]
+    pub(crate) leg_payers: Vec<StoredLegPayers>,
     /// The additional charges of each open CDR of an answered call: those that the checkpoint's fixed-order part has no
     /// field for. CDRs without any are left out.
     #[prost(message, repeated, tag = "40")]
@@ -130,6 +134,29 @@ impl AttemptPayer {
             let role = Role::named(&payer.role).unwrap_or(of_older_release);
             Some(Arc::new(BillTo { account, number, role, deck: payer.deck.as_deref().map(Arc::from), previous }))
         })
+    }
+}
+
+/// [`LegPayers`] in a checkpoint.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredLegPayers {
+    #[prost(uint32, tag = "1")]
+    attempt: u32,
+    #[prost(message, repeated, tag = "2")]
+    payers: Vec<AttemptPayer>,
+    #[prost(bool, tag = "3")]
+    is_answered: bool,
+}
+
+impl StoredLegPayers {
+    pub(crate) fn of(leg: &LegPayers) -> Self {
+        let payers = leg.bill_to.chain().map(|payer| AttemptPayer::of(0, payer)).collect();
+        Self { attempt: leg.attempt, payers, is_answered: leg.is_answered }
+    }
+
+    pub(crate) fn restore(&self) -> Option<LegPayers> {
+        let bill_to = AttemptPayer::chain(&self.payers, 0)?;
+        Some(LegPayers { attempt: self.attempt, bill_to, is_answered: self.is_answered })
     }
 }
 

@@ -15,7 +15,7 @@ use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::setup::write_invite;
 use crate::state::{Admitting, State};
-use crate::takeover::extension::LegCharges;
+use crate::takeover::extension::{LegCharges, StoredLegPayers};
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
 use crate::takeover::undo::Undone;
 use ledger::credit::Money;
@@ -99,10 +99,9 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             State::Connected(Box::new(call))
         }
     };
-    let onward = snapshot.extension.onward;
-    core.onward = onward
-        .and_then(|stored| Onward::restored(*stored, |name, is_user| restore_source(env, name, is_user)))
-        .map(Box::new);
+    core.resources.restore_payers(snapshot.extension.leg_payers.iter().filter_map(StoredLegPayers::restore));
+    let find = |name: &Arc<str>, is_user| restore_source(env, name, is_user);
+    core.onward = snapshot.extension.onward.and_then(|stored| Onward::restored(*stored, find)).map(Box::new);
     core.caller = Some(Box::new(caller));
     core.codecs_to = codecs_between(&core);
     let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());

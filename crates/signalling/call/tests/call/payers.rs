@@ -347,3 +347,52 @@ fn a_redirected_leg_keeps_the_origin_of_the_caller_through_takeovers() {
     let sold = world.node.rows.last().and_then(|row| row.deal.as_ref()?.sold).expect("a sell rate");
     assert_eq!(sold.origin_class.map(|class| class.as_str()), Some("fr"));
 }
+
+/// The accounts in which the call holds a channel.
+fn counted(world: &World) -> Vec<&str> {
+    let accounts = world.node.calls.iter().flat_map(Call::accounts).map(|account| &**account);
+    accounts.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+}
+
+#[test]
+fn every_forwarder_needs_a_channel_and_keeps_it_through_takeovers() {
+    for full in ["account:bravo", "account:carol"] {
+        let mut world = round_trip("");
+        world.node.policy.full = vec![full];
+        let world = call(world, "3125550101");
+        assert_eq!((&world.agents[0].seen.finals[..], counted(&world)), (&[503][..], vec![]), "{full}");
+    }
+    let mut world = round_trip("");
+    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    let mut world = call(world, "3125550101");
+    for _ in ["ringing", "answered"] {
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 10);
+        assert_eq!(counted(&world), ["acme", "bravo", "carol"]);
+    }
+}
+
+/// A call from acme to bravo, in which every customer's REFER is followed.
+fn transferable(acme: &str) -> World {
+    call(world(&tables(acme, "").replace("\ningress =", "\nrefer = 'follow'\ningress =")), "3125550100")
+}
+
+fn transfer(world: &mut World, by: usize, number: &str) {
+    world.act(by, |agent, now| agent.refer(now, &format!("<sip:{number}@pbx.example>")));
+    world.run_for(SECOND * 5);
+}
+
+#[test]
+fn transferors_keep_their_channel_until_the_call_ends() {
+    let mut world = transferable("");
+    transfer(&mut world, BRAVO, "+19005550100");
+    transfer(&mut world, 0, "+14155550123");
+    assert!(world.agents[CAROL].is_talking() && world.agents[CARRIER].is_talking(), "{}", world.trace());
+    assert_eq!(counted(&world), ["acme", "bravo", "carol"]);
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 5);
+    assert_eq!(counted(&world), ["acme", "bravo", "carol"]);
+    world.act(CAROL, Agent::hang_up);
+    world.run_for(SECOND);
+    assert_eq!(counted(&world), [""; 0]);
+}

@@ -230,9 +230,8 @@ impl<'a> Planner<'a> {
     /// number that it called, if that number is outside its own account. `deck` is the sell deck of the account's trunk.
     fn request(&mut self, account: Name, number: Arc<str>, deck: Option<Name>) {
         let last = self.requester();
-        let has_deck = || self.view.deck_name(last).is_some();
-        let previous =
-            if last.account != account && has_deck() { Some(Arc::new(last.clone())) } else { last.previous.clone() };
+        let is_other = last.account != account && !last.account.is_empty();
+        let previous = if is_other { Some(Arc::new(last.clone())) } else { last.previous.clone() };
         self.requests.push(BillTo { account, number, role: Role::Forwarder, deck, previous });
     }
 
