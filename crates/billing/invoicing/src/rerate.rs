@@ -121,9 +121,13 @@ struct Sums {
     days: BTreeMap<(Day, Option<Name>), Comparison>,
 }
 
-/// The part of a charge that the legs to menus and streams have billed before a later leg of the same call.
-#[derive(Clone, Copy)]
+/// The part of a charge that transferred legs have billed before a later leg of the same call.
+#[derive(Clone)]
 struct Earlier {
+    /// The ingress trunk of the first leg, which determines the deck.
+    trunk: Name,
+    /// Whether the last leg went to a menu or stream.
+    is_local: bool,
     /// The start of the first leg, which determines the rate.
     started: Wall,
     duration_ms: u64,
@@ -139,7 +143,7 @@ impl Continuing {
     /// Returns what precedes a charge, and notes the charge if it continues. Rows must come oldest first.
     fn follow(&mut self, row: &Cdr, charge: &Charge) -> Option<Earlier> {
         let is_local = ["menu:", "stream:"].iter().any(|kind| row.get(Column::EgressTrunk).starts_with(kind));
-        let continues = is_local && row.get(Column::Reason) == "transferred";
+        let continues = row.get(Column::Reason) == "transferred";
         if !continues && self.0.is_empty() {
             return None;
         }
@@ -147,11 +151,16 @@ impl Continuing {
         let number = if charge.is(Role::Caller) { "" } else { charge.number.as_str() };
         let key = [row.get(Column::CallId), charge.role.as_str(), number].map(str::to_owned);
         let attempt = row.integer(Column::Attempt)?;
-        let earlier = self.0.get(&key).copied().filter(|earlier| earlier.attempt < attempt);
+        // After a REFER, a caller in the sell columns is the transferor, whose charge is new.
+        let may_be_new = charge.is_main && charge.is(Role::Caller);
+        let precedes = |earlier: &&Earlier| earlier.attempt < attempt && (earlier.is_local || !may_be_new);
+        let earlier = self.0.get(&key).filter(precedes).cloned();
         if continues {
+            let earlier = earlier.as_ref();
+            let trunk = earlier.map_or_else(|| row.get(Column::IngressTrunk).into(), |earlier| earlier.trunk.clone());
             let started = earlier.map(|earlier| earlier.started).or_else(|| row.time(Column::Started))?;
             let duration_ms = earlier.map_or(0, |earlier| earlier.duration_ms) + row.integer(Column::DurationMs)?;
-            self.0.insert(key, Earlier { started, duration_ms, attempt });
+            self.0.insert(key, Earlier { trunk, is_local, started, duration_ms, attempt });
         } else if earlier.is_some() {
             self.0.remove(&key);
         }
@@ -267,16 +276,20 @@ impl Billing<'_> {
         let deck = if charge.is(Role::Called) {
             self.account.inbound_deck.as_ref()
         } else {
-            let trunk = self.view.trunk(row.get(Column::IngressTrunk)).filter(|_| charge.is(Role::Caller));
+            let trunk = earlier.as_ref().map_or(row.get(Column::IngressTrunk), |earlier| &earlier.trunk);
+            let trunk = self.view.trunk(trunk).filter(|_| charge.is(Role::Caller));
             deck.or_else(|| trunk?.sell_deck()).or(self.account.sell_deck.as_ref())
         };
         let (chain, at) = (self.view.tables().deck_chain(deck?)?, row.time(Column::Started)?);
         let (at, earlier_ms) = earlier.map_or((at, 0), |earlier| (earlier.started, earlier.duration_ms));
         let duration_ms = row.integer(Column::DurationMs)?;
-        let tariff =
-            |class: &CallClass<'_>| Quote::of_call(&chain, number, number.len() < MIN_E164_DIGITS, at, class).tariff();
+        let tariff = |class: &CallClass<'_>| {
+            Quote::of_call(&chain, number, number.len() < MIN_E164_DIGITS, at, class)
+                .tariff()
+                .map(|tariff| tariff.after(earlier_ms))
+        };
         let amount = |tariff: Tariff| {
-            let billed = tariff.after(earlier_ms).charge(duration_ms);
+            let billed = tariff.charge(duration_ms);
             self.calls().convert(row, Money::of_charge(billed.amount), tariff.currency)
         };
         let caller = caller(row);
@@ -292,7 +305,7 @@ impl Billing<'_> {
             (None, Some(_) | None) => {}
         }
         // Where the CDR allows two readings, the one that explains the old amount is right: the recorded class may be
-        // the carrier's, and a charge that continues after a transfer has no connection fee.
+        // the carrier's, and older releases began a new increment for a charge that continued after a transfer.
         let is_to_did = charge.is(Role::Caller) && row.get(Column::Direction) != "outbound";
         let may_continue =
             (charge.is(Role::Called) || is_to_did) && row.integer(Column::Attempt).is_some_and(|attempt| attempt > 1);

@@ -118,3 +118,22 @@ fn calls_without_a_price_are_counted_and_stay_free() {
     let (result, change) = world.preview("2027-01");
     assert_eq!((result.calls, result.unpriced, change.is_some()), (1, 1, false));
 }
+
+#[test]
+fn charge_that_continues_after_a_transfer_is_rerated_as_one_call() {
+    let mut world = World::new("EUR", "");
+    let first = [(Column::Reason, "transferred"), (Column::PayerRole, "caller"), (Column::DurationMs, "10000")];
+    world.call("01-10T10:00", "1", &first);
+    let continued = r#"[{"role":"caller","account":"acme","number":"+442079460000","prefix":"44","destination":"",
+        "rate":"1","billed_seconds":60,"amount":"1","currency":"EUR"}]"#;
+    let second = [
+        (Column::Attempt, "2"),
+        (Column::Payer, "us"),
+        (Column::DurationMs, "70000"),
+        (Column::OtherCharges, continued),
+    ];
+    world.call("01-10T10:02", "1", &second);
+    assert_eq!(world.rerate("2027-01"), "0.00 nothing");
+    world.set_rates("{ prefix = '44', rate = '2', initial = 60, next = 60 }");
+    assert_eq!(world.rerate("2027-01"), "2.00 adjustment");
+}

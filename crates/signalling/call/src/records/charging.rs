@@ -5,16 +5,20 @@ use crate::core::Core;
 use crate::core::attempt::{Try, account_of, trunk_of, user_of};
 use crate::core::caller::Caller;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
+use crate::identity::numbers;
 use crate::input::MediaStats;
 use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord};
 use crate::records::meter::Meters;
 use primitives::clock::{Instant, Wall};
-use rating::{Charge, Deal, Role, Tariff};
+use rating::{Charge, Deal, Role};
 use routing::{BillTo, Sale};
 use schema::{Breakout, MAX_CHAIN};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The most charges that pass from a leg to its replacement, so that repeated transfers cannot grow a CDR without limit.
+const MAX_CONTINUED: usize = 4 * MAX_CHAIN;
 
 /// How a call or an attempt ended.
 #[derive(Clone, Debug)]
@@ -142,28 +146,15 @@ impl Callee {
     }
 
     /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
-    /// that this one replaces in a transfer. If that was a menu, `menu` has the accounts that paid for it and the time
-    /// of its end. [`Self::begin_to_pay`] is then left until the menu's leg has released its credit.
-    pub(crate) fn answer(
-        &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        attempt: &Try,
-        replaced: Option<&Self>,
-        menu: Option<(&BillTo, Instant)>,
-    ) {
+    /// that this one replaces, with the time of its end. [`Self::begin_to_pay`] is then left until that leg has released
+    /// its credit.
+    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, replaced: Option<(&Self, Instant)>) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
-        let old = replaced.and_then(|replaced| replaced.deal.as_deref());
-        if self.payer.is_some() {
-            self.continue_inbound_charges(old);
-        }
-        if let Some((charged, ended)) = menu {
-            let duration = replaced.and_then(|replaced| replaced.duration(ended)).unwrap_or_default();
-            self.continue_charges(attempt, charged, old, u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
-        } else {
-            self.begin_to_pay(core, env);
+        match replaced {
+            Some((old, ended)) => self.continue_charges(core, env, old, ended),
+            None => self.begin_to_pay(core, env),
         }
         core.resources.answered(attempt.number);
         if self.pdd_ms.is_none() {
@@ -173,42 +164,48 @@ impl Callee {
         }
     }
 
-    /// For the accounts that were `charged` for the menu this is still the same call, which the menu's leg has billed
-    /// for `duration_ms`.
-    fn continue_charges(&mut self, attempt: &Try, charged: &BillTo, menu: Option<&Deal>, duration_ms: u64) {
-        let Some(deal) = self.deal.as_mut().map(Arc::make_mut) else { return };
-        let next = |role: Role, account: &str, number: &str, new: Tariff| {
-            let is_same = |old: &&Charge| old.role == role && *old.account == *account && *old.number == *number;
-            let other = menu.and_then(|menu| menu.other_charges.iter().find(is_same)).map(|old| old.tariff);
-            let sold = menu.and_then(|menu| menu.sold).filter(|_| is_party(charged, role, account, number));
-            match other.or(sold) {
-                Some(old) => old.after(duration_ms),
-                None if is_charged(charged, role, account, number) => new.continued(),
-                None => new,
+    /// Adds the charges of the `old` leg, except its carrier's. Their accounts are still in the same call, so both legs
+    /// together cost them what one would have.
+    fn continue_charges(&mut self, core: &Core, env: &Env<'_>, old: &Self, ended: Instant) {
+        let billed_ms = u64::try_from(old.duration(ended).unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        let others = old.deal.iter().flat_map(|deal| &deal.other_charges).cloned();
+        let continued = others.chain(old.sell_charge(core, env)).take(MAX_CONTINUED);
+        let mut charges: Vec<_> = continued.map(|old| Charge { tariff: old.tariff.after(billed_ms), ..old }).collect();
+        if self.deal.is_none() && charges.is_empty() {
+            return;
+        }
+        let sold = self.sell_charge(core, env);
+        let deal = Arc::make_mut(self.deal.get_or_insert_default());
+        if let Some(at) = sold.and_then(|new| charges.iter().position(|old| is_same(old, &new))) {
+            deal.sold = Some(charges.remove(at).tariff);
+        }
+        for new in &deal.other_charges {
+            if !charges.iter().any(|old| is_same(old, new)) {
+                charges.push(new.clone());
             }
-        };
-        if let Some(payer) = &attempt.plan.bill_to {
-            deal.sold = deal.sold.map(|new| next(payer.role, &payer.account, &payer.number, new));
         }
-        for charge in &mut deal.other_charges {
-            charge.tariff = next(charge.role, &charge.account, &charge.number, charge.tariff);
-        }
+        deal.other_charges = charges.into();
     }
 
-    /// After a transfer, the caller is still connected through the same carrier and DID, so their charges move to the
-    /// new leg. The transferor's carrier does not deliver a new call.
-    fn continue_inbound_charges(&mut self, replaced: Option<&Deal>) {
-        let inbound = replaced.iter().flat_map(|deal| &deal.other_charges).filter(|charge| charge.role.is_inbound());
-        // Repeated transfers must not lengthen the list without limit.
-        let continued = inbound.take(MAX_CHAIN + 1).map(|old| Charge { tariff: old.tariff.continued(), ..old.clone() });
-        let mut charges: Vec<Charge> = continued.collect();
-        let is_known = |new: &Charge| charges.iter().any(|old| old.role == new.role && old.number == new.number);
-        let own = self.deal.iter().flat_map(|deal| &deal.other_charges);
-        let own: Vec<Charge> = own.filter(|new| new.role != Role::IngressVendor && !is_known(new)).cloned().collect();
-        charges.extend(own);
-        if self.deal.is_some() || !charges.is_empty() {
-            Arc::make_mut(self.deal.get_or_insert_default()).other_charges = charges.into();
-        }
+    /// The charge in the leg's sell columns, with the number and the deck that its [`Deal`] does not store.
+    fn sell_charge(&self, core: &Core, env: &Env<'_>) -> Option<Charge> {
+        let (deal, caller) = (self.deal.as_deref()?, core.caller.as_deref()?);
+        let originator = self.payer.as_ref().map_or_else(|| caller.source.account(), |payer| payer.account.clone());
+        let role = deal.payer_role(&originator);
+        let of_leg = core.resources.payers().iter().find(|leg| leg.attempt == self.attempt).map(|leg| &*leg.bill_to);
+        let menu = core.onward.as_deref().filter(|onward| onward.attempt == self.attempt);
+        let (number, deck) = match of_leg.or(menu.map(|menu| &menu.answered.payer)) {
+            Some(party) => (party.number.clone(), party.deck.as_ref()),
+            None if role == Role::Caller && self.payer.is_none() => {
+                let dialled = numbers::called(env, &caller.source, &caller.called_in);
+                let deck = caller.source.trunk().and_then(|trunk| trunk.sell_deck());
+                (dialled.map_or_else(|_| caller.called_in.clone(), Arc::from), deck)
+            }
+            // The checkpoint of an older release does not list the payers.
+            None => (self.destination.number().map(|number| number.to_string()).unwrap_or_default().into(), None),
+        };
+        let deck = deck.or_else(|| env.view.account(&deal.payer)?.sell_deck.as_ref()).cloned().unwrap_or_default();
+        Some(Charge { role, account: deal.payer.clone(), number, deck, tariff: deal.sold? })
     }
 
     /// The rates in effect when the call began or, after a transfer, when this attempt began.
@@ -219,7 +216,12 @@ impl Callee {
             None if caller.emergency => return None,
             None => (caller.source.account(), caller.started),
         };
-        env.view.deal(&attempt.plan.sale(&payer, at)).map(Arc::new)
+        let mut deal = env.view.deal(&attempt.plan.sale(&payer, at))?;
+        if self.payer.is_some() {
+            // The transferor's carrier does not deliver a new call.
+            deal.other_charges = deal.other_charges.into_iter().filter(|charge| charge.role.pays()).collect();
+        }
+        Some(Arc::new(deal))
     }
 
     /// Looks up the rates for a call taken over from an older release, whose checkpoint has none. The result is that of
@@ -253,13 +255,15 @@ impl Callee {
     }
 }
 
-fn is_party(party: &BillTo, role: Role, account: &str, number: &str) -> bool {
-    party.role == role && *party.account == *account && *party.number == *number
+/// Whether two legs' charges are for the same call of one account, which either leg may list as caller or forwarder.
+fn is_same(old: &Charge, new: &Charge) -> bool {
+    let is_outbound = !old.role.is_inbound() && !new.role.is_inbound();
+    (is_outbound || old.role == new.role) && old.account == new.account && old.number == new.number
 }
 
 /// Whether a charge is one of those in the chain `charged`.
 pub(crate) fn is_charged(charged: &BillTo, role: Role, account: &str, number: &str) -> bool {
-    charged.chain().any(|party| is_party(party, role, account, number))
+    charged.chain().any(|party| party.role == role && *party.account == *account && *party.number == *number)
 }
 
 /// The caller's rate for the number that it dialled.

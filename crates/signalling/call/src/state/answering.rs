@@ -184,7 +184,7 @@ fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message,
 /// Opens the CDR, before the 200 is sent to the caller.
 fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
     let mut callee = Callee::of(attempt);
-    callee.answer(core, env, attempt, None, None);
+    callee.answer(core, env, attempt, None);
     if let Some(caller) = &core.caller {
         let ending = Ending::new(200, 16, EndedBy::Switch, "");
         let row = charging::row(core, env, caller, &callee, &ending, true);

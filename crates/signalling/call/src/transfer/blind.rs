@@ -177,15 +177,12 @@ impl Transfer {
     ) -> Box<Connected> {
         let mut callee = Callee::paid_by(attempt, self.cdr_payer());
         let then = call.end_of(self.by, env);
-        let menu = self.continued.as_ref().map(|continued| (&continued.charged, then.now.mono));
-        callee.answer(core, env, attempt, call.callee_of(self.by), menu);
+        callee.answer(core, env, attempt, call.callee_of(self.by).map(|old| (old, then.now.mono)));
         core.count_end(&then, old, self.by, &call);
         let (until, answered) = (call.until, call.answered);
         let mut legs = call.into_callees();
         if let Some(leaving) = legs[self.by.index()].take() {
             core.close_row(&then, &leaving, &Ending::new(200, 16, EndedBy::Callee, "transferred"));
-        }
-        if self.is_onward() {
             callee.begin_to_pay(core, env);
         }
         let stays = legs[self.by.other().index()].take();

@@ -17,7 +17,6 @@ use crate::menu;
 use crate::records::answered::Connected;
 use crate::records::charging::Payer;
 use crate::setup::{gate, lookups};
-use routing::BillTo;
 use sip::Message;
 
 /// What an onward leg takes over from the leg to the local party.
@@ -26,8 +25,6 @@ pub(crate) struct Continued {
     pub(super) origin: Origin,
     /// The ingress fields of its CDR rows; `None` for those of the caller.
     pub(super) payer: Option<Payer>,
-    /// The accounts that are being charged already.
-    pub(super) charged: BillTo,
 }
 
 impl Origin {
@@ -82,11 +79,7 @@ pub(super) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<(
         findings: None,
         ..Caller::clone(core.caller.as_ref()?)
     };
-    let continued = Continued {
-        origin: origin.clone(),
-        payer: call.callee_of(*side)?.payer.as_deref().cloned(),
-        charged: answered.payer.clone(),
-    };
+    let continued = Continued { origin: origin.clone(), payer: call.callee_of(*side)?.payer.as_deref().cloned() };
     let (side, transferor) = (*side, Some(origin.source.clone()));
     core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
     Some((side, payer, continued))

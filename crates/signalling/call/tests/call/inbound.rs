@@ -151,7 +151,7 @@ fn an_inbound_call_needs_the_credit_of_the_called_account() {
 }
 
 #[test]
-fn inbound_charges_continue_after_a_transfer_without_a_second_connection_fee() {
+fn inbound_charges_continue_after_a_transfer_within_the_increment_that_is_paid() {
     let mut world = world(CARRIER);
     world.call(TOLL_FREE);
     world.run_for(SECOND * 5);
@@ -161,7 +161,7 @@ fn inbound_charges_continue_after_a_transfer_without_a_second_connection_fee() {
     world.run_for(SECOND * 60);
     let expected = [
         "inbound +18005550100, ingress_vendor alpha 0.005, called shop 0.13",
-        "outbound +14155550123, ingress_vendor alpha 0.005, called shop 0.03, caller shop 0.02",
+        "outbound +14155550123, ingress_vendor alpha 0, called shop 0, caller shop 0.02",
     ];
     assert_eq!(world.node.rows.iter().map(summary).collect::<Vec<_>>(), expected, "{}", world.trace());
 }

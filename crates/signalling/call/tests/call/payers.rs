@@ -396,3 +396,44 @@ fn transferors_keep_their_channel_until_the_call_ends() {
     world.run_for(SECOND);
     assert_eq!(counted(&world), [""; 0]);
 }
+
+#[test]
+fn charges_continue_through_transfers_and_takeovers() {
+    let mut world = transferable("credit_limit = '10'");
+    for (by, number) in [(BRAVO, "+19005550100"), (CAROL, "+14155550123")] {
+        transfer(&mut world, by, number);
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 40);
+    }
+    assert_eq!(charged(&world), "acme 0.01, bravo 3, carol 0.01");
+    world.node.policy.credit = Some(Money::ZERO);
+    world.run_for(SECOND * 200);
+    let rows = &world.node.rows;
+    assert_eq!(
+        rows.iter().map(|row| &*row.reason).collect::<Vec<_>>(),
+        ["transferred", "transferred", "no credit left"]
+    );
+    let deal = |row: &Row| row.deal.clone().expect("charges");
+    let last = deal(&rows[2]);
+    let numbers: Vec<_> = last.other_charges.iter().map(|charge| (charge.role.name(), &*charge.number)).collect();
+    assert_eq!(numbers, [("caller", "+13125550100"), ("forwarder", "+19005550100")]);
+    for (account, rows) in [("acme", &rows[..]), ("bravo", &rows[1..])] {
+        let tariff = |row| *deal(row).tariffs_of(account).next().expect("a charge");
+        let paid: Money = rows.iter().map(|row| Money::of_charge(tariff(row).charge(row.duration_ms).amount)).sum();
+        let whole = tariff(&rows[0]).charge(rows.iter().map(|row| row.duration_ms).sum());
+        assert_eq!(paid, Money::of_charge(whole.amount), "{account}");
+    }
+}
+
+#[test]
+fn expected_emergency_callback_does_not_lift_the_credit_limit_of_a_caller() {
+    for (credit, code) in [(0, 402), (3_000_000, 200)] {
+        let mut world = world(&tables("credit_limit = '10'", ""));
+        world.node.settings.callbacks.expect(world.now.mono, [("+19005550100".parse().unwrap(), SECOND * 3_600)]);
+        world.node.policy.credit = Some(Money(credit));
+        let mut world = call(world, "9005550100");
+        world.run_for(SECOND * 70);
+        assert_eq!(world.agents[0].seen.finals, [code]);
+        assert_eq!(world.node.rows.last().map(|row| &*row.reason), Some("no credit left"));
+    }
+}
