@@ -417,17 +417,22 @@ impl Core {
         self.close_row(env, &callee, ending);
     }
 
-    /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once and no
-    /// account pays for it, but the carrier may bill its first increment, so it gets a row of its own with that cost.
+    /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once, but the
+    /// carrier may bill its first increment, so it gets a row of its own with that cost. The account that forwarded the
+    /// call pays for it. A caller does not, because it was never connected to that leg.
     pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try) {
         let deal = env.view.deal(&attempt.plan.sale("", attempt.started.wall));
-        let Some(bought) = deal.and_then(|deal| deal.bought) else { return };
+        let Some(deal) = deal.filter(|deal| deal.bought.is_some()) else { return };
+        let deal = match attempt.plan.bill_to.as_ref().is_some_and(|payer| payer.role == Role::Forwarder) {
+            true => Deal { other_charges: Box::default(), ..deal },
+            false => Deal { bought: deal.bought, ..Deal::default() },
+        };
         self.attempts += 1;
         let callee = Callee {
             attempt: self.attempts,
             answered: Some(env.now.wall),
             answered_mono: Some(env.now.mono),
-            deal: Some(Arc::new(Deal { bought: Some(bought), ..Deal::default() })),
+            deal: Some(Arc::new(deal)),
             ..Callee::of(attempt)
         };
         // Use a non-zero duration, so that the first billing increment is charged.

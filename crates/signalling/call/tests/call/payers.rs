@@ -272,13 +272,13 @@ fn an_early_refer_is_gated_too() {
 }
 
 #[track_caller]
-fn assert_one_late_answer(rows: &[Row]) {
+fn assert_one_late_answer(rows: &[Row], forwarder: Option<&str>) {
     let late: Vec<_> = rows.iter().filter(|row| &*row.reason == "answered too late").collect();
     let [row] = late[..] else { panic!("{rows:#?}") };
     let (bill, payer) = (row.bill(), &*row.deal.as_deref().expect("a cost").payer);
-    assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, ""));
-    assert_eq!((bill.sell_amount, bill.buy_billed_seconds), (None, Some(60)));
-    assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), 0);
+    assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, forwarder.unwrap_or("")));
+    assert_eq!((bill.sell_amount.is_some(), bill.buy_billed_seconds), (forwarder.is_some(), Some(60)));
+    assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), usize::from(forwarder.is_some()));
 }
 
 #[test]
@@ -291,11 +291,11 @@ fn an_answer_that_crosses_the_cancel_is_recorded_with_its_cost() {
     world.run_for(SECOND * 60);
     world.assert_settled();
     assert_eq!(world.agents[0].seen.finals, [487]);
-    assert_one_late_answer(&world.node.rows);
+    assert_one_late_answer(&world.node.rows, None);
 }
 
 #[test]
-fn an_answer_that_crosses_the_ring_timeout_is_recorded_with_its_cost() {
+fn an_answer_that_crosses_the_ring_timeout_is_charged_to_the_forwarder() {
     let more = "[[number]]\nnumber = \"+13125550102\"\naccount = \"bravo\"\nto = \"number:+14155550123\"\n\
                 ring_seconds = 5\non_no_answer = \"trunk:bravo\"\n";
     let mut world = world(&tables("", more));
@@ -306,7 +306,7 @@ fn an_answer_that_crosses_the_ring_timeout_is_recorded_with_its_cost() {
     world.act(0, Agent::hang_up);
     world.run_for(SECOND * 60);
     world.assert_settled();
-    assert_one_late_answer(&world.node.rows);
+    assert_one_late_answer(&world.node.rows, Some("bravo"));
 }
 
 /// Tables in which calls to Mexico cost less for French callers.
