@@ -62,12 +62,44 @@ impl FraudFeed {
     }
 }
 
-/// Classifies a leg that was set up on another node or in another call, from its CDR. A number in a carrier's own format
-/// is known only as far as the prefix of its rate.
+/// Classifies a leg that was set up on another node or in another call, from its CDR. If the row has no E.164 number,
+/// as from an older release, a number in a carrier's own format is known only as far as the prefix of its rate.
 fn resumed(view: &View, row: &Row) -> Option<Leg> {
     let deal = row.deal.as_deref()?;
     let rated = deal.sold.iter().chain(&deal.bought).map(|tariff| tariff.prefix).max_by_key(|prefix| prefix.len())?;
-    let number = row.called_out.strip_prefix('+').map_or(rated, Prefix::leading);
-    let account = view.account(&deal.payer).filter(|_| row.called_out.len() >= 7)?;
+    let (number, length) = match row.extension.destination.and_then(|destination| destination.number()) {
+        Some(number) => (number.digits(), number.digits().len()),
+        None => (row.called_out.strip_prefix('+').map_or(rated, Prefix::leading), row.called_out.len()),
+    };
+    let account = view.account(&deal.payer).filter(|_| length >= 7)?;
     Leg::classify(view.tables(), account, number, Some(deal), row.started)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use testkit::{Faults, Script, World};
+
+    const TABLES: &str = r#"
+account = [{ name = "acme", currency = "EUR", sell_deck = "sell" }]
+deck = [{ name = "sell", currency = "EUR", rate = [{ prefix = "44", rate = "0.01" }] }]
+plan = [{ name = "all", route = [{ prefix = "", trunks = ["out"] }] }]
+trunk = [
+  { name = "in", account = "acme", ingress = { from = ["192.0.2.1"], plan = "all" } },
+  { name = "out", egress = { gateways = ["192.0.2.2:5060"], tech_prefix = "77" } },
+]
+"#;
+
+    #[test]
+    fn premium_leg_in_a_carriers_number_format_is_still_counted_after_a_takeover() {
+        let mut world = World::new(1, Faults::default(), Script::default(), vec![Script::default()]);
+        world.node.view = testkit::tables::view(TABLES);
+        world.call("+449098790001");
+        world.run_for(Duration::from_secs(2));
+        world.fail_over(Duration::from_secs(1));
+        world.run_for(Duration::from_secs(5));
+        let row = world.node.opened.last().expect("an open row");
+        assert_eq!((row.takeovers, &*row.called_out), (1, "77449098790001"));
+        assert_eq!(resumed(&world.node.view, row).map(|leg| leg.number), Some(Prefix::leading("449098790001")));
+    }
 }
