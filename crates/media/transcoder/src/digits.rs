@@ -13,6 +13,8 @@ const END_TIMEOUT: Duration = Duration::from_millis(300);
 const COPY_WINDOW: Duration = Duration::from_secs(1);
 /// The most digits that wait to be sent to a party. Further ones are dropped.
 const MAX_WAITING: usize = 64;
+/// How many RFC 4733 events are remembered, to recognise their late packets.
+const KNOWN_EVENTS: usize = 8;
 /// The limits of a sent digit's duration, and the pause after it, in milliseconds. Q.24 requires at least 40.
 const SHORTEST_MS: u32 = 60;
 const LONGEST_MS: u32 = 10_000;
@@ -57,6 +59,17 @@ struct Press {
     heard: Option<Instant>,
 }
 
+/// A received RFC 4733 event, as of its last packet.
+#[derive(Clone, Copy)]
+struct ReceivedEvent {
+    /// `None` for an event that was relayed, which matches any source.
+    ssrc: Option<u32>,
+    timestamp: u32,
+    code: u8,
+    duration: u16,
+    is_open: bool,
+}
+
 /// The next thing to send for the first waiting digit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DigitAction {
@@ -82,8 +95,8 @@ pub(crate) struct Digits {
     presses: VecDeque<Press>,
     /// Recent digits whose copy by another method may still arrive.
     recent: VecDeque<(u8, Source, Instant)>,
-    /// The timestamp, code and duration of the last RFC 4733 packet, and whether its event is still open.
-    event: Option<(u32, u8, u16, bool)>,
+    /// The last RFC 4733 events, the latest first.
+    events: VecDeque<ReceivedEvent>,
     /// The progress of the first press: when its next step is due, the milliseconds sent, and where its pause began.
     sending: Option<(Instant, u32, Option<u32>)>,
 }
@@ -117,23 +130,34 @@ impl Digits {
         self.presses.iter_mut().filter(|press| press.source == source).for_each(|press| press.heard = None);
     }
 
-    /// Processes an RFC 4733 packet. All packets of an event have the same timestamp (§2.5.1).
+    /// Processes an RFC 4733 packet. All packets of an event have the same SSRC and timestamp (§2.5.1).
+    /// Timestamps need not increase between events: some senders replay captured packets.
     pub(crate) fn handle_event(&mut self, now: Instant, packet: &Packet<'_>, clock_hz: u32) {
         let Some(&[code, flags, high, low]) = packet.payload.first_chunk() else { return };
         let (duration, is_end) = (u16::from_be_bytes([high, low]), flags & 0x80 != 0);
-        let is_new = match self.event {
-            None => true,
+        let is_same_key = |event: &ReceivedEvent| event.code == code && event.ssrc.is_none_or(|it| it == packet.ssrc);
+        let known = self.events.iter().position(|event| is_same_key(event) && event.timestamp == packet.timestamp);
+        let was_open = self.events.front().is_some_and(|last| last.is_open);
+        let is_new = match (known, self.events.front().copied().filter(is_same_key)) {
+            (Some(0), _) => false,
             // A retransmitted end may arrive after the next event has begun.
-            Some((timestamp, ..)) if (1..=2 * clock_hz).contains(&timestamp.wrapping_sub(packet.timestamp)) => return,
-            Some((timestamp, known, ..)) if timestamp == packet.timestamp => known != code,
+            (Some(_), _) if is_end || was_open => return,
             // A long event continues in a new segment (§2.5.1.3), and some senders advance the timestamp by mistake.
-            Some((timestamp, known, before, is_open)) => {
-                let is_segment = packet.timestamp.wrapping_sub(timestamp) == u32::from(u16::MAX);
-                !(is_open && known == code && !packet.marker && (is_segment || duration > before))
+            (None, Some(last)) if !packet.marker => {
+                let advance = packet.timestamp.wrapping_sub(last.timestamp);
+                if advance.wrapping_neg() <= last.duration.into() {
+                    return;
+                }
+                !(was_open && (advance == u32::from(u16::MAX) || duration > last.duration))
             }
+            (Some(_) | None, _) => true,
         };
-        let is_open = !is_end && (is_new || self.event.is_some_and(|(.., is_open)| is_open));
-        self.event = Some((packet.timestamp, code, duration, is_open));
+        if known == Some(0) {
+            self.events.pop_front();
+        }
+        let (ssrc, timestamp, is_open) = (Some(packet.ssrc), packet.timestamp, !is_end && (is_new || was_open));
+        self.events.truncate(KNOWN_EVENTS - 1);
+        self.events.push_front(ReceivedEvent { ssrc, timestamp, code, duration, is_open });
         if is_new {
             self.start(now, Source::Events, code);
         }
@@ -143,15 +167,10 @@ impl Digits {
         }
     }
 
-    /// Forgets the timestamps of a stream that has been replaced.
-    pub(crate) fn restart_stream(&mut self) {
-        self.event = None;
-    }
-
     /// Records an event that has reached the receiver by other means.
     pub(crate) fn note_relayed_event(&mut self, at: Instant, code: u8, timestamp: u32) {
-        self.event = Some((timestamp, code, 0, false));
-        self.recent.push_back((code, Source::Events, at));
+        self.events = [ReceivedEvent { ssrc: None, timestamp, code, duration: 0, is_open: false }].into();
+        self.recent = [(code, Source::Events, at)].into();
     }
 
     /// Ends the digits whose sender has gone silent.

@@ -104,7 +104,6 @@ impl Path {
     ) {
         if order == Order::First {
             self.sender.start_at(packet.sequence);
-            self.digits.restart_stream();
             if let Feed::Forwarded { .. } = self.feed {
                 self.feed = Feed::Idle;
             }

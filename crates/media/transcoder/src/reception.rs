@@ -6,6 +6,8 @@ use primitives::clock::Instant;
 /// A sequence number further ahead than this, or further behind than `MAX_MISORDER`, starts a new stream.
 const MAX_DROPOUT: u16 = 3000;
 const MAX_MISORDER: u16 = 100;
+/// Two consecutive packets that are further behind than this are a restart, and not reordering.
+const USUAL_MISORDER: u16 = 10;
 
 /// Where a packet falls in its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +18,7 @@ pub(crate) enum Order {
     Next,
     /// Packets between the latest one and this one are missing.
     AfterLoss,
-    /// A duplicate, or a packet that was overtaken.
+    /// A duplicate, a packet that was overtaken, or an RFC 4733 event that is numbered separately from the audio.
     Late,
 }
 
@@ -27,6 +29,10 @@ pub(crate) struct Reception {
     /// The first and the highest sequence number, extended by their wraps.
     first: u32,
     highest: u32,
+    /// The timestamp of the latest packet that is not an event.
+    timestamp: Option<u32>,
+    /// The sequence number that follows the last packet, if that was late.
+    after_late: Option<u16>,
     received: u32,
     /// The expected and the received packets at the last report.
     reported: (u32, u32),
@@ -37,23 +43,40 @@ pub(crate) struct Reception {
     sender_report: Option<(u32, Instant)>,
 }
 
+pub(crate) fn is_event(format: Option<Format>) -> bool {
+    format.is_some_and(|format| format.content == Content::Events)
+}
+
 impl Reception {
-    pub(crate) fn record(&mut self, now: Instant, packet: &Packet<'_>, format: Option<Format>) -> Order {
+    /// Where a packet's numbers place it, without recording it.
+    pub(crate) fn order(&self, packet: &Packet<'_>, format: Option<Format>) -> Order {
         let ahead = packet.sequence.wrapping_sub(self.highest as u16);
-        let order = match ahead {
-            _ if self.ssrc != Some(packet.ssrc) => Order::First,
-            1 => Order::Next,
-            2..MAX_DROPOUT => Order::AfterLoss,
-            _ if ahead.wrapping_neg() < MAX_MISORDER => Order::Late,
+        let (behind, is_same_source) = (ahead.wrapping_neg(), self.ssrc == Some(packet.ssrc));
+        let is_newer = self.timestamp.is_some_and(|latest| packet.timestamp.wrapping_sub(latest).cast_signed() > 0);
+        let has_restarted = is_newer || (behind > USUAL_MISORDER && self.after_late == Some(packet.sequence));
+        match ahead {
+            1 if is_same_source => Order::Next,
+            2..MAX_DROPOUT if is_same_source => Order::AfterLoss,
+            _ if is_event(format) && self.ssrc.is_some() => Order::Late,
+            _ if is_same_source && behind < MAX_MISORDER && !has_restarted => Order::Late,
             _ => Order::First,
-        };
+        }
+    }
+
+    pub(crate) fn record(&mut self, now: Instant, packet: &Packet<'_>, format: Option<Format>) -> Order {
+        let (order, ahead) = (self.order(packet, format), packet.sequence.wrapping_sub(self.highest as u16));
         match order {
             Order::First => {
                 let first = u32::from(packet.sequence);
                 *self = Self { ssrc: Some(packet.ssrc), first, highest: first, ..Self::default() };
             }
             Order::Next | Order::AfterLoss => self.highest = self.highest.wrapping_add(ahead.into()),
+            Order::Late if self.ssrc != Some(packet.ssrc) => return order,
             Order::Late => {}
+        }
+        self.after_late = (order == Order::Late).then_some(packet.sequence.wrapping_add(1));
+        if order != Order::Late && !is_event(format) {
+            self.timestamp = Some(packet.timestamp);
         }
         self.received = self.received.wrapping_add(1);
         if let Some(format) = format.filter(|format| format.content != Content::Events) {

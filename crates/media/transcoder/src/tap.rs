@@ -7,7 +7,7 @@ use crate::codec::NARROWBAND;
 use crate::reception::{Order, Reception};
 use crate::resample::Resampler;
 use crate::transcoder::{Gap, Transcoder};
-use crate::{Content, Leg, Output, Packet};
+use crate::{Content, Format, Leg, Output, Packet};
 use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
 use audio_codec::{Decoder as _, Encoder as _};
 use primitives::clock::{Instant, Now, Wall};
@@ -25,6 +25,8 @@ const USUAL_LEAD: u64 = 800;
 const MAX_LEAD: u64 = 8000;
 /// The highest sample of a quiet packet, about -42 dBFS.
 const QUIET: u16 = 256;
+/// The most packets of a channel that wait for an earlier one.
+const MAX_HELD: usize = 16;
 
 /// 20 ms of a call's audio at 8 kHz.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,10 +56,27 @@ pub fn from_ulaw(encoded: &[u8]) -> Vec<i16> {
     samples
 }
 
+/// A packet's format, and when it arrived: as a time and as a position.
+#[derive(Clone, Copy)]
+struct Arrival {
+    format: Option<Format>,
+    at: Instant,
+    position: u64,
+}
+
+/// A packet that waits for an earlier one.
+struct HeldPacket {
+    arrival: Arrival,
+    header: Packet<'static>,
+    payload: Vec<u8>,
+}
+
 /// The jitter buffer of one leg. Positions are samples since the tap's origin.
 #[derive(Default)]
 struct Channel {
     reception: Reception,
+    /// The packets that follow a missing one, in order. Decoders have state, so they cannot go back for it.
+    held: VecDeque<HeldPacket>,
     transcoder: Option<Transcoder>,
     resampler: Resampler,
     decoded: Vec<i16>,
@@ -68,9 +87,46 @@ struct Channel {
 }
 
 impl Channel {
+    /// Adds a packet. `next` is the position of the next frame.
+    fn hear(&mut self, arrival: Arrival, packet: &Packet<'_>, next: u64) {
+        let order = self.reception.order(packet, arrival.format);
+        if order == Order::AfterLoss {
+            let is_earlier = |held: &HeldPacket| packet.sequence.wrapping_sub(held.header.sequence).cast_signed() > 0;
+            let Packet { payload_type, marker, sequence, timestamp, ssrc, payload } = *packet;
+            let header = Packet { payload_type, marker, sequence, timestamp, ssrc, payload: &[] };
+            let index = self.held.partition_point(is_earlier);
+            self.held.insert(index, HeldPacket { arrival, header, payload: payload.to_vec() });
+        } else {
+            self.release(next, |_| order == Order::First);
+            self.add(arrival, packet, next);
+        }
+        self.release(next, |channel| channel.held.len() > MAX_HELD);
+    }
+
+    /// Decodes the held packets that are next in order, and gives up on missing ones while it `is_urgent`.
+    fn release(&mut self, next: u64, is_urgent: impl Fn(&Self) -> bool) {
+        while let Some(first) = self.held.front()
+            && (is_urgent(self) || self.reception.order(&first.header, first.arrival.format) != Order::AfterLoss)
+            && let Some(HeldPacket { arrival, header, payload }) = self.held.pop_front()
+        {
+            self.add(arrival, &Packet { payload: &payload, ..header }, next);
+        }
+    }
+
+    fn add(&mut self, arrival: Arrival, packet: &Packet<'_>, next: u64) {
+        if let Some(gap) = self.decode(arrival.at, packet, arrival.format) {
+            self.place(gap, arrival.position, next);
+        }
+    }
+
+    /// Takes the frame at position `next`.
+    fn take_frame(&mut self, next: u64) -> [i16; FRAME_SAMPLES] {
+        self.release(next, |channel| channel.waiting.len() < FRAME_SAMPLES);
+        std::array::from_fn(|_| self.waiting.pop_front().unwrap_or(0))
+    }
+
     /// Decodes a packet into `decoded`, and returns what precedes it, with a pause in samples at 8 kHz.
-    fn decode(&mut self, now: Instant, packet: &Packet<'_>, leg: &Leg) -> Option<Gap> {
-        let format = leg.format(packet.payload_type);
+    fn decode(&mut self, now: Instant, packet: &Packet<'_>, format: Option<Format>) -> Option<Gap> {
         let order = self.reception.record(now, packet, format);
         self.transcoder.iter_mut().for_each(|transcoder| transcoder.note(order));
         let Content::Audio(codec) = format.filter(|_| order != Order::Late)?.content else { return None };
@@ -125,10 +181,9 @@ impl Tap {
 
     /// Adds a packet in one of `leg`'s formats to a channel.
     pub(crate) fn hear(&mut self, now: Instant, channel: usize, packet: &Packet<'_>, leg: &Leg) {
-        let channel = &mut self.channels[channel];
-        if let Some(gap) = channel.decode(now, packet, leg) {
-            channel.place(gap, now.since(self.origin.mono).as_micros() as u64 / SAMPLE_MICROS, self.next);
-        }
+        let position = now.since(self.origin.mono).as_micros() as u64 / SAMPLE_MICROS;
+        let arrival = Arrival { format: leg.format(packet.payload_type), at: now, position };
+        self.channels[channel].hear(arrival, packet, self.next);
     }
 
     /// Adds what is played to party `to`, whose leg is `leg`, to the other party's channel.
@@ -142,6 +197,7 @@ impl Tap {
 
     /// Ends a pause. The audio in the buffers still belongs to it.
     pub(crate) fn resume(&mut self) {
+        self.channels.iter_mut().for_each(|channel| channel.release(self.next, |_| true));
         self.paused_until = self.channels[0].end.max(self.channels[1].end);
     }
 
@@ -152,15 +208,15 @@ impl Tap {
     pub(crate) fn poll_frame(&mut self, now: Instant, is_paused: bool) -> Option<Frame> {
         (self.poll_timeout() <= now).then(|| {
             let (at, is_paused) = (self.origin.after(self.elapsed()).wall, is_paused || self.next < self.paused_until);
+            let samples = self.channels.each_mut().map(|channel| channel.take_frame(self.next));
             self.next += FRAME_SAMPLES as u64;
-            let take = |channel: &mut Channel| std::array::from_fn(|_| channel.waiting.pop_front().unwrap_or(0));
-            Frame { at, samples: self.channels.each_mut().map(take), is_paused }
+            Frame { at, samples, is_paused }
         })
     }
 
     /// The next frame, without waiting until it is due, as long as any audio is buffered.
     pub(crate) fn flush_frame(&mut self, is_paused: bool) -> Option<Frame> {
-        let has_audio = self.channels.iter().any(|channel| !channel.waiting.is_empty());
+        let has_audio = self.channels.iter().any(|channel| !channel.waiting.is_empty() || !channel.held.is_empty());
         if has_audio { self.poll_frame(self.poll_timeout(), is_paused) } else { None }
     }
 

@@ -341,6 +341,46 @@ fn loss_neither_drops_nor_repeats_a_digit() {
 }
 
 #[test]
+fn events_with_their_own_numbering_arrive_once() {
+    // The SSRC and the timestamp of each key's event.
+    let numberings: [fn(u32) -> (u32, u32); 4] =
+        [|key| (7, key * 1600), |key| (7, 9000 - key * 1600), |key| (7 + key, 0), |key| (1, key * 1600)];
+    for (index, numbering) in numberings.into_iter().enumerate() {
+        let mut input = packets(&waves(&[440.0], 8000.0, 1000));
+        for (key, step) in (0..4_u16).flat_map(|key| (1..8_u16).map(move |step| (key, step))) {
+            let ((ssrc, timestamp), [high, low]) = (numbering(key.into()), (step.min(5) * 160).to_be_bytes());
+            let payload = vec![[1, 1, 2, 3][usize::from(key)], u8::from(step >= 5) << 7, high, low];
+            // The last copy of each end arrives during the next event.
+            let (ms, sequence) = (u64::from(key * 200 + step * 20 + step / 7 * 100), 500 + key * 7 + step);
+            input.push(Sent { ms, payload_type: 101, marker: step == 1, sequence, timestamp, ssrc, payload });
+        }
+        input.sort_by_key(|packet| packet.ms);
+        assert_eq!(convert(forwarding(EVENTS), forwarding(DigitMethod::Info), &input).infos, "1123", "{index}");
+        let call = convert(forwarding(EVENTS), forwarding(EVENTS), &input);
+        assert_eq!(events(&call.rtp), "1123", "{index}");
+        call.assert_one_stream();
+    }
+}
+
+#[test]
+fn audio_continues_when_the_sender_restarts_its_numbers() {
+    for (rewound, lost) in [(0, 0), (40 * 160, 1)] {
+        let mut input = packets(&waves(&[440.0], 8000.0, 1600));
+        for packet in &mut input[40..] {
+            packet.sequence = packet.sequence.wrapping_sub(40);
+            packet.timestamp = packet.timestamp.wrapping_sub(rewound);
+        }
+        for from in [forwarding(EVENTS), leg(Codec::Pcmu, 20, EVENTS)] {
+            let call = convert(from, forwarding(EVENTS), &input);
+            call.assert_one_stream();
+            assert_eq!(call.rtp.len(), 80 - lost);
+        }
+        let frames = tapped(&input, 1700, |_, _| {});
+        assert_eq!(frames.iter().filter(|frame| level(&frame.samples[0], 440.0) > 7000.0).count(), 80 - lost);
+    }
+}
+
+#[test]
 fn digit_sent_as_both_event_and_info_counts_once() {
     let sent = dialled("77", EVENTS);
     let mut call = Call::new(forwarding(EVENTS), forwarding(EVENTS));
@@ -479,6 +519,16 @@ fn tap_places_streams_by_the_clock_and_absorbs_jitter_and_loss() {
     assert!(heard[16_000..17_600] == expected[..1600] && heard[18_000..] == expected[2000..]);
     assert!(level(&heard[17_600..17_760], 440.0) > 6000.0, "the loss is concealed");
     assert!(channel(&frames, 1).iter().all(|sample| *sample == 0));
+}
+
+#[test]
+fn tap_puts_overtaken_packets_back_in_order() {
+    let tone = waves(&[440.0, 613.0], 8000.0, 1000);
+    for late_ms in [21, 55] {
+        let mut sent = packets(&tone);
+        sent.iter_mut().skip(5).step_by(10).for_each(|packet| packet.ms += late_ms);
+        assert!(channel(&tapped(&sent, 1041, |_, _| {}), 0) == linear(&ulaw(&tone)), "{late_ms} ms");
+    }
 }
 
 #[test]
