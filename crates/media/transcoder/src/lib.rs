@@ -1,9 +1,9 @@
 //! The media engine: transcoding, DTMF conversion and playback for the audio stream of one call.
 //!
 //! Decrypted packets and the time go in; RTP, RTCP and digits come out. The engine has no sockets, threads or clock.
-//! It sends one RTP stream of its own to each party, whatever the source of the audio, so a party never sees a change of
-//! SSRC or a jump in sequence numbers. None of its state is replicated: after a takeover a new engine starts new
-//! streams from the same [`Plan`].
+//! Unless it only listens, it sends one RTP stream of its own to each party, whatever the source of the audio, so a
+//! party sees no change of SSRC and no jump in sequence numbers. None of its state is replicated: after a takeover a
+//! new engine starts new streams from the same [`Plan`].
 
 mod amr;
 mod budget;
@@ -38,7 +38,7 @@ pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
 
 use path::Path;
 use primitives::clock::{Instant, Now};
-use reception::Reception;
+use reception::{Order, Reception, is_event};
 use std::sync::Arc;
 use tap::Tap;
 
@@ -86,6 +86,10 @@ pub struct Engine {
     /// A moment on both clocks, from which the wall time in RTCP is derived.
     origin: Now,
     tap: Option<Box<Tap>>,
+    seed: u64,
+    /// A clip was played under a passive plan. The engine's streams then continue, because their sequence numbers may
+    /// have overtaken the parties' own.
+    keeps_streams: bool,
 }
 
 impl Engine {
@@ -93,13 +97,19 @@ impl Engine {
     #[must_use]
     pub fn new(now: Now, seed: u64, plan: Plan) -> Self {
         let paths = [0, 1].map(|to| Path::new(now.mono, primitives::splitmix::mix(seed) ^ to as u64, &plan, to));
-        Self { plan, receptions: Default::default(), paths, origin: now, tap: None }
+        Self { plan, receptions: Default::default(), paths, origin: now, tap: None, seed, keeps_streams: false }
     }
 
     /// The current plan.
     #[must_use]
     pub const fn plan(&self) -> &Plan {
         &self.plan
+    }
+
+    /// Whether the engine sends nothing, so that the parties' RTP and RTCP must be relayed as if it did not exist.
+    #[must_use]
+    pub fn is_passive(&self) -> bool {
+        self.plan.is_passive && !self.keeps_streams && !self.paths.iter().any(Path::is_playing)
     }
 
     /// Applies a new plan. The streams to the parties continue.
@@ -126,13 +136,30 @@ impl Engine {
         if let Some(tap) = self.tap.as_mut().filter(|_| !self.paths[1 - from].is_playing()) {
             tap.hear(now, from, packet, &self.plan.legs[from]);
         }
+        if self.is_passive() {
+            return self.note_relayed(now, from, packet, format, order);
+        }
         if let Some(Format { content: Content::Audio(Codec::Amr(_)), .. }) = format {
             self.paths[from].follow_mode_request(packet.payload);
         }
         self.paths[1 - from].handle_packet(now, packet, format, order, &mut |output| out(1 - from, output));
     }
 
-    /// Processes a compound RTCP packet from party `from`. It describes our stream, so it is not forwarded.
+    /// Follows a relayed stream, so that a stream of the engine can replace it at any time.
+    fn note_relayed(&mut self, now: Instant, from: usize, packet: &Packet<'_>, format: Option<Format>, order: Order) {
+        if self.paths[1 - from].sender.is_used() {
+            self.seed = self.seed.wrapping_add(1);
+            self.paths[1 - from] = Path::new(now, primitives::splitmix::mix(self.seed), &self.plan, 1 - from);
+        }
+        if order != Order::Late {
+            self.note_relayed_sequence(from, packet.sequence);
+        }
+        if let Some(code) = packet.payload.first().filter(|_| is_event(format)) {
+            self.note_relayed_event(now, from, *code, packet.timestamp);
+        }
+    }
+
+    /// Processes a compound RTCP packet from party `from`. The engine does not forward it.
     pub fn handle_rtcp(&mut self, now: Instant, from: usize, packet: &[u8]) {
         self.receptions[from].record_rtcp(now, packet);
     }
@@ -142,21 +169,22 @@ impl Engine {
         self.paths[1 - from].handle_info(now, digit, &mut |output| out(1 - from, output));
     }
 
-    /// Records that an RFC 4733 event of party `from` was relayed before this engine existed, so that the rest of its
+    /// Records that an RFC 4733 event of party `from` was relayed without this engine, so that the rest of its
     /// packets and a copy of it in INFO are dropped. `at` is when its last packet arrived.
     pub fn note_relayed_event(&mut self, at: Instant, from: usize, code: u8, timestamp: u32) {
         self.paths[1 - from].note_relayed_event(at, code, timestamp);
     }
 
-    /// Records the last sequence number of party `from` that was relayed before this engine existed. The stream to the
+    /// Records the last sequence number of party `from` that was relayed without this engine. The stream to the
     /// other party continues after it.
     pub const fn note_relayed_sequence(&mut self, from: usize, sequence: u16) {
-        self.paths[1 - from].sender.start_at(sequence.wrapping_add(1));
+        self.paths[1 - from].sender.start_after(sequence);
     }
 
     /// Plays a clip to party `to` instead of the other party's audio, or stops playing. Call [`Self::handle_timeout`]
     /// when it is due.
     pub fn play(&mut self, now: Instant, to: usize, playback: Option<Playback>) {
+        self.keeps_streams |= self.plan.is_passive && playback.is_some();
         self.paths[to].play(now, playback);
     }
 
@@ -169,11 +197,14 @@ impl Engine {
     /// Sends the packets that are due.
     pub fn handle_timeout(&mut self, now: Instant, mut out: impl FnMut(usize, Output<'_>)) {
         let wall = self.origin.after(now.since(self.origin.mono)).wall;
+        let is_passive = self.is_passive();
         for (to, (path, reception)) in self.paths.iter_mut().zip(&mut self.receptions).enumerate() {
             let mut tap = self.tap.as_mut().filter(|_| path.is_playing());
             let sink = &mut |output: Output<'_>| {
                 tap.iter_mut().for_each(|tap| tap.hear_played(now, to, output, &self.plan.legs[to]));
-                out(to, output);
+                if !is_passive {
+                    out(to, output);
+                }
             };
             path.handle_timeout(now, sink);
             path.sender.report_if_due(now, wall, reception, sink);

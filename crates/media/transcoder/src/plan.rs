@@ -3,12 +3,14 @@
 use crate::{Codec, Encoding};
 
 /// The configuration of an engine.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// The index of the audio stream's `m=` line.
     pub stream: u8,
     /// The caller's leg and the callee's.
     pub legs: [Leg; 2],
+    /// Nothing has to be converted, so the engine only feeds the tap: see [`crate::Engine::is_passive`].
+    pub is_passive: bool,
     /// Whether recording is paused: see [`crate::Frame::is_paused`].
     pub is_paused: bool,
 }

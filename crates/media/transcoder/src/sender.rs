@@ -74,6 +74,16 @@ impl Sender {
         }
     }
 
+    /// Has an unused stream start after a packet that the relay has forwarded.
+    pub(crate) const fn start_after(&mut self, sequence: u16) {
+        self.has_start = false;
+        self.start_at(sequence.wrapping_add(1));
+    }
+
+    pub(crate) const fn is_used(&self) -> bool {
+        self.packets > 0
+    }
+
     /// The timestamp at which a new source starts: after the audio sent so far, and after the pause since then.
     pub(crate) fn resume_at(&self, now: Instant) -> u32 {
         let elapsed_ms = (now.since(self.position.at).as_millis() as u64 + 5) / 10 * 10;

@@ -55,8 +55,7 @@ struct Call {
 
 impl Call {
     fn new(from: Leg, to: Leg) -> Self {
-        let engine =
-            Engine::new(Now { mono: at(0), wall: Wall(0) }, 7, Plan { stream: 0, is_paused: false, legs: [from, to] });
+        let engine = Engine::new(Now { mono: at(0), wall: Wall(0) }, 7, Plan { legs: [from, to], ..Plan::default() });
         Self { engine, ms: 0, rtp: Vec::new(), rtcp: Vec::new(), infos: String::new(), undecodable: 0 }
     }
 
@@ -228,7 +227,7 @@ fn stream_continues_when_the_source_or_the_plan_changes() {
         .iter_mut()
         .for_each(|packet| (packet.ssrc, packet.timestamp) = (2, packet.timestamp.wrapping_add(0x5000_0000)));
     call.receive(&input[..20]);
-    call.engine.set_plan(Plan { stream: 0, is_paused: false, legs: [forwarding(EVENTS), forwarding(EVENTS)] });
+    call.engine.set_plan(Plan { legs: [forwarding(EVENTS), forwarding(EVENTS)], ..Plan::default() });
     call.receive(&input[20..]);
     call.assert_one_stream();
     assert_eq!(call.rtp[29].timestamp - call.rtp[0].timestamp, 29 * 160);
@@ -239,7 +238,7 @@ fn stream_continues_when_the_source_or_the_plan_changes() {
 fn late_packet_after_a_change_of_plan_leaves_no_hole_in_the_audio() {
     let forwarded = || Call::new(forwarding(EVENTS), forwarding(EVENTS));
     let transcoded = || Call::new(leg(Codec::Pcmu, 20, EVENTS), leg(Codec::Pcma, 20, EVENTS));
-    let renegotiated = Plan { stream: 0, is_paused: false, legs: [forwarding(EVENTS), forwarding(DigitMethod::Info)] };
+    let renegotiated = Plan { legs: [forwarding(EVENTS), forwarding(DigitMethod::Info)], ..Plan::default() };
     let paused = Plan { is_paused: true, ..transcoded().engine.plan().clone() };
     for (mut call, plan) in [(forwarded(), renegotiated), (transcoded(), paused)] {
         let mut input = packets(&waves(&[440.0], 8000.0, 200));
@@ -403,6 +402,21 @@ fn clip_replaces_the_audio_until_it_ends() {
     call.assert_one_stream();
     let levels = [(0, 400.0), (10, 1000.0), (20, 400.0)].map(|(at, hz)| level(&audio(&call.rtp[at..at + 10]), hz));
     assert!(levels.iter().all(|level| *level > 7500.0), "{levels:?}");
+}
+
+#[test]
+fn passive_engine_sends_nothing_and_can_take_over_the_relayed_stream() {
+    let mut call = Call::new(forwarding(EVENTS), forwarding(EVENTS));
+    let input = packets(&[0; 64_000]);
+    for (part, is_passive) in input.chunks(100).zip([true, false, true, false]) {
+        call.engine.set_plan(Plan { is_passive, ..call.engine.plan().clone() });
+        call.receive(part);
+    }
+    assert_eq!(call.rtp.len(), 200);
+    assert_eq!([call.rtp[0].sequence, call.rtp[100].sequence], [input[100].sequence, input[300].sequence]);
+    assert_ne!(call.rtp[0].ssrc, call.rtp[100].ssrc);
+    call.engine.set_plan(Plan { is_passive: true, ..call.engine.plan().clone() });
+    assert_eq!(call.rtcp.len(), call.finish().rtcp.len());
 }
 
 #[test]

@@ -199,7 +199,8 @@ impl Slot {
         std::iter::from_fn(|| service.engine.flush_frame()).for_each(|frame| listeners.deliver(&frame));
     }
 
-    /// Gives an accepted packet to the engine. Returns `false` if it belongs to another stream and must be forwarded.
+    /// Gives an accepted packet to the engine. Returns `false` if it must be forwarded, because it belongs to another
+    /// stream or the engine only listens.
     pub(super) fn serve(
         &mut self,
         now: Instant,
@@ -217,7 +218,7 @@ impl Slot {
             Some(packet) => engine.handle_packet(now, from, &packet, out),
             None => engine.handle_rtcp(now, from, packet),
         });
-        true
+        self.service.as_ref().is_some_and(|service| !service.engine.is_passive())
     }
 
     /// Calls the engine, if there is one, and sends its output.

@@ -363,7 +363,7 @@ fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
     };
     let relay = Relay::start(options(53, 30000..=30099)).expect("started");
     let (call, handle) = (call(&relay), relay.handle());
-    let plan = Plan { stream: 0, is_paused: false, legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)] };
+    let plan = Plan { legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)], ..Plan::default() };
     handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
     until("the engine counts against the budget", || handle.budget().utilisation() > 0.0);
     let (heard, source) = call.send_media(Side::A, &rtp(1, &[0xff; 160]));
@@ -373,6 +373,22 @@ fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
     while !matches!(call.event(), Event::Released(_)) {}
     until("the budget is free again", || handle.budget().utilisation() == 0.0);
     assert_eq!((handle.gauges().sessions, handle.gauges().free_pairs), (0, 50));
+}
+
+#[test]
+fn listener_gets_the_audio_and_changes_no_packet() {
+    let relay = Relay::start(options(53, 30100..=30199)).expect("started");
+    let (call, handle) = (call(&relay), relay.handle());
+    let plan = transcoder::Plan { is_passive: true, ..transcoder::Plan::default() };
+    handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
+    let (sender, levels) = std::sync::mpsc::channel();
+    let listener = move |frame: &transcoder::Frame| _ = sender.send(frame.samples[0][0]);
+    handle.listen(call.id, relay::Purpose::Recording, Some(Box::new(listener)));
+    until("the tap runs", || levels.try_recv().is_ok());
+    for packet in [5, 6, 6, 2].map(|sequence| rtp(sequence, &[0x90; 160])) {
+        assert_eq!(call.send_media(Side::A, &packet).0, packet);
+    }
+    until("the listener has the audio", || levels.try_iter().any(|level| level != 0));
 }
 
 #[test]

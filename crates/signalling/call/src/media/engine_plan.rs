@@ -22,7 +22,7 @@ pub(super) struct Audio {
     pub(super) held: Option<MediaSide>,
     /// Whether the parties of legs A and B accept audio from us.
     pub(super) receives: [bool; 2],
-    /// Whether relaying the packets unchanged would not do.
+    /// Whether anything is converted, played or recorded.
     needs_engine: bool,
 }
 
@@ -143,10 +143,10 @@ impl Media {
         };
         let held = [MediaSide::A, MediaSide::B].into_iter().find(hears_music);
         let plays = held.is_some() || services.has_local_party() || services.player.is_warning();
-        let needs_engine =
-            plays || services.is_tapped() || differ || converts || has_info || (has_two_clocks && services.recodes());
+        let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));
+        let needs_engine = !is_passive || services.is_tapped();
         let is_paused = services.recording.as_ref().is_some_and(|recording| recording.is_paused());
-        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_paused };
+        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_passive, is_paused };
         let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());
         Some(Audio { plan, transcoded, held, receives, needs_engine })
     }
@@ -180,7 +180,7 @@ impl Media {
         let is_first = !std::mem::replace(&mut services.profiles[from.index()].sends_info, true);
         let receives_events =
             |audio: &Audio| matches!(audio.plan.legs[from.other().index()].digits, DigitMethod::Events(_));
-        let audio = self.current_audio(&services).filter(|audio| audio.needs_engine);
+        let audio = self.current_audio(&services).filter(|audio| !audio.plan.is_passive);
         let Some(audio) = audio.filter(|audio| !was_rejected || receives_events(audio)) else { return false };
         self.services = Some(services);
         if is_first {

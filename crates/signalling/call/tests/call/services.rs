@@ -312,7 +312,11 @@ fn recorded_did_rules_out_bypass_and_an_unanswered_attempt_does_not_count() {
     let mut direct = world([""; 3], ["8"; 3].map(speaking));
     direct.node.view = view(toml);
     let direct = call(direct);
-    assert!(plan(&direct).is_some() && direct.node.recordings.len() == 1, "{}", direct.trace());
+    assert!(
+        plan(&direct).is_some_and(|plan| plan.is_passive) && direct.node.recordings.len() == 1,
+        "{}",
+        direct.trace()
+    );
 
     let rerouted = call(world(["", "record = true", ""], [speaking("8"), Script::refuses(503), speaking("8")]));
     assert!(rerouted.agents[2].is_talking() && plan(&rerouted).is_none() && rerouted.node.recordings.is_empty());
