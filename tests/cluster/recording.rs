@@ -62,7 +62,9 @@ impl Recording {
         [0, 2].map(|at| {
             let samples: Vec<i16> = frames.iter().map(|frame| i16::from_le_bytes([frame[at], frame[at + 1]])).collect();
             let known = [tone_of(10), tone_of(20), tone_of(21), NOTICE_HZ];
-            let tone = |part: &[i16]| known.into_iter().find(|hz| audio::tone_share(part, *hz) > 0.9);
+            // The notice is mixed with a party's tone.
+            let least = |hz: u32| if hz == NOTICE_HZ { 0.4 } else { 0.9 };
+            let tone = |part: &[i16]| known.into_iter().find(|hz| audio::tone_share(part, *hz) > least(*hz));
             let mut tones: Vec<_> = samples.chunks_exact(2 * audio::FRAME).filter_map(tone).collect();
             tones.dedup();
             tones

@@ -39,7 +39,7 @@ impl Recorder {
                 self.emit(name, Vec::new());
             }
         }
-        let Frame { at, is_paused, samples: [a, b] } = *frame;
+        let Frame { at, is_paused, samples: [a, b], .. } = *frame;
         if self
             .segment
             .as_ref()

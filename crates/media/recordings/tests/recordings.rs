@@ -24,7 +24,8 @@ const RIGHT: i16 = -1980;
 
 fn feed(recorder: &mut Recorder, ms: Range<u64>, levels: [i16; 2], is_paused: bool) {
     for at in ms.step_by(20) {
-        recorder.hear(&Frame { at: Wall(at), samples: levels.map(|level| [level; FRAME_SAMPLES]), is_paused });
+        let samples = levels.map(|level| [level; FRAME_SAMPLES]);
+        recorder.hear(&Frame { at: Wall(at), samples, voices: samples, is_paused });
     }
 }
 

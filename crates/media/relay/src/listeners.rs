@@ -37,7 +37,8 @@ impl Listeners {
     pub(crate) fn deliver(&mut self, frame: &Frame) {
         for (purpose, listener) in &mut self.0 {
             if frame.is_paused && *purpose != Purpose::Stream {
-                listener(&Frame { samples: [[0; FRAME_SAMPLES]; 2], ..*frame });
+                let silence = [[0; FRAME_SAMPLES]; 2];
+                listener(&Frame { samples: silence, voices: silence, ..*frame });
             } else {
                 listener(frame);
             }

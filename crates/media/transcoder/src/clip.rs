@@ -119,6 +119,10 @@ impl Player {
         Self { playback, started: now, due: now, own: None, payload: Vec::new() }
     }
 
+    pub(crate) const fn repeats(&self) -> bool {
+        self.playback.repeats
+    }
+
     /// Returns the frame that is due and moves on to the next; `None` at the end of the clip.
     pub(crate) fn next_frame(&mut self, now: Instant, encoding: &Encoding) -> Option<&[u8]> {
         if now.since(self.due) > MAX_LAG {

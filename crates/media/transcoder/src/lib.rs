@@ -133,7 +133,7 @@ impl Engine {
     ) {
         let format = self.plan.legs[from].format(packet.payload_type);
         let order = self.receptions[from].record(now, packet, format);
-        if let Some(tap) = self.tap.as_mut().filter(|_| !self.paths[1 - from].is_playing()) {
+        if let Some(tap) = self.tap.as_mut().filter(|_| !self.paths[1 - from].is_repeating()) {
             tap.hear(now, from, packet, &self.plan.legs[from]);
         }
         if self.is_passive() {

@@ -186,6 +186,11 @@ impl Path {
         self.player.is_some() || self.live.is_some()
     }
 
+    /// Whether music or ringback is playing, so that the other party does not expect to be heard.
+    pub(crate) fn is_repeating(&self) -> bool {
+        self.player.as_ref().is_some_and(Player::repeats)
+    }
+
     /// Whether a digit replaces the audio. The pause after a tone must be silent, but not that after an event.
     fn is_dialling(&self) -> bool {
         if self.method == DigitMethod::Tones { self.digits.is_sending() } else { self.digits.is_pressed() }

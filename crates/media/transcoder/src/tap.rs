@@ -33,8 +33,10 @@ const MAX_HELD: usize = 16;
 pub struct Frame {
     /// When the frame begins.
     pub at: Wall,
-    /// The audio of legs A and B. What Tandem plays to a party replaces the other leg's audio.
+    /// The audio of legs A and B. What Tandem plays to a party is mixed into the other leg's audio.
     pub samples: [[i16; FRAME_SAMPLES]; 2],
+    /// The parties of legs A and B alone.
+    pub voices: [[i16; FRAME_SAMPLES]; 2],
     /// The audio was received while recording was paused.
     pub is_paused: bool,
 }
@@ -167,7 +169,8 @@ impl Channel {
 /// The tap of one call.
 pub(crate) struct Tap {
     origin: Now,
-    channels: [Channel; 2],
+    /// The audio from legs A and B, and then what is played to them.
+    channels: [Channel; 4],
     /// The position of the next frame.
     next: u64,
     /// The end of the audio that was received during a pause.
@@ -186,19 +189,19 @@ impl Tap {
         self.channels[channel].hear(arrival, packet, self.next);
     }
 
-    /// Adds what is played to party `to`, whose leg is `leg`, to the other party's channel.
+    /// Adds what is played to party `to`, whose leg is `leg`.
     pub(crate) fn hear_played(&mut self, now: Instant, to: usize, output: Output<'_>, leg: &Leg) {
         let Output::Rtp(bytes) = output else { return };
         let Some((&[_, kind, s0, s1, t0, t1, t2, t3, ..], payload)) = bytes.split_first_chunk::<12>() else { return };
         let (sequence, timestamp) = (u16::from_be_bytes([s0, s1]), u32::from_be_bytes([t0, t1, t2, t3]));
         let packet = Packet { payload_type: kind & 0x7f, marker: false, sequence, timestamp, ssrc: 0, payload };
-        self.hear(now, 1 - to, &packet, leg);
+        self.hear(now, 2 + to, &packet, leg);
     }
 
     /// Ends a pause. The audio in the buffers still belongs to it.
     pub(crate) fn resume(&mut self) {
         self.channels.iter_mut().for_each(|channel| channel.release(self.next, |_| true));
-        self.paused_until = self.channels[0].end.max(self.channels[1].end);
+        self.paused_until = self.channels.iter().fold(0, |end, channel| channel.end.max(end));
     }
 
     pub(crate) fn poll_timeout(&self) -> Instant {
@@ -208,9 +211,11 @@ impl Tap {
     pub(crate) fn poll_frame(&mut self, now: Instant, is_paused: bool) -> Option<Frame> {
         (self.poll_timeout() <= now).then(|| {
             let (at, is_paused) = (self.origin.after(self.elapsed()).wall, is_paused || self.next < self.paused_until);
-            let samples = self.channels.each_mut().map(|channel| channel.take_frame(self.next));
+            let [a, b, to_a, to_b] = self.channels.each_mut().map(|channel| channel.take_frame(self.next));
             self.next += FRAME_SAMPLES as u64;
-            Frame { at, samples, is_paused }
+            let samples = [(a, to_b), (b, to_a)]
+                .map(|(voice, played)| std::array::from_fn(|index| voice[index].saturating_add(played[index])));
+            Frame { at, samples, voices: [a, b], is_paused }
         })
     }
 

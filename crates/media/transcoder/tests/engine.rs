@@ -558,15 +558,18 @@ fn tap_marks_all_audio_that_arrived_during_a_pause() {
 }
 
 #[test]
-fn tap_has_what_is_played_instead_of_the_other_party() {
+fn tap_keeps_a_party_apart_from_a_notice_and_omits_it_during_music() {
     let clip = Arc::new(Clip::new(ulaw(&waves(&[1000.0], 8000.0, 500)).into(), false));
-    let frames = tapped(&packets(&waves(&[440.0], 8000.0, 1500)), 1500, |engine, ms| {
-        if ms == 400 {
-            engine.play(at(ms), 1, Some(Playback { clip: Arc::clone(&clip), offset: Duration::ZERO, repeats: false }));
-        }
-    });
-    let heard = channel(&frames, 0);
-    for (from_ms, hz) in [(100, 440.0), (550, 1000.0), (1100, 440.0)] {
-        assert!(level(&heard[from_ms * 8..][..1600], hz) > 7000.0, "{hz} Hz at {from_ms} ms");
+    for repeats in [false, true] {
+        let frames = tapped(&packets(&waves(&[440.0], 8000.0, 900)), 900, |engine, ms| {
+            if ms == 400 {
+                engine.play(at(ms), 1, Some(Playback { clip: Arc::clone(&clip), offset: Duration::ZERO, repeats }));
+            }
+        });
+        let tones = |samples: &[i16]| [440.0, 1000.0].map(|hz| level(samples, hz) > 6000.0);
+        assert_eq!(
+            [tones(&frames[30].samples[0]), tones(&frames[30].voices[0])],
+            [[!repeats, true], [!repeats, false]]
+        );
     }
 }

@@ -97,7 +97,7 @@ impl Streams {
         let (mut session, inputs) =
             Session::new(Arc::clone(&self.client), stream, identity, connection, Arc::clone(&playout));
         let (mut tap, (stop, mut stopped)) = (inputs.clone(), oneshot::channel());
-        let listener = move |frame: &transcoder::Frame| tap.send_audio(&frame.samples[party.index()]);
+        let listener = move |frame: &transcoder::Frame| tap.send_audio(&frame.voices[party.index()]);
         self.relay.listen(media, Purpose::Stream, Some(Box::new(listener)));
         self.relay.command_engine(media, EngineCommand::PlayLive { to: side(party), playout: Some(playout) });
         self.running.lock().insert(id, Running { media, party, inputs, stop });
