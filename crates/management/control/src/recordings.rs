@@ -29,8 +29,11 @@ static AUDITED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 /// # Errors
 /// 404 if there is none or it is not the principal's account's, and 503 if its storage cannot be reached.
 pub async fn find(plane: &dyn ControlPlane, by: &Principal, call: &str) -> Result<Recording, Problem> {
-    let is_visible = |found: &Recording| by.account.as_ref().is_none_or(|own| found.timeline.accounts.contains(own));
-    plane.recording(call.to_owned()).await?.filter(is_visible).ok_or_else(|| {
+    let visible = |found: Recording| match &by.account {
+        Some(own) => Some(Recording { timeline: found.timeline.of_account(own)?, ..found }),
+        None => Some(found),
+    };
+    plane.recording(call.to_owned()).await?.and_then(visible).ok_or_else(|| {
         Problem::new(404, format!("there is no recording of call `{call}`"))
             .hint("only answered calls with `record = true` are recorded, and kept for [recording] keep_days")
     })

@@ -33,7 +33,7 @@ impl Directory {
     /// Reads an object. Audio that a power failure has truncated is an error, so that its copy is used.
     pub(crate) fn get(&self, call: &str, name: &Name) -> io::Result<Vec<u8>> {
         let content = fs::read(self.folder(call)?.join(name.to_string()))?;
-        let is_short = matches!(name, Name::Audio(_, ms) if content.len() < *ms as usize * 16);
+        let is_short = content.len() < name.audio_ms() as usize * 16;
         if is_short { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(content) }
     }
 

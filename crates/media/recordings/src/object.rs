@@ -11,7 +11,7 @@ pub struct Object {
     pub call: String,
     /// The object's name within the recording.
     pub name: Name,
-    /// The audio of a [`Name::Audio`]; otherwise empty.
+    /// The audio of a [`Name::Audio`] or [`Name::AudioFor`]; otherwise empty.
     pub content: Bytes,
 }
 
@@ -20,6 +20,8 @@ pub struct Object {
 pub enum Name {
     /// `TIME-MS.ulaw`: this many milliseconds of G.711 µ-law at 8 kHz, with legs A and B interleaved.
     Audio(Wall, u32),
+    /// `TIME-MS-HEX.ulaw`: audio for this account only, because another had paused its recording.
+    AudioFor(Wall, u32, String),
     /// `TIME-MS.paused`: recording was paused for this many milliseconds.
     Paused(Wall, u32),
     /// `TIME.start`: a node began to record.
@@ -29,20 +31,26 @@ pub enum Name {
 }
 
 impl Name {
+    /// The milliseconds of audio in the object.
+    pub(crate) const fn audio_ms(&self) -> u32 {
+        if let Self::Audio(_, ms) | Self::AudioFor(_, ms, _) = self { *ms } else { 0 }
+    }
+
     /// Reads a name; `None` for anything else, such as a temporary file.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (stem, kind) = text.split_once('.')?;
-        let span = || stem.split_once('-').and_then(|(at, ms)| Some((Wall(at.parse().ok()?), ms.parse().ok()?)));
+        let span =
+            |stem: &str| stem.split_once('-').and_then(|(at, ms)| Some((Wall(at.parse().ok()?), ms.parse().ok()?)));
         match kind {
-            "ulaw" => span().map(|(at, ms)| Self::Audio(at, ms)),
-            "paused" => span().map(|(at, ms)| Self::Paused(at, ms)),
+            "ulaw" => span(stem).map(|(at, ms)| Self::Audio(at, ms)).or_else(|| {
+                let (stem, account) = stem.rsplit_once('-')?;
+                let (at, ms) = span(stem)?;
+                Some(Self::AudioFor(at, ms, from_hex(account)?))
+            }),
+            "paused" => span(stem).map(|(at, ms)| Self::Paused(at, ms)),
             "start" => stem.parse().ok().map(|at| Self::Start(Wall(at))),
-            "account" => {
-                let byte = |at| u8::from_str_radix(stem.get(at..at + 2)?, 16).ok();
-                let bytes = (0..stem.len()).step_by(2).map(byte).collect::<Option<_>>()?;
-                String::from_utf8(bytes).ok().map(Self::Account)
-            }
+            "account" => from_hex(stem).map(Self::Account),
             _ => None,
         }
     }
@@ -52,6 +60,7 @@ impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Audio(at, ms) => write!(f, "{}-{ms}.ulaw", at.0),
+            Self::AudioFor(at, ms, account) => write!(f, "{}-{ms}-{}.ulaw", at.0, hex(account.as_bytes())),
             Self::Paused(at, ms) => write!(f, "{}-{ms}.paused", at.0),
             Self::Start(at) => write!(f, "{}.start", at.0),
             Self::Account(name) => write!(f, "{}.account", hex(name.as_bytes())),
@@ -70,4 +79,9 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
         let _ = write!(text, "{byte:02x}");
         text
     })
+}
+
+fn from_hex(text: &str) -> Option<String> {
+    let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+    String::from_utf8((0..text.len()).step_by(2).map(byte).collect::<Option<_>>()?).ok()
 }

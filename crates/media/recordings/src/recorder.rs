@@ -12,15 +12,17 @@ const FRAME_MS: u32 = 20;
 struct Segment {
     at: Wall,
     ms: u32,
-    is_paused: bool,
+    /// During a pause, the accounts that continue to record.
+    pause: Option<Vec<String>>,
     samples: Vec<u8>,
 }
 
 /// Records one call on one node. The last object is emitted when it is dropped.
 pub struct Recorder {
     call: String,
-    /// The accounts that may listen, until the first frame.
-    accounts: Option<Vec<String>>,
+    /// The accounts that may listen.
+    accounts: Vec<String>,
+    has_started: bool,
     segment: Option<Segment>,
     emit: Box<dyn FnMut(Object) + Send>,
 }
@@ -29,27 +31,25 @@ impl Recorder {
     /// Creates a recorder that passes its objects to `emit`, which must not block.
     #[must_use]
     pub fn new(call: String, accounts: Vec<String>, emit: Box<dyn FnMut(Object) + Send>) -> Self {
-        Self { call, accounts: Some(accounts), segment: None, emit }
+        Self { call, accounts, has_started: false, segment: None, emit }
     }
 
-    /// Adds a frame. The audio of a paused one is discarded.
+    /// Adds a frame. The audio of a paused one is kept only for the accounts that have not paused.
     pub fn hear(&mut self, frame: &Frame) {
-        if let Some(accounts) = self.accounts.take() {
-            for name in accounts.into_iter().map(Name::Account).chain([Name::Start(frame.at)]) {
+        if !std::mem::replace(&mut self.has_started, true) {
+            for name in self.accounts.clone().into_iter().map(Name::Account).chain([Name::Start(frame.at)]) {
                 self.emit(name, Vec::new());
             }
         }
         let Frame { at, is_paused, samples: [a, b], .. } = *frame;
-        if self
-            .segment
-            .as_ref()
-            .is_some_and(|open| open.is_paused != is_paused || open.at.0 + u64::from(open.ms) != at.0)
-        {
+        let unpaused = self.accounts.iter().filter(|account| frame.unpaused.accounts.contains(account));
+        let pause = is_paused.then(|| Vec::from_iter(unpaused.cloned()));
+        if self.segment.as_ref().is_some_and(|open| open.pause != pause || open.at.0 + u64::from(open.ms) != at.0) {
             self.flush();
         }
-        let segment = self.segment.get_or_insert(Segment { at, ms: 0, is_paused, samples: Vec::new() });
+        let segment = self.segment.get_or_insert(Segment { at, ms: 0, pause, samples: Vec::new() });
         segment.ms += FRAME_MS;
-        if !is_paused {
+        if segment.pause.as_ref().is_none_or(|unpaused| !unpaused.is_empty()) {
             let interleaved: Vec<i16> = a.into_iter().zip(b).flat_map(<[i16; 2]>::from).collect();
             segment.samples.extend(transcoder::to_ulaw(&interleaved));
         }
@@ -59,8 +59,11 @@ impl Recorder {
     }
 
     fn flush(&mut self) {
-        if let Some(Segment { at, ms, is_paused, samples }) = self.segment.take() {
-            self.emit(if is_paused { Name::Paused(at, ms) } else { Name::Audio(at, ms) }, samples);
+        let Some(Segment { at, ms, pause, samples }) = self.segment.take() else { return };
+        let Some(unpaused) = pause else { return self.emit(Name::Audio(at, ms), samples) };
+        self.emit(Name::Paused(at, ms), Vec::new());
+        for account in unpaused {
+            self.emit(Name::AudioFor(at, ms, account), samples.clone());
         }
     }
 

@@ -93,7 +93,7 @@ impl Store {
             let (store, on_loss) = (Arc::clone(&self), Arc::clone(&on_loss));
             let place = Arc::clone(&self.waiting).try_acquire_owned();
             runtime.spawn(async move {
-                let ms = if let Name::Audio(_, ms) = object.name { ms } else { 0 };
+                let ms = object.name.audio_ms();
                 if place.is_err() || !store.put(object).await {
                     metrics::counter!("tandem_recording_lost_seconds_total").increment(ms.div_ceil(1000).into());
                     on_loss();

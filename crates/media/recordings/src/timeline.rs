@@ -50,23 +50,30 @@ pub struct Timeline {
     pub accounts: Vec<String>,
     /// The audio objects and their spans, by start.
     audio: Vec<(Range<u64>, Name)>,
+    names: BTreeSet<Name>,
 }
 
 impl Timeline {
-    /// Arranges a recording's objects; `None` if there is no recording.
+    /// Arranges a recording's objects, with the audio of all accounts; `None` if there is no recording.
     #[must_use]
     pub fn new(names: impl IntoIterator<Item = Name>) -> Option<Self> {
         let (mut spans, mut starts, mut accounts) = (Vec::new(), Vec::new(), Vec::new());
-        for name in BTreeSet::from_iter(names) {
+        let names = BTreeSet::from_iter(names);
+        for name in names.clone() {
             match name {
-                Name::Audio(at, ms) | Name::Paused(at, ms) => spans.push((at.0, ms.min(SEGMENT_MS), name)),
+                Name::Audio(at, ms) | Name::AudioFor(at, ms, _) | Name::Paused(at, ms) => {
+                    spans.push((at.0, ms.min(SEGMENT_MS), name))
+                }
                 Name::Start(at) => starts.push(at.0),
                 Name::Account(account) => accounts.push(account),
             }
         }
         spans.sort();
+        // One account's audio stands for the others' copies, and for the pause.
+        spans.dedup_by(|next, kept| matches!(kept.2, Name::AudioFor(..)) && (next.0, next.1) == (kept.0, kept.1));
         let first = spans.first().map(|(at, ..)| *at).into_iter().chain(starts.first().copied()).min()?;
-        let mut all = Self { started: Wall(first), duration_ms: 0, gaps: Vec::new(), accounts, audio: Vec::new() };
+        let mut all =
+            Self { started: Wall(first), duration_ms: 0, gaps: Vec::new(), accounts, audio: Vec::new(), names };
         for (at, ms, name) in spans.into_iter().take_while(|(at, ..)| at - first < LONGEST_MS) {
             let span = at - first..(at - first + u64::from(ms)).min(LONGEST_MS);
             let reason = if starts.contains(&at) { GapReason::Takeover } else { GapReason::Missing };
@@ -79,6 +86,13 @@ impl Timeline {
             }
         }
         Some(all)
+    }
+
+    /// The recording without the parts that `account` has paused; `None` if the account may not listen.
+    #[must_use]
+    pub fn of_account(self, account: &str) -> Option<Self> {
+        let is_visible = |name: &Name| !matches!(name, Name::AudioFor(_, _, owner) if owner != account);
+        Self::new(self.names.into_iter().filter(is_visible)).filter(|own| own.accounts.iter().any(|it| it == account))
     }
 
     fn extend_with_gap(&mut self, end: u64, reason: GapReason) {

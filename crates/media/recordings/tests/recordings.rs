@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
-use transcoder::{FRAME_SAMPLES, Frame};
+use transcoder::{FRAME_SAMPLES, Frame, Unpaused};
 
 const CALL: &str = "1f.1.abc";
 const DAY_MS: u64 = 86_400_000;
@@ -25,7 +25,7 @@ const RIGHT: i16 = -1980;
 fn feed(recorder: &mut Recorder, ms: Range<u64>, levels: [i16; 2], is_paused: bool) {
     for at in ms.step_by(20) {
         let samples = levels.map(|level| [level; FRAME_SAMPLES]);
-        recorder.hear(&Frame { at: Wall(at), samples, voices: samples, is_paused });
+        recorder.hear(&Frame { at: Wall(at), samples, voices: samples, is_paused, unpaused: Unpaused::default() });
     }
 }
 
@@ -84,6 +84,28 @@ async fn parts_of_several_nodes_form_one_file_with_marked_gaps() {
     assert_eq!(heard, Vec::from_iter(starts.into_iter().zip(levels)));
     for range in [0..1, 7..45, 44..44 + 96_000, 95_999..300_001, size - 3..size] {
         assert!(wav(&objects, range.clone()).await == file[range.start as usize..range.end as usize], "{range:?}");
+    }
+}
+
+#[tokio::test]
+async fn paused_audio_is_missing_only_for_the_account_that_paused() {
+    let (sender, emitted) = mpsc::channel::<Object>();
+    let accounts = ["acme", "bravo", "carol"].map(String::from);
+    let mut recorder = Recorder::new(CALL.into(), accounts.to_vec(), Box::new(move |it| drop(sender.send(it))));
+    let samples = [[LEFT; FRAME_SAMPLES]; 2];
+    let unpaused = Unpaused { accounts: accounts[1..].to_vec(), has_recorder: false };
+    recorder.hear(&Frame { at: Wall(0), samples, voices: samples, is_paused: true, unpaused });
+    drop(recorder);
+    let reread = |object: Object| (Name::parse(&object.name.to_string()).expect("a name"), object.content);
+    let objects: BTreeMap<_, _> = emitted.try_iter().map(reread).collect();
+    let all = Timeline::new(objects.keys().cloned()).expect("a recording");
+    let of = |account| all.clone().of_account(account);
+    assert!(of("other").is_none());
+    for (timeline, gaps, level) in [(of("acme"), 1, 0), (of("carol"), 0, LEFT), (Some(all.clone()), 0, LEFT)] {
+        let timeline = timeline.expect("visible");
+        assert_eq!((timeline.duration_ms, timeline.gaps.len()), (20, gaps));
+        let chunks = timeline.wav(44..46, |name| std::future::ready(Ok(objects[&name].clone())));
+        assert_eq!(chunks.try_collect::<Vec<_>>().await.expect("all objects").concat(), level.to_le_bytes());
     }
 }
 

@@ -8,9 +8,9 @@ pub type Listener = Box<dyn FnMut(&Frame) + Send>;
 /// What a listener uses the audio for. A session has at most one listener per purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Tandem's own recording. It receives silence while recording is paused.
+    /// Tandem's own recording. It receives silence while all accounts have paused.
     Recording,
-    /// An external recorder (RFC 7866). It receives silence while recording is paused.
+    /// An external recorder (RFC 7866). It receives silence while it is paused.
     Siprec,
     /// A live audio stream.
     Stream,
@@ -36,9 +36,14 @@ impl Listeners {
 
     pub(crate) fn deliver(&mut self, frame: &Frame) {
         for (purpose, listener) in &mut self.0 {
-            if frame.is_paused && *purpose != Purpose::Stream {
+            let continues = match purpose {
+                Purpose::Recording => !frame.unpaused.accounts.is_empty(),
+                Purpose::Siprec => frame.unpaused.has_recorder,
+                Purpose::Stream => true,
+            };
+            if frame.is_paused && !continues {
                 let silence = [[0; FRAME_SAMPLES]; 2];
-                listener(&Frame { samples: silence, voices: silence, ..*frame });
+                listener(&Frame { samples: silence, voices: silence, ..frame.clone() });
             } else {
                 listener(frame);
             }

@@ -32,7 +32,7 @@ pub use clip::{Clip, Playback};
 pub use codec::{Codec, Encoding};
 pub use digits::Digit;
 pub use fork::Fork;
-pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Plan};
+pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Plan, Unpaused};
 pub use playout::Playout;
 pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
 
@@ -115,7 +115,7 @@ impl Engine {
     /// Applies a new plan. The streams to the parties continue.
     pub fn set_plan(&mut self, plan: Plan) {
         if plan != self.plan {
-            self.tap.iter_mut().filter(|_| self.plan.is_paused).for_each(|tap| tap.resume());
+            self.tap.iter_mut().filter(|_| self.plan.is_paused).for_each(|tap| tap.resume(&self.plan));
         }
         if plan.legs != self.plan.legs {
             self.paths.iter_mut().enumerate().for_each(|(to, path)| path.set_plan(&plan, to));
@@ -219,13 +219,13 @@ impl Engine {
 
     /// The tap's next frame, if it is due.
     pub fn poll_frame(&mut self, now: Instant) -> Option<Frame> {
-        self.tap.as_mut()?.poll_frame(now, self.plan.is_paused)
+        self.tap.as_mut()?.poll_frame(now, &self.plan)
     }
 
     /// The tap's next buffered frame, even if it is not due. Call it until it returns `None` before the tap stops, which
     /// would discard up to a second of audio.
     pub fn flush_frame(&mut self) -> Option<Frame> {
-        self.tap.as_mut()?.flush_frame(self.plan.is_paused)
+        self.tap.as_mut()?.flush_frame(&self.plan)
     }
 
     /// When [`Self::handle_timeout`] or [`Self::poll_frame`] is due.

@@ -13,6 +13,26 @@ pub struct Plan {
     pub is_passive: bool,
     /// Whether recording is paused: see [`crate::Frame::is_paused`].
     pub is_paused: bool,
+    /// The recordings that the pause does not apply to.
+    pub unpaused: Unpaused,
+}
+
+/// The recordings that continue while another account has paused its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unpaused {
+    /// The accounts that have not paused.
+    pub accounts: Vec<String>,
+    /// The external recorder belongs to one of them.
+    pub has_recorder: bool,
+}
+
+impl Unpaused {
+    /// The recordings that continue through both pauses.
+    pub(crate) fn intersection(mut self, other: Self) -> Self {
+        self.accounts.retain(|account| other.accounts.contains(account));
+        self.has_recorder &= other.has_recorder;
+        self
+    }
 }
 
 /// What was negotiated with one party.

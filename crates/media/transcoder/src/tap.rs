@@ -7,7 +7,7 @@ use crate::codec::NARROWBAND;
 use crate::reception::{Order, Reception};
 use crate::resample::Resampler;
 use crate::transcoder::{Gap, Transcoder};
-use crate::{Content, Format, Leg, Output, Packet};
+use crate::{Content, Format, Leg, Output, Packet, Plan, Unpaused};
 use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
 use audio_codec::{Decoder as _, Encoder as _};
 use primitives::clock::{Instant, Now, Wall};
@@ -39,6 +39,8 @@ pub struct Frame {
     pub voices: [[i16; FRAME_SAMPLES]; 2],
     /// The audio was received while recording was paused.
     pub is_paused: bool,
+    /// The recordings that the pause does not apply to.
+    pub unpaused: Unpaused,
 }
 
 /// Encodes samples as G.711 µ-law.
@@ -175,11 +177,13 @@ pub(crate) struct Tap {
     next: u64,
     /// The end of the audio that was received during a pause.
     paused_until: u64,
+    /// The recordings that may have that audio.
+    unpaused: Unpaused,
 }
 
 impl Tap {
     pub(crate) fn new(origin: Now) -> Self {
-        Self { origin, channels: Default::default(), next: 0, paused_until: 0 }
+        Self { origin, channels: Default::default(), next: 0, paused_until: 0, unpaused: Unpaused::default() }
     }
 
     /// Adds a packet in one of `leg`'s formats to a channel.
@@ -198,8 +202,15 @@ impl Tap {
         self.hear(now, 2 + to, &packet, leg);
     }
 
-    /// Ends a pause. The audio in the buffers still belongs to it.
-    pub(crate) fn resume(&mut self) {
+    /// The recordings that may have the next frame; `None` if no pause applies to it.
+    fn pause(&self, plan: &Plan) -> Option<Unpaused> {
+        let earlier = (self.next < self.paused_until).then(|| self.unpaused.clone());
+        earlier.into_iter().chain(plan.is_paused.then(|| plan.unpaused.clone())).reduce(Unpaused::intersection)
+    }
+
+    /// Ends the pause of `plan`. The audio in the buffers still belongs to it.
+    pub(crate) fn resume(&mut self, plan: &Plan) {
+        self.unpaused = self.pause(plan).unwrap_or_default();
         self.channels.iter_mut().for_each(|channel| channel.release(self.next, |_| true));
         self.paused_until = self.channels.iter().fold(0, |end, channel| channel.end.max(end));
     }
@@ -208,21 +219,21 @@ impl Tap {
         self.origin.mono + self.elapsed() + DELAY
     }
 
-    pub(crate) fn poll_frame(&mut self, now: Instant, is_paused: bool) -> Option<Frame> {
+    pub(crate) fn poll_frame(&mut self, now: Instant, plan: &Plan) -> Option<Frame> {
         (self.poll_timeout() <= now).then(|| {
-            let (at, is_paused) = (self.origin.after(self.elapsed()).wall, is_paused || self.next < self.paused_until);
+            let (at, pause) = (self.origin.after(self.elapsed()).wall, self.pause(plan));
             let [a, b, to_a, to_b] = self.channels.each_mut().map(|channel| channel.take_frame(self.next));
             self.next += FRAME_SAMPLES as u64;
             let samples = [(a, to_b), (b, to_a)]
                 .map(|(voice, played)| std::array::from_fn(|index| voice[index].saturating_add(played[index])));
-            Frame { at, samples, voices: [a, b], is_paused }
+            Frame { at, samples, voices: [a, b], is_paused: pause.is_some(), unpaused: pause.unwrap_or_default() }
         })
     }
 
     /// The next frame, without waiting until it is due, as long as any audio is buffered.
-    pub(crate) fn flush_frame(&mut self, is_paused: bool) -> Option<Frame> {
+    pub(crate) fn flush_frame(&mut self, plan: &Plan) -> Option<Frame> {
         let has_audio = self.channels.iter().any(|channel| !channel.waiting.is_empty() || !channel.held.is_empty());
-        if has_audio { self.poll_frame(self.poll_timeout(), is_paused) } else { None }
+        if has_audio { self.poll_frame(self.poll_timeout(), plan) } else { None }
     }
 
     fn elapsed(&self) -> Duration {

@@ -558,6 +558,17 @@ fn tap_marks_all_audio_that_arrived_during_a_pause() {
 }
 
 #[test]
+fn buffered_audio_stays_paused_for_an_account_that_resumes() {
+    let frames = tapped(&packets(&waves(&[440.0], 8000.0, 200)), 200, |engine, ms| {
+        let accounts = vec![if ms < 100 { "a" } else { "b" }.to_owned()];
+        let unpaused = transcoder::Unpaused { accounts, has_recorder: false };
+        engine.set_plan(Plan { is_paused: true, unpaused, ..engine.plan().clone() });
+    });
+    let accounts: Vec<_> = frames.iter().map(|frame| frame.unpaused.accounts.concat()).collect();
+    assert_eq!(accounts, ["a", "a", "", "", "", "b", "b"]);
+}
+
+#[test]
 fn tap_keeps_a_party_apart_from_a_notice_and_omits_it_during_music() {
     let clip = Arc::new(Clip::new(ulaw(&waves(&[1000.0], 8000.0, 500)).into(), false));
     for repeats in [false, true] {

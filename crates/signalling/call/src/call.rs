@@ -119,10 +119,10 @@ impl Call {
                 None
             }
             Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),
-            Input::PauseRecording(is_paused) => self.pause_recording(is_paused),
-            Input::RecordingLost => {
-                core.media.is_recording_required().then_some(Event::Hangup { reason: NOT_RECORDED })
-            }
+            Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
+            Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
+            Input::RecordingLost if core.media.is_recording_required() => Some(Event::Hangup { reason: NOT_RECORDED }),
+            Input::RecordingLost => None,
             Input::Siprec(reply) => {
                 siprec::on_reply(core, &env, *reply);
                 None
@@ -164,9 +164,9 @@ impl Call {
         }
     }
 
-    fn pause_recording(&mut self, is_paused: bool) -> Option<Event> {
+    fn pause_recording(&mut self, account: Option<&str>, is_paused: bool) -> Option<Event> {
         if self.state.connected().is_some() {
-            self.core.media.pause_recording(&mut self.core.out, is_paused);
+            self.core.media.pause_recording(&mut self.core.out, account, is_paused);
         }
         None
     }

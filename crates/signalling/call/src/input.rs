@@ -117,6 +117,13 @@ pub enum Input {
     },
     /// Pauses (`true`) or resumes the call's recording, including that by an external recorder.
     PauseRecording(bool),
+    /// Like [`Self::PauseRecording`], but the recordings of other accounts do not change.
+    PauseAccountRecording {
+        /// The account's name.
+        account: String,
+        /// `false` resumes.
+        is_paused: bool,
+    },
     /// A part of the recording could not be stored.
     RecordingLost,
     /// Answers [`crate::Effect::Siprec`].

@@ -51,16 +51,17 @@ impl Calls {
         self.effects.media.recordings.get()
     }
 
-    /// Pauses or resumes a call's recording, and waits until its standby nodes know. With an `account`, the recording
-    /// must be that account's. Returns `None` if the call is not on this node.
+    /// Pauses or resumes a call's recording, and waits until its standby nodes know. With an `account`, only that
+    /// account's recording changes. Returns `None` if the call is not on this node.
     pub async fn pause_recording(&self, id: CallId, is_paused: bool, account: Option<String>) -> Option<PauseOutcome> {
         let call = self.directory.find(id)?.actor().filter(|call| !call.slot.has_left())?.clone();
         let summary = ask(&call).await.filter(|summary| summary.state != "clearing")?;
-        if summary.recording.is_none_or(|state| account.is_some_and(|account| !state.accounts.contains(&account))) {
+        if summary.recording.is_none_or(|state| account.as_ref().is_some_and(|own| !state.accounts.contains(own))) {
             return Some(PauseOutcome::NotRecorded);
         }
         let before = call.slot.replica(|replica| replica.number());
-        call.cast(CallMessage::Input(Box::new(Input::PauseRecording(is_paused))));
+        let of_account = |account| Input::PauseAccountRecording { account, is_paused };
+        call.cast(CallMessage::Input(Box::new(account.map_or(Input::PauseRecording(is_paused), of_account))));
         // The reply follows the turn that has handled the request.
         ask(&call).await?;
         let replicated = async {

@@ -145,8 +145,9 @@ impl Media {
         let plays = held.is_some() || services.has_local_party() || services.player.is_warning();
         let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));
         let needs_engine = !is_passive || services.is_tapped();
-        let is_paused = services.recording.as_ref().is_some_and(|recording| recording.is_paused());
-        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_passive, is_paused };
+        let pause = services.recording.as_ref().and_then(|recording| recording.pause());
+        let (is_paused, unpaused) = (pause.is_some(), pause.unwrap_or_default());
+        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused };
         let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());
         Some(Audio { plan, transcoded, held, receives, needs_engine })
     }

@@ -10,8 +10,9 @@ use crate::media::player::MARGIN;
 use primitives::clock::Instant;
 use routing::{Attempt, Origin};
 use schema::{E164, Name};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
+use transcoder::Unpaused;
 
 /// The CDR reason of a call that was ended because its required recording failed.
 pub(crate) const NOT_RECORDED: &str = "recording failed";
@@ -39,6 +40,12 @@ pub(crate) struct StoredRecording {
     /// The parties that have heard the whole notice, with bit 0 for leg A.
     #[prost(uint32, tag = "8")]
     notified: u32,
+    /// The accounts that `is_paused` does not apply to. An older node pauses these too.
+    #[prost(string, repeated, tag = "20")]
+    unpaused: Vec<String>,
+    /// The accounts whose rows name `recorder`.
+    #[prost(string, repeated, tag = "21")]
+    recorder_accounts: Vec<String>,
 }
 
 /// The recording of a call.
@@ -65,7 +72,7 @@ enum Notice {
 /// The state of a recording that has started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordingState {
-    /// Whether it is paused.
+    /// Whether it is paused for all accounts.
     pub is_paused: bool,
     /// The accounts whose trunks, users or DIDs asked for it.
     pub accounts: Vec<String>,
@@ -95,6 +102,7 @@ impl Recording {
             is_required: row.record_required && !is_emergency,
             notice: text(&row.record_notice).filter(|_| !is_emergency),
             accounts: text(account).into_iter().collect(),
+            recorder_accounts: text(account).filter(|_| row.siprec.is_some()).into_iter().collect(),
             ..StoredRecording::default()
         });
         settings.reduce(StoredRecording::joined).map(Self::from)
@@ -110,8 +118,10 @@ impl Recording {
         Some(old)
     }
 
-    pub(super) const fn is_paused(&self) -> bool {
-        self.stored.is_paused
+    /// During a pause, the recordings that continue.
+    pub(super) fn pause(&self) -> Option<Unpaused> {
+        let stored = Some(&self.stored).filter(|stored| stored.is_paused)?;
+        Some(Unpaused { accounts: stored.unpaused.clone(), has_recorder: !stored.is_recorder_paused() })
     }
 
     /// Whether other playback must wait for the notice.
@@ -157,16 +167,41 @@ impl From<StoredRecording> for Recording {
     }
 }
 
+fn union(one: &[String], other: &[String]) -> Vec<String> {
+    BTreeSet::from_iter(one.iter().chain(other)).into_iter().cloned().collect()
+}
+
 impl StoredRecording {
+    /// The accounts that can pause a recording of their own.
+    fn owners(&self) -> Vec<String> {
+        union(&self.accounts, &self.recorder_accounts)
+    }
+
+    fn is_recorder_paused(&self) -> bool {
+        self.is_paused && !self.recorder_accounts.iter().any(|account| self.unpaused.contains(account))
+    }
+
+    fn set_paused(&mut self, account: Option<&str>, is_paused: bool) {
+        let (paused, unpaused): (Vec<_>, _) = self.owners().into_iter().partition(|owner| {
+            let was_paused = self.is_paused && !self.unpaused.contains(owner);
+            if account.is_none_or(|account| account == owner) { is_paused } else { was_paused }
+        });
+        if account.is_none() || paused.len() + unpaused.len() > 0 {
+            self.is_paused = !paused.is_empty() || (account.is_none() && is_paused);
+            self.unpaused = unpaused;
+        }
+    }
+
     /// Adds another row's settings. The first recorder and the first notice apply.
     fn joined(mut self, other: Self) -> Self {
         self.is_stored |= other.is_stored;
         self.is_required |= other.is_required;
-        self.recorder = self.recorder.or(other.recorder);
+        if self.recorder.is_none() || self.recorder == other.recorder {
+            self.recorder = other.recorder;
+            self.recorder_accounts = union(&self.recorder_accounts, &other.recorder_accounts);
+        }
         self.notice = self.notice.or(other.notice);
-        self.accounts.extend(other.accounts);
-        self.accounts.sort();
-        self.accounts.dedup();
+        self.accounts = union(&self.accounts, &other.accounts);
         self
     }
 }
@@ -195,8 +230,9 @@ impl Media {
         self.recording()?.recorder.as_deref()
     }
 
+    /// Whether the external recorder is paused.
     pub(crate) fn is_recording_paused(&self) -> bool {
-        self.recording().is_some_and(|recording| recording.is_paused)
+        self.recording().is_some_and(StoredRecording::is_recorder_paused)
     }
 
     /// Whether the call must end if it cannot be recorded.
@@ -206,7 +242,8 @@ impl Media {
 
     pub(crate) fn recording_state(&self) -> Option<RecordingState> {
         let recording = self.recording().filter(|recording| recording.has_started)?;
-        Some(RecordingState { is_paused: recording.is_paused, accounts: recording.accounts.clone() })
+        let is_paused = recording.is_paused && recording.unpaused.is_empty();
+        Some(RecordingState { is_paused, accounts: recording.owners() })
     }
 
     /// Starts the recording and the notice of an answered call. Returns `true` if the call must end, because its
@@ -245,10 +282,10 @@ impl Media {
         }
     }
 
-    /// Pauses or resumes a recording that has started.
-    pub(crate) fn pause_recording(&mut self, out: &mut VecDeque<Effect>, is_paused: bool) {
+    /// Pauses or resumes a recording that has started, for one `account` or for all.
+    pub(crate) fn pause_recording(&mut self, out: &mut VecDeque<Effect>, account: Option<&str>, is_paused: bool) {
         let Some(recording) = self.recording_mut().filter(|recording| recording.stored.has_started) else { return };
-        recording.stored.is_paused = is_paused;
+        recording.stored.set_paused(account, is_paused);
         if self.services.as_ref().is_some_and(|services| services.player.has_audio) {
             self.reconfigure_engine(out);
         }

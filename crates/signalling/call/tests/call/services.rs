@@ -33,6 +33,8 @@ fn world(trunks: [&str; 3], scripts: [Script; 3]) -> World {
              egress = {{ gateways = ['192.0.2.{last}:5060'] }}"
         );
     }
+    toml += "[[account]]\nname = 'acme'\ncurrency = 'EUR'\n[[account]]\nname = 'bravo'\ncurrency = 'EUR'\n";
+    toml += "announcements = { hold = 'hold-music', ringback = 'ringback' }";
     world.node.view = view(&toml);
     world.node.settings.key_secret = Some(call::KeySecret::new([7; 32]));
     world
@@ -285,6 +287,27 @@ fn paused_recording_stays_paused_through_transfer_and_takeover() {
     pause(&mut world, false);
     assert!(plan(&world).is_some_and(|plan| !plan.is_paused));
     assert!(end(world).node.rows.iter().all(|row| row.extension.is_recorded));
+}
+
+#[test]
+fn account_pauses_only_its_own_recording_also_after_a_takeover() {
+    let mut world = talking(["account = 'acme'\nrecord = true", "account = 'bravo'\nsiprec = 't3'", ""], ["8"; 3]);
+    for (account, is_paused, continuing) in [
+        ("other", true, None),
+        ("acme", true, Some(("bravo", true))),
+        ("bravo", false, Some(("bravo", true))),
+        ("bravo", true, Some(("", false))),
+        ("acme", false, Some(("acme", false))),
+        ("bravo", false, None),
+    ] {
+        let input = Input::PauseAccountRecording { account: account.into(), is_paused };
+        world.node.input(world.now, &mut world.net, 0, input);
+        world.node.engine.clear();
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 3);
+        let Plan { is_paused, unpaused, .. } = plan(&world).expect("a recorded call");
+        assert_eq!(is_paused.then_some((&*unpaused.accounts.concat(), unpaused.has_recorder)), continuing);
+    }
 }
 
 #[test]
