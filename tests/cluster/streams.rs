@@ -130,7 +130,7 @@ fn a_service_exchanges_audio_digits_and_marks_with_a_caller() {
 }
 
 #[test]
-fn a_lost_connection_returns_and_only_a_normal_closure_ends_the_call() {
+fn a_lost_connection_returns_and_a_normal_closure_ends_the_call() {
     let lab = Lab::shared();
     let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));
     let node = Node::start(&lab, &tables(&lab, &service.url(), ""));
@@ -151,6 +151,22 @@ fn a_lost_connection_returns_and_only_a_normal_closure_ends_the_call() {
     wait_until("the node hangs up", WAIT, || !caller.is_talking());
     assert!(heard_ms(&caller, 1000) >= 460, "the last words were cut off");
     assert_eq!(node.wait_cdrs(1)[0].reason, "stream ended");
+}
+
+#[test]
+fn a_call_ends_when_its_service_rejects_it_or_keeps_failing() {
+    let lab = Lab::shared();
+    let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));
+    let node = Node::start(&lab, &tables(&lab, &service.url(), ""));
+    for (status, connections) in [(1008, 0..1), (1011, 1..4)] {
+        assert_eq!(caller.call(&node.sip(), NUMBER), 200, "{}", node.log());
+        for index in connections {
+            hear_caller(&service, index);
+            service.close(status);
+        }
+        wait_until("the node hangs up", WAIT, || !caller.is_talking());
+    }
+    assert!(node.wait_cdrs(2).iter().all(|cdr| cdr.reason == "stream unreachable"));
 }
 
 #[test]

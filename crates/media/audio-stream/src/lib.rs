@@ -39,6 +39,13 @@ pub enum Error {
     WebSocket(Box<tungstenite::Error>),
 }
 
+impl Error {
+    /// Whether the service has closed the connection on purpose, and not because of a restart or a failure.
+    const fn is_rejection(&self) -> bool {
+        matches!(self, Self::Closed(status) if !matches!(*status, 1001 | 1006 | 1011..=1014))
+    }
+}
+
 impl From<tungstenite::Error> for Error {
     fn from(error: tungstenite::Error) -> Self {
         Self::WebSocket(Box::new(error))

@@ -19,6 +19,8 @@ const UNANSWERED_PINGS: u32 = 3;
 /// An outage is over once a connection has lasted this long, so a service that accepts and then fails stays down.
 /// It is longer than a hung service takes to miss its pings.
 const STABLE: Duration = Duration::from_secs(12);
+/// The most connections that are lost in one outage. A service may greet the caller again on each.
+const MAX_LOSSES: u32 = 3;
 /// The pause before the second attempt to connect, and the longest pause. It doubles in between.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -30,8 +32,9 @@ const MARGIN: Duration = Duration::from_millis(300);
 pub enum Outcome {
     /// The service has closed the connection normally, and its audio has been played.
     Finished,
-    /// The service has been unreachable for `reconnect_seconds`. This is the stream's `on_disconnect`.
-    Unreachable(Destination),
+    /// The service has rejected the call, keeps failing or has been unreachable for `reconnect_seconds`. This is the
+    /// stream's `on_disconnect`.
+    Unreachable(Option<Destination>),
 }
 
 /// Passes a caller's audio and digits to its session, without blocking.
@@ -107,27 +110,30 @@ impl Session {
 
     /// Runs the session. It may be cancelled at any time, and is followed by [`Self::close`].
     pub async fn run(&mut self) -> Outcome {
-        loop {
-            let connection = match self.connect().await {
-                Ok(connection) => connection,
-                Err(fallback) => return Outcome::Unreachable(fallback),
-            };
+        let (unreachable, mut losses) = (Outcome::Unreachable(self.stream.on_disconnect.clone()), 0);
+        let outcome = loop {
+            let Some(connection) = self.connect().await else { return unreachable };
             let opened = Instant::now();
-            let result = self.exchange(connection).await;
-            let link = self.link.take();
-            let Err(error) = result else {
-                let played = sleep(self.playout.buffered() + MARGIN);
-                self.audio.close();
-                if let Some(link) = link {
-                    link.connection.close(true).await;
-                }
-                played.await;
-                return Outcome::Finished;
-            };
+            let Err(error) = self.exchange(connection).await else { break Outcome::Finished };
+            self.link = None;
             count_connection(&self.stream, "lost");
+            if opened.elapsed() >= STABLE {
+                (self.outage, losses) = (None, 0);
+            }
+            losses += 1;
+            if losses >= MAX_LOSSES || error.is_rejection() {
+                tracing::warn!(stream = %self.stream.name, %error, "stream: a call lost its connection; giving up");
+                break unreachable;
+            }
             tracing::warn!(stream = %self.stream.name, %error, "stream: a call lost its connection; reconnecting");
-            self.outage.take_if(|_| opened.elapsed() >= STABLE);
+        };
+        let played = sleep(self.playout.buffered() + MARGIN);
+        self.audio.close();
+        if let Some(link) = self.link.take() {
+            link.connection.close(true).await;
         }
+        played.await;
+        outcome
     }
 
     /// Ends the session. The service gets `stop` only if the stream `is_over`, and not if it continues on another node.
@@ -138,10 +144,10 @@ impl Session {
         }
     }
 
-    /// Returns a connection, or the stream's `on_disconnect` if it has one and the outage is too long.
-    async fn connect(&mut self) -> Result<Connection, Destination> {
+    /// Returns a connection; `None` if the outage is too long.
+    async fn connect(&mut self) -> Option<Connection> {
         if let Some(connection) = self.unused.take() {
-            return Ok(connection);
+            return Some(connection);
         }
         let Self { client, stream, identity, outage, .. } = self;
         let (timeout, seed) = (Duration::from_secs(stream.reconnect_seconds.into()), identity.call as u64);
@@ -157,10 +163,7 @@ impl Session {
                 }
             }
         };
-        match &stream.on_disconnect {
-            Some(fallback) => timeout_at(*since + timeout, attempts).await.map_err(|_| fallback.clone()),
-            None => Ok(attempts.await),
-        }
+        timeout_at(*since + timeout, attempts).await.ok()
     }
 
     /// Starts the stream on a connection, and runs it until the service closes it normally.
@@ -209,11 +212,11 @@ impl Session {
 }
 
 /// Handles a failed send. A service that sends its last audio, closes and leaves at once resets the connection, while
-/// its normal closure is still waiting to be read.
+/// its Close frame is still waiting to be read.
 async fn closure_or(error: Error, connection: &mut Connection, playout: &Playout) -> Result<(), Error> {
     let deadline = Instant::now() + FRAME;
-    while let Ok(Ok(message)) = timeout_at(deadline, connection.receive()).await {
-        let Some(message) = message else { return Ok(()) };
+    while let Ok(message @ (Ok(_) | Err(Error::Closed(_)))) = timeout_at(deadline, connection.receive()).await {
+        let Some(message) = message? else { return Ok(()) };
         // The connection is over, so a dropped message is not worth an alert.
         let _ = apply(&message, playout);
     }

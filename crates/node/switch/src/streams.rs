@@ -106,7 +106,7 @@ impl Streams {
             let run = async {
                 let end = match session.run().await {
                     Outcome::Finished => StreamEnd::Finished,
-                    Outcome::Unreachable(fallback) => StreamEnd::Unreachable(fallback),
+                    Outcome::Unreachable(fallback) => fallback.map_or(StreamEnd::Lost, StreamEnd::Unreachable),
                 };
                 report(&me, attempt, end);
                 std::future::pending().await

@@ -161,8 +161,10 @@ pub enum Input {
 pub enum StreamEnd {
     /// The service has closed the connection normally.
     Finished,
-    /// The service has been unreachable for `reconnect_seconds`. This is the stream's `on_disconnect`.
+    /// The connection to the service cannot be restored. This is the stream's `on_disconnect`.
     Unreachable(schema::Destination),
+    /// The same for a stream without `on_disconnect`.
+    Lost,
     /// The stream is no longer in the tables.
     Deleted,
 }

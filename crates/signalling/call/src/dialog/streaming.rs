@@ -48,7 +48,7 @@ pub(crate) fn on_end(core: &mut Core, env: &Env<'_>, attempt: u32, end: StreamEn
             core.onward = Some(onward);
             return None;
         }
-        StreamEnd::Unreachable(_) => "stream unreachable",
+        StreamEnd::Unreachable(_) | StreamEnd::Lost => "stream unreachable",
     };
     Some(Event::Hangup { reason })
 }
