@@ -399,6 +399,7 @@ impl Media {
             peer.layout = Some(received.clone());
         }
         let recoded = self.recoding().and_then(|services| services.answer(to, offer, answer, &self.history(to)));
+        let recoded = self.with_music(to.other(), recoded.as_ref().unwrap_or(answer)).or(recoded);
         write(&mut self.local[to.index()], &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 

@@ -141,13 +141,10 @@ impl Media {
         }
     }
 
-    /// An offer that holds the other party in both directions, changed so that the party can receive our music.
-    pub(super) fn with_music(&self, from: MediaSide, offer: &Session) -> Option<Session> {
+    /// An offer or answer that holds the other party in both directions, changed so that it can receive our music.
+    pub(super) fn with_music(&self, from: MediaSide, sdp: &Session) -> Option<Session> {
         self.services.as_ref()?.profile(from).hold.as_ref().filter(|_| !self.bypasses())?;
-        offer
-            .live_audio()
-            .filter(|(_, audio)| audio.direction() == Direction::Inactive)
-            .and_then(|_| sending(offer).ok())
+        sdp.live_audio().filter(|(_, audio)| audio.direction() == Direction::Inactive).and_then(|_| sending(sdp).ok())
     }
 
     /// The caller's ringback, unless it already hears early media.

@@ -353,3 +353,15 @@ fn codec_that_cannot_be_decoded_ends_only_a_call_whose_recording_is_required() {
     world.assert_settled();
     assert_eq!(Vec::from_iter(world.node.rows.iter().map(|row| &*row.reason)), ["recording failed"]);
 }
+
+#[test]
+fn held_party_that_refreshes_an_inactive_hold_may_still_receive_music() {
+    let mut world = talking(["", "account = 'bravo'", ""], ["8"; 3]);
+    reinvite(&mut world, 1, "inactive");
+    world.agents[1].script.media = Some("m=audio 4000 RTP/AVP 8\r\na=inactive\r\n");
+    for (offered, answered) in [("sendrecv", "a=sendonly"), ("recvonly", "a=sendonly"), ("sendonly", "a=inactive")] {
+        reinvite(&mut world, 0, offered);
+        let answer = world.agents[0].seen.sdp.clone().expect("SDP");
+        assert!(String::from_utf8_lossy(&answer).contains(answered), "{offered}: {}", world.trace());
+    }
+}
