@@ -409,7 +409,10 @@ impl Media {
 
     /// Rewrites one side's offer for the other side, with the formats that the call's services can convert.
     fn write_offer(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
-        match self.recoding().and_then(|services| services.offer(to, session, codecs, &self.history(to))) {
+        match self
+            .recoding()
+            .and_then(|services| services.offer(to, session, codecs, &[to, to.other()].map(|side| self.history(side))))
+        {
             Some(recoded) => self.write_formats(to, &recoded, &recoding::widened(codecs, &recoded)),
             None => self.write_formats(to, session, codecs),
         }

@@ -72,6 +72,12 @@ pub(super) fn is_live_audio(stream: &Stream<'_>) -> bool {
     stream.is_audio() && !stream.is_rejected()
 }
 
+/// Whether a stream is marked as fax and modem adapters do (RFC 3108, ITU-T V.152).
+fn is_voiceband_data(stream: &Stream<'_>) -> bool {
+    stream.attribute("silenceSupp").is_some_and(|value| value.starts_with("off"))
+        || stream.attribute("gpmd").is_some_and(|value| value.contains("vbd=yes"))
+}
+
 /// Our description of a codec.
 pub(super) fn payload_of(codec: Codec) -> Payload<'static> {
     Payload {
@@ -97,9 +103,20 @@ pub(super) fn widened(codecs: &Codecs, offer: &Session) -> Codecs {
 impl Services {
     /// The other party's `offer` with the formats for the party on `to`. `codecs` are those that both allow, in order.
     /// `None` if its audio has no codec that the party could be offered.
-    pub(super) fn offer(&self, to: MediaSide, offer: &Session, codecs: &Codecs, history: &History) -> Option<Session> {
+    pub(super) fn offer(
+        &self,
+        to: MediaSide,
+        offer: &Session,
+        codecs: &Codecs,
+        [history, senders]: &[History; 2],
+    ) -> Option<Session> {
         let choose = |stream: usize, source| {
-            let mut payloads = self.offered(to, &source, codecs, history.codec(stream));
+            let ([_, mut listed], current) = (history.formats(stream), history.codec(stream));
+            // A callee's answer may hide that it has G.711. If it has not, it rejects the fax and the call continues.
+            if is_voiceband_data(&source) && current.is_some() && current == senders.codec(stream) {
+                listed.extend([Codec::Pcma, Codec::Pcmu].map(payload_of));
+            }
+            let mut payloads = self.offered(to, &source, codecs, current, &listed);
             // Some phones support events only at 8 kHz, whatever the codec, so keep the format that is in use.
             if self.profile(to.other()).takes_any_digits()
                 && let Some(events) = history.events(stream).filter(|events| !lists(&payloads, events))
@@ -114,12 +131,14 @@ impl Services {
         choose(stream, audio).and_then(|_| recode(offer, choose))
     }
 
+    /// `current` is the receiver's codec, and `listed` are the formats that it is taken to support.
     fn offered<'a>(
         &self,
         to: MediaSide,
         source: &Stream<'a>,
         codecs: &Codecs,
         current: Option<Codec>,
+        listed: &[Payload<'_>],
     ) -> Vec<Payload<'a>> {
         let (receiver, sender) = (self.profile(to), self.profile(to.other()));
         let usable = source.payloads().filter(|payload| sender.allows(payload));
@@ -131,8 +150,10 @@ impl Services {
         };
         payloads.retain(|payload| receiver.allows(payload) && rank(codecs, payload.name).is_some());
         payloads.sort_by_key(|payload| rank(codecs, payload.name));
+        // A receiver that has a choice may stay with a codec that the sender has dropped for a fax.
+        let is_shared = payloads.iter().any(|it| lists(listed, it) && sender.convertible(it).is_some());
         let known = Codec::STANDARD.into_iter().chain(Codec::LICENSED);
-        let mut added = Vec::from_iter(known.filter(|_| can_transcode).map(payload_of));
+        let mut added = Vec::from_iter(known.filter(|_| can_transcode && !is_shared).map(payload_of));
         added.retain(|payload| {
             receiver.convertible(payload).is_some() && receiver.allows(payload) && !lists(&payloads, payload)
         });

@@ -365,3 +365,43 @@ fn held_party_that_refreshes_an_inactive_hold_may_still_receive_music() {
         assert!(String::from_utf8_lossy(&answer).contains(answered), "{offered}: {}", world.trace());
     }
 }
+
+#[test]
+fn fallback_to_g711_is_offered_alone_to_a_party_that_has_listed_it() {
+    let mut world = talking(["transcode = true\nlicensed_codecs = ['G729']", "", ""], ["18 8", "18", "8"]);
+    world.agents[1].script.formats = "8";
+    reinvite(&mut world, 1, "sendrecv");
+    assert_eq!((sent_sdp(&world, 0).as_str(), plan(&world)), ("PCMA/8", None));
+}
+
+#[test]
+fn recording_and_music_prefer_codecs_that_can_be_decoded() {
+    for (trunk, offered) in [
+        ("", "G729/8 PCMA/8"),
+        ("record = true", "PCMA/8 G729/8"),
+        ("account = 'bravo'", "PCMA/8 G729/8"),
+        ("record = true\nrecord_required = true", "PCMA/8"),
+    ] {
+        assert_eq!(sent_sdp(&talking(["", trunk, ""], ["18 8", "8", "8"]), 1), offered, "{trunk}");
+    }
+}
+
+#[test]
+fn licence_of_one_trunk_covers_its_ringback_and_both_recorded_channels() {
+    let licensed = "account = 'bravo'\nlicensed_codecs = ['G729']\ntranscode = true";
+    let mut scripts = ["18"; 3].map(speaking);
+    scripts[1].answers[0].after = SECOND * 3;
+    let mut world = call(world([licensed, "record = true\nrecord_required = true", ""], scripts));
+    assert_eq!((notified(&world), sent_sdp(&world, 0).as_str()), (vec![MediaSide::A], "G729/8"), "{}", world.trace());
+    world.run_for(SECOND * 3);
+    assert!(world.agents[0].is_talking() && codecs(&world) == Some([Codec::G729; 2]), "{}", world.trace());
+}
+
+#[test]
+fn fax_fallback_is_offered_alone_to_a_callee_that_has_answered_one_codec() {
+    let mut world = talking(["", "transcode = true\nlicensed_codecs = ['G729']", ""], ["18 8", "18", "8"]);
+    world.agents[0].script = Script { more_sdp: "a=silenceSupp:off - - - -\r\n", ..speaking("8") };
+    world.agents[1].script.formats = "8";
+    reinvite(&mut world, 0, "sendrecv");
+    assert_eq!(sent_sdp(&world, 1), "PCMA/8");
+}
