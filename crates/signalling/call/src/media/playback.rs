@@ -6,7 +6,7 @@ use crate::media::player::{Cue, MARGIN};
 use crate::media::services::{Profile, Services};
 use crate::media::{Codecs, LinkSecurity, Media, local_sdp};
 use bytes::Bytes;
-use primitives::clock::Instant;
+use primitives::clock::{Instant, Now};
 use prompts::Sound;
 use schema::{Name, Srtp};
 use sip::sdp::{Direction, Session, sending};
@@ -75,6 +75,24 @@ impl Media {
         (speaker.announcement, speaker.repeats) = (prompt, repeats);
         services.player.resumed = None;
         services.player.stop_if(out, |playing| playing.cue == Cue::Destination);
+    }
+
+    /// The party that listens to an announcement, a menu or a stream.
+    pub(crate) fn listener(&self) -> Option<MediaSide> {
+        let services = self.services.as_ref()?;
+        [MediaSide::A, MediaSide::B].into_iter().find(|side| services.profile(side.other()).is_local())
+    }
+
+    /// Records that the listener was still there `at` that time.
+    pub(crate) fn note_sign(&mut self, at: Now) {
+        if let Some(services) = &mut self.services {
+            services.player.last_sign = services.player.last_sign.filter(|last| last.mono > at.mono).or(Some(at));
+        }
+    }
+
+    /// The latest time given to [`Self::note_sign`].
+    pub(crate) fn last_sign(&self) -> Option<Now> {
+        self.services.as_ref()?.player.last_sign
     }
 
     /// Whether the local party on side `from` has a prompt that is not over.

@@ -3,7 +3,7 @@
 //! The call times each playback itself, so its position is known for a checkpoint without asking the engine.
 
 use crate::effect::{Effect, EngineRequest, MediaSide, Playback};
-use primitives::clock::Instant;
+use primitives::clock::{Instant, Now};
 use prompts::Sound;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -54,6 +54,9 @@ pub(super) struct Player {
     /// When the playback that a checkpoint contained began.
     pub(super) resumed: Option<Instant>,
     pub(super) has_warned: bool,
+    /// When a listener that is being probed last sent media or answered a probe. It is not replicated, because the
+    /// media timeout starts again after a takeover.
+    pub(super) last_sign: Option<Now>,
     /// The side and the attempt number of the leg whose stream is running on this node.
     pub(super) stream: Option<(MediaSide, u32)>,
 }

@@ -68,7 +68,7 @@ impl CallerProbe {
             return;
         }
         self.asked = 0;
-        ask_in(core, env, path);
+        ask_in(core, env, MediaSide::A, path);
     }
 
     /// Processes a probe's response and returns whether the caller is gone. A phone may know only the first early
@@ -119,7 +119,7 @@ impl AckCheck {
     pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
         let is_due = self.at.take_if(|at| env.now.mono >= *at).is_some();
         if is_due && self.is_late_offer {
-            self.question = ask_in(core, env, 0);
+            self.question = ask_in(core, env, MediaSide::A, 0);
         }
         is_due && !self.is_late_offer
     }
@@ -130,8 +130,8 @@ impl AckCheck {
     }
 }
 
-/// Sends an OPTIONS probe to the caller, in the dialog with index `path`.
-fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
+/// Sends an OPTIONS probe to the party on `side`, in the dialog with index `path`.
+pub(crate) fn ask_in(core: &mut Core, env: &Env<'_>, side: MediaSide, path: usize) -> Option<u32> {
     let request = Request {
         path,
         method: Method::Options.token(),
@@ -140,7 +140,7 @@ fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
         content_type: "",
         body: b"",
     };
-    core.request(env, MediaSide::A, request, |options| Core::sign(env, options, Name::UserAgent))
+    core.request(env, side, request, |options| Core::sign(env, options, Name::UserAgent))
 }
 
 /// Rebuilds the leg for one of the caller's earlier dialogs, such as those created before a takeover, so that it can be

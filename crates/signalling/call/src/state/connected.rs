@@ -11,6 +11,7 @@ use crate::effect::{Effect, MediaSide, Point};
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
+use crate::setup::caller_probe;
 use crate::state::{Clearing, State, Transferring};
 use crate::transfer::attended::{self, Joined};
 use crate::transfer::{passing, refer, reinvite, transferor};
@@ -70,12 +71,8 @@ impl Connected {
                     }
                     Purpose::Notify => transferor::end(core, env),
                     Purpose::AfterTakeover(_) => core.meet_stray(env, about.client, &message),
-                    Purpose::Abandoned
-                    | Purpose::FireAndForget
-                    | Purpose::Digit
-                    | Purpose::Page
-                    | Purpose::StillWaits => {}
-                    Purpose::Siprec => {}
+                    Purpose::Abandoned | Purpose::FireAndForget | Purpose::Digit | Purpose::Page | Purpose::Siprec => {}
+                    Purpose::StillWaits => return self.on_probed(core, env, message.code().unwrap_or(0)),
                 }
                 State::Connected(self)
             }
@@ -93,6 +90,12 @@ impl Connected {
                 State::Connected(self)
             }
             Event::MediaSilent { .. } if self.has_just_begun(env) => State::Connected(self),
+            // A party with silence suppression sends nothing while it listens to the switch.
+            Event::MediaSilent { since } if let Some(side) = core.media.listener() => {
+                core.media.note_sign(since);
+                caller_probe::ask_in(core, env, side, 0);
+                State::Connected(self)
+            }
             Event::MediaSilent { since } => self.ended_at(since).end(core, env, 102, "no media"),
             Event::Hangup { reason } => self.cut_off(core, env, reason),
             Event::Timer => self.on_timer(core, env),
@@ -102,6 +105,18 @@ impl Connected {
             | Event::Anchored(_)
             | Event::MediaFreed(_) => State::Connected(self),
         }
+    }
+
+    /// Handles the status of the probe of a silent listener. A proxy may respond for a party that is gone.
+    fn on_probed(self: Box<Self>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
+        match (core.media.last_sign(), code) {
+            (Some(since), 404 | 408 | 410 | 480 | 481 | 502..=504) => {
+                return self.ended_at(since).end(core, env, 102, "no media");
+            }
+            (Some(_), 200..) => core.media.note_sign(env.now),
+            (Some(_) | None, _) => {}
+        }
+        State::Connected(self)
     }
 
     /// Handles an outgoing request that got no response.
@@ -116,6 +131,7 @@ impl Connected {
                 let joined = attended::on_lost(core, env, about.client);
                 self.on_joined(core, env, joined)
             }
+            Purpose::StillWaits => self.on_probed(core, env, 408),
             Purpose::Refresh(side) => self.on_silence(core, env, side),
             Purpose::AfterTransfer(_) if reinvite::on_lost(core) => State::Connected(self),
             Purpose::AfterTransfer(_) => self.end(core, env, 102, "party does not answer"),
@@ -128,7 +144,6 @@ impl Connected {
             | Purpose::Digit
             | Purpose::Siprec
             | Purpose::Page
-            | Purpose::StillWaits
             | Purpose::AfterTakeover(_) => State::Connected(self),
         }
     }

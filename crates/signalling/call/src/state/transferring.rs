@@ -87,6 +87,7 @@ impl Transferring {
                 state => state,
             },
             Event::MediaSilent { .. } if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
+            event @ Event::MediaSilent { .. } if core.media.has_local_party() => self.pass(core, env, event),
             event @ (Event::Hangup { .. } | Event::MediaSilent { .. }) => self.end_with(core, env, event),
             other => self.pass(core, env, other),
         }

@@ -178,3 +178,24 @@ fn payer_is_warned_once_before_the_credit_ends() {
     let is_play = |request: &&EngineRequest| matches!(request, EngineRequest::Play { playback: Some(_), .. });
     assert_eq!(world.node.engine.iter().filter(is_play).count(), 1);
 }
+
+#[test]
+fn silent_listener_stays_while_it_answers_probes_and_pays_until_the_last() {
+    let menu = "[[menu]]\nname = 'm'\nprompt = 'hold-music'\ntimeout_seconds = 30\n\
+                options = [{ digits = '1', to = 'trunk:egress' }]\n[[number]]\nnumber = '+442071230003'\nto = 'menu:m'";
+    let departures: [fn(&mut Agent); 2] = [Agent::forget, |agent| agent.script.unresponsive = true];
+    for depart in departures {
+        let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+        world.node.view = view(&(TABLES.replace("OCCASIONS", "") + menu));
+        world.call("442071230003");
+        world.run_for(SECOND * 15);
+        world.node.input(world.now, &mut world.net, 0, call::Input::MediaSilent { quiet: SECOND * 10 });
+        world.run_for(SECOND * 10);
+        assert!(world.agents[0].is_talking(), "{}", world.trace());
+        depart(&mut world.agents[0]);
+        world.node.input(world.now, &mut world.net, 0, call::Input::MediaSilent { quiet: SECOND * 20 });
+        world.run_for(SECOND * 100);
+        let row = world.node.rows.last().expect("a row");
+        assert_eq!((&*row.reason, (row.duration_ms + 500) / 1000), ("no media", 15), "{}", world.trace());
+    }
+}
