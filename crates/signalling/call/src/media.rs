@@ -421,6 +421,8 @@ impl Media {
     /// Writes an offer with those of its formats that are in `codecs`, keeping all of the receiver's existing m= lines
     /// (RFC 3264 §8).
     fn write_formats(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
+        let reordered = self.decodable_first(session);
+        let session = reordered.as_ref().unwrap_or(session);
         let with_music = self.with_music(to.other(), session);
         let session = with_music.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;

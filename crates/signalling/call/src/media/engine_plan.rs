@@ -11,7 +11,7 @@ use sip::sdp::{Media as Stream, Payload, Protocol, Session};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::mem::discriminant;
-use transcoder::{Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Plan};
+use transcoder::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Plan};
 
 /// The audio of a call with services.
 pub(super) struct Audio {
@@ -49,6 +49,7 @@ impl Audio {
 
 /// One leg's audio stream in the SDP that we sent and in the party's.
 struct Negotiation<'a> {
+    profile: &'a Profile,
     sent: Stream<'a>,
     received: Stream<'a>,
     /// The party's formats that we also listed, its preferred codec first.
@@ -56,23 +57,34 @@ struct Negotiation<'a> {
 }
 
 impl<'a> Negotiation<'a> {
-    fn new(sent: Stream<'a>, received: Stream<'a>) -> Option<Self> {
+    fn new(profile: &'a Profile, sent: Stream<'a>, received: Stream<'a>) -> Option<Self> {
         let ours: Vec<_> = sent.payloads().collect();
         let mut accepted: Vec<_> = received.payloads().filter(|payload| lists(&ours, payload)).collect();
         accepted.sort_by_key(Payload::is_auxiliary);
-        accepted.first().is_some_and(|first| !first.is_auxiliary()).then_some(Self { sent, received, accepted })
+        accepted.first().is_some_and(|first| !first.is_auxiliary()).then_some(Self {
+            profile,
+            sent,
+            received,
+            accepted,
+        })
     }
 
     fn codec(&self) -> &Payload<'a> {
         &self.accepted[0]
     }
 
+    /// The codec of a format, if the engine may use it. One trunk's licence covers a codec that both legs share.
+    fn convertible(&self, other: &Self, payload: &Payload<'_>) -> Option<Codec> {
+        let shared = || other.profile.convertible(payload).filter(|_| lists(&other.accepted, payload));
+        self.profile.convertible(payload).or_else(shared)
+    }
+
     /// What the party may send. It should use our payload types (RFC 3264 §5.1), but some peers use their own.
-    fn formats(&self, other: &Self, profile: &Profile) -> Vec<Format> {
+    fn formats(&self, other: &Self) -> Vec<Format> {
         let preferred = self.sent.payloads().filter(|payload| same_format(payload, self.codec()));
         let mut formats: Vec<Format> = Vec::new();
         for payload in preferred.chain(self.sent.payloads()).chain(self.received.payloads()) {
-            let content = match profile.convertible(&payload) {
+            let content = match self.convertible(other, &payload) {
                 Some(codec) => Content::Audio(codec),
                 None if is_event(&payload) => Content::Events,
                 None if payload.is_auxiliary() => Content::Auxiliary,
@@ -88,24 +100,24 @@ impl<'a> Negotiation<'a> {
         formats
     }
 
-    fn encoding(&self, profile: &Profile) -> Option<Encoding> {
+    fn encoding(&self, other: &Self) -> Option<Encoding> {
         let (payload, codec) =
-            self.accepted.iter().find_map(|payload| Some((payload, profile.convertible(payload)?)))?;
+            self.accepted.iter().find_map(|payload| Some((payload, self.convertible(other, payload)?)))?;
         let requested = self.received.ptime().filter(|ms| *ms > 0).unwrap_or(USUAL_PTIME);
         let ptime_ms = requested.min(self.received.maxptime().filter(|ms| *ms > 0).unwrap_or(u16::MAX));
         Some(Encoding { codec, number: payload.number, ptime_ms, max_bitrate: codec.max_bitrate(payload.fmtp) })
     }
 
     /// The configured method or, failing that, the best that the party supports.
-    fn digits(&self, profile: &Profile) -> DigitMethod {
+    fn digits(&self) -> DigitMethod {
         let events = self.received.payloads().filter(is_event).min_by_key(|events| events.clock != self.codec().clock);
-        match (profile.dtmf, events) {
+        match (self.profile.dtmf, events) {
             (Some(Dtmf::Info), _) => DigitMethod::Info,
             (Some(Dtmf::Inband), _) => DigitMethod::Tones,
             (Some(Dtmf::Rfc4733) | None, Some(Payload { number, clock, .. })) => {
                 DigitMethod::Events(EventFormat { number, clock_hz: clock })
             }
-            (Some(Dtmf::Rfc4733) | None, None) if profile.sends_info => DigitMethod::Info,
+            (Some(Dtmf::Rfc4733) | None, None) if self.profile.sends_info => DigitMethod::Info,
             (Some(Dtmf::Rfc4733) | None, None) => DigitMethod::Tones,
         }
     }
@@ -122,12 +134,13 @@ impl Media {
         }
         let sent = [self.sent(MediaSide::A)?, self.sent(MediaSide::B)?];
         let [to_a, to_b] = sent.each_ref().map(|sent| handshake::section(sent, stream, Some(stream)));
-        let legs = [Negotiation::new(to_a?, a)?, Negotiation::new(to_b?, b)?];
-        let digits = [0, 1].map(|index| legs[index].digits(&services.profiles[index]));
+        let [of_a, of_b] = &services.profiles;
+        let legs = [Negotiation::new(of_a, to_a?, a)?, Negotiation::new(of_b, to_b?, b)?];
+        let digits = legs.each_ref().map(Negotiation::digits);
         let converts = services.converts_digits() && discriminant(&digits[0]) != discriminant(&digits[1]);
         let leg = |index: usize| Leg {
-            formats: legs[index].formats(&legs[1 - index], &services.profiles[index]),
-            encoding: legs[index].encoding(&services.profiles[index]),
+            formats: legs[index].formats(&legs[1 - index]),
+            encoding: legs[index].encoding(&legs[1 - index]),
             digits: digits[index],
             detects_tones: converts && digits[index] == DigitMethod::Tones,
         };
@@ -139,7 +152,7 @@ impl Media {
         let hears_music = |to: &MediaSide| {
             let (listener, holder) = (&legs[to.index()], &legs[to.other().index()]);
             let is_held = listener.received.direction().receives() && !holder.received.direction().receives();
-            is_held && services.profile(to.other()).hold.is_some() && listener.encoding(services.profile(*to)).is_some()
+            is_held && holder.profile.hold.is_some() && listener.encoding(holder).is_some()
         };
         let held = [MediaSide::A, MediaSide::B].into_iter().find(hears_music);
         let plays = held.is_some() || services.has_local_party() || services.player.is_warning();

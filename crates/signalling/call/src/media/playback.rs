@@ -8,7 +8,7 @@ use crate::media::{Codecs, LinkSecurity, Media, local_sdp};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use prompts::Sound;
-use schema::{Name, Srtp};
+use schema::{Name, Srtp, Trunk};
 use sip::sdp::{Direction, Session, sending};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -183,13 +183,18 @@ impl Media {
         &mut self,
         out: &mut VecDeque<Effect>,
         now: Instant,
-        (offer, codecs): (Arc<Session>, &Codecs),
+        (offer, codecs, trunk): (Arc<Session>, &Codecs, Option<&Trunk>),
         sound: Sound,
         repeats: bool,
     ) -> Option<Bytes> {
         let (mut local, mut effects) = (self.clone(), VecDeque::new());
         local.renew_callee(0);
-        local.services = Some(Box::new(Services::of([Profile::default(), Profile::local()])));
+        let services = local.services.insert(Box::new(Services::of([Profile::default(), Profile::local()])));
+        if let Some(trunk) = trunk.filter(|trunk| !trunk.licensed_codecs.is_empty()) {
+            let caller = &mut services.profiles[MediaSide::A.index()];
+            (caller.codecs, caller.licensed) = (codecs.clone(), trunk.licensed_codecs.clone());
+            services.transcodes = true;
+        }
         local.set_srtp_policy(MediaSide::B, Srtp::Off);
         local.reach(MediaSide::B, LinkSecurity::default());
         let forwarded = Session::from_bytes(local.offer_read(MediaSide::A, offer, codecs).ok()?).ok()?;

@@ -5,7 +5,7 @@
 
 use crate::effect::MediaSide;
 use crate::media::services::{Services, codec_of, is_event, same_format};
-use crate::media::{Codecs, handshake};
+use crate::media::{Codecs, Media, handshake};
 use schema::Dtmf;
 use sip::sdp::{Media as Stream, NO_DIGITS, Payload, Recoding, Session, recoded};
 use std::sync::Arc;
@@ -98,6 +98,26 @@ pub(super) fn widened(codecs: &Codecs, offer: &Session) -> Codecs {
     let others = codecs.as_deref()?.iter().filter(|name| ***name != *NO_DIGITS).cloned();
     let audio = offer.live_audio().into_iter().flat_map(|(_, audio)| audio.payloads());
     Some(audio.map(|payload| Arc::from(payload.name)).chain(others).collect())
+}
+
+impl Media {
+    /// An offer that prefers the codecs in which a call can be recorded and get music on hold; `None` if it needs no
+    /// change. The others are removed only for a required recording, because the receiver may have nothing else.
+    pub(super) fn decodable_first(&self, offer: &Session) -> Option<Session> {
+        let has_music = |services: &Services| services.profiles.iter().any(|profile| profile.hold.is_some());
+        let services = self.services.as_deref().filter(|it| (it.is_recorded() || has_music(it)) && !self.bypasses())?;
+        let is_opaque = |payload: &Payload<'_>| {
+            !payload.is_auxiliary() && services.profiles.iter().all(|profile| profile.convertible(payload).is_none())
+        };
+        let (index, audio) = offer.live_audio()?;
+        let (opaque, mut payloads): (Vec<_>, Vec<_>) = audio.payloads().partition(is_opaque);
+        if opaque.is_empty() || !has_codec(&payloads) {
+            return None;
+        }
+        payloads.extend(opaque.into_iter().filter(|_| !self.is_recording_required()));
+        payloads.sort_by_key(Payload::is_auxiliary);
+        recode(offer, |stream, _| (stream == index).then(|| Recoding { payloads: payloads.clone(), ptime: None }))
+    }
 }
 
 impl Services {

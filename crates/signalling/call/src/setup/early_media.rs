@@ -77,7 +77,8 @@ pub(crate) fn play(core: &mut Core, env: &Env<'_>, sound: Sound, repeats: bool) 
     let (offer, invite) = (core.callers_offer().ok()??, core.invite.clone()?);
     let (server, flow, codecs) =
         core.caller.as_ref().map(|caller| (caller.server, caller.flow, caller.codecs.clone()))?;
-    let sdp = core.media.play_early(&mut core.out, env.now.mono, (offer, &codecs), sound, repeats)?;
+    let trunk = core.caller.as_ref()?.source.trunk().map(|trunk| &**trunk);
+    let sdp = core.media.play_early(&mut core.out, env.now.mono, (offer, &codecs, trunk), sound, repeats)?;
     let tag = core.tag(MediaSide::A);
     core.caller.as_mut()?.remember(std::iter::once(&*tag));
     let mut reply = core.reply(server, 183, &tag)?;

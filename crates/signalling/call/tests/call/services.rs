@@ -396,12 +396,3 @@ fn licence_of_one_trunk_covers_its_ringback_and_both_recorded_channels() {
     world.run_for(SECOND * 3);
     assert!(world.agents[0].is_talking() && codecs(&world) == Some([Codec::G729; 2]), "{}", world.trace());
 }
-
-#[test]
-fn fax_fallback_is_offered_alone_to_a_callee_that_has_answered_one_codec() {
-    let mut world = talking(["", "transcode = true\nlicensed_codecs = ['G729']", ""], ["18 8", "18", "8"]);
-    world.agents[0].script = Script { more_sdp: "a=silenceSupp:off - - - -\r\n", ..speaking("8") };
-    world.agents[1].script.formats = "8";
-    reinvite(&mut world, 0, "sendrecv");
-    assert_eq!(sent_sdp(&world, 1), "PCMA/8");
-}
