@@ -8,6 +8,7 @@ pub(crate) mod event;
 pub(crate) mod forwarded;
 pub(crate) mod leg;
 pub(crate) mod onward;
+pub(crate) mod pairing;
 pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod recovery;
@@ -25,7 +26,7 @@ use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::leg::{Leg, Path};
 use crate::core::onward::Onward;
-use crate::core::pending::{AttendedTransfer, TransferReinvite, Transferor};
+use crate::core::pending::{AttendedTransfer, Replacement, TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::core::rng::CallRng;
 use crate::core::transactions::{Client, Purpose, Server, Transactions};
@@ -112,8 +113,8 @@ pub(crate) struct Core {
     pub(crate) onward: Option<Box<Onward>>,
     /// The session with an external recorder.
     pub(crate) siprec: Option<Box<siprec::Session>>,
-    /// The leg that was replaced while processing the current input, and its side.
-    pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
+    /// The INVITE with Replaces in progress.
+    pub(crate) replacement: Option<Box<Replacement>>,
     /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
     pub(crate) delayed: Option<Box<Event>>,
     /// A party's request, deferred until the pending ACK of our 2xx has arrived.
@@ -163,7 +164,7 @@ impl Core {
             attended: None,
             onward: None,
             siprec: None,
-            replaced: None,
+            replacement: None,
             delayed: None,
             held: None,
             rests: false,

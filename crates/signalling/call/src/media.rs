@@ -6,6 +6,7 @@
 mod agreement;
 mod early;
 mod engine_plan;
+mod handover;
 mod handshake;
 mod key_lines;
 mod key_maker;
@@ -21,6 +22,7 @@ mod recording;
 mod relay_config;
 mod services;
 
+pub(crate) use handover::Handover;
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
 pub(crate) use player::MARGIN;
@@ -29,17 +31,17 @@ pub use recording::RecordingState;
 pub(crate) use recording::{NOT_RECORDED, Recording};
 pub(crate) use services::{Profile, Services, StoredServices, codecs_of};
 
-use crate::effect::{Effect, MediaSide, MediaUpdate, Wanted};
+use crate::effect::{Effect, MediaSide, MediaUpdate};
 use crate::media::keying::Keyed;
 use crate::media::recoding::History;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{
-    DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following, media_count, resumed,
+    DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following, media_count,
 };
 use smallvec::SmallVec;
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The codecs that a trunk allows, in order. `None` allows all.
@@ -109,52 +111,6 @@ pub(crate) struct Media {
     pub(crate) services: Option<Box<Services>>,
 }
 
-/// The media state of a new leg that may replace one party of the call, as in a transfer. Kept separate from the call's
-/// media until the new leg answers.
-#[derive(Clone, Debug)]
-pub(crate) struct Handover {
-    side: MediaSide,
-    ports: Ports,
-    local: LocalDescription,
-    /// The remaining party's last SDP, taken off hold.
-    offered: Session,
-    /// The party to be replaced is the switch itself, such as a menu.
-    replaces_local: bool,
-    security: Option<Box<Security>>,
-    services: Option<Box<Services>>,
-}
-
-impl Handover {
-    /// Sets the relay ports, for a call that had none.
-    pub(crate) fn anchor(&mut self, ports: Ports) {
-        self.ports = ports;
-    }
-
-    /// Replaces the new leg's media state with that of the next attempt, keeping the ports already allocated.
-    pub(crate) fn renew(&mut self, mut next: Self) {
-        if next.ports.is_empty() {
-            next.ports = std::mem::take(&mut self.ports);
-        }
-        *self = next;
-    }
-
-    /// The relay ports needed for parties at these addresses.
-    pub(crate) fn wanted(&self, peers: [IpAddr; 2]) -> Wanted {
-        port_needs::wanted(&self.ports, self.offered.media_count(), peers)
-    }
-
-    /// Builds the SDP offer for the leg that is to replace a party.
-    pub(crate) fn offer(&mut self, codecs: &Codecs) -> Result<Bytes, Error> {
-        let services = self.services.as_deref().filter(|services| services.recodes() && !self.ports.is_empty());
-        let history = History { sent: None, received: None };
-        let recoded = services.and_then(|services| services.offer(self.side, &self.offered, codecs, &history));
-        let widened = recoded.as_ref().map(|offer| recoding::widened(codecs, offer));
-        let plan = Rewrite { codecs: widened.as_ref().unwrap_or(codecs).as_deref(), ..Rewrite::default() };
-        let keyed = self.key_offer()?;
-        write(&mut self.local, &self.ports, self.side, recoded.as_ref().unwrap_or(&self.offered), &plan, &keyed)
-    }
-}
-
 /// Copies a body, so that it does not keep its datagram's buffer alive.
 fn compact(body: &Bytes) -> Bytes {
     Bytes::copy_from_slice(body)
@@ -211,41 +167,6 @@ impl Media {
                 self.offer = None;
             }
         }
-    }
-
-    /// Creates the media state for a new leg that is to replace the party on `side`. `None` if the remaining party has
-    /// never sent SDP.
-    pub(crate) fn hand_over(&self, side: MediaSide, seed: u64) -> Option<Handover> {
-        let offered = resumed(self.received(side.other())?);
-        let (ports, security) = (self.ports.clone(), self.security.clone());
-        let mut services = self.services.clone();
-        let replaces_local = services.as_ref().is_some_and(|services| services.profile(side).is_local());
-        services.iter_mut().for_each(|services| services.profiles[side.index()] = Profile::default());
-        Some(Handover { side, ports, local: LocalDescription::new(seed), offered, replaces_local, security, services })
-    }
-
-    /// Applies the new leg's answer, so that the relay connects it to the remaining party. Changes nothing on error.
-    pub(crate) fn adopt(
-        &mut self,
-        out: &mut VecDeque<Effect>,
-        handover: Handover,
-        answer: &Bytes,
-    ) -> Result<(), Error> {
-        let mut next = self.clone();
-        let index = handover.side.index();
-        next.ports = handover.ports;
-        next.local[index] = handover.local;
-        next.security = handover.security;
-        services::replace(&mut next.services, handover.services.map(|services| *services));
-        if let (Some(next), Some(former)) = (&mut next.security, &self.security) {
-            next.inherit(former, handover.side.other());
-        }
-        next.repeat_notice(handover.side);
-        next.remote[index] = None;
-        next.offer = Some(Offer::new(handover.side.other(), Arc::new(handover.offered), None));
-        next.answer(out, handover.side, answer, true, true)?;
-        *self = next;
-        Ok(())
     }
 
     /// Makes a new offer from the last SDP received from side `from`, and returns it rewritten for the other side.

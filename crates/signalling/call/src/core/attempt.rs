@@ -3,10 +3,10 @@
 use crate::context::Env;
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::{Unfit, is_read};
-use crate::effect::AttemptFlags;
+use crate::effect::{AttemptFlags, MediaSide};
 use crate::identity::source::Source;
 use crate::input::{Hop, Refused};
-use crate::media::LinkSecurity;
+use crate::media::{LinkSecurity, Media};
 use crate::record::NO_CREDIT;
 use primitives::clock::{Instant, Now};
 use routing::{Attempt, Target};
@@ -246,9 +246,10 @@ impl Try {
         (self.srtp == Srtp::Required).then_some(why)
     }
 
-    /// The SRTP policy for the attempt's next INVITE.
-    pub(crate) const fn srtp_policy(&self) -> Srtp {
-        if self.insists { Srtp::Required } else { self.srtp }
+    /// Gives the party on `side` the SRTP policy and the connection properties of the current hop.
+    pub(crate) fn secure_hop(&self, env: &Env<'_>, media: &mut Media, side: MediaSide) {
+        media.set_srtp_policy(side, if self.insists { Srtp::Required } else { self.srtp });
+        media.reach(side, self.way(env));
     }
 
     /// The value of the `trunk` metrics label for this attempt: the trunk's name, or `user` for a SIP user.

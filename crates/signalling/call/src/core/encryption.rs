@@ -1,14 +1,15 @@
 //! Applies the parties' configured SRTP policies, and reports unacceptable SDP to its sender.
 
 use crate::context::Env;
+use crate::core::rng::CallRng;
 use crate::core::{Core, advertised};
 use crate::effect::MediaSide;
-use crate::identity::numbers;
+use crate::id::CallId;
 use crate::identity::source::Source;
-use crate::media::{KeyMaker, LinkSecurity, Profile};
+use crate::media::{KeyMaker, LinkSecurity, is_shaken};
 use bytes::Bytes;
 use schema::Srtp;
-use sip::sdp::Error;
+use sip::sdp::{Error, Session};
 use sip::{Builder, Flow, Name, Sent, Transport};
 
 /// Why the media of two parties is incompatible.
@@ -75,24 +76,23 @@ pub(crate) const fn is_read(env: &Env<'_>, transport: Transport) -> bool {
     !env.settings.clear_keys && !transport.is_secure()
 }
 
-impl Core {
-    /// Sets the SRTP policies of an attempt's parties. WebRTC clients use DTLS-SRTP regardless of their configuration.
-    pub(crate) fn secure(&mut self, env: &Env<'_>, srtp_policies: [Srtp; 2], ways: [LinkSecurity; 2]) {
-        let shakes = ways.iter().any(|way| way.shakes) && env.settings.fingerprint.is_some();
-        // Keys passed through end to end would be exposed as well.
-        let wants_keys =
-            srtp_policies != [Srtp::Off; 2] || shakes || !env.settings.clear_keys || self.media.needs_clear_audio();
-        let maker = if wants_keys { self.key_maker(env) } else { None };
-        self.media.secure(srtp_policies, maker);
-        self.media.reach(MediaSide::A, ways[0]);
-        self.media.reach(MediaSide::B, ways[1]);
-    }
+/// The connection properties of a party that has sent an INVITE with `offer` on `flow`.
+pub(crate) fn link_of(env: &Env<'_>, offer: Option<&Session>, flow: &Flow) -> LinkSecurity {
+    let is_web = flow.transport.is_web();
+    let is_read = !flow.is_between_calls() && is_read(env, flow.transport);
+    LinkSecurity { shakes: offer.map_or(is_web, is_shaken), is_read, is_web, refuses_feedback: false }
+}
 
-    /// Creates the generator of our SRTP keys, if this node has a key secret.
+/// Creates the generator of our SRTP keys, if this node has a key secret.
+pub(super) fn key_maker(env: &Env<'_>, call: CallId, rng: &mut CallRng) -> Option<KeyMaker> {
+    let maker = KeyMaker::new(env.settings.key_secret.as_ref()?, call, rng.next(), env.now.wall);
+    Some(maker.known_by(env.settings.fingerprint.clone()))
+}
+
+impl Core {
+    /// [`key_maker`] for this call.
     pub(crate) fn key_maker(&mut self, env: &Env<'_>) -> Option<KeyMaker> {
-        let secret = env.settings.key_secret.as_ref()?;
-        let maker = KeyMaker::new(secret, self.id, self.rng.next(), env.now.wall);
-        Some(maker.known_by(env.settings.fingerprint.clone()))
+        key_maker(env, self.id, &mut self.rng)
     }
 
     /// Makes the SDP offer in the INVITE of transaction `client` the one that the callee's answer is matched against.
@@ -110,16 +110,6 @@ impl Core {
     /// The SDP offer in a pending request of ours.
     pub(crate) fn offered(&mut self, client: u32) -> Option<Bytes> {
         self.tx.client(client)?.request.as_ref().and_then(Sent::message)?.sdp()
-    }
-
-    /// Resets the SRTP policy and media settings of `side` to those configured for its party, after an attempt to
-    /// replace that party has failed.
-    pub(crate) fn restore_srtp_policy(&mut self, env: &Env<'_>, side: MediaSide) {
-        let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
-        if let Some(party) = self.party(side) {
-            self.media.set_srtp_policy(side, srtp_policy_of(&party, is_emergency));
-            self.media.set_profile(side, || Profile::of(env, numbers::origin(&party), is_emergency));
-        }
     }
 
     /// Rejects a request with unacceptable SDP, giving the reason in a Warning.

@@ -3,7 +3,8 @@
 use crate::core::credentials::Credentials;
 use crate::core::leg::Leg;
 use crate::effect::MediaSide;
-use crate::media::Handover;
+use crate::identity::source::Source;
+use crate::media::{Codecs, Handover, Media, Recording};
 use primitives::clock::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +64,20 @@ pub(crate) struct AttendedTransfer {
     pub(crate) handover: Handover,
     pub(crate) subscription: Option<Subscription>,
     pub(crate) until: Instant,
+}
+
+/// An authenticated INVITE with Replaces. Like any forwarded request, it does not survive a takeover.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Replacement {
+    pub(crate) server: u32,
+    /// Its sender; `None` for another call of ours.
+    pub(crate) source: Option<Source>,
+    /// The settings to return to if it fails, once it has been forwarded.
+    pub(crate) former: Option<(Media, [Codecs; 2])>,
+    /// The recording to add if it succeeds.
+    pub(crate) recording: Option<Recording>,
+    /// The leg that it has replaced.
+    pub(crate) replaced: Option<Leg>,
 }
 
 /// The implicit subscription of a REFER: the side that receives the NOTIFYs, and the last status sent.

@@ -14,11 +14,9 @@ use crate::dialog::glare::{glare, refuse_glare};
 use crate::dialog::session_timers::{self, agree_session, session_of};
 use crate::dialog::{abandoned_invite, digits, local, replaces};
 use crate::effect::{Effect, MediaSide, Point};
-use crate::media::Profile;
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
-use schema::Srtp;
 use sip::header::RAck;
 use sip::{Builder, Message, Method, Name};
 use std::sync::Arc;
@@ -71,15 +69,7 @@ pub(crate) fn request_with(
     let Some(forwards) = message.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1) else {
         return core.refuse(env, server, 483);
     };
-    let sdp = match describe(core, server, side, message) {
-        Ok(sdp) => sdp,
-        Err(error) => {
-            if message.to_tag().is_none() {
-                core.restore_srtp_policy(env, side);
-            }
-            return core.refuse_description(env, server, error);
-        }
-    };
+    let Ok(sdp) = prepare(core, env, server, side, message) else { return };
     let (content_type, body) = body::dress(message, sdp.as_deref());
     // RFC 3311 §5.1: a peer that does not allow UPDATE gets the offer in a re-INVITE, once its dialog is confirmed.
     let callee = core.paths[path].leg(side.other());
@@ -116,23 +106,32 @@ pub(crate) fn request_with(
     });
 }
 
-/// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.
-fn describe(
+/// Prepares the media for forwarding a request and returns its SDP, or rejects the request.
+fn prepare(
     core: &mut Core,
+    env: &Env<'_>,
     server: u32,
     side: MediaSide,
     message: &Message,
-) -> Result<Option<Bytes>, sip::sdp::Error> {
+) -> Result<Option<Bytes>, ()> {
+    let is_replacing = message.to_tag().is_none();
+    if is_replacing && !replaces::pair(core, env, server, side, message) {
+        core.refuse(env, server, 488);
+    } else {
+        match describe(core, side, message) {
+            Ok(sdp) => return Ok(sdp),
+            Err(error) => core.refuse_description(env, server, error),
+        }
+    }
+    if is_replacing {
+        replaces::finish(core, side);
+    }
+    Err(())
+}
+
+/// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.
+fn describe(core: &mut Core, side: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     let Some(body) = message.sdp() else { return Ok(None) };
-    if message.to_tag().is_none() && core.tx.server(server).is_some_and(|server| server.to.is_between_calls()) {
-        // The internal leg between two of our calls does not require SRTP, but uses it if both sides can.
-        core.media.set_srtp_policy(side, Srtp::Optional);
-    }
-    if message.to_tag().is_none() {
-        // The party that replaces another does not inherit its codec list and DTMF method.
-        core.media.set_profile(side, Profile::default);
-        core.media.repeat_notice(side);
-    }
     // The PRACK of a reliable offer carries its answer (RFC 3262 §5). Any other SDP is an offer.
     if message.method() == Method::Prack && core.media.open_offer() == Some(side.other()) {
         return core.media.answer(&mut core.out, side, &body, true, true).map(Some);

@@ -5,7 +5,8 @@ use crate::core::Core;
 use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
 use crate::dialog::ack;
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide, Point};
+use crate::media::Recording;
 use sip::Method;
 use smallvec::SmallVec;
 
@@ -38,6 +39,18 @@ impl Core {
         for client in late {
             ack::acknowledge(self, env, client, 0, "", b"");
         }
+    }
+
+    /// Puts a new party's `leg` on `side`, and returns the leg that it replaces. Every way of joining an answered call
+    /// ends here. `recording` is one that the call's media does not have yet.
+    pub(crate) fn join(&mut self, env: &Env<'_>, side: MediaSide, leg: Leg, recording: Option<Recording>) -> Leg {
+        let old = std::mem::replace(self.paths[0].leg_mut(side), leg);
+        self.media.admit(&mut self.out, side, recording);
+        self.forget_leg(env, side);
+        self.give_back(&old);
+        // Checkpoint, so that after a takeover the parties match the CDR rows.
+        self.out.push_back(Effect::Checkpoint(Point::C4));
+        old
     }
 
     /// Releases a leg's channel.

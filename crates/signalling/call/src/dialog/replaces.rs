@@ -5,13 +5,17 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::encryption::link_of;
 use crate::core::event::Event;
 use crate::core::leg::{GUEST, Leg};
+use crate::core::pending::Replacement;
 use crate::core::transactions::Server;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::glare;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::MediaSide;
 use crate::identity::authentication::{self, AuthOutcome};
+use crate::media::Recording;
+use schema::Srtp;
 use sip::addr::NameAddr;
 use sip::dialog::Dialog;
 use sip::header::Replaces;
@@ -35,13 +39,17 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
         Ok(side) => side,
         Err(code) => return refuse(core, env, &message, flow, code),
     };
+    if core.attended.is_some() {
+        return refuse(core, env, &message, flow, 491);
+    }
     // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
     if let Some(code) = glare::glare(core, side, 0, &message) {
         return if flow.transport.is_reliable() { refuse(core, env, &message, flow, code) } else { None };
     }
+    let mut source = None;
     if !flow.is_between_calls() {
         match authentication::identify_source(env, &message, flow) {
-            AuthOutcome::Known(..) => {}
+            AuthOutcome::Known(known, _) => source = Some(known),
             AuthOutcome::Stranger | AuthOutcome::Wrong => return refuse(core, env, &message, flow, 403),
             AuthOutcome::Refused(code) => return refuse(core, env, &message, flow, code),
             AuthOutcome::Challenge(value) => {
@@ -54,6 +62,7 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
         }
     }
     let server = core.serve(env, side, flow, &message);
+    core.replacement = Some(Box::new(Replacement { server, source, ..Replacement::default() }));
     Some(Event::Request { server, side, path: 0, message })
 }
 
@@ -94,6 +103,32 @@ fn is_replacing(server: &Server) -> bool {
     server.method == Method::Invite && request.is_some_and(|request| request.to_tag().is_none())
 }
 
+/// Applies the settings of the sender of `request`, an INVITE with Replaces that is about to be forwarded. Returns
+/// `false` if the call cannot meet them.
+pub(crate) fn pair(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide, request: &Message) -> bool {
+    let Some(flow) = core.tx.server(server).map(|server| server.to) else { return false };
+    let Some(mut pending) = core.replacement.take_if(|pending| pending.server == server) else { return false };
+    pending.former = Some((core.media.clone(), core.codecs_to.clone()));
+    let offer = request.sdp().and_then(|body| core.media.read(body).ok());
+    let guest = core.guest(side, pending.source.take(), link_of(env, offer.as_deref(), &flow));
+    let (_, recording) = core.pair(env, &guest, None);
+    let requires_srtp = !guest.is_emergency && guest.source.is_some_and(|source| source.srtp() == Srtp::Required);
+    let needs_relay = requires_srtp || recording.as_ref().is_some_and(Recording::is_required);
+    pending.recording = recording.filter(|_| !core.media.bypasses());
+    core.replacement = Some(pending);
+    !(needs_relay && core.media.bypasses())
+}
+
+/// Ends an INVITE with Replaces for `side`. Returns the replaced leg, or else restores the settings of its party.
+pub(crate) fn finish(core: &mut Core, side: MediaSide) -> Option<Leg> {
+    let Replacement { former, replaced, .. } = *core.replacement.take()?;
+    if let Some((media, codecs)) = former.filter(|_| replaced.is_none()) {
+        core.media.revert(side, &media);
+        core.codecs_to = codecs;
+    }
+    replaced
+}
+
 /// Replaces the party on `side` with the sender of `request`, an INVITE with Replaces that the other party has
 /// accepted, and ends the old leg. Returns our tag in the new dialog.
 pub(crate) fn take_place(
@@ -113,11 +148,9 @@ pub(crate) fn take_place(
     core.bye(env, side, &ByeReason::Unspecified);
     let roams = request.get(Name::Authorization).is_some();
     let leg = Leg::new(dialog, flow, roams, request, env.locals).of_attempt(GUEST);
-    let old = std::mem::replace(core.paths[0].leg_mut(side), leg);
-    core.forget_leg(env, side);
-    core.give_back(&old);
-    core.replaced = Some((side, Box::new(old)));
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    let mut pending = core.replacement.take().unwrap_or_default();
+    pending.replaced = Some(core.join(env, side, leg, pending.recording.take()));
+    core.replacement = Some(pending);
     Some(tag)
 }
 

@@ -10,7 +10,7 @@ mod dtls_srtp;
 use crate::effect::{MediaSide, Protection};
 use crate::media::key_lines::{Line, agreed, keying, lines};
 use crate::media::key_maker::KeyMaker;
-use crate::media::{Handover, Media, compact, handshake};
+use crate::media::{Media, compact, handshake};
 use bytes::Bytes;
 use dtls::{Fingerprint, Terms};
 use schema::Srtp;
@@ -175,11 +175,6 @@ fn pass_offer(security: Option<&Security>, offer: &Session) -> Result<Keyed, Err
 }
 
 impl Security {
-    fn new(srtp_policies: [Srtp; 2], maker: KeyMaker) -> Self {
-        let (reached, ways, shaken) = (Vec::new(), <[LinkSecurity; 2]>::default(), Vec::new());
-        Self { srtp_policies, maker, renews: [false; 2], reached, ways, shaken, reoffers: 0, received: None }
-    }
-
     /// Keeps the DTLS keys and SRTP state of the remaining party when its peer is replaced.
     pub(super) fn inherit(&mut self, former: &Self, stays: MediaSide) {
         self.ways[stays.index()] = former.ways[stays.index()];
@@ -339,9 +334,29 @@ impl Security {
 }
 
 impl Media {
-    /// Sets both parties' SRTP policies. Without a `maker`, keys pass end to end.
-    pub(crate) fn secure(&mut self, srtp_policies: [Srtp; 2], maker: Option<KeyMaker>) {
-        self.security = maker.map(|maker| Box::new(Security::new(srtp_policies, maker)));
+    /// Sets both parties' SRTP policies and connections, and keeps any negotiated state. Without a `maker`, keys pass
+    /// end to end.
+    pub(crate) fn secure(&mut self, srtp_policies: [Srtp; 2], ways: [LinkSecurity; 2], maker: Option<KeyMaker>) {
+        let (renews, reached, shaken) =
+            self.security.take().map(|former| (former.renews, former.reached, former.shaken)).unwrap_or_default();
+        self.security = maker.map(|maker| {
+            Box::new(Security { srtp_policies, maker, renews, reached, ways, shaken, reoffers: 0, received: None })
+        });
+    }
+
+    /// A side's SRTP policy and connection; `None` if keys pass end to end.
+    pub(crate) fn security_of(&self, side: MediaSide) -> Option<(Srtp, LinkSecurity)> {
+        self.security.as_ref().map(|security| (security.srtp_policies[side.index()], security.ways[side.index()]))
+    }
+
+    /// Gives the next offer to a side a new key.
+    pub(crate) fn renew_key(&mut self, side: MediaSide) {
+        self.security.iter_mut().for_each(|security| security.renews[side.index()] = true);
+    }
+
+    /// Whether a side is offered neither SDES nor DTLS-SRTP.
+    pub(crate) fn offers_plain(&self, to: MediaSide) -> bool {
+        self.security.as_ref().is_none_or(|security| security.offers_plain(to))
     }
 
     /// Whether SRTP may terminate on this node.
@@ -523,62 +538,5 @@ impl Media {
     pub(super) fn is_plain(&self, to: MediaSide, offer: &Session) -> bool {
         let has_keys = || is_shaken(offer) || offer.medias().any(|stream| stream.cryptos().next().is_some());
         self.security.as_ref().is_none_or(|security| security.offers_plain(to) && !has_keys())
-    }
-}
-
-impl Handover {
-    /// Sets the new party's SRTP policy.
-    pub(crate) fn secure(&mut self, srtp_policy: Srtp, maker: Option<KeyMaker>) {
-        let mut srtp_policies = self.security.as_ref().map_or([Srtp::Off; 2], |security| security.srtp_policies);
-        srtp_policies[self.side.index()] = srtp_policy;
-        let (stays, former) = (self.side.other(), self.security.take());
-        self.security = maker.map(|maker| {
-            let mut security = Box::new(Security::new(srtp_policies, maker));
-            // The remaining party has a new peer, so it needs a new key, which some phones fail to apply. After a menu
-            // or stream it keeps its key: the relay's sending context continues, and never repeats an SSRC and index.
-            let keeps_key = self.replaces_local && former.as_ref().is_some_and(|former| !former.renews[stays.index()]);
-            security.renews[stays.index()] = !keeps_key;
-            if let Some(former) = &former {
-                security.inherit(former, stays);
-            }
-            security
-        });
-    }
-
-    /// Sets the SRTP policy and connection properties for the next hop.
-    pub(crate) fn set_srtp_policy(&mut self, srtp_policy: Srtp, way: LinkSecurity) {
-        if let Some(security) = &mut self.security {
-            security.srtp_policies[self.side.index()] = srtp_policy;
-            security.ways[self.side.index()] = way;
-        }
-    }
-
-    /// Makes `offer` the last SDP sent to the new party, so that an answer is matched against it. Each of the party's
-    /// phones may have received a different offer.
-    pub(crate) fn recall(&mut self, offer: &Bytes) {
-        if self.is_secured() && self.local.last() != Some(offer) {
-            self.local.recall(compact(offer));
-        }
-    }
-
-    /// Whether SRTP may terminate on this node.
-    pub(crate) fn is_secured(&self) -> bool {
-        self.security.is_some()
-    }
-
-    /// Whether the new party is offered neither SDES nor DTLS-SRTP.
-    pub(crate) fn is_plain(&self) -> bool {
-        self.security.as_ref().is_none_or(|security| security.offers_plain(self.side))
-    }
-
-    /// The SRTP attributes of the offer to the new party.
-    pub(super) fn key_offer(&mut self) -> Result<Keyed, Error> {
-        let sent = self.local.last().and_then(|sent| Session::from_bytes(sent.clone()).ok());
-        match &mut self.security {
-            Some(security) if !self.ports.is_empty() => {
-                security.key_offer(self.side, sent.as_ref(), None, &self.offered, &self.ports)
-            }
-            security => pass_offer(security.as_deref().filter(|_| self.ports.is_empty()), &self.offered),
-        }
     }
 }

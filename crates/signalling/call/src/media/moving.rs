@@ -72,7 +72,7 @@ impl Media {
     }
 
     /// The last negotiated SDP received from a side.
-    pub(super) fn received(&self, side: MediaSide) -> Option<Session> {
+    pub(crate) fn received(&self, side: MediaSide) -> Option<Session> {
         Session::from_bytes(self.remote[side.index()].clone()?).ok()
     }
 

@@ -8,9 +8,10 @@ use crate::effect::{Effect, EngineRequest, MediaSide, Playback, Point};
 use crate::media::Media;
 use crate::media::player::MARGIN;
 use primitives::clock::Instant;
-use routing::{Attempt, Origin};
-use schema::{E164, Name};
+use routing::Origin;
+use schema::{Name, Number};
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 use transcoder::Unpaused;
 
@@ -79,20 +80,18 @@ pub struct RecordingState {
 }
 
 impl Recording {
-    /// The recording that an attempt's DIDs, its target and the `other` party ask for.
+    /// The recording that two parties and the DIDs between them ask for.
     pub(crate) fn of(
         env: &Env<'_>,
-        other: Option<Origin<'_>>,
-        dialled: &str,
-        attempt: &Attempt,
+        parties: [Option<Origin<'_>>; 2],
+        dids: [Option<&Arc<Number>>; 2],
         is_emergency: bool,
     ) -> Option<Self> {
-        let of_parties = other.into_iter().chain([attempt.target.as_origin()]).map(|party| match party {
+        let of_parties = parties.into_iter().flatten().map(|party| match party {
             Origin::Trunk(trunk) => (&trunk.recording, &trunk.account),
             Origin::User(user) => (&user.recording, &user.account),
         });
-        let dialled = E164::dialled(dialled).and_then(|number| env.view.number(number));
-        let of_numbers = dialled.into_iter().chain(&attempt.forwarded_by).map(|row| (&row.recording, &row.account));
+        let of_numbers = dids.into_iter().flatten().map(|row| (&row.recording, &row.account));
         let rows = of_numbers.chain(of_parties).filter_map(|(row, account)| Some((row.as_deref()?, account)));
         let text = |name: &Option<Name>| name.as_deref().map(str::to_owned);
         let settings = rows.map(|(row, account)| StoredRecording {
@@ -106,6 +105,11 @@ impl Recording {
             ..StoredRecording::default()
         });
         settings.reduce(StoredRecording::joined).map(Self::from)
+    }
+
+    /// Whether the call must not go on without it.
+    pub(crate) const fn is_required(&self) -> bool {
+        self.stored.is_required
     }
 
     /// The recording after a call's services are replaced.
@@ -213,6 +217,21 @@ impl Media {
 
     fn recording_mut(&mut self) -> Option<&mut Recording> {
         self.services.as_mut()?.recording.as_deref_mut()
+    }
+
+    /// Adds the recording that a new party brings, if any.
+    pub(crate) fn add_recording(&mut self, recording: Option<Recording>) {
+        if recording.is_some() {
+            let services = self.services.get_or_insert_default();
+            services.recording = Recording::continued(services.recording.take(), recording.map(Box::new));
+        }
+    }
+
+    /// Keeps the recording from ending or interrupting what has become an emergency call.
+    pub(crate) fn exempt_from_recording_rules(&mut self) {
+        if let Some(recording) = self.recording_mut() {
+            (recording.stored.is_required, recording.stored.notice) = (false, None);
+        }
     }
 
     /// Whether the call is to be recorded, here or by an external recorder.

@@ -5,7 +5,7 @@ use crate::context::{Env, past};
 use crate::effect::MediaSide;
 use crate::media::player::Player;
 use crate::media::recording::{Recording, StoredRecording};
-use crate::media::{Codecs, Handover, Media};
+use crate::media::{Codecs, Media};
 use primitives::clock::Instant;
 use routing::Origin;
 use schema::{Announcements, Dtmf, Name, Trunk};
@@ -160,14 +160,6 @@ impl Services {
                 parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
             Self { transcodes: wants && !lacks_budget, lacks_budget, ..Self::of(profiles) }
         })
-    }
-
-    /// Adds a recording to the services of an attempt.
-    pub(crate) fn recorded(services: Option<Self>, recording: Option<Recording>) -> Option<Self> {
-        match recording {
-            Some(recording) => Some(Self { recording: Some(Box::new(recording)), ..services.unwrap_or_default() }),
-            None => services,
-        }
     }
 
     /// The services of parties with these settings, without transcoding.
@@ -327,11 +319,19 @@ impl Media {
         *self = Self { services, ..earlier };
     }
 
-    /// Sets one party's settings, when the party is replaced.
-    pub(crate) fn set_profile(&mut self, side: MediaSide, profile: impl FnOnce() -> Profile) {
-        if let Some(services) = &mut self.services {
-            services.profiles[side.index()] = profile();
+    /// Sets the services of an answered call for a new party on `side`. `is_known` says for each leg whether `new` has
+    /// its party's settings.
+    pub(crate) fn change_services(&mut self, side: MediaSide, new: Option<Services>, is_known: [bool; 2]) {
+        let Some(services) = &mut self.services else { return self.set_services(new) };
+        let (mut new, stays) = (new.unwrap_or_default(), side.other().index());
+        new.profiles[stays].sends_info = services.profiles[stays].sends_info;
+        // A local party's profile has its current prompt.
+        if !is_known[stays] || services.profiles[stays].is_local() {
+            new.profiles[stays] = services.profiles[stays].clone();
         }
+        // The parties of two linked calls may have depended on the transcoding of the transferor's trunk.
+        services.transcodes = new.transcodes || (services.transcodes && is_known.contains(&false));
+        services.profiles = new.profiles;
     }
 
     /// The services, if each leg negotiates its own formats.
@@ -352,17 +352,5 @@ impl Media {
     /// Whether the attempt could have been transcoded if the engine had CPU time left.
     pub(crate) fn lacks_budget(&self) -> bool {
         self.services.as_ref().is_some_and(|services| services.lacks_budget)
-    }
-}
-
-impl Handover {
-    /// Sets the services between the remaining party and the new one.
-    pub(crate) fn set_services(&mut self, services: Option<Services>) {
-        replace(&mut self.services, services);
-    }
-
-    /// Like [`Media::needs_clear_audio`].
-    pub(crate) fn needs_clear_audio(&self) -> bool {
-        self.services.as_deref().is_some_and(Services::needs_clear_audio)
     }
 }

@@ -5,16 +5,16 @@ use crate::capabilities;
 use crate::context::Env;
 use crate::core::attempt::{Try, trunk_of};
 use crate::core::caller::Caller;
-use crate::core::encryption::{Unfit, is_read, srtp_policy_of};
+use crate::core::encryption::Unfit;
+use crate::core::pairing::Newcomer;
 use crate::core::transactions::{Client, Purpose};
 use crate::core::{Core, is_sips, push_hex};
 use crate::core::{peer, trunk_rules};
 use crate::effect::MediaSide;
 use crate::identity::asserted::{CallerDetails, Carried, assert_identity, escaped, host_of, name_before, phone_mark};
-use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Codecs, LinkSecurity, Recording, Services, codecs_of, is_keyed, is_shaken};
+use crate::media::{Handover, LinkSecurity};
 use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
 use crate::note::Note;
@@ -22,65 +22,50 @@ use crate::setup::{emergency, gate, lookups, portability, redirect, reliability,
 use bytes::Bytes;
 use routing::{Missed, Target};
 use rules::Number;
-use schema::{Egress, Identity, Notation, RequestUri, Srtp, Trunk};
+use schema::{E164, Egress, Identity, Notation, RequestUri, Srtp, Trunk};
 use sip::addr::NameAddr;
 use sip::param::Params;
-use sip::sdp::Session;
 use sip::session_timer::Policy;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::borrow::Cow;
 use std::sync::Arc;
 use trunk::{Failure, translate};
 
-/// Prepares an attempt whose hops are known: numbers, dialog identifiers, session timer and codecs.
+/// Prepares an attempt whose hops are known, for the caller's INVITE.
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
-    core.codecs_to = prepare_for(core, env, &caller, MediaSide::B, attempt);
-    let recording =
-        Recording::of(env, Some(numbers::origin(&caller.source)), &caller.called, &attempt.plan, caller.emergency);
-    attempt.is_recorded = recording.is_some();
-    attempt.srtp = srtp_between(caller.source.trunk(), attempt, caller.emergency);
-    let parties = [numbers::origin(&caller.source), attempt.plan.target.as_origin()];
-    let is_relayed = is_relayed(caller.source.trunk(), attempt);
-    let services = Services::between(env, parties.map(Some), caller.emergency).filter(|_| is_relayed);
-    core.media.set_services(Services::recorded(services, recording));
-    let mut srtp_policy = srtp_policy_of(&caller.source, caller.emergency);
-    let has_sdes = |offer: Arc<Session>| is_keyed(&offer) && !is_shaken(&offer);
-    if core.media.needs_clear_audio() && core.callers_offer().ok().flatten().is_some_and(has_sdes) {
-        // The keys cannot pass end to end, so each leg is encrypted separately instead of losing its encryption.
-        (srtp_policy, attempt.srtp) = (srtp_policy.max(Srtp::Optional), attempt.srtp.max(Srtp::Optional));
-    }
-    let from = way_of_caller(core, env, &caller);
-    let to = LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
-    core.secure(env, [srtp_policy, attempt.srtp], [from, to]);
+    prepare_for(core, env, &caller, MediaSide::B, attempt);
+    let dialled = E164::dialled(&caller.called);
     core.caller = Some(caller);
+    prepare_media(core, env, dialled, attempt, None);
     let seed = core.rng.next();
     core.media.renew_callee(seed);
 }
 
-/// The properties of the caller's connection that determine its SRTP key exchange.
-pub(crate) fn way_of_caller(core: &mut Core, env: &Env<'_>, caller: &Caller) -> LinkSecurity {
-    let offers_handshake = match core.callers_offer() {
-        Ok(Some(offer)) => is_shaken(&offer),
-        Ok(None) | Err(_) => caller.flow.transport.is_web(),
-    };
-    LinkSecurity {
-        shakes: offers_handshake,
-        is_read: is_read(env, caller.flow.transport),
-        is_web: caller.flow.transport.is_web(),
-        refuses_feedback: false,
-    }
-}
-
-/// Prepares an attempt on behalf of `caller` for the leg on `side`. Returns the codecs that may be offered to legs A
-/// and B.
-pub(crate) fn prepare_for(
+/// Pairs an attempt's target with the caller or, in a `handover`, with the remaining party.
+pub(crate) fn prepare_media(
     core: &mut Core,
     env: &Env<'_>,
-    caller: &Caller,
-    side: MediaSide,
+    dialled: Option<E164>,
     attempt: &mut Try,
-) -> [Codecs; 2] {
+    mut handover: Option<&mut Handover>,
+) {
+    let side = handover.as_ref().map_or(MediaSide::B, |handover| handover.side);
+    let target = Newcomer {
+        side,
+        source: Some(Source::at(&attempt.plan.target)),
+        link: LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) },
+        dids: [dialled.and_then(|number| env.view.number(number)), attempt.plan.forwarded_by.as_ref()],
+        needs_relay: is_relayed(core.opposite(side).as_ref().and_then(Source::trunk), attempt),
+        is_emergency: attempt.flags.is_emergency,
+    };
+    let (srtp, recording) = core.pair(env, &target, handover.as_deref_mut());
+    (attempt.srtp, attempt.is_recorded) = (srtp, recording.is_some());
+    handover.map_or(&mut core.media, |handover| &mut handover.media).add_recording(recording);
+}
+
+/// Prepares the numbers, dialog identifiers and session timer of an attempt by `caller` for the leg on `side`.
+pub(crate) fn prepare_for(core: &mut Core, env: &Env<'_>, caller: &Caller, side: MediaSide, attempt: &mut Try) {
     write_numbers(env, caller, attempt);
     let asked = trunk_of(&attempt.plan.target).map_or(env.settings.session_expires, |trunk| trunk.session_expires);
     attempt.asks_session = asked > 0;
@@ -92,15 +77,6 @@ pub(crate) fn prepare_for(
     push_hex(&mut call_id, core.rng.next() >> 32 | 1 << 31);
     attempt.call_id = call_id.into();
     attempt.tag = core.tag(side);
-    let theirs = codecs_of(trunk_of(&attempt.plan.target).map(|trunk| &**trunk));
-    // Codec lists do not restrict emergency calls.
-    let (ours, theirs) = if caller.emergency { (&None, None) } else { (&caller.codecs, theirs) };
-    let to_caller = common(ours, &theirs);
-    let to_callee = common(&theirs, ours);
-    match side {
-        MediaSide::A => [to_callee, to_caller],
-        MediaSide::B => [to_caller, to_callee],
-    }
 }
 
 /// Formats an attempt's numbers in its target's notation.
@@ -137,23 +113,12 @@ fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
     caller.identity.shown_to(&caller.source.account(), &attempt.plan)
 }
 
-/// The codecs that both trunks allow, in the order of the first.
-pub(crate) fn common(first: &Codecs, second: &Codecs) -> Codecs {
-    match (first, second) {
-        (None, other) | (other, None) => other.clone(),
-        (Some(first), Some(second)) => Some(
-            first.iter().filter(|name| second.iter().any(|other| other.eq_ignore_ascii_case(name))).cloned().collect(),
-        ),
-    }
-}
-
 /// Sends an attempt's INVITE to its first hop, based on the caller's INVITE.
 pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
     let refused = |code| Failure::Response { code, q850: None };
     let (Some(invite), Some(_)) = (core.invite.clone(), attempt.hops.front()) else { return Err(Failure::Transport) };
     let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1).ok_or(refused(483))?;
-    core.media.set_srtp_policy(MediaSide::B, attempt.srtp_policy());
-    core.media.reach(MediaSide::B, attempt.way(env));
+    attempt.secure_hop(env, &mut core.media, MediaSide::B);
     if let Some(unfit) = attempt.unfit(env, core.media.is_secured()) {
         core.unfit = Some(unfit);
         return Err(Failure::Unfit);
@@ -444,11 +409,6 @@ fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, att
         builder.add(Name::SessionExpires, expires.seconds);
         builder.add(Name::MinSe, min.max(env.settings.min_se));
     }
-}
-
-/// The SRTP policy of an attempt. If the media bypasses the relay, encryption is up to the endpoints.
-pub(crate) fn srtp_between(other: Option<&Arc<Trunk>>, attempt: &Try, is_emergency: bool) -> Srtp {
-    if is_relayed(other, attempt) { srtp_policy_of(&Source::at(&attempt.plan.target), is_emergency) } else { Srtp::Off }
 }
 
 /// Whether media between an attempt's target and the `other` party's trunk goes through the relay. It does, unless both

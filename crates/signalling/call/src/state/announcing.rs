@@ -4,13 +4,13 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
-use crate::core::encryption::srtp_policy_of;
+use crate::core::encryption::{link_of, srtp_policy_of};
 use crate::core::event::Event;
 use crate::effect::Port;
 use crate::media::{LinkSecurity, MARGIN, Profile, Services, place};
 use crate::record::NO_CREDIT;
 use crate::records::charging::Ending;
-use crate::setup::{early_media, final_response, write_invite};
+use crate::setup::{early_media, final_response};
 use crate::state::{Clearing, State};
 use primitives::clock::Instant;
 use prompts::Sound;
@@ -84,8 +84,9 @@ impl Announcing {
             return rejection.send(core, env);
         };
         core.media.set_services(Some(Services::of([Profile::default(), Profile::local()])));
-        let way = write_invite::way_of_caller(core, env, &caller);
-        core.secure(env, [srtp_policy_of(&caller.source, false), Srtp::Off], [way, LinkSecurity::default()]);
+        let (links, maker) = ([link_of(env, Some(&offer), &caller.flow), LinkSecurity::default()], core.key_maker(env));
+        core.media.security = None;
+        core.media.secure([srtp_policy_of(&caller.source, false), Srtp::Off], links, maker);
         let state = Box::new(Self { until: env.now.mono + env.settings.max_wait, rejection, sound });
         let ports = core.media.wanted(offer.media_count(), [place(caller.flow.remote.ip(), Some(&offer)); 2]);
         if core.resources.is_anchored() || ports.iter().flatten().all(Port::fits) {

@@ -246,20 +246,13 @@ impl Connected {
     /// Completes or abandons the replacement of a party after a forwarded request got a response or timed out.
     /// `replaces` is the side to replace, if the request was an INVITE with Replaces.
     fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, replaces: Option<MediaSide>) -> State {
-        let replaced = core.replaced.take();
-        let is_replaced = replaced.is_some();
-        if let Some((side, old)) = replaced {
+        let Some(side) = replaces.filter(|side| !replaces::is_under_way(core, *side)) else {
+            return State::Connected(self);
+        };
+        if let Some(old) = replaces::finish(core, side) {
             self.succeeded(core, env, side, &old);
         }
-        match replaces {
-            Some(side) if !replaces::is_under_way(core, side) => {
-                if !is_replaced {
-                    core.restore_srtp_policy(env, side);
-                }
-                self.unless_left(core, env)
-            }
-            Some(_) | None => State::Connected(self),
-        }
+        self.unless_left(core, env)
     }
 
     /// Finishes the successful replacement of the party on `side`, by counting the end of its `old` leg in the metrics.

@@ -276,8 +276,7 @@ impl Trying {
 
 /// With parallel forks, checks each phone's answer against its own offer, which is in the INVITE of transaction `client`.
 pub(super) fn match_offer(core: &mut Core, env: &Env<'_>, attempt: &Try, client: u32) {
-    core.media.set_srtp_policy(MediaSide::B, attempt.srtp_policy());
-    core.media.reach(MediaSide::B, attempt.way(env));
+    attempt.secure_hop(env, &mut core.media, MediaSide::B);
     core.recall_offer(client);
 }
 

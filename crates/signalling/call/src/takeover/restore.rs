@@ -5,15 +5,15 @@ use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::core::leg::{Leg, Path};
 use crate::core::onward::Onward;
+use crate::core::pairing::codecs_between;
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::effect::MediaSide;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::{Codecs, Media, Services, codecs_of};
+use crate::media::{Media, Services, codecs_of};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
-use crate::setup::write_invite;
 use crate::state::{Admitting, State};
 use crate::takeover::extension::{LegCharges, StoredLegPayers};
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
@@ -103,7 +103,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     let find = |name: &Arc<str>, is_user| restore_source(env, name, is_user);
     core.onward = snapshot.extension.onward.and_then(|stored| Onward::restored(*stored, find)).map(Box::new);
     core.caller = Some(Box::new(caller));
-    core.codecs_to = codecs_between(&core);
+    core.codecs_to = codecs_between([core.party(MediaSide::A).as_ref(), core.party(MediaSide::B).as_ref()]);
     let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());
     Parts { core, state, undone }
 }
@@ -155,15 +155,6 @@ fn restore_held(
     call.side = held.side;
     call.other = held.other.map(|other| Box::new(since(*other, of_other)));
     call
-}
-
-/// The codecs that the trunks of both legs of an answered call allow.
-fn codecs_between(core: &Core) -> [Codecs; 2] {
-    let [a, b] = [MediaSide::A, MediaSide::B].map(|side| {
-        let party = core.party(side);
-        codecs_of(party.as_ref().and_then(Source::trunk).map(|trunk| &**trunk))
-    });
-    [write_invite::common(&a, &b), write_invite::common(&b, &a)]
 }
 
 /// The SIP user or trunk with this name.

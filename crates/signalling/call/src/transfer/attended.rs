@@ -12,11 +12,11 @@ use crate::dialog::abandoned_invite;
 use crate::effect::MediaSide;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
+use crate::media::LinkSecurity;
 use crate::transfer::blind::number_of;
 use crate::transfer::refer::{self, Asked, Refused};
 use crate::transfer::reinvite;
 use bytes::Bytes;
-use schema::Srtp;
 use sip::dialog::Dialog;
 use sip::header::Replaces;
 use sip::session_timer::SessionTimer;
@@ -55,11 +55,9 @@ fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Mes
     }
     let seed = core.rng.next();
     let mut handover = core.media.hand_over(by, seed).ok_or(Refused::Code(488))?;
-    if core.media.is_secured() {
-        let maker = core.key_maker(env);
-        handover.secure(Srtp::Optional, maker);
-    }
-    let offer = handover.offer(&None).map_err(|error| Refused::Code(error.status()))?;
+    // The other call records for its own party.
+    core.pair(env, &core.guest(by, None, LinkSecurity::default()), Some(&mut handover));
+    let offer = handover.offer().map_err(|error| Refused::Code(error.status()))?;
     refer::accept(core, env, server, by, &asked);
     let id = message.cseq().map_or(0, |cseq| cseq.number);
     let mut subscription = asked.subscribes.then(|| Subscription::new(by, id));
@@ -111,15 +109,10 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: 
     if code >= 300 {
         return fail(core, env, *attended, code);
     }
-    let AttendedTransfer { by, client, handover, subscription, until } = *attended;
-    let accepted = new_leg(core, env, client, message)
-        .and_then(|leg| Some((leg, message.sdp()?)))
-        .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover.clone(), &body).ok().map(|()| leg));
-    let Some(leg) = accepted else {
-        abandoned_invite::end_fork(core, env, client, message);
-        return fail(core, env, AttendedTransfer { by, client, handover, subscription, until }, 488);
+    let (by, answer) = (attended.by, new_leg(core, env, client, message).zip(message.sdp()));
+    let Some(old) = core.take_place(env, &attended.handover, (client, message), answer, attended.subscription) else {
+        return fail(core, env, *attended, 488);
     };
-    let old = core.take_place(env, by, leg, client, subscription);
     core.reinvite = Some(TransferReinvite::new(by.other(), env.now.mono));
     reinvite::on_timer(core, env);
     Joined::Done(by, Box::new(old))

@@ -17,8 +17,7 @@ use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point, Wanted}
 use crate::identity::asserted::{AddressRewrite, CallerDetails, at_host};
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::input::Hop;
-use crate::media::{Codecs, Handover, Ports, Recording, Services, codecs_of};
+use crate::media::{Handover, Ports};
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending, Payer};
@@ -28,7 +27,8 @@ use crate::setup::write_invite::{self, Content};
 use crate::transfer::onward::{self, Continued};
 use crate::transfer::refer::Asked;
 use crate::transfer::reinvite;
-use schema::Srtp;
+use bytes::Bytes;
+use schema::E164;
 use sip::addr::NameAddr;
 use sip::dialog::Dialog;
 use sip::session_timer::SessionTimer;
@@ -50,8 +50,6 @@ pub(crate) struct Transfer {
     pub(crate) subscription: Option<Subscription>,
     referred_by: Option<Box<str>>,
     pub(crate) handover: Handover,
-    /// The codecs allowed towards each side after the transfer.
-    codecs: [Codecs; 2],
 }
 
 impl Transfer {
@@ -75,7 +73,6 @@ impl Transfer {
             subscription,
             referred_by: asked.referred_by.clone(),
             handover,
-            codecs: [None, None],
         })
     }
 
@@ -90,7 +87,6 @@ impl Transfer {
             subscription: None,
             referred_by: None,
             handover: core.media.hand_over(by, seed)?,
-            codecs: [None, None],
         })
     }
 
@@ -114,7 +110,7 @@ impl Transfer {
 
     /// After the transferor has hung up, blocks the new party's early media if it may be encrypted.
     pub(crate) fn await_keys(&self, core: &mut Core) {
-        if !self.handover.is_plain() {
+        if !self.handover.media.offers_plain(self.by) {
             core.media.block_early_media();
         }
     }
@@ -124,6 +120,16 @@ impl Transfer {
         if let Some(subscription) = &mut self.subscription {
             subscription.progress(core, env, code);
         }
+    }
+
+    /// The media state for an answer to the attempt's INVITE. Parallel phones may each have had a different offer.
+    fn offered(&self, core: &mut Core, env: &Env<'_>, attempt: &Try) -> Handover {
+        let mut handover = self.handover.clone();
+        attempt.secure_hop(env, &mut handover.media, self.by);
+        if let Some(offer) = core.offered(attempt.client).filter(|_| handover.media.is_secured()) {
+            handover.media.recall(self.by, &offer);
+        }
+        handover
     }
 
     /// Replaces the transferor with the new party, which has answered. On error the call is unchanged, and the new leg
@@ -136,23 +142,16 @@ impl Transfer {
         attempt: &Try,
         message: &Message,
     ) -> Result<Box<Connected>, Box<Connected>> {
-        let mut handover = self.handover.clone();
-        // With parallel forks, check this phone's answer against its own offer.
-        handover.set_srtp_policy(attempt.srtp_policy(), attempt.way(env));
-        if let Some(offer) = core.offered(attempt.client) {
-            handover.recall(&offer);
-        }
+        let handover = self.offered(core, env, attempt);
         let stays = self.by.other();
         let sent_sdp = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
-        let accepted = new_leg(core, env, attempt, message)
-            .and_then(|leg| Some((leg, message.sdp()?)))
-            .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover, &body).ok().map(|()| leg));
-        let Some(leg) = accepted else {
-            abandoned_invite::end_fork(core, env, attempt.client, message);
+        let answer = new_leg(core, env, attempt, message).zip(message.sdp());
+        let Some(old) = core.take_place(env, &handover, (attempt.client, message), answer, self.subscription) else {
             return Err(call);
         };
-        core.codecs_to = self.codecs.clone();
-        let old = core.take_place(env, self.by, leg, attempt.client, self.subscription);
+        if self.payer.emergency {
+            core.media.exempt_from_recording_rules();
+        }
         let call = self.records(core, env, call, &old, attempt);
         if self.is_onward() || attempt.plan.target.is_local_party() {
             let origin =
@@ -205,44 +204,28 @@ impl Dialler for Transfer {
     }
 
     fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted> {
-        self.codecs = write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
+        write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
         let seed = core.rng.next();
         if let Some(handover) = core.media.hand_over(self.by, seed) {
             self.handover.renew(handover);
         }
         let stays = core.party(self.by.other());
-        let recording = Recording::of(
-            env,
-            stays.as_ref().map(numbers::origin),
-            &self.payer.called,
-            &attempt.plan,
-            self.payer.emergency,
-        );
-        attempt.is_recorded = recording.is_some();
-        let mut parties = [stays.as_ref().map(numbers::origin); 2];
-        parties[self.by.index()] = Some(attempt.plan.target.as_origin());
-        self.handover
-            .set_services(Services::recorded(Services::between(env, parties, self.payer.emergency), recording));
         let stays = stays.as_ref().and_then(Source::trunk);
-        attempt.srtp = write_invite::srtp_between(stays, attempt, self.payer.emergency);
-        let has_keys = attempt.srtp != Srtp::Off || core.media.is_secured() || attempt.hops.iter().any(Hop::is_web);
-        let wants_keys = has_keys || self.handover.needs_clear_audio();
-        let maker = if wants_keys { core.key_maker(env) } else { None };
-        self.handover.secure(attempt.srtp, maker);
+        let dialled = E164::dialled(&self.payer.called);
+        write_invite::prepare_media(core, env, dialled, attempt, Some(&mut self.handover));
         (write_invite::is_relayed(stays, attempt) && !core.resources.is_anchored()).then(|| self.ports(core, attempt))
     }
 
     fn anchor(&mut self, _: &mut Core, ports: Ports) {
-        self.handover.anchor(ports);
+        self.handover.media.anchor(ports);
     }
 
     fn invite(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
-        self.handover.set_srtp_policy(attempt.srtp_policy(), attempt.way(env));
-        if attempt.unfit(env, self.handover.is_secured()).is_some() {
+        attempt.secure_hop(env, &mut self.handover.media, self.by);
+        if attempt.unfit(env, self.handover.media.is_secured()).is_some() {
             return Err(Failure::Unfit);
         }
-        let codecs = &self.codecs[self.by.index()];
-        let offer = self.handover.offer(codecs).map_err(|error| write_invite::failure_of(&error))?;
+        let offer = self.handover.offer().map_err(|error| write_invite::failure_of(&error))?;
         if core.paths.first().is_some_and(|path| path.leg(self.by).gone) {
             core.media.make_way(self.by);
             self.await_keys(core);
@@ -297,7 +280,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     identity.extension = None;
     Some(Caller {
         called: gate::target(env, &source, &asked.number).unwrap_or_default().into(),
-        codecs: codecs_of(party.as_ref().and_then(Source::trunk).map(|trunk| &**trunk)),
+        codecs: None,
         source,
         server: 0,
         flow: stays.flow,
@@ -349,37 +332,37 @@ fn new_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> 
 }
 
 impl Core {
-    /// Replaces the transferor on `side` with `leg`, which the INVITE of transaction `client` created, and returns the
-    /// transferor's old leg. The transferor is notified, unless it suppressed the subscription, and its dialog is
-    /// ended.
+    /// Replaces the transferor with the leg and SDP of an `answer`, and returns the transferor's old leg. The transferor
+    /// is notified, unless it suppressed the subscription, and its dialog is ended. If the answer is unusable, the call
+    /// is unchanged and `message`, the 2xx of transaction `client`, gets ACK and BYE.
     pub(crate) fn take_place(
         &mut self,
         env: &Env<'_>,
-        side: MediaSide,
-        leg: Leg,
-        client: u32,
+        handover: &Handover,
+        (client, message): (u32, &Message),
+        answer: Option<(Leg, Bytes)>,
         subscription: Option<Subscription>,
-    ) -> Leg {
+    ) -> Option<Leg> {
+        let Some((leg, _)) = answer.filter(|(_, sdp)| self.media.adopt(&mut self.out, handover, sdp).is_ok()) else {
+            abandoned_invite::end_fork(self, env, client, message);
+            return None;
+        };
+        let side = handover.side;
+        (self.codecs_to, self.route) = (handover.codecs.clone(), None);
         self.drop_pending(env);
         match subscription {
             Some(subscription) => subscription.finish(self, env, 200),
             None => self.bye(env, side, &ByeReason::Unspecified),
         }
-        let won = leg.dialog.remote_tag().into();
-        let old = std::mem::replace(self.paths[0].leg_mut(side), leg);
         if let Some(client) = self.tx.client(client) {
-            client.won = Some(won);
+            client.won = Some(leg.dialog.remote_tag().into());
         }
+        let credentials = self.credentials_for(self.paths[0].leg(side));
+        let old = self.join(env, side, leg, None);
         ack::acknowledge(self, env, client, 0, "", b"");
-        self.forget_leg(env, side);
         if subscription.is_some() && !old.gone {
-            let credentials = self.credentials_for(&old);
             self.transferor = Some(Box::new(Transferor { side, leg: old.clone(), credentials }));
         }
-        self.give_back(&old);
-        self.route = None;
-        // Checkpoint, so that after a takeover the parties match the CDR rows.
-        self.out.push_back(Effect::Checkpoint(Point::C4));
-        old
+        Some(old)
     }
 }

@@ -11,8 +11,6 @@ use crate::core::onward::{Onward, Origin};
 use crate::effect::MediaSide;
 use crate::identity::asserted::CallerDetails;
 use crate::identity::numbers;
-use crate::identity::source::Source;
-use crate::media::codecs_of;
 use crate::menu;
 use crate::records::answered::Connected;
 use crate::records::charging::Payer;
@@ -67,14 +65,12 @@ pub(super) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<(
     let did = answered.number.to_string();
     let query = gate::query(env, numbers::origin(&origin.source), &did, seed);
     let plan = env.view.plan_onward(origin.identity.caller_id(), &query, answered, next.as_ref()?).ok()?;
-    let stays = core.party(side.other());
     let payer = Caller {
         source: origin.source.clone(),
         identity: origin.identity.clone(),
         hidden: origin.is_hidden,
         // The fallbacks of the attempts are found from the first DID on the way to them.
         called: plan.number.map_or(did, |first| first.number.to_string()).into(),
-        codecs: codecs_of(stays.as_ref().and_then(Source::trunk).map(|trunk| &**trunk)),
         stir: None,
         findings: None,
         ..Caller::clone(core.caller.as_ref()?)

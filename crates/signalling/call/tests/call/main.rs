@@ -23,6 +23,7 @@ mod gate;
 mod glare;
 mod identity;
 mod inbound;
+mod joining;
 mod lookups;
 mod memory;
 mod menu_media;

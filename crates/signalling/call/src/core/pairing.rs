@@ -1,0 +1,116 @@
+//! Decides the media services, recording, encryption and codec lists between a new party and the one that it meets.
+//!
+//! Every party passes through [`Core::pair`], whether it is dialled, transferred to, or joins with Replaces.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::encryption::{key_maker, link_of, srtp_policy_of};
+use crate::effect::MediaSide;
+use crate::identity::numbers::origin;
+use crate::identity::source::Source;
+use crate::media::{Codecs, Handover, LinkSecurity, Recording, Services, codecs_of, is_keyed, is_shaken};
+use schema::{Number, Srtp};
+use sip::sdp::Session;
+use std::sync::Arc;
+
+/// A party that is about to enter the call.
+pub(crate) struct Newcomer<'a> {
+    pub(crate) side: MediaSide,
+    /// `None` for another call of ours, which applies the settings of its own party.
+    pub(crate) source: Option<Source>,
+    pub(crate) link: LinkSecurity,
+    /// The first and the last DID on the way to it.
+    pub(crate) dids: [Option<&'a Arc<Number>>; 2],
+    /// The call gets relay ports for it, if it has none yet.
+    pub(crate) needs_relay: bool,
+    pub(crate) is_emergency: bool,
+}
+
+impl Core {
+    /// Describes a party that enters through Replaces.
+    pub(crate) fn guest(&self, side: MediaSide, source: Option<Source>, link: LinkSecurity) -> Newcomer<'static> {
+        let is_emergency = self.is_emergency();
+        Newcomer { side, source, link, dids: [None; 2], needs_relay: false, is_emergency }
+    }
+
+    /// The party that a new one on `side` would meet.
+    pub(crate) fn opposite(&self, side: MediaSide) -> Option<Source> {
+        if self.invite.is_some() { Some(self.caller.as_ref()?.source.clone()) } else { self.party(side.other()) }
+    }
+
+    /// Applies both parties' settings to the `handover`, or without one to the call's own media. Returns the new
+    /// party's SRTP policy, and the recording that the call needs once that party is in it.
+    pub(crate) fn pair(
+        &mut self,
+        env: &Env<'_>,
+        new: &Newcomer<'_>,
+        handover: Option<&mut Handover>,
+    ) -> (Srtp, Option<Recording>) {
+        let Newcomer { side, is_emergency, .. } = *new;
+        let (other, callers_offer) = (self.opposite(side), self.callers_offer().ok().flatten());
+        let unanswered = self.caller.as_deref().filter(|_| self.invite.is_some());
+        let (media, codecs) = match handover {
+            Some(handover) => (&mut handover.media, &mut handover.codecs),
+            None => (&mut self.media, &mut self.codecs_to),
+        };
+        let parties = [other.as_ref(), new.source.as_ref()];
+        // Codec lists do not restrict emergency calls.
+        *codecs = if is_emergency { [None, None] } else { codecs_between(by_side(side, parties)) };
+
+        let origins = parties.map(|party| party.map(origin));
+        let recording = Recording::of(env, origins, new.dids, is_emergency);
+        let is_relayed = new.needs_relay || recording.is_some() || !media.bypasses();
+        let services = Services::between(env, by_side(side, origins), is_emergency).filter(|_| is_relayed);
+        if unanswered.is_some() {
+            media.set_services(services);
+            media.security = None;
+        } else {
+            media.change_services(side, services, by_side(side, parties.map(|party| party.is_some())));
+        }
+
+        let [configured, srtp] = parties.map(|party| party.map_or(Srtp::Off, |it| srtp_policy_of(it, is_emergency)));
+        // If the media bypasses the relay, encryption is up to the endpoints.
+        let srtp = if is_relayed { srtp } else { Srtp::Off };
+        let in_force = media.security_of(side.other());
+        let (others_srtp, others_link) = in_force.unwrap_or_else(|| {
+            let link = unanswered.map(|caller| link_of(env, callers_offer.as_deref(), &caller.flow));
+            (configured, link.unwrap_or_default())
+        });
+        let shakes = (others_link.shakes || new.link.shakes) && env.settings.fingerprint.is_some();
+        let could_pass = [configured, srtp] == [Srtp::Off; 2] && !shakes && env.settings.clear_keys;
+        let needs_clear_audio = recording.is_some() || media.needs_clear_audio();
+        if could_pass && !needs_clear_audio && in_force.is_none() {
+            return (srtp, recording);
+        }
+        let mut policies = [others_srtp, if new.source.is_some() { srtp } else { Srtp::Optional }];
+        let has_sdes = |sdp: Arc<Session>| is_keyed(&sdp) && !is_shaken(&sdp);
+        // The keys of the leg between two of our calls say nothing about a party.
+        let others_sdp = || callers_offer.or_else(|| other.as_ref().and(media.received(side.other())).map(Arc::new));
+        if is_relayed && (could_pass || needs_clear_audio) && others_sdp().is_some_and(has_sdes) {
+            // The keys cannot pass end to end, so each leg is encrypted separately instead of losing its encryption.
+            policies = policies.map(|policy| policy.max(Srtp::Optional));
+        }
+        let maker = key_maker(env, self.id, &mut self.rng);
+        media.secure(by_side(side, policies), by_side(side, [others_link, new.link]), maker);
+        if unanswered.is_none() && in_force.is_none() {
+            media.renew_key(side.other());
+        }
+        (policies[1], recording)
+    }
+}
+
+/// Orders the values for the present party and for the new one on `side` by leg.
+fn by_side<T>(side: MediaSide, [present, new]: [T; 2]) -> [T; 2] {
+    if side == MediaSide::B { [present, new] } else { [new, present] }
+}
+
+/// The codecs that may be offered to each of two parties: those that both trunks allow, in the order of its own.
+pub(crate) fn codecs_between(parties: [Option<&Source>; 2]) -> [Codecs; 2] {
+    let [a, b] = parties.map(|party| codecs_of(party?.trunk().map(|trunk| &**trunk)));
+    [(&a, &b), (&b, &a)].map(|lists| match lists {
+        (None, only) | (only, None) => only.clone(),
+        (Some(own), Some(others)) => Some(
+            own.iter().filter(|name| others.iter().any(|other| other.eq_ignore_ascii_case(name))).cloned().collect(),
+        ),
+    })
+}

@@ -1,0 +1,131 @@
+//! A party gets the same treatment however it enters a call.
+
+use call::Input;
+use call::effect::{EngineRequest, MediaSide, Protection};
+use std::time::Duration;
+use testkit::tables::view;
+use testkit::{Agent, Faults, Script, World};
+use transcoder::Digit;
+
+const SECOND: Duration = Duration::from_secs(1);
+const ALICE: usize = 0;
+const BOB: usize = 1;
+const CAROL: usize = 2;
+const KEY: &str = "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:PS1uQCVeeCFCanVmcjkpPywjNWhcYD0mXXtxaVBR\r\n";
+
+const TABLES: &str = "
+account = [{ name = 'acme', currency = 'EUR', plan = 'all' }]
+plan = [{ name = 'all', route = [{ prefix = '49', trunks = ['t3'] }] }]
+group = [{ name = 'all', members = ['trunk:t4', 'trunk:t3'] }]
+menu = [{ name = 'main', prompt = 'no-credit', options = [{ digits = '1', to = 'trunk:t3' }] }]
+[[number]]
+number = '+442071230000'
+account = 'acme'
+";
+
+/// Alice has called the DID with the keys `did`. The four trunks have further keys, and the last one never answers.
+fn calling(did: &str, trunks: [&str; 4], [alice, bob, carol]: [Script; 3]) -> World {
+    let dave = Script { answers: Vec::new(), ..Script::default() };
+    let mut world = World::new(5, Faults::default(), alice, vec![bob, carol, dave]);
+    let trunk = |(last, more): (u8, &str)| {
+        format!(
+            "\n[[trunk]]\nname = 't{last}'\naccount = 'acme'\nrefer = 'follow'\n{more}\n\
+             ingress = {{ from = ['192.0.2.{last}'], plan = 'all', caller_policy = 'pass' }}\n\
+             egress = {{ gateways = ['192.0.2.{last}:5060'] }}"
+        )
+    };
+    world.node.view = view(&[TABLES, did, &(1..).zip(trunks).map(trunk).collect::<String>()].concat());
+    world.call("442071230000");
+    world.run_for(SECOND * 2);
+    world
+}
+
+fn with_bob(trunks: [&str; 4], carol: Script) -> World {
+    calling("to = 'trunk:t2'", trunks, [Script::default(), Script::default(), carol])
+}
+
+fn transfer(world: &mut World) {
+    world.act(BOB, |bob, now| bob.refer(now, "<sip:+4930123456@192.0.2.100>"));
+    world.run_for(SECOND);
+}
+
+/// Alice talks to Carol: directly, through a ring-all group, after a menu, and after a transfer by Bob.
+fn every_way(trunks: [&str; 4], alice: &Script, carol: &Script) -> [World; 4] {
+    ["trunk:t3", "group:all", "menu:main", "trunk:t2"].map(|to| {
+        let mut world = calling(&format!("to = '{to}'"), trunks, [alice.clone(), alice.clone(), carol.clone()]);
+        if to == "menu:main" {
+            let input = Input::MediaDigit { to: MediaSide::B, digit: Digit { code: 1, duration_ms: 80 } };
+            world.node.input(world.now, &mut world.net, 0, input);
+        } else if to == "trunk:t2" {
+            transfer(&mut world);
+        }
+        world.run_for(SECOND * 2);
+        assert!(world.agents[CAROL].is_talking() && relays(&world, CAROL), "{to}\n{}", world.trace());
+        world
+    })
+}
+
+/// Whether the relay has this agent on leg B.
+fn relays(world: &World, agent: usize) -> bool {
+    let update = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::B);
+    update.and_then(|update| update.remote).is_some_and(|remote| remote.ip() == world.agents[agent].address.ip())
+}
+
+fn end(mut world: World) {
+    assert!(world.agents[ALICE].is_talking(), "{}", world.trace());
+    world.act(ALICE, Agent::hang_up);
+    world.run_for(SECOND * 120);
+    world.assert_settled();
+}
+
+fn replace_bob(world: &mut World) {
+    let replaces = world.agents[BOB].replaces().replace("%3B", ";").replace("%3D", "=").replace("%40", "@");
+    world.agents[CAROL].script.headers = vec![("Replaces", replaces)];
+    world.act(CAROL, |carol, now| carol.call(now, "442071230000"));
+    world.run_for(SECOND * 2);
+}
+
+#[test]
+fn encrypted_caller_reaches_the_callee_encrypted() {
+    let keyed = Script { more_sdp: KEY, ..Script::default() };
+    for trunks in [[""; 4], ["", "", "record = true", ""], ["", "dtmf = 'info'", "", ""]] {
+        for world in every_way(trunks, &keyed, &keyed) {
+            let mut last = world.node.media_updates.iter().rev().take(2);
+            assert!(last.all(|update| update.protection != Protection::Clear), "{trunks:?}\n{}", world.trace());
+            end(world);
+        }
+    }
+}
+
+#[test]
+fn party_that_joins_with_replaces_is_recorded_only_if_it_gets_in() {
+    for gets_in in [true, false] {
+        let mut world = with_bob(["", "", "record = true", ""], Script::default());
+        world.agents[ALICE].script.busy = u32::from(!gets_in);
+        replace_bob(&mut world);
+        let has_engine = matches!(world.node.engine.last(), Some(EngineRequest::Configure(Some(_))));
+        assert_eq!([relays(&world, CAROL), has_engine, world.node.recordings.len() == 1], [gets_in; 3]);
+        end(world);
+    }
+}
+
+#[test]
+fn replaces_is_rejected_if_the_senders_requirements_cannot_be_met() {
+    let required = "record = true\nrecord_required = true";
+    for (others, own) in [("", "srtp = 'required'"), ("media = 'bypass'", required)] {
+        let mut world = with_bob([others, others, own, ""], Script::default());
+        replace_bob(&mut world);
+        assert_eq!(world.agents[CAROL].seen.finals, [488], "{own}\n{}", world.trace());
+        reinvite(&mut world, "sendonly");
+        end(world);
+    }
+}
+
+fn reinvite(world: &mut World, direction: &str) {
+    world.act(BOB, |bob, now| {
+        let offer = bob.describe(direction);
+        bob.request(now, "INVITE", "application/sdp", &offer);
+    });
+    world.run_for(SECOND);
+    assert_eq!(world.agents[BOB].seen.finals.last(), Some(&200), "{}", world.trace());
+}
