@@ -90,7 +90,8 @@ pub(crate) struct Core {
     pub(crate) route: Option<Box<Route>>,
     /// The number of attempts so far. Numbering is continuous and includes transfers.
     pub(crate) attempts: u32,
-    /// The pairs of caller and callee legs: one per early dialog, and exactly one after the answer.
+    /// The pairs of caller and callee legs: one per early dialog. After the answer the first is the call, and any
+    /// others are the early dialogs of a transfer.
     pub(crate) paths: SmallVec<[Box<Path>; 1]>,
     pub(crate) media: Media,
     /// The codecs that may be offered to each side.

@@ -6,6 +6,7 @@ use crate::core::event::{Event, Loss};
 use crate::core::transactions::{Due, Purpose};
 use crate::dialog::{abandoned_invite, challenge, replaces};
 use crate::effect::MediaSide;
+use crate::setup::fork;
 use crate::siprec;
 use sip::transaction::Action;
 use sip::{Builder, Flow, Message, Method, Name};
@@ -166,6 +167,10 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
     let leg = core.paths[path].leg_mut(side);
     if let Err(reject) = leg.dialog.accept(cseq) {
         core.refuse(env, server, reject.code);
+        return None;
+    }
+    if path > 0 && core.invite.is_none() && leg.dialog.is_early() {
+        fork::answer_locally(core, env, server, &message);
         return None;
     }
     let before = leg.flow;

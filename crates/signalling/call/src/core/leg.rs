@@ -94,6 +94,7 @@ impl Leg {
     /// Confirms the leg's dialog with `answer`, the 2xx to our initial INVITE. `heard` is the flow that the INVITE was
     /// sent on.
     pub(crate) fn confirm(&mut self, answer: &Message, heard: &Flow, locals: &Locals) {
+        self.note_allowed(answer);
         self.dialog.confirm_as_uac(answer);
         if !self.pinned {
             self.aim(heard, None, locals);

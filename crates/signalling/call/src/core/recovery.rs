@@ -34,6 +34,8 @@ impl Core {
     /// The SIP user or registered trunk on one side, which the registrar can locate. `None` for a gateway.
     pub(crate) fn registrant(&self, path: usize, side: MediaSide) -> Option<Source> {
         let leg = self.paths.get(path).map(|path| path.leg(side)).filter(|leg| !leg.flow.is_between_calls())?;
+        // The early dialogs of a group or a transfer belong to other parties.
+        self.paths.first().filter(|first| first.leg(side).attempt == leg.attempt)?;
         let is_gateway = matches!(self.resources.acquired_target(leg.attempt), Some(Target::Trunk(_)));
         self.party(side).filter(|party| leg.flow.transport.is_web() || (party.registers() && !is_gateway))
     }

@@ -71,7 +71,8 @@ pub(crate) fn send_next(core: &mut Core, env: &Env<'_>) {
         return;
     }
     let Some((to, digit)) = services.outgoing_digits.pop_front() else { return };
-    let (Some(path), Some(key)) = (core.paths.len().checked_sub(1), digit.key()) else { return };
+    let Some(key) = digit.key() else { return };
+    let path = if core.invite.is_some() { core.paths.len().saturating_sub(1) } else { 0 };
     let body = format!("Signal={key}\r\nDuration={}\r\n", digit.duration_ms);
     let request = Request {
         path,

@@ -42,7 +42,7 @@ impl Core {
     /// The IP address of a party's SIP signalling, if the party on that side is unambiguous.
     pub(crate) fn host_of(&self, side: MediaSide) -> Option<IpAddr> {
         let flow = match (&*self.paths, side) {
-            ([path], _) => Some(path.leg(side).flow),
+            ([path, others @ ..], _) if others.is_empty() || self.invite.is_none() => Some(path.leg(side).flow),
             (_, MediaSide::A) => self.caller.as_ref().map(|caller| caller.flow),
             (_, MediaSide::B) => None,
         };

@@ -1,7 +1,7 @@
 //! Calls one or several destinations at the same time, until one answers. Each destination fails over through its own
 //! attempts, and each attempt has its own channel, credit and CDR.
 //!
-//! The called parties get no early dialog with the other party, so this serves transfers and ring groups, but not the
+//! The early dialogs of the called parties end at this node, so this serves transfers and ring groups, but not the
 //! ordinary setup of a call.
 
 use crate::context::Env;
@@ -15,6 +15,8 @@ use crate::media::Ports;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::setup::outgoing_invite::{AttemptAction, ELSEWHERE, OutgoingInvite};
+use crate::setup::provisional;
+use crate::setup::reliability::Reliability;
 use primitives::clock::Instant;
 use routing::{Attempt, Missed};
 use smallvec::SmallVec;
@@ -70,6 +72,7 @@ struct Destination<D> {
     /// The attempts that are left. While the destination handles an event, they are swapped with [`Core::route`].
     route: Option<Box<Route>>,
     stage: Stage,
+    reliability: Reliability,
 }
 
 #[derive(Clone, Debug)]
@@ -136,7 +139,8 @@ impl<D: Dialler> Dialling<D> {
             core.route = Some(Box::new(route));
             if let Some(attempt) = core.begin_attempt(env, dialler.payer()) {
                 let stage = Stage::acquiring(env, attempt);
-                destinations.push(Destination { dialler: dialler.clone(), route: core.route.take(), stage });
+                let (route, reliability) = (core.route.take(), Reliability::default());
+                destinations.push(Destination { dialler: dialler.clone(), route, stage, reliability });
             }
         }
         core.route = Some(rest);
@@ -273,6 +277,9 @@ impl<D: Dialler> Destination<D> {
             }
             (Event::Response { about, message }, Stage::Trying(outgoing)) => {
                 let step = outgoing.on_response(core, env, about.client, message);
+                if step == AttemptAction::Rings {
+                    provisional::absorb(core, env, outgoing.attempt(), &mut self.reliability, message);
+                }
                 self.follow(core, env, step, message.code().unwrap_or(0))
             }
             (Event::Lost { about, loss }, Stage::Trying(outgoing)) => {

@@ -2,18 +2,23 @@
 //!
 //! When we fork to a SIP user's phones ourselves, the caller sees only one dialog where possible, because many user
 //! agents mishandle an answer in a different dialog from the ringing.
+//!
+//! The early dialogs of a ring-all group or a transfer are kept in the same way, but end at this node. In an answered
+//! call they follow the call's own pair of legs.
 
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::leg::{Leg, Path};
+use crate::dialog::glare::refuse_glare;
 use crate::effect::MediaSide;
-use sip::Message;
 use sip::dialog::Dialog;
+use sip::session_timer::SessionTimer;
+use sip::{Message, Method, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Most early dialogs of one call.
+/// Most early dialogs of one attempt.
 const MAX_PATHS: usize = 8;
 
 /// Finds or creates the pair of legs (path) for a response's dialog, and returns its index. `None` if the response has
@@ -24,34 +29,64 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
     if tag.is_empty() && !is_2xx {
         return None;
     }
-    let known = |path: &Path| path.invite == attempt.client && path.leg(MediaSide::B).dialog.remote_tag() == tag;
+    let side = core.tx.client(attempt.client)?.side;
+    let known = |path: &Path| path.invite == attempt.client && path.leg(side).dialog.remote_tag() == tag;
     if let Some(at) = core.paths.iter().position(|path| known(path)) {
         return Some(at);
     }
-    if core.paths.len() >= MAX_PATHS {
-        if !is_2xx {
-            return None;
-        }
-        core.paths.pop();
+    if !is_2xx && core.paths.iter().filter(|path| path.attempt == attempt.number).count() >= MAX_PATHS {
+        return None;
     }
-    let path = make(core, env, attempt, message)?;
+    let other =
+        if core.invite.is_some() { callers_leg(core, env)? } else { core.paths.first()?.leg(side.other()).clone() };
+    let called = called_leg(core, env, attempt.client, message)?.of_attempt(attempt.number);
+    let legs = if side == MediaSide::B { [other, called] } else { [called, other] };
+    let path = Path { legs, early: None, attempt: attempt.number, invite: attempt.client, is_announced: false };
     core.paths.push(Box::new(path));
     Some(core.paths.len() - 1)
 }
 
-fn make(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Option<Path> {
-    let invite = core.invite.clone()?;
-    let caller = core.caller.as_ref()?;
-    let (caller_flow, roams, first_tag) = (caller.flow, caller.roams, caller.tag.clone());
+/// Confirms the dialog of an attempt's 2xx and starts its session timer. Returns the index of its path.
+pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, attempt: &Try, answer: &Message) -> Option<usize> {
     let client = core.tx.client(attempt.client)?;
-    let (request, callee_flow, is_bound) = (client.request.clone()?, client.to, client.roams);
+    client.won = Some(answer.to_tag().unwrap_or("").into());
+    let (side, flow) = (client.side, client.to);
+    let path = path_of(core, env, attempt, answer)?;
+    let leg = core.paths[path].leg_mut(side);
+    leg.confirm(answer, &flow, env.locals);
+    // If we want a session timer, refresh even a callee that does not support one (RFC 4028 §7.2).
+    let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
+    leg.start_timer(env.now.mono, attempt.session.answered(env.now.mono, answer).or(own));
+    Some(path)
+}
+
+/// Creates the leg that a response to the INVITE of transaction `client` establishes.
+pub(crate) fn called_leg(core: &mut Core, env: &Env<'_>, client: u32, response: &Message) -> Option<Leg> {
+    let client = core.tx.client(client)?;
+    Some(Leg::new(Dialog::uac_of(client.request.as_ref()?, response)?, client.to, client.roams, response, env.locals))
+}
+
+fn callers_leg(core: &mut Core, env: &Env<'_>) -> Option<Leg> {
+    let (invite, caller) = (core.invite.clone()?, core.caller.as_ref()?);
+    let (flow, roams, first_tag) = (caller.flow, caller.roams, caller.tag.clone());
     let is_taken = core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == &*first_tag);
     let tag = if is_taken { core.tag(MediaSide::A) } else { first_tag };
-    let dialog = with_caller(core, &invite, &tag)?;
-    let a = Leg::new(dialog, caller_flow, roams, &invite, env.locals);
-    let b = Leg::new(Dialog::uac_of(&request, message)?, callee_flow, is_bound, message, env.locals);
-    let b = b.of_attempt(attempt.number);
-    Some(Path { legs: [a, b], early: None, attempt: attempt.number, invite: attempt.client, is_announced: false })
+    Some(Leg::new(with_caller(core, &invite, &tag)?, flow, roams, &invite, env.locals))
+}
+
+/// Answers a request in an early dialog that ends at this node. An offer has to wait for the 2xx (RFC 3311 §5.2).
+pub(crate) fn answer_locally(core: &mut Core, env: &Env<'_>, server: u32, request: &Message) {
+    let is_harmless =
+        matches!(request.method(), Method::Update | Method::Options | Method::Info | Method::Prack | Method::Bye);
+    if !is_harmless || request.has_sdp() {
+        return refuse_glare(core, env, server, 500);
+    }
+    let Some(mut reply) = core.reply(server, 200, "") else { return };
+    // The 2xx to a target refresh repeats our Contact, to which the request was sent.
+    if request.method() == Method::Update {
+        reply.add(Name::Contact, format_args!("<{}>", request.uri()));
+    }
+    core.respond(env, server, 200, reply.finish());
 }
 
 /// Creates an early dialog with the caller from its `invite`, with `tag` as our To tag.
@@ -102,8 +137,9 @@ impl Core {
         let is_gone = |path: &Path| path.invite == invite;
         let gone = self.paths.iter().filter(|path| is_gone(path));
         let is_bound = caller.is_some_and(|caller| gone.clone().any(|path| path.is_bound(&caller)));
-        let waits =
-            |request: &Arc<Message>| gone.clone().any(|path| path.legs.iter().any(|leg| leg.dialog.matches(request)));
+        let waits = |request: &Arc<Message>| {
+            gone.clone().any(|path| path.legs.iter().any(|leg| leg.dialog.is_early() && leg.dialog.matches(request)))
+        };
         let open = self.tx.servers.iter().filter(|server| server.request.as_ref().is_some_and(waits));
         let open: SmallVec<[u32; 2]> = open.map(|server| server.id).collect();
         for server in open {

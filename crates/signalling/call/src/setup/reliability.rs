@@ -6,11 +6,10 @@
 use crate::context::Env;
 use crate::core::attempt::{Try, trunk_of};
 use crate::core::caller::Caller;
-use crate::core::peer::prack_of;
+use crate::core::peer::{is_prack_per_leg, prack_of};
 use crate::core::transactions::Purpose;
 use crate::core::trunk_rules;
 use crate::core::{Core, Request};
-use crate::effect::MediaSide;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use schema::Prack;
@@ -26,12 +25,18 @@ const MOST_WAITING: usize = 8;
 
 /// Whether the callee is offered 100rel on our own initiative. Without an offer in the INVITE, our PRACK would have to
 /// carry an SDP answer that only the caller can give.
-pub(crate) fn is_offered(core: &Core, attempt: &Try) -> bool {
-    prack_of(trunk_of(&attempt.plan.target)) == Prack::Local && has_offer(core)
+pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &Try) -> bool {
+    let callee = trunk_of(&attempt.plan.target);
+    // Towards the members of a ring-all group, we acknowledge in place of the caller.
+    let stands_in = attempt.plan.parallel_group().is_some()
+        && caller.options.contains(&OPTION)
+        && !is_prack_per_leg(caller, callee);
+    (stands_in || prack_of(callee) == Prack::Local) && has_offer(core)
 }
 
+/// Whether our INVITE has an offer. That of a transfer always has.
 pub(crate) fn has_offer(core: &Core) -> bool {
-    core.invite.as_ref().is_some_and(|invite| invite.has_sdp())
+    core.invite.as_ref().is_none_or(|invite| invite.has_sdp())
 }
 
 /// Whether the caller wants reliable responses from us, when the legs are separate.
@@ -79,6 +84,7 @@ impl Reliability {
             return false;
         }
         *last = rseq;
+        let Some(side) = core.tx.client(core.paths[path].invite).map(|client| client.side) else { return true };
         let request = Request {
             path,
             method: Method::Prack.token(),
@@ -87,7 +93,7 @@ impl Reliability {
             content_type: "",
             body: b"",
         };
-        core.request(env, MediaSide::B, request, |builder| {
+        core.request(env, side, request, |builder| {
             builder.add(Name::RAck, format_args!("{rseq} {} INVITE", cseq.number));
             Core::sign(env, builder, Name::UserAgent);
         });

@@ -236,7 +236,7 @@ pub(crate) fn send(
     write_identity(&mut builder, caller, attempt, details, &host, &notation);
     write_forwarders(&mut builder, env, caller, attempt, &host, &notation);
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
-    write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, attempt));
+    write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, caller, attempt));
     fill(&mut builder, &host);
     let plain = (content.content_type, content.body);
     let location = emergency::attach(env, core.caller.as_deref().unwrap_or(caller), attempt, plain);
@@ -390,10 +390,7 @@ fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, att
     let callee = trunk_of(&attempt.plan.target);
     builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
     // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
-    // Members that ring at once have no early dialogs, in which their responses could be acknowledged.
-    let is_parallel = attempt.plan.parallel_group().is_some();
-    let (is_per_leg, offers_prack) =
-        (is_parallel || peer::is_prack_per_leg(caller, callee), offers_prack && !is_parallel);
+    let is_per_leg = attempt.plan.parallel_group().is_some() || peer::is_prack_per_leg(caller, callee);
     let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION, "precondition"].contains(option);
     let mut supported = String::from(capabilities::SUPPORTED);
     for option in caller.options.iter().filter(passes).chain(offers_prack.then_some(&reliability::OPTION)) {

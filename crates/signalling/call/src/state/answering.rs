@@ -22,7 +22,6 @@ use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::Message;
 use sip::sdp::Session;
-use sip::session_timer::SessionTimer;
 use trunk::Failure;
 
 /// Waiting for the caller's ACK.
@@ -41,11 +40,6 @@ impl Answering {
         let kept = core.paths.swap_remove(path);
         core.paths.clear();
         core.paths.push(kept);
-        let b = core.paths[0].leg_mut(MediaSide::B);
-        let agreed = attempt.session.answered(env.now.mono, message);
-        // If we want a session timer, refresh even a callee that does not support one (RFC 4028 §7.2).
-        let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
-        b.start_timer(env.now.mono, agreed.or(own));
         let offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
         let late = (!offered && message.has_sdp()).then_some(attempt.client);
         let described = describe(core, offered, message);

@@ -6,15 +6,16 @@ use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::core::event::Event;
 use crate::core::trunk_rules;
-use crate::effect::{Effect, Event as Count, Point, Wanted};
+use crate::effect::{Effect, Event as Count, MediaSide, Point, Wanted};
 use crate::media::{Codecs, Media, Ports};
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::setup::dialling::{Dialler, Dialling, Failed, Progress};
-use crate::setup::{early_media, write_invite};
+use crate::setup::{early_media, fork, write_invite};
 use crate::state::{Acquiring, Clearing, State, anchoring, trying};
 use primitives::clock::Instant;
 use routing::Attempt;
+use sip::Method;
 use trunk::Failure;
 
 /// The state of a call that is waiting for the first of several members to answer.
@@ -107,6 +108,14 @@ impl Ringing {
             Event::Hangup { reason } => {
                 return self.give_up(core, env, &Ending::new(503, 41, EndedBy::Switch, reason), None);
             }
+            Event::Request { server, side, message, .. } => {
+                fork::answer_locally(core, env, *server, message);
+                // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
+                if (*side, message.method()) == (MediaSide::A, Method::Bye) {
+                    return self.give_up(core, env, &Ending::new(487, 16, EndedBy::Caller, "cancelled"), None);
+                }
+                Progress::Pending
+            }
             event if matches!(event, Event::Timer) || self.dialling.awaits(event) => {
                 self.dialling.on_event(core, env, event)
             }
@@ -117,7 +126,7 @@ impl Ringing {
                 offer.resume(core);
                 trying::match_offer(core, env, &attempt, about.client);
                 let message = trunk_rules::received_response(core, &attempt, &message).map_or(message, Box::new);
-                trying::answered(core, env, *attempt, about.client, &message)
+                trying::answered(core, env, *attempt, &message)
             }
             (Progress::Failed(failed), _) => {
                 let Failed { attempt, ending, failure } = *failed;

@@ -181,6 +181,7 @@ impl Transferring {
 
     /// Closes the failed attempt's CDR row, and calls what is left of the route or ends the transfer.
     fn failed(self, core: &mut Core, env: &Env<'_>, Failed { attempt, ending, failure }: &Failed) -> State {
+        core.paths.truncate(1);
         let goes_on = core.reroute(env, &self.transfer.payer.called, attempt, *failure);
         self.transfer.close_attempt(core, env, attempt, ending);
         if goes_on && let Some(dialling) = Dialling::begin(core, env, &self.transfer) {
@@ -217,6 +218,7 @@ fn cancelled() -> Ending {
 
 /// Abandons the new leg because the call has ended.
 fn give_up(core: &mut Core, env: &Env<'_>, transfer: &Transfer, dialling: &Dialling<Transfer>) {
+    core.paths.truncate(1);
     dialling.give_up(core, env, None);
     if let Some(subscription) = transfer.subscription {
         subscription.finish(core, env, 487);

@@ -183,9 +183,7 @@ impl Trying {
                 provisional::relay(core, env, self.outgoing.attempt(), &mut self.reliability, message);
                 State::Trying(self)
             }
-            (AttemptAction::Answered, Some((about, message))) => {
-                answered(core, env, self.outgoing.into_attempt(), about.client, message)
-            }
+            (AttemptAction::Answered, Some((_, message))) => answered(core, env, self.outgoing.into_attempt(), message),
             (AttemptAction::Wait | AttemptAction::Rings | AttemptAction::Answered, _) => State::Trying(self),
             (AttemptAction::Again, _) => self.again(core, env),
             (AttemptAction::Redirected, response) => {
@@ -280,22 +278,14 @@ pub(super) fn match_offer(core: &mut Core, env: &Env<'_>, attempt: &Try, client:
     core.recall_offer(client);
 }
 
-/// Handles the 2xx to the INVITE of transaction `client`.
-pub(super) fn answered(core: &mut Core, env: &Env<'_>, attempt: Try, client: u32, message: &Message) -> State {
-    let mut heard = None;
-    if let Some(entry) = core.tx.client(client) {
-        entry.won = Some(message.to_tag().unwrap_or("").into());
-        heard = Some(entry.to);
-    }
-    let Some(path) = fork::path_of(core, env, &attempt, message) else {
+/// Handles the attempt's 2xx.
+pub(super) fn answered(core: &mut Core, env: &Env<'_>, attempt: Try, message: &Message) -> State {
+    let Some(path) = fork::confirm(core, env, &attempt, message) else {
         // Without a dialog we can neither send an ACK nor continue the call.
         let failure = Failure::Response { code: 502, q850: Some(111) };
         core.resources.release_egress(&mut core.out, attempt.number);
         return Acquiring::after_failure(core, env, &attempt, failure, "answer forms no dialog");
     };
     fork::reveal(core, path);
-    if let Some(heard) = heard {
-        core.paths[path].leg_mut(MediaSide::B).confirm(message, &heard, env.locals);
-    }
     Answering::enter(core, env, attempt, path, message)
 }

@@ -13,11 +13,11 @@ use crate::effect::MediaSide;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
 use crate::media::LinkSecurity;
+use crate::setup::fork;
 use crate::transfer::blind::number_of;
 use crate::transfer::refer::{self, Asked, Refused};
 use crate::transfer::reinvite;
 use bytes::Bytes;
-use sip::dialog::Dialog;
 use sip::header::Replaces;
 use sip::session_timer::SessionTimer;
 use sip::{Builder, Flow, Message, Method, Name};
@@ -154,9 +154,7 @@ fn fail(core: &mut Core, env: &Env<'_>, attended: AttendedTransfer, code: u16) -
 
 /// Creates the leg to the other call of an attended transfer. We refresh its session, to detect the loss of that call.
 fn new_leg(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Option<Leg> {
-    let client = core.tx.client(client)?;
-    let dialog = Dialog::uac_of(client.request.as_ref()?, message)?;
-    let mut leg = Leg::new(dialog, client.to, true, message, env.locals).of_attempt(GUEST);
+    let mut leg = fork::called_leg(core, env, client, message)?.of_attempt(GUEST);
     let seconds = env.settings.session_expires.max(env.settings.min_se);
     leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, seconds, true)));
     Some(leg)

@@ -22,16 +22,14 @@ use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending, Payer};
 use crate::setup::dialling::Dialler;
-use crate::setup::gate;
 use crate::setup::write_invite::{self, Content};
+use crate::setup::{fork, gate};
 use crate::transfer::onward::{self, Continued};
 use crate::transfer::refer::Asked;
 use crate::transfer::reinvite;
 use bytes::Bytes;
 use schema::E164;
 use sip::addr::NameAddr;
-use sip::dialog::Dialog;
-use sip::session_timer::SessionTimer;
 use sip::{Message, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -145,7 +143,9 @@ impl Transfer {
         let handover = self.offered(core, env, attempt);
         let stays = self.by.other();
         let sent_sdp = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
-        let answer = new_leg(core, env, attempt, message).zip(message.sdp());
+        let path = fork::confirm(core, env, attempt, message).map(|path| core.paths.swap_remove(path));
+        let answer = path.and_then(|path| Some((path.leg(self.by).clone(), message.sdp().or(path.early)?)));
+        core.paths.truncate(1);
         let Some(old) = core.take_place(env, &handover, (attempt.client, message), answer, self.subscription) else {
             return Err(call);
         };
@@ -317,18 +317,6 @@ fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
     let prefix = target.and_then(|target| Some(&*trunk_of(target)?.egress.as_ref()?.tech_prefix)).unwrap_or("");
     let notation = target.map(|target| env.view.notation(target.as_origin())).unwrap_or_default();
     Some(trunk::translate::sent(&number, prefix, &notation))
-}
-
-/// Creates the leg to the transfer target from its 2xx.
-fn new_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Option<Leg> {
-    let client = core.tx.client(attempt.client)?;
-    let (request, flow, roams) = (client.request.clone()?, client.to, client.roams);
-    let leg = Leg::new(Dialog::uac_of(&request, message)?, flow, roams, message, env.locals);
-    let mut leg = leg.of_attempt(attempt.number);
-    let agreed = attempt.session.answered(env.now.mono, message);
-    let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
-    leg.start_timer(env.now.mono, agreed.or(own));
-    Some(leg)
 }
 
 impl Core {

@@ -2,7 +2,9 @@
 
 use call::Input;
 use call::effect::{EngineRequest, MediaSide, Protection};
+use sip::{Method, Name};
 use std::time::Duration;
+use testkit::agent::Ring;
 use testkit::tables::view;
 use testkit::{Agent, Faults, Script, World};
 use transcoder::Digit;
@@ -128,4 +130,35 @@ fn reinvite(world: &mut World, direction: &str) {
     });
     world.run_for(SECOND);
     assert_eq!(world.agents[BOB].seen.finals.last(), Some(&200), "{}", world.trace());
+}
+
+#[test]
+fn sdp_of_a_183_is_acknowledged_and_serves_as_the_answer() {
+    for reliable in [false, true] {
+        let rings = vec![Ring { sdp: true, reliable, ..Ring::plain(150, 183) }];
+        let carol = Script { rings, quiet_answer: true, ..Script::default() };
+        for mut world in every_way(["", "", "prack = 'local'", ""], &Script::default(), &carol) {
+            world.act(ALICE, |alice, now| alice.request(now, "INFO", "text/plain", b"x"));
+            world.run_for(SECOND);
+            let seen = &world.agents[CAROL].seen;
+            assert!(seen.invite.as_ref().is_some_and(|invite| invite.lists(Name::Supported, "100rel")));
+            let within = Vec::from_iter(seen.within.iter().filter_map(|it| Some((it.method(), it.cseq()?.number))));
+            let expected: &[_] = if reliable { &[(Method::Prack, 2), (Method::Info, 3)] } else { &[(Method::Info, 2)] };
+            assert_eq!(within, expected, "{}", world.trace());
+            end(world);
+        }
+    }
+}
+
+#[test]
+fn update_is_answered_while_a_group_or_a_transfer_target_rings() {
+    let rings = || Script { answers: Vec::new(), ..Script::default() };
+    let group = || calling("to = 'group:all'", [""; 4], [Script::default(), rings(), rings()]);
+    let mut transferred = with_bob([""; 4], rings());
+    transfer(&mut transferred);
+    for (mut world, who) in [(group(), ALICE), (group(), CAROL), (transferred, CAROL)] {
+        world.act(who, |agent, now| agent.request(now, "UPDATE", "", b""));
+        world.run_for(SECOND);
+        assert_eq!(world.agents[who].seen.replies, [(Method::Update, 200)], "{}", world.trace());
+    }
 }
