@@ -4,6 +4,7 @@
 //! or unchanged if the media bypasses the relay.
 
 mod agreement;
+mod dropped_codecs;
 mod early;
 mod engine_plan;
 mod handover;
@@ -103,6 +104,9 @@ pub(crate) struct Media {
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,
+    /// For each side, the bits of [`dropped_codecs`]. A checkpoint stores them in its extension block.
+    #[serde(skip)]
+    pub(crate) dropped_codecs: [u8; 2],
     /// The SRTP state; `None` if keys pass end to end. A checkpoint stores it after the other fields.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
@@ -128,6 +132,7 @@ impl Media {
             read: None,
             early: Vec::new(),
             resumes: false,
+            dropped_codecs: [0; 2],
             security: None,
             services: None,
         }
@@ -161,6 +166,7 @@ impl Media {
     pub(crate) fn renew_callee(&mut self, seed: u64) {
         self.local[MediaSide::B.index()] = LocalDescription::new(seed);
         self.remote[MediaSide::B.index()] = None;
+        self.dropped_codecs[MediaSide::B.index()] = 0;
         if let Some(offer) = &mut self.offer {
             (offer.settled, offer.former) = (false, None);
             if offer.from == MediaSide::B {
@@ -270,11 +276,8 @@ impl Media {
         self.check_keys(offerer.other(), &answer)?;
         let description = self.write_answer(offerer, offer, &answer)?;
         self.update_media(out, offerer, (offer, &answer));
-        let offered = &mut self.remote[offerer.index()];
-        if offered.as_ref() != Some(offer.body()) {
-            *offered = Some(compact(offer.body()));
-        }
-        self.remote[offerer.other().index()] = Some(answer.body().clone());
+        self.set_received(offerer, offer, false);
+        self.set_received(offerer.other(), &answer, true);
         self.offerer = offerer;
         Ok(description)
     }

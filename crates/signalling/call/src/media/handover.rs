@@ -43,7 +43,7 @@ impl Media {
     /// Creates the media state for a new leg that is to replace the party on `side`. `None` if the remaining party has
     /// never sent SDP.
     pub(crate) fn hand_over(&self, side: MediaSide, seed: u64) -> Option<Handover> {
-        let (offered, mut media) = (Arc::new(resumed(self.received(side.other())?)), self.clone());
+        let (offered, mut media) = (Arc::new(resumed(self.capabilities(side.other())?)), self.clone());
         (media.local[side.index()], media.remote[side.index()]) = (LocalDescription::new(seed), None);
         media.inherit(self, side.other());
         // The remaining party has a new peer, so it needs a new key, which some phones fail to apply. After a menu or
@@ -83,6 +83,11 @@ impl Media {
         let is_outdated = recording.is_some() && self.offer.is_none();
         self.add_recording(recording);
         self.repeat_notice(side);
+        self.dropped_codecs[side.index()] = 0;
+        if self.offer.is_some() {
+            // The new party's answer is still to come, and must not be compared with an offer of the old one.
+            self.offerer = side.other();
+        }
         if is_outdated {
             self.move_to(out, self.ports.clone());
         }

@@ -60,7 +60,7 @@ impl Media {
         let answer = self.read_answer(from, &offer, body)?;
         self.check_keys(from, &answer)?;
         self.update_media(out, from.other(), (&offer, &answer));
-        self.remote[from.index()] = Some(answer.body().clone());
+        self.set_received(from, &answer, true);
         self.offerer = from.other();
         Ok(None)
     }

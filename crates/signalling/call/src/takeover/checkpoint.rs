@@ -132,7 +132,6 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let (destination, other_destination) = destinations(&progress);
     let callee_user = callee_user(&progress);
     let (signed, other_signed) = signed(&progress);
-    let services = core.media.services.as_ref().map(|services| services.stored(now.mono));
     Some(Snapshot {
         version: VERSION,
         id: core.id,
@@ -150,7 +149,8 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         reserved,
         extension: Extension {
             recorded: core.recorded.clone(),
-            services,
+            services: core.media.services.as_ref().map(|services| services.stored(now.mono)),
+            dropped_codecs: u16::from_le_bytes(core.media.dropped_codecs).into(),
             attempt_payers,
             leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,

@@ -38,6 +38,9 @@ pub(crate) struct Extension {
     /// The call's media services.
     #[prost(message, optional, tag = "100")]
     pub(crate) services: Option<StoredServices>,
+    /// The codecs that legs A (low byte) and B have offered, but left out of their last SDP.
+    #[prost(uint32, tag = "260")]
+    pub(crate) dropped_codecs: u32,
     /// The caller's STIR/SHAKEN signature and its verification.
     #[prost(message, optional, boxed, tag = "200")]
     pub(crate) received_stir: Option<Box<StirRecord>>,

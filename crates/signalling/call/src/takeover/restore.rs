@@ -88,9 +88,9 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             let legs = &snapshot.extension.leg_charges;
             call.resume_paying(env, &caller, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
             core.media.security = snapshot.security;
-            core.media.set_services(
-                snapshot.extension.services.as_ref().map(|stored| Services::restored(stored, env.now.mono, age)),
-            );
+            let services = snapshot.extension.services;
+            core.media.set_services(services.map(|stored| Services::restored(&stored, env.now.mono, age)));
+            core.media.dropped_codecs = (snapshot.extension.dropped_codecs as u16).to_le_bytes();
             core.media.restore_playback();
             core.media.identify(env.settings.fingerprint.clone());
             if let Some(reinvite) = &mut core.reinvite {

@@ -162,3 +162,16 @@ fn update_is_answered_while_a_group_or_a_transfer_target_rings() {
         assert_eq!(world.agents[who].seen.replies, [(Method::Update, 200)], "{}", world.trace());
     }
 }
+
+#[test]
+fn transfer_offers_the_codecs_that_the_callers_last_answer_left_out() {
+    let mut world = with_bob(["", "", "codecs = ['PCMU']", ""], Script { formats: "0 101", ..Script::default() });
+    world.agents[ALICE].script.formats = "8 101";
+    reinvite(&mut world, "sendonly");
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    world.agents[ALICE].script.formats = "0 101";
+    transfer(&mut world);
+    assert!(world.agents[CAROL].is_talking(), "{}", world.trace());
+    end(world);
+}
