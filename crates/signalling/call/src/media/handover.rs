@@ -3,6 +3,7 @@
 use crate::effect::{Effect, MediaSide, Wanted};
 use crate::media::{Codecs, Media, Offer, Recording, services};
 use bytes::Bytes;
+use schema::Name;
 use sip::sdp::{Error, LocalDescription, Session, resumed};
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -76,6 +77,38 @@ impl Media {
         next.answer(out, side, answer, true, true)?;
         *self = next;
         Ok(())
+    }
+
+    /// Lets the remaining party hear the early media of the new leg, if that needs no new SDP. Returns whether it does.
+    pub(crate) fn relay_early(&mut self, out: &mut VecDeque<Effect>, handover: &Handover, answer: &Bytes) -> bool {
+        // A call without services would never switch off an engine that this leg has started.
+        self.services.get_or_insert_default();
+        let (mut joined, mut effects, stays) = (self.clone(), VecDeque::new(), handover.side.other());
+        let Some(sent) = self.sent(stays).map(resumed) else { return false };
+        let fits =
+            joined.adopt(&mut effects, handover, answer).is_ok() && joined.keeps_audio(stays, sent.body().clone());
+        if fits {
+            self.set_prompt(out, handover.side, None, false);
+            self.omit_early_media();
+            out.extend(effects);
+        }
+        fits
+    }
+
+    /// Plays ringback in place of the party that has left `side`: that of either party's account, or the built-in one.
+    pub(crate) fn ring_in_place_of(&mut self, out: &mut VecDeque<Effect>, side: MediaSide) {
+        if !self.has_prompt(side) {
+            let services = self.services.get_or_insert_default();
+            let own = [side.other(), side].into_iter().find_map(|side| services.profile(side).ringback.clone());
+            self.set_prompt(out, side, Some(own.unwrap_or_else(|| Name::from("ringback"))), true);
+            self.restore_playback();
+            self.reconfigure_engine(out);
+        }
+    }
+
+    /// Whether the relay carries the media, and plays no music on hold.
+    pub(crate) fn can_play_progress(&self) -> bool {
+        !self.bypasses() && self.services.as_ref().is_none_or(|services| services.player.held.is_none())
     }
 
     /// Notes that a new party has entered on `side`, and adds a `recording` that had to wait for that.

@@ -3,8 +3,9 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::{Route, Try, trunk_of};
 use crate::core::event::Event;
+use crate::core::peer::suppresses_early_media;
 use crate::dialog::bye::ByeReason;
 use crate::effect::MediaSide;
 use crate::record::EndedBy;
@@ -16,6 +17,7 @@ use crate::state::State;
 use crate::transfer::blind::{Transfer, number_of};
 use crate::transfer::onward;
 use crate::transfer::refer::{self, Refused};
+use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::{Message, Method};
 use std::sync::Arc;
@@ -27,6 +29,8 @@ pub(crate) struct Transferring {
     call: Box<Connected>,
     transfer: Transfer,
     dialling: Dialling<Transfer>,
+    /// The target's SDP, while the remaining party hears its early media.
+    early: Option<Bytes>,
 }
 
 impl Transferring {
@@ -40,7 +44,7 @@ impl Transferring {
         message: &Arc<Message>,
     ) -> State {
         match accept(core, env, server, by, message) {
-            Ok((transfer, dialling)) => State::Transferring(Box::new(Self { call, transfer, dialling })),
+            Ok((transfer, dialling)) => State::Transferring(Box::new(Self { call, transfer, dialling, early: None })),
             Err(refused) => {
                 refer::refuse(core, env, server, refused);
                 State::Connected(call)
@@ -57,7 +61,7 @@ impl Transferring {
             onward::on_failure(core, env);
             return State::Connected(call);
         };
-        State::Transferring(Box::new(Self { call, transfer, dialling }))
+        State::Transferring(Box::new(Self { call, transfer, dialling, early: None }))
     }
 
     pub(crate) const fn call(&self) -> &Connected {
@@ -96,11 +100,11 @@ impl Transferring {
     /// Passes an event to the established call during a transfer. If that ends the call, the leg to the transfer target
     /// ends too.
     fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let Self { call, transfer, dialling } = self;
+        let Self { call, transfer, dialling, early } = self;
         let before = core.out.len();
         let state = call.on_event(core, env, event);
         if let State::Connected(call) = state {
-            return State::Transferring(Box::new(Self { call, transfer, dialling }));
+            return State::Transferring(Box::new(Self { call, transfer, dialling, early }));
         }
         // Write the new leg's CDR row before the final one, without reordering the SIP messages.
         let end = core.out.split_off(before);
@@ -144,8 +148,31 @@ impl Transferring {
             core.left(env, side);
             self.dialling.diallers().for_each(|transfer| transfer.await_keys(core));
             self.call.left = Some((side, env.now));
+            self.play_progress(core, env);
         }
         State::Transferring(Box::new(self))
+    }
+
+    /// Once the transferor has hung up, lets the remaining party hear a single target's early media, or else ringback.
+    fn play_progress(&mut self, core: &mut Core, env: &Env<'_>) {
+        let rings = self.dialling.attempts().any(|attempt| attempt.ringing.is_some());
+        let Some((transfer, attempt)) = self.dialling.diallers().zip(self.dialling.attempts()).next() else { return };
+        if self.call.left.is_none() || !rings || !core.media.can_play_progress() {
+            return;
+        }
+        // The keys of a DTLS handshake before the answer would not be stored.
+        let is_audible = attempt.plan.parallel_group().is_none()
+            && !attempt.shakes()
+            && !suppresses_early_media(&transfer.payer, trunk_of(&attempt.plan.target));
+        let paths = core.paths.iter().filter(|path| is_audible && path.invite == attempt.client);
+        let early = paths.rev().find_map(|path| path.early.clone());
+        if early != self.early {
+            let handover = transfer.offered(core, env, attempt);
+            self.early = early.filter(|sdp| core.media.relay_early(&mut core.out, &handover, sdp));
+        }
+        if self.early.is_none() {
+            core.media.ring_in_place_of(&mut core.out, transfer.by);
+        }
     }
 
     /// Handles an event for the new leg.
@@ -160,6 +187,7 @@ impl Transferring {
             (Progress::Failed(failed), _) => self.failed(core, env, &failed),
             (Progress::Rings(code), _) => {
                 self.transfer.progress(core, env, code);
+                self.play_progress(core, env);
                 State::Transferring(Box::new(self))
             }
             (Progress::Pending | Progress::Answered(..), _) => State::Transferring(Box::new(self)),

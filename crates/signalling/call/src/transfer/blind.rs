@@ -121,7 +121,7 @@ impl Transfer {
     }
 
     /// The media state for an answer to the attempt's INVITE. Parallel phones may each have had a different offer.
-    fn offered(&self, core: &mut Core, env: &Env<'_>, attempt: &Try) -> Handover {
+    pub(crate) fn offered(&self, core: &mut Core, env: &Env<'_>, attempt: &Try) -> Handover {
         let mut handover = self.handover.clone();
         attempt.secure_hop(env, &mut handover.media, self.by);
         if let Some(offer) = core.offered(attempt.client).filter(|_| handover.media.is_secured()) {

@@ -4,7 +4,7 @@ use call::Input;
 use call::effect::{EngineRequest, MediaSide, Protection};
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::agent::Ring;
+use testkit::agent::{Answer, Ring};
 use testkit::tables::view;
 use testkit::{Agent, Faults, Script, World};
 use transcoder::Digit;
@@ -174,4 +174,31 @@ fn transfer_offers_the_codecs_that_the_callers_last_answer_left_out() {
     transfer(&mut world);
     assert!(world.agents[CAROL].is_talking(), "{}", world.trace());
     end(world);
+}
+
+#[test]
+fn caller_hears_ringback_and_then_early_media_after_the_transferor_has_left() {
+    let plays = |world: &World| {
+        world.node.engine.iter().rev().find_map(|request| {
+            if let EngineRequest::Play { to: MediaSide::A, playback } = request {
+                Some(playback.is_some())
+            } else {
+                None
+            }
+        })
+    };
+    for sdp in [true, false] {
+        let rings = vec![Ring::plain(100, 180), Ring { sdp, ..Ring::plain(2_500, 183) }];
+        let answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+        let mut world = with_bob([""; 4], Script { rings, answers, ..Script::default() });
+        transfer(&mut world);
+        assert_eq!(plays(&world), None);
+        world.act(BOB, Agent::hang_up);
+        for (seconds, expected) in [(1, true), (1, !sdp), (2, false)] {
+            world.run_for(SECOND * seconds);
+            assert_eq!((plays(&world), relays(&world, CAROL)), (Some(expected), !expected), "{}", world.trace());
+        }
+        assert_eq!(world.node.engine.last(), Some(&EngineRequest::Configure(None)));
+        end(world);
+    }
 }
