@@ -9,7 +9,7 @@ use crate::input::{Hop, Refused};
 use crate::media::{LinkSecurity, Media};
 use crate::record::NO_CREDIT;
 use primitives::clock::{Instant, Now};
-use routing::{Attempt, Target};
+use routing::{Attempt, Missed, Target};
 use schema::{Egress, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
@@ -49,6 +49,8 @@ pub(crate) struct Route {
     pub(crate) since: Instant,
     /// The party that requested these attempts with a REFER; `None` if they serve the caller's original INVITE.
     pub(crate) transferor: Option<Source>,
+    /// Why the call last went to a fallback of a DID or group.
+    pub(crate) missed: Option<Missed>,
 }
 
 /// An Identity header (RFC 8224) that a signing service created for a call to one number.
@@ -73,6 +75,7 @@ impl Route {
             refusal: None,
             since,
             transferor: None,
+            missed: None,
         }
     }
 
@@ -157,6 +160,15 @@ pub(crate) struct Try {
     pub(crate) stays_on_udp: bool,
     /// The claims that we signed in the attempt's INVITE.
     pub(crate) signed: Option<Box<crate::record::StirRecord>>,
+}
+
+/// The `reason` parameter of Diversion (RFC 5806 §4), which checkpoints also store.
+pub(crate) const fn diversion_reason(missed: Missed) -> &'static str {
+    match missed {
+        Missed::Busy => "user-busy",
+        Missed::NoAnswer => "no-answer",
+        Missed::Unreachable => "unavailable",
+    }
 }
 
 /// The target's trunk; `None` for a SIP user.

@@ -105,6 +105,11 @@ impl Core {
         let follows = |next: &Attempt| env.view.stands_in(dialled, &attempt.plan, next, why).unwrap_or(repeats);
         let next = route.attempts.iter().position(follows);
         if let Some(at) = next {
+            let fallback = &route.attempts[at];
+            let is_same_group = attempt.plan.member.iter().zip(&fallback.member).any(|(a, b)| a.group == b.group);
+            if !is_same_group && env.view.stands_in(dialled, &attempt.plan, fallback, why).is_some() {
+                route.missed = why;
+            }
             route.attempts.drain(..at);
             route.put_off = route.put_off.min(route.attempts.len());
             // The limit on attempts applies to each member of a ring group, or the last ones would never ring.

@@ -117,6 +117,7 @@ impl Route {
         let route = |attempts: &[Attempt]| Self {
             made: if parallel > 0 { 0 } else { self.made },
             redirects: self.redirects,
+            missed: self.missed,
             transferor: self.transferor.clone(),
             ..Self::new(attempts.iter().cloned(), self.since)
         };

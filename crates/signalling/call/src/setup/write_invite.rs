@@ -3,7 +3,7 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::{Try, diversion_reason, trunk_of};
 use crate::core::caller::Caller;
 use crate::core::encryption::Unfit;
 use crate::core::pairing::Newcomer;
@@ -234,7 +234,8 @@ pub(crate) fn send(
     builder.add_pieces(Name::CallId, &[&attempt.call_id]);
     builder.add_cseq(attempt.seq, Method::Invite.token());
     write_identity(&mut builder, caller, attempt, details, &host, &notation);
-    write_forwarders(&mut builder, env, caller, attempt, &host, &notation);
+    let missed = core.route.as_ref().and_then(|route| route.missed);
+    write_forwarders(&mut builder, env, caller, attempt, missed, &host, &notation);
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
     write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, caller, attempt));
     fill(&mut builder, &host);
@@ -362,22 +363,22 @@ fn write_identity(
     }
 }
 
-/// Writes Diversion (RFC 5806), listing only our own DIDs that forwarded the call.
+/// Writes Diversion (RFC 5806), listing only our own DIDs that forwarded the call. `missed` is the cause of the latest
+/// fallback, which the tables do not show if several causes lead to one destination.
 fn write_forwarders(
     builder: &mut Builder,
     env: &Env<'_>,
     caller: &Caller,
     attempt: &Try,
+    mut missed: Option<Missed>,
     host: &str,
     notation: &Notation,
 ) {
     for forwarder in env.view.forwarders(&caller.called, &attempt.plan) {
         let number = forwarder.number.to_string();
         let number = translate::caller(&number, notation);
-        let reason = match forwarder.missed {
-            Some(Missed::Busy) => "user-busy",
-            Some(Missed::Unreachable) => "unavailable",
-            Some(Missed::NoAnswer) => "no-answer",
+        let reason = match missed.take_if(|_| forwarder.on_failure).or(forwarder.missed) {
+            Some(missed) => diversion_reason(missed),
             None if forwarder.on_failure => "no-answer",
             None => "unconditional",
         };

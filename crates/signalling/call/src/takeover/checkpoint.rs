@@ -1,7 +1,7 @@
 //! Creates checkpoints of a call, for the node that may have to take it over.
 
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
@@ -154,6 +154,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             attempt_payers,
             leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,
+            missed: core.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
             is_group_ringing: matches!(state, State::Ringing(_)),
             onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),
             leg_charges,
@@ -358,6 +359,7 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         bound: core.paths.iter().any(|path| path.early.is_some() || reliable),
         early: core.paths.iter().map(|path| leg_part(path.leg(MediaSide::B), now)).collect(),
         signatures: Vec::new(),
+        missed: None,
         is_group_ringing: false,
     })
 }

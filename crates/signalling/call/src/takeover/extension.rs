@@ -62,6 +62,9 @@ pub(crate) struct Extension {
     /// The first attempts of the unanswered call's route, those of a ring-all group, were being called.
     #[prost(bool, tag = "222")]
     pub(crate) is_group_ringing: bool,
+    /// The Diversion reason of an unanswered call's latest fallback.
+    #[prost(string, optional, tag = "261")]
+    pub(crate) missed: Option<String>,
     /// The session with an external recorder.
     #[prost(message, optional, boxed, tag = "236")]
     pub(crate) siprec: Option<Box<crate::siprec::StoredSiprec>>,

@@ -212,6 +212,9 @@ pub(crate) struct Setup {
     /// The ring-all group at the front of `route` was being called. Stored in the extension block.
     #[serde(skip)]
     pub(crate) is_group_ringing: bool,
+    /// The Diversion reason of the latest fallback. Stored in the extension block.
+    #[serde(skip)]
+    pub(crate) missed: Option<String>,
 }
 
 impl Setup {

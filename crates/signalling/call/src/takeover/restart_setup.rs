@@ -2,7 +2,7 @@
 //! attempt. The caller's transaction continues on this node, and its INVITE gets one final response.
 
 use crate::context::{Env, past};
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::transactions::Client;
@@ -15,7 +15,7 @@ use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
-use routing::{Attempt, AttemptDetails, BillTo, CallerId};
+use routing::{Attempt, AttemptDetails, BillTo, CallerId, Missed};
 use schema::Ported;
 use sip::{Flow, Message, Method, Name, Transport};
 use std::net::SocketAddr;
@@ -48,7 +48,9 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
         return admit(core, env, state);
     }
     let since = state.since();
-    core.route = Some(Box::new(Route { made, redirects, signatures, ..Route::new(attempts, since) }));
+    let is_stored = |missed: &Missed| setup.missed.as_deref() == Some(diversion_reason(*missed));
+    let missed = [Missed::Busy, Missed::NoAnswer, Missed::Unreachable].into_iter().find(is_stored);
+    core.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
     match setup.attempt {
         Some(part) => Acquiring::resume(core, env, restore_try(env, part, caller, since)),
         None => Acquiring::next(core, env).unwrap_or_else(|| admit(core, env, state)),

@@ -64,7 +64,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
                 caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
                 core.invite = Some(invite);
             }
-            setup.signatures = snapshot.signatures;
+            (setup.signatures, setup.missed) = (snapshot.signatures, snapshot.extension.missed);
             setup.set_payers(&snapshot.extension.attempt_payers);
             setup.set_members(&snapshot.extension.attempt_members);
             setup.is_group_ringing = snapshot.extension.is_group_ringing;

@@ -294,7 +294,7 @@ fn only_a_number_that_forwards_a_call_is_named_as_its_forwarder() {
     let callees = vec![Script::refuses(480), Script::default()];
     let world = play(unchanged, Script::hanging_up(500), callees, "442071230010");
     let invite = world.agents[2].seen.invite.as_ref().expect("the stand-in is called");
-    assert_eq!(invite.get(Name::Diversion), Some("<sip:+442071230010@192.0.2.100;user=phone>;reason=no-answer"));
+    assert_eq!(invite.get(Name::Diversion), Some("<sip:+442071230010@192.0.2.100;user=phone>;reason=unavailable"));
 }
 
 #[test]

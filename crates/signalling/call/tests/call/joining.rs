@@ -18,7 +18,7 @@ const KEY: &str = "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:PS1uQCVeeCFCanVmcjk
 const TABLES: &str = "
 account = [{ name = 'acme', currency = 'EUR', plan = 'all' }]
 plan = [{ name = 'all', route = [{ prefix = '49', trunks = ['t3'] }] }]
-group = [{ name = 'all', members = ['trunk:t4', 'trunk:t3'] }]
+group = [{ name = 'desk', members = ['trunk:t2'], ring_seconds = 1, on_failure = 'trunk:t4' }, { name = 'all', members = ['trunk:t4', 'trunk:t3'] }]
 menu = [{ name = 'main', prompt = 'no-credit', options = [{ digits = '1', to = 'trunk:t3' }] }]
 [[number]]
 number = '+442071230000'
@@ -200,5 +200,24 @@ fn caller_hears_ringback_and_then_early_media_after_the_transferor_has_left() {
         }
         assert_eq!(world.node.engine.last(), Some(&EngineRequest::Configure(None)));
         end(world);
+    }
+}
+
+#[test]
+fn voicemail_gets_the_actual_reason_also_from_a_group_and_after_a_takeover() {
+    let own = "to = 'trunk:t2'\nring_seconds = 1\non_busy = 'trunk:t4'\non_no_answer = 'trunk:t4'\non_unreachable = 'trunk:t4'";
+    for did in [own, "to = 'group:desk'"] {
+        let rings = Script { answers: Vec::new(), ..Script::default() };
+        for (bob, reason) in
+            [(Script::refuses(486), "user-busy"), (Script::refuses(503), "unavailable"), (rings, "no-answer")]
+        {
+            let mut world = calling(did, [""; 4], [Script::default(), bob, Script::default()]);
+            for _ in 0..2 {
+                let invite = world.agents[3].seen.invite.take().expect("voicemail is called");
+                assert!(invite.get(Name::Diversion).is_some_and(|value| value.ends_with(reason)), "{did} {reason}");
+                world.fail_over(SECOND);
+                world.run_for(SECOND / 2);
+            }
+        }
     }
 }

@@ -27,7 +27,8 @@ pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> Small
     let mut found = SmallVec::new();
     let Some(last) = &attempt.forwarded_by else { return found };
     let first = E164::dialled(dialled).and_then(|number| view.number(number));
-    if first.is_some_and(|first| follow(view, first, attempt, &mut found, MAX_CHAIN, &mut { MAX_NUMBERS })) {
+    // An extension leads to the DID of its user.
+    if follow(view, first.unwrap_or(last), attempt, &mut found, MAX_CHAIN, &mut { MAX_NUMBERS }) {
         return found;
     }
     // The tables have changed since planning, or a called party redirected the call.
@@ -58,7 +59,7 @@ fn follow(
             None => is_end(view, row, destination, attempt),
         };
         if leads {
-            let on_failure = branch != Branch::To;
+            let on_failure = branch != Branch::To || is_groups_fallback(view, row, destination, attempt);
             let leaves = next.is_none() && *attempt.called != *row.number.to_string();
             if on_failure || leaves || matches!(destination, Destination::Number(_)) {
                 let missed = if let Branch::When(missed) = branch { Some(missed) } else { None };
@@ -68,6 +69,13 @@ fn follow(
         }
     }
     false
+}
+
+/// Whether the destination is a ring group, and the attempt results from its `on_failure`.
+fn is_groups_fallback(view: &View, row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
+    let Destination::Group(name) = destination else { return false };
+    let on_failure = view.tables().groups().get(name).and_then(|group| group.on_failure.as_ref());
+    on_failure.is_some_and(|to| fallback::reaches(view, row, to, attempt))
 }
 
 /// Whether an attempt results from this destination of a DID.
