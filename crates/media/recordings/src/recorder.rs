@@ -20,9 +20,8 @@ struct Segment {
 /// Records one call on one node. The last object is emitted when it is dropped.
 pub struct Recorder {
     call: String,
-    /// The accounts that may listen.
-    accounts: Vec<String>,
-    has_started: bool,
+    /// The accounts that may listen, until the first frame.
+    accounts: Option<Vec<String>>,
     segment: Option<Segment>,
     emit: Box<dyn FnMut(Object) + Send>,
 }
@@ -31,19 +30,18 @@ impl Recorder {
     /// Creates a recorder that passes its objects to `emit`, which must not block.
     #[must_use]
     pub fn new(call: String, accounts: Vec<String>, emit: Box<dyn FnMut(Object) + Send>) -> Self {
-        Self { call, accounts, has_started: false, segment: None, emit }
+        Self { call, accounts: Some(accounts), segment: None, emit }
     }
 
     /// Adds a frame. The audio of a paused one is kept only for the accounts that have not paused.
     pub fn hear(&mut self, frame: &Frame) {
-        if !std::mem::replace(&mut self.has_started, true) {
-            for name in self.accounts.clone().into_iter().map(Name::Account).chain([Name::Start(frame.at)]) {
+        if let Some(accounts) = self.accounts.take() {
+            for name in accounts.into_iter().map(Name::Account).chain([Name::Start(frame.at)]) {
                 self.emit(name, Vec::new());
             }
         }
         let Frame { at, is_paused, samples: [a, b], .. } = *frame;
-        let unpaused = self.accounts.iter().filter(|account| frame.unpaused.accounts.contains(account));
-        let pause = is_paused.then(|| Vec::from_iter(unpaused.cloned()));
+        let pause = is_paused.then(|| frame.unpaused.accounts.clone());
         if self.segment.as_ref().is_some_and(|open| open.pause != pause || open.at.0 + u64::from(open.ms) != at.0) {
             self.flush();
         }

@@ -93,7 +93,7 @@ async fn paused_audio_is_missing_only_for_the_account_that_paused() {
     let accounts = ["acme", "bravo", "carol"].map(String::from);
     let mut recorder = Recorder::new(CALL.into(), accounts.to_vec(), Box::new(move |it| drop(sender.send(it))));
     let samples = [[LEFT; FRAME_SAMPLES]; 2];
-    let unpaused = Unpaused { accounts: accounts[1..].to_vec(), has_recorder: false };
+    let unpaused = Unpaused { accounts: accounts[1..].to_vec(), recorders: Vec::new() };
     recorder.hear(&Frame { at: Wall(0), samples, voices: samples, is_paused: true, unpaused });
     drop(recorder);
     let reread = |object: Object| (Name::parse(&object.name.to_string()).expect("a name"), object.content);

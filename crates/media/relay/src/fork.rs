@@ -21,20 +21,27 @@ struct Stream {
 /// The listener's state. Dropping it frees the ports.
 struct Forked {
     handle: Handle,
-    id: SessionId,
+    /// The session, and the recorder's name.
+    key: (SessionId, String),
     streams: Vec<Stream>,
     targets: ForkTargets,
     packet: Vec<u8>,
 }
 
 impl Handle {
-    /// Allocates ports for streams to a recorder at `peer`, instead of any that the session has. Returns the RTP address
+    /// Allocates ports for streams to a recorder at `peer`, instead of its earlier ones. Returns the RTP address
     /// of the streams of legs A and B, for use in SDP. They are silent until [`Self::aim_fork`].
     ///
     /// # Errors
     ///
     /// As [`Self::allocate_for`].
-    pub fn open_fork(&self, id: SessionId, peer: IpAddr, keys: Option<&[Keys; 2]>) -> Result<[SocketAddr; 2], Error> {
+    pub fn open_fork(
+        &self,
+        id: SessionId,
+        recorder: &str,
+        peer: IpAddr,
+        keys: Option<&[Keys; 2]>,
+    ) -> Result<[SocketAddr; 2], Error> {
         let (endpoints, local) = self.bind_two(peer)?;
         let stream = |(leg, endpoint): (usize, Endpoint)| Stream {
             endpoint,
@@ -42,22 +49,23 @@ impl Handle {
             protector: keys.map(|keys| Protector::new(&keys[leg])),
         };
         let (streams, targets) = (endpoints.enumerate().map(stream).collect(), ForkTargets::default());
-        self.shared.forks.lock().insert(id, Arc::clone(&targets));
-        let mut forked = Forked { handle: self.clone(), id, streams, targets, packet: Vec::new() };
-        self.listen(id, Purpose::Siprec, Some(Box::new(move |frame| forked.send(frame))));
+        let key = (id, recorder.to_owned());
+        self.shared.forks.lock().insert(key.clone(), Arc::clone(&targets));
+        let mut forked = Forked { handle: self.clone(), key, streams, targets, packet: Vec::new() };
+        self.listen(id, Purpose::Siprec(recorder.to_owned()), Some(Box::new(move |frame| forked.send(frame))));
         Ok(local)
     }
 
     /// Sets where the audio of legs A and B is sent; `None` stops a stream.
-    pub fn aim_fork(&self, id: SessionId, targets: [Option<ForkTarget>; 2]) {
-        if let Some(known) = self.shared.forks.lock().get(&id) {
+    pub fn aim_fork(&self, id: SessionId, recorder: &str, targets: [Option<ForkTarget>; 2]) {
+        if let Some(known) = self.shared.forks.lock().get(&(id, recorder.to_owned())) {
             *known.lock() = targets;
         }
     }
 
-    /// Ends a session's forked streams and frees their ports.
-    pub fn close_fork(&self, id: SessionId) {
-        self.listen(id, Purpose::Siprec, None);
+    /// Ends the streams to a recorder and frees their ports.
+    pub fn close_fork(&self, id: SessionId, recorder: &str) {
+        self.listen(id, Purpose::Siprec(recorder.to_owned()), None);
     }
 }
 
@@ -100,8 +108,8 @@ impl Drop for Forked {
         shared.give_back(self.streams.drain(..).map(|stream| stream.endpoint));
         let mut forks = shared.forks.lock();
         // The session may have newer streams already.
-        if forks.get(&self.id).is_some_and(|targets| Arc::ptr_eq(targets, &self.targets)) {
-            forks.remove(&self.id);
+        if forks.get(&self.key).is_some_and(|targets| Arc::ptr_eq(targets, &self.targets)) {
+            forks.remove(&self.key);
         }
     }
 }

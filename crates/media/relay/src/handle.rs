@@ -65,7 +65,7 @@ pub(crate) struct Shared {
     /// The relay workers, followed by the engine workers.
     pub(crate) shards: Vec<ShardState>,
     /// The sessions that have streams to an external recorder.
-    pub(crate) forks: Mutex<FxHashMap<SessionId, ForkTargets>>,
+    pub(crate) forks: Mutex<FxHashMap<(SessionId, String), ForkTargets>>,
     pub(crate) lease: Lease,
     sequence: AtomicU64,
     exhausted: AtomicU64,

@@ -6,12 +6,12 @@ use transcoder::{FRAME_SAMPLES, Frame};
 pub type Listener = Box<dyn FnMut(&Frame) + Send>;
 
 /// What a listener uses the audio for. A session has at most one listener per purpose.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Tandem's own recording. It receives silence while all accounts have paused.
     Recording,
-    /// An external recorder (RFC 7866). It receives silence while it is paused.
-    Siprec,
+    /// The external recorder (RFC 7866) of this name. It receives silence while it is paused.
+    Siprec(String),
     /// A live audio stream.
     Stream,
 }
@@ -26,8 +26,8 @@ impl Listeners {
         self.0.extend(listener.map(|listener| (purpose, listener)));
     }
 
-    pub(crate) fn has_only(&self, purpose: Purpose) -> bool {
-        self.0.iter().all(|(known, _)| *known == purpose)
+    pub(crate) fn has_only(&self, purpose: &Purpose) -> bool {
+        self.0.iter().all(|(known, _)| known == purpose)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -36,16 +36,17 @@ impl Listeners {
 
     pub(crate) fn deliver(&mut self, frame: &Frame) {
         for (purpose, listener) in &mut self.0 {
-            let continues = match purpose {
-                Purpose::Recording => !frame.unpaused.accounts.is_empty(),
-                Purpose::Siprec => frame.unpaused.has_recorder,
-                Purpose::Stream => true,
-            };
-            if frame.is_paused && !continues {
-                let silence = [[0; FRAME_SAMPLES]; 2];
-                listener(&Frame { samples: silence, voices: silence, ..frame.clone() });
-            } else {
-                listener(frame);
+            match &*purpose {
+                _ if !frame.is_paused => listener(frame),
+                Purpose::Stream => listener(frame),
+                Purpose::Recording if !frame.unpaused.accounts.is_empty() => listener(frame),
+                Purpose::Siprec(name) if frame.unpaused.recorders.contains(name) => {
+                    listener(&Frame { is_paused: false, ..frame.clone() })
+                }
+                Purpose::Recording | Purpose::Siprec(_) => {
+                    let silence = [[0; FRAME_SAMPLES]; 2];
+                    listener(&Frame { samples: silence, voices: silence, ..frame.clone() });
+                }
             }
         }
     }

@@ -29,9 +29,9 @@ impl Fork {
         Self { leg, seed, sender: None, packetizer: None, last: Wall(0) }
     }
 
-    /// Passes the RTP for a frame, and any RTCP that is due, to `out`. Nothing is sent while the recorder is paused.
+    /// Passes the RTP for a frame, and any RTCP that is due, to `out`. Nothing is sent for a paused frame.
     pub fn send(&mut self, frame: &Frame, encoding: Encoding, mut out: impl FnMut(Output<'_>)) {
-        if frame.is_paused && !frame.unpaused.has_recorder {
+        if frame.is_paused {
             return;
         }
         let now = Instant::from_micros(frame.at.0.saturating_mul(1_000));

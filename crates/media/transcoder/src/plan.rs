@@ -22,15 +22,15 @@ pub struct Plan {
 pub struct Unpaused {
     /// The accounts that have not paused.
     pub accounts: Vec<String>,
-    /// The external recorder belongs to one of them.
-    pub has_recorder: bool,
+    /// The trunks of their external recorders.
+    pub recorders: Vec<String>,
 }
 
 impl Unpaused {
     /// The recordings that continue through both pauses.
     pub(crate) fn intersection(mut self, other: Self) -> Self {
         self.accounts.retain(|account| other.accounts.contains(account));
-        self.has_recorder &= other.has_recorder;
+        self.recorders.retain(|recorder| other.recorders.contains(recorder));
         self
     }
 }

@@ -561,7 +561,7 @@ fn tap_marks_all_audio_that_arrived_during_a_pause() {
 fn buffered_audio_stays_paused_for_an_account_that_resumes() {
     let frames = tapped(&packets(&waves(&[440.0], 8000.0, 200)), 200, |engine, ms| {
         let accounts = vec![if ms < 100 { "a" } else { "b" }.to_owned()];
-        let unpaused = transcoder::Unpaused { accounts, has_recorder: false };
+        let unpaused = transcoder::Unpaused { accounts, recorders: Vec::new() };
         engine.set_plan(Plan { is_paused: true, unpaused, ..engine.plan().clone() });
     });
     let accounts: Vec<_> = frames.iter().map(|frame| frame.unpaused.accounts.concat()).collect();

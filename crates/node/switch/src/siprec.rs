@@ -9,41 +9,46 @@ use ::call::effect::siprec::{Failure, Request, Target};
 use ::call::input::SiprecReply as Reply;
 use primitives::clock::Now;
 use relay::ForkTarget;
-use schema::Trunk;
+use schema::{Name, Trunk};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 impl CallEffects {
     /// Executes one request. A call without an actor has ended, and its ports are already released.
-    pub(crate) fn siprec(self: &Arc<Self>, me: Option<CallRef>, now: Now, request: Request) -> Performed {
+    pub(crate) fn siprec(
+        self: &Arc<Self>,
+        me: Option<CallRef>,
+        now: Now,
+        (recorder, request): (Name, Request),
+    ) -> Performed {
         let Some(me) = me else { return Performed::Done };
         let (relay, session) = (&self.media.relay, me.slot.media());
         let reply = match request {
             Request::Locate { trunk, seed } => self.locate_recorder(me, now, trunk, seed),
-            Request::Open { peer, keys } => {
-                Some(Reply::Opened(session.and_then(|session| relay.open_fork(session, peer, keys.as_ref()).ok())))
-            }
+            Request::Open { peer, keys } => Some(Reply::Opened(
+                session.and_then(|session| relay.open_fork(session, &recorder, peer, keys.as_ref()).ok()),
+            )),
             Request::Aim { host, targets } if targets.iter().flatten().any(|to| !self.permits(to, host)) => {
                 Some(Reply::Forbidden)
             }
             Request::Aim { targets, .. } => {
                 if let Some(session) = session {
-                    relay.aim_fork(session, targets.map(|to| to.map(fork_target)));
+                    relay.aim_fork(session, &recorder, targets.map(|to| to.map(fork_target)));
                 }
                 None
             }
             Request::Close => {
                 if let Some(session) = session {
-                    relay.close_fork(session);
+                    relay.close_fork(session, &recorder);
                 }
                 None
             }
-            Request::Report { recorder, failure } => {
+            Request::Report { failure } => {
                 report(&recorder, failure);
                 None
             }
         };
-        reply.map_or(Performed::Done, |reply| Performed::Answer(Input::Siprec(Box::new(reply))))
+        reply.map_or(Performed::Done, |reply| Performed::Answer(Input::Siprec(Box::new((recorder, reply)))))
     }
 
     /// Returns the recorder's hops if they need no DNS lookup, and otherwise sends them to the call later.
@@ -55,7 +60,10 @@ impl CallEffects {
         let effects = Arc::clone(self);
         supervise::spawn(async move {
             let hops = effects.trunks.locate(&trunk, &gateways, seed).await.unwrap_or_default();
-            me.cast(CallMessage::Input(Box::new(Input::Siprec(Box::new(Reply::Located(hops.into_vec()))))));
+            me.cast(CallMessage::Input(Box::new(Input::Siprec(Box::new((
+                trunk.name.clone(),
+                Reply::Located(hops.into_vec()),
+            ))))));
         });
         None
     }

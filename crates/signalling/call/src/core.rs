@@ -113,7 +113,7 @@ pub(crate) struct Core {
     /// What is needed to send the call onward, while one party is a menu or a stream.
     pub(crate) onward: Option<Box<Onward>>,
     /// The session with an external recorder.
-    pub(crate) siprec: Option<Box<siprec::Session>>,
+    pub(crate) siprec: siprec::Sessions,
     /// The INVITE with Replaces in progress.
     pub(crate) replacement: Option<Box<Replacement>>,
     /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.

@@ -128,8 +128,8 @@ pub enum Effect {
         /// The accounts that may listen to the recording.
         accounts: Vec<String>,
     },
-    /// Act for the session with an external recorder. May be answered by [`crate::Input::Siprec`].
-    Siprec(Box<siprec::Request>),
+    /// Act for the session with the external recorder of this name. May be answered by [`crate::Input::Siprec`].
+    Siprec(Box<(schema::Name, siprec::Request)>),
     /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
     Stream(Box<StreamRequest>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].

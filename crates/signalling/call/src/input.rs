@@ -127,7 +127,7 @@ pub enum Input {
     /// A part of the recording could not be stored.
     RecordingLost,
     /// Answers [`crate::Effect::Siprec`].
-    Siprec(Box<SiprecReply>),
+    Siprec(Box<(schema::Name, SiprecReply)>),
     /// The service of a stream ([`crate::Effect::Stream`]) no longer takes part in the call.
     Stream {
         /// The number of the attempt that led to the stream.

@@ -1,5 +1,5 @@
-//! SIPREC (RFC 7866): the call is the client of a recording session, a third dialog that sends each leg's audio to a
-//! recorder.
+//! SIPREC (RFC 7866): the call is the client of a recording session, a further dialog that sends each leg's audio to a
+//! recorder. It has one session per recorder.
 //!
 //! The call's states know nothing of it. After each input, [`update`] compares the session with the call (answered,
 //! paused, who the parties are) and sends whatever request brings it up to date.
@@ -21,7 +21,7 @@ use crate::effect::{Effect, Point};
 use crate::input::SiprecReply as Reply;
 use crate::media::NOT_RECORDED;
 use primitives::clock::Instant;
-use schema::Trunk;
+use schema::{Name, Trunk};
 use sip::{Flow, Message};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,46 +33,52 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 /// The longest pause between attempts to reach a recorder.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// Runs `act` on the call's session, if it has one.
-fn with_session(core: &mut Core, act: impl FnOnce(&mut Session, &mut Core)) {
-    if let Some(mut session) = core.siprec.take() {
-        act(&mut session, core);
-        core.siprec = Some(session);
+fn sessions(core: &Core) -> impl Iterator<Item = &Session> {
+    core.siprec.as_deref().into_iter().flatten()
+}
+
+fn each_session(core: &mut Core, mut act: impl FnMut(&mut Session, &mut Core)) {
+    if let Some(mut sessions) = core.siprec.take() {
+        sessions.iter_mut().for_each(|session| act(session, core));
+        core.siprec = Some(sessions);
     }
 }
 
-/// Starts the recording session of an answered call that needs one, or takes the session's next step.
+/// Starts the recording sessions that an answered call needs, and takes each session's next step.
 pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
-    if core.siprec.is_none() {
-        let Some(recorder) = core.media.recorder() else { return };
-        core.siprec = Some(Box::new(Session::new(env, recorder, Participants::default())));
+    for recorder in core.media.recorders() {
+        if sessions(core).all(|session| *session.trunk.name != *recorder) {
+            core.siprec.get_or_insert_default().push(Session::new(env, recorder, Participants::default()));
+        }
     }
-    with_session(core, |session, core| session.update(core, env));
+    each_session(core, |session, core| session.update(core, env));
 }
 
 /// When [`update`] is due.
 pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
-    let session = core.siprec.as_ref()?;
-    let is_timed = match session.awaited {
-        Awaited::Time => core.resources.is_anchored(),
-        Awaited::Response(_) => true,
-        Awaited::Hops | Awaited::Ports => false,
-    };
-    let answer = session.answer.as_ref().and_then(Answer::poll_timeout);
-    is_timed.then_some(session.due).into_iter().chain(answer).min()
+    let timers = sessions(core).flat_map(|session| {
+        let is_timed = match session.awaited {
+            Awaited::Time => core.resources.is_anchored(),
+            Awaited::Response(_) => true,
+            Awaited::Hops | Awaited::Ports => false,
+        };
+        [is_timed.then_some(session.due), session.answer.as_ref().and_then(Answer::poll_timeout)]
+    });
+    timers.flatten().min()
 }
 
-pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, reply: Reply) {
-    with_session(core, |session, core| match (reply, session.awaited) {
+pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (recorder, reply): (Name, Reply)) {
+    each_session(core, |session, core| match (&reply, session.awaited) {
+        _ if session.trunk.name != recorder => {}
         (Reply::Located(hops), Awaited::Hops) => {
-            (session.hops, session.awaited) = (hops.into(), Awaited::Time);
+            (session.hops, session.awaited) = (hops.clone().into(), Awaited::Time);
             if session.hops.is_empty() {
                 session.fail(core, env, Failure::Unreachable);
             }
         }
         (Reply::Opened(Some(ports)), Awaited::Ports) => {
             if let Some(streams) = &mut session.streams {
-                streams.ports = ports;
+                streams.ports = *ports;
             }
             session.awaited = Awaited::Time;
         }
@@ -83,7 +89,7 @@ pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, reply: Reply) {
 
 /// Handles a response to a request with [`crate::core::transactions::Purpose::Siprec`].
 pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, response: &Message) {
-    with_session(core, |session, core| {
+    each_session(core, |session, core| {
         if session.awaited == Awaited::Response(client) {
             session.on_response(core, env, client, response);
         }
@@ -92,32 +98,31 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, response:
 
 /// Handles such a request that got no response.
 pub(crate) fn on_lost(core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
-    with_session(core, |session, core| {
+    each_session(core, |session, core| {
         if session.awaited == Awaited::Response(client) {
             session.on_lost(core, env, client, loss);
         }
     });
 }
 
-/// Whether a request belongs to the recording session's dialog.
+/// Whether a request belongs to a recording session's dialog.
 pub(crate) fn is_meant(core: &Core, request: &Message) -> bool {
-    core.siprec.as_ref().and_then(|session| session.leg.as_ref()).is_some_and(|leg| leg.dialog.matches(request))
+    sessions(core).any(|session| session.is_meant(request))
 }
 
 /// Handles a new request, or an ACK, for which [`is_meant`] holds.
 pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Arc<Message>, flow: &Flow) {
-    with_session(core, |session, core| session.on_request(core, env, request, flow));
+    each_session(core, |session, core| {
+        if session.is_meant(request) {
+            session.on_request(core, env, request, flow);
+        }
+    });
 }
 
-/// Ends the recording session of a call that is ending.
+/// Ends the recording sessions of a call that is ending.
 pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
-    if let Some(mut session) = core.siprec.take() {
-        session.hang_up(core, env);
-    }
-}
-
-fn ask(core: &mut Core, request: Request) {
-    core.out.push_back(Effect::Siprec(Box::new(request)));
+    each_session(core, |session, core| session.hang_up(core, env));
+    core.siprec = None;
 }
 
 impl Session {
@@ -139,6 +144,14 @@ impl Session {
         }
     }
 
+    fn ask(&self, core: &mut Core, request: Request) {
+        core.out.push_back(Effect::Siprec(Box::new((self.trunk.name.clone(), request))));
+    }
+
+    fn is_meant(&self, request: &Message) -> bool {
+        self.leg.as_ref().is_some_and(|leg| leg.dialog.matches(request))
+    }
+
     fn update(&mut self, core: &mut Core, env: &Env<'_>) {
         let now = env.now.mono;
         self.repeat_answer(core, now);
@@ -146,7 +159,7 @@ impl Session {
             self.on_lost(core, env, client, Loss::Timeout);
         }
         let has_new_party = self.participants.follow(core, env.now.wall, self.trunk.is_trusted());
-        let is_paused = core.media.is_recording_paused();
+        let is_paused = core.media.is_recorder_paused(&self.trunk.name);
         if std::mem::replace(&mut self.is_paused, is_paused) != is_paused || has_new_party {
             self.outdate(now);
         }
@@ -178,13 +191,13 @@ impl Session {
                 return Err(Failure::Unreachable);
             }
             let seed = core.rng.next();
-            ask(core, Request::Locate { trunk: self.trunk.clone(), seed });
+            self.ask(core, Request::Locate { trunk: self.trunk.clone(), seed });
             self.awaited = Awaited::Hops;
             return Ok(());
         };
         if self.streams.is_none() {
             let streams = Streams::new(core, env, &self.trunk, transport).ok_or(Failure::Media)?;
-            ask(core, Request::Open { peer: remote.ip(), keys: streams.keys.clone() });
+            self.ask(core, Request::Open { peer: remote.ip(), keys: streams.keys.clone() });
             (self.streams, self.awaited) = (Some(streams), Awaited::Ports);
             return Ok(());
         }
@@ -192,11 +205,11 @@ impl Session {
     }
 
     /// Ends the failed session, and schedules the next attempt: at once if another hop remains or an established
-    /// session has failed for the first time. Otherwise a call whose recording is required ends.
+    /// session has failed for the first time. Otherwise a call that requires this recorder ends.
     fn fail(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) {
         let was_established = self.leg.is_some() || failure == Failure::Ended;
         self.hang_up(core, env);
-        ask(core, Request::Report { recorder: self.trunk.name.clone(), failure: Some(failure) });
+        self.ask(core, Request::Report { failure: Some(failure) });
         self.hops.pop_front();
         (self.awaited, self.due) = (Awaited::Time, env.now.mono);
         if was_established {
@@ -208,7 +221,7 @@ impl Session {
         self.failures = self.failures.saturating_add(1);
         if !was_established || self.failures > 1 {
             self.due = env.now.mono + Duration::from_secs(2_u64.saturating_pow(self.failures)).min(LONGEST_PAUSE);
-            if core.media.is_recording_required() {
+            if core.media.is_recorder_required(&self.trunk.name) {
                 core.events.push_back(Event::Hangup { reason: NOT_RECORDED });
             }
         }
@@ -224,6 +237,6 @@ impl Session {
     fn aim(&self, core: &mut Core, accepted: &[Option<Accepted>; 2]) {
         let Some(leg) = &self.leg else { return };
         let targets = accepted.map(|stream| stream.filter(|stream| stream.receives).map(|stream| stream.target));
-        ask(core, Request::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
+        self.ask(core, Request::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
     }
 }

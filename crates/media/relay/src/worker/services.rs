@@ -135,7 +135,7 @@ impl Worker {
         (purpose, listener): (Purpose, Option<Listener>),
     ) {
         let Some(slot) = self.slots.by_id(id) else { return };
-        if listener.is_none() && slot.listeners.as_ref().is_some_and(|listeners| listeners.has_only(purpose)) {
+        if listener.is_none() && slot.listeners.as_ref().is_some_and(|listeners| listeners.has_only(&purpose)) {
             slot.flush_frames();
         }
         slot.listeners.get_or_insert_default().set(purpose, listener);

@@ -23,6 +23,9 @@ pub(crate) enum Awaited {
     Response(u32),
 }
 
+/// One session per recorder, boxed because most calls have none.
+pub(crate) type Sessions = Option<Box<smallvec::SmallVec<[Session; 1]>>>;
+
 /// The recording session of an answered call, including the attempts to establish it.
 #[derive(Clone, Debug)]
 pub(crate) struct Session {

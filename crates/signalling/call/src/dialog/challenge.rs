@@ -54,8 +54,8 @@ const fn is_renewed(name: Name) -> bool {
 /// The next CSeq number in the request's dialog (RFC 3261 §22.2).
 fn next_seq(core: &mut Core, former: &Message, is_fire_and_forget: bool) -> u32 {
     let transferor = core.transferor.as_mut().map(|transferor| &mut transferor.leg);
-    let recorder = core.siprec.as_mut().and_then(|session| session.leg.as_mut());
-    let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor).chain(recorder);
+    let recorders = core.siprec.as_deref_mut().into_iter().flatten().filter_map(|session| session.leg.as_mut());
+    let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor).chain(recorders);
     let Some(dialog) = legs.map(|leg| &mut leg.dialog).find(|dialog| dialog.has_sent(former)) else {
         // The dialog was discarded, so this request was its last.
         return former.cseq().map_or(1, |cseq| cseq.number.saturating_add(1));

@@ -1,6 +1,6 @@
 //! The effects of a call's session with an external recorder (SIPREC).
 
-use schema::{Name, Trunk};
+use schema::Trunk;
 use srtp::Keys;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -34,8 +34,6 @@ pub enum Request {
     Close,
     /// Count and log that a session has started or failed.
     Report {
-        /// The name of the recorder's trunk.
-        recorder: Name,
         /// Why the session failed; `None` if it has started.
         failure: Option<Failure>,
     },

@@ -24,7 +24,7 @@ pub(crate) struct StoredRecording {
     /// Tandem stores the audio itself.
     #[prost(bool, tag = "1")]
     is_stored: bool,
-    /// The trunk of the external recorder.
+    /// The trunk of the first external recorder, for older nodes.
     #[prost(string, optional, tag = "2")]
     recorder: Option<String>,
     #[prost(bool, tag = "3")]
@@ -44,9 +44,20 @@ pub(crate) struct StoredRecording {
     /// The accounts that `is_paused` does not apply to. An older node pauses these too.
     #[prost(string, repeated, tag = "20")]
     unpaused: Vec<String>,
-    /// The accounts whose rows name `recorder`.
-    #[prost(string, repeated, tag = "21")]
-    recorder_accounts: Vec<String>,
+    #[prost(message, repeated, tag = "21")]
+    destinations: Vec<Destination>,
+}
+
+/// Where one trunk, user or DID has the audio sent.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Destination {
+    /// The trunk of an external recorder; `None` for Tandem's own storage.
+    #[prost(string, optional, tag = "1")]
+    recorder: Option<String>,
+    #[prost(string, optional, tag = "2")]
+    account: Option<String>,
+    #[prost(bool, tag = "3")]
+    is_required: bool,
 }
 
 /// The recording of a call.
@@ -101,10 +112,9 @@ impl Recording {
             is_required: row.record_required && !is_emergency,
             notice: text(&row.record_notice).filter(|_| !is_emergency),
             accounts: text(account).into_iter().collect(),
-            recorder_accounts: text(account).filter(|_| row.siprec.is_some()).into_iter().collect(),
             ..StoredRecording::default()
         });
-        settings.reduce(StoredRecording::joined).map(Self::from)
+        settings.map(StoredRecording::with_destinations).reduce(StoredRecording::joined).map(Self::from)
     }
 
     /// Whether the call must not go on without it.
@@ -125,7 +135,13 @@ impl Recording {
     /// During a pause, the recordings that continue.
     pub(super) fn pause(&self) -> Option<Unpaused> {
         let stored = Some(&self.stored).filter(|stored| stored.is_paused)?;
-        Some(Unpaused { accounts: stored.unpaused.clone(), has_recorder: !stored.is_recorder_paused() })
+        let is_running =
+            |it: &&Destination| it.account.as_ref().is_some_and(|account| stored.unpaused.contains(account));
+        let running = || stored.destinations.iter().filter(is_running);
+        Some(Unpaused {
+            accounts: distinct(running().filter(|it| it.recorder.is_none()).flat_map(|it| &it.account)),
+            recorders: distinct(running().flat_map(|it| &it.recorder)),
+        })
     }
 
     /// Whether other playback must wait for the notice.
@@ -167,22 +183,31 @@ impl Recording {
 
 impl From<StoredRecording> for Recording {
     fn from(stored: StoredRecording) -> Self {
-        Self { stored, ..Self::default() }
+        Self { stored: stored.with_destinations(), ..Self::default() }
     }
 }
 
-fn union(one: &[String], other: &[String]) -> Vec<String> {
-    BTreeSet::from_iter(one.iter().chain(other)).into_iter().cloned().collect()
+fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
+    BTreeSet::from_iter(names).into_iter().cloned().collect()
 }
 
 impl StoredRecording {
     /// The accounts that can pause a recording of their own.
     fn owners(&self) -> Vec<String> {
-        union(&self.accounts, &self.recorder_accounts)
+        distinct(self.destinations.iter().flat_map(|it| &it.account))
     }
 
-    fn is_recorder_paused(&self) -> bool {
-        self.is_paused && !self.recorder_accounts.iter().any(|account| self.unpaused.contains(account))
+    /// Derives the destinations of a single row, or of an older node's checkpoint.
+    fn with_destinations(mut self) -> Self {
+        if self.destinations.is_empty() {
+            for recorder in self.is_stored.then_some(None).into_iter().chain(self.recorder.clone().map(Some)) {
+                for account in self.accounts.iter().cloned().map(Some).chain(self.accounts.is_empty().then_some(None)) {
+                    let (recorder, is_required) = (recorder.clone(), self.is_required);
+                    self.destinations.push(Destination { recorder, account, is_required });
+                }
+            }
+        }
+        self
     }
 
     fn set_paused(&mut self, account: Option<&str>, is_paused: bool) {
@@ -196,16 +221,15 @@ impl StoredRecording {
         }
     }
 
-    /// Adds another row's settings. The first recorder and the first notice apply.
-    fn joined(mut self, other: Self) -> Self {
+    /// Adds another row's settings. The first notice applies.
+    fn joined(mut self, mut other: Self) -> Self {
         self.is_stored |= other.is_stored;
         self.is_required |= other.is_required;
-        if self.recorder.is_none() || self.recorder == other.recorder {
-            self.recorder = other.recorder;
-            self.recorder_accounts = union(&self.recorder_accounts, &other.recorder_accounts);
-        }
+        self.recorder = self.recorder.or(other.recorder);
+        other.destinations.retain(|it| !self.destinations.contains(it));
+        self.destinations.extend(other.destinations);
         self.notice = self.notice.or(other.notice);
-        self.accounts = union(&self.accounts, &other.accounts);
+        self.accounts = distinct(self.accounts.iter().chain(&other.accounts));
         self
     }
 }
@@ -244,14 +268,24 @@ impl Media {
         self.recording().is_some_and(|recording| recording.is_stored)
     }
 
-    /// The trunk of the call's external recorder.
-    pub(crate) fn recorder(&self) -> Option<&str> {
-        self.recording()?.recorder.as_deref()
+    fn destinations(&self) -> impl Iterator<Item = &Destination> {
+        self.recording().into_iter().flat_map(|recording| &recording.destinations)
     }
 
-    /// Whether the external recorder is paused.
-    pub(crate) fn is_recording_paused(&self) -> bool {
-        self.recording().is_some_and(StoredRecording::is_recorder_paused)
+    /// The trunks of the call's external recorders, possibly repeated.
+    pub(crate) fn recorders(&self) -> impl Iterator<Item = &str> {
+        self.destinations().filter_map(|it| it.recorder.as_deref())
+    }
+
+    pub(crate) fn is_recorder_paused(&self, trunk: &str) -> bool {
+        let pause = self.services.as_ref().and_then(|services| services.recording.as_ref()?.pause());
+        pause.is_some_and(|unpaused| unpaused.recorders.iter().all(|name| name != trunk))
+    }
+
+    /// Whether the call must end if this recorder fails.
+    pub(crate) fn is_recorder_required(&self, trunk: &str) -> bool {
+        self.is_recording_required()
+            && self.destinations().any(|it| it.is_required && it.recorder.as_deref() == Some(trunk))
     }
 
     /// Whether the call must end if it cannot be recorded.

@@ -1,6 +1,6 @@
 //! Our requests to the recorder, and their responses.
 
-use super::{PROBE_INTERVAL, ask};
+use super::PROBE_INTERVAL;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::credentials::Credentials;
@@ -72,7 +72,7 @@ impl Session {
         }
         (self.leg, self.answer) = (None, None);
         if self.streams.take().is_some() {
-            ask(core, Request::Close);
+            self.ask(core, Request::Close);
         }
     }
 
@@ -191,13 +191,13 @@ impl Session {
         }
         self.acknowledge(core, env, client, &request);
         let targets = self.accept(response).ok_or(Failure::Media)?;
-        if core.media.is_recording_required() && targets.iter().any(Option::is_none) {
+        if core.media.is_recorder_required(&self.trunk.name) && targets.iter().any(Option::is_none) {
             return Err(Failure::Media);
         }
         self.hops.clear();
         self.aim(core, &targets);
         if is_new {
-            ask(core, Request::Report { recorder: self.trunk.name.clone(), failure: None });
+            self.ask(core, Request::Report { failure: None });
         }
         core.out.push_back(Effect::Checkpoint(Point::C4));
         Ok(())

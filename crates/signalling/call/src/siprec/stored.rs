@@ -1,10 +1,10 @@
 //! A recording session in a checkpoint, and its move to the node that takes the call over.
 
-use super::with_session;
+use super::each_session;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::leg::Leg;
-use crate::core::siprec::{Origin, Participants, Session};
+use crate::core::siprec::{Origin, Participants, Session, Sessions};
 use sip::dialog::TAKEOVER_GAP;
 
 /// The replicated part of a [`Session`]. Ports and keys belong to one node, which sends its own in a re-INVITE.
@@ -22,10 +22,23 @@ pub(crate) struct StoredSiprec {
     sdp_id: u32,
     #[prost(uint32, tag = "5")]
     sdp_version: u32,
+    /// The sessions with the call's other recorders, which an older node does not continue.
+    #[prost(message, repeated, tag = "6")]
+    others: Vec<StoredSiprec>,
 }
 
 impl StoredSiprec {
-    pub(crate) fn of(session: &Session) -> Self {
+    pub(crate) fn of_call(core: &Core) -> Option<Box<Self>> {
+        let (first, others) = core.siprec.as_ref()?.split_first()?;
+        Some(Box::new(Self { others: others.iter().map(Self::of).collect(), ..Self::of(first) }))
+    }
+
+    pub(crate) fn restore_all(mut self, env: &Env<'_>) -> Sessions {
+        let others = std::mem::take(&mut self.others);
+        Some(Box::new([self].into_iter().chain(others).map(|stored| stored.restore(env)).collect()))
+    }
+
+    fn of(session: &Session) -> Self {
         let encoded = |leg: &Leg| postcard::to_allocvec(&(&leg.dialog, leg.flow, leg.pinned)).ok();
         Self {
             recorder: session.trunk.name.to_string(),
@@ -33,10 +46,11 @@ impl StoredSiprec {
             leg: session.leg.as_ref().and_then(encoded),
             sdp_id: session.origin.id,
             sdp_version: session.origin.version,
+            others: Vec::new(),
         }
     }
 
-    pub(crate) fn restore(self, env: &Env<'_>) -> Session {
+    fn restore(self, env: &Env<'_>) -> Session {
         let leg = |(dialog, flow, pinned)| Leg {
             dialog,
             flow,
@@ -59,7 +73,7 @@ impl StoredSiprec {
 
 /// Skips the numbers that the call's previous node may have used in the session, and sends its requests from this node.
 pub(crate) fn take_over(core: &mut Core, env: &Env<'_>) {
-    with_session(core, |session, core| {
+    each_session(core, |session, core| {
         session.origin.version = session.origin.version.saturating_add(TAKEOVER_GAP + core.spare());
         if let Some(leg) = &mut session.leg {
             leg.take_over(&env.locals.for_trunk(Some(&session.trunk)), core.spare(), false);

@@ -165,7 +165,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             signed,
             other_signed,
             findings: caller.findings.clone(),
-            siprec: core.siprec.as_ref().map(|session| Box::new(StoredSiprec::of(session))),
+            siprec: StoredSiprec::of_call(core),
         },
     })
 }

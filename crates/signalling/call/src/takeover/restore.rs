@@ -46,7 +46,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     core.note_age(age);
     core.attempts = snapshot.attempts;
     core.recorded = snapshot.extension.recorded;
-    core.siprec = snapshot.extension.siprec.map(|stored| Box::new(stored.restore(env)));
+    core.siprec = snapshot.extension.siprec.and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
     caller.stir = snapshot.extension.received_stir;

@@ -294,8 +294,8 @@ fn account_pauses_only_its_own_recording_also_after_a_takeover() {
     let mut world = talking(["account = 'acme'\nrecord = true", "account = 'bravo'\nsiprec = 't3'", ""], ["8"; 3]);
     for (account, is_paused, continuing) in [
         ("other", true, None),
-        ("acme", true, Some(("bravo", true))),
-        ("bravo", false, Some(("bravo", true))),
+        ("acme", true, Some(("", true))),
+        ("bravo", false, Some(("", true))),
         ("bravo", true, Some(("", false))),
         ("acme", false, Some(("acme", false))),
         ("bravo", false, None),
@@ -306,7 +306,7 @@ fn account_pauses_only_its_own_recording_also_after_a_takeover() {
         world.fail_over(SECOND);
         world.run_for(SECOND * 3);
         let Plan { is_paused, unpaused, .. } = plan(&world).expect("a recorded call");
-        assert_eq!(is_paused.then_some((&*unpaused.accounts.concat(), unpaused.has_recorder)), continuing);
+        assert_eq!(is_paused.then_some((&*unpaused.accounts.concat(), unpaused.recorders == ["t3"])), continuing);
     }
 }
 

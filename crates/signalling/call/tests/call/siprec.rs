@@ -67,7 +67,7 @@ fn calling(gateways: [Script; 2]) -> World {
 }
 
 fn reports(world: &World) -> Vec<Option<Failure>> {
-    let report = |request: &Request| if let Request::Report { failure, .. } = request { Some(*failure) } else { None };
+    let report = |request: &Request| if let Request::Report { failure } = request { Some(*failure) } else { None };
     world.node.siprec.iter().filter_map(report).collect()
 }
 
@@ -259,4 +259,26 @@ fn required_srtp_never_falls_back_to_plain_rtp() {
 fn call_that_ends_before_the_recorder_answers_leaves_no_session() {
     let slow = Script { slow: Some(SECOND * 2), ..recorder() };
     finish(calling([slow, recorder()]));
+}
+
+#[test]
+fn each_recorder_has_its_own_session_and_only_a_required_one_ends_the_call() {
+    const REQUIRED: usize = 4;
+    let others = vec![Script::default(), recorder(), Script::refuses(503), recorder()];
+    let mut world = World::new(3, Faults::default(), Script::default(), others);
+    let tables = TABLES.replace("REQUIRED", "false").replace("OPTIONS", "");
+    world.node.view = view(&tables.replace("refer =", "siprec = 'target'\nrecord_required = true\nrefer ="));
+    world.call("442071230000");
+    world.run_for(SECOND * 2);
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 5);
+    assert_eq!(reports(&world), [None, None]);
+    for (failing, is_talking) in [(RECORDER, true), (REQUIRED, false)] {
+        assert!(offered(&world.agents[failing])[0].contains("192.0.2.101"), "{}", world.trace());
+        world.agents[failing].script = Script::refuses(503);
+        world.act(failing, Agent::hang_up);
+        world.run_for(SECOND * 30);
+        assert_eq!(world.agents[0].is_talking(), is_talking, "{}", world.trace());
+    }
+    finish(world);
 }

@@ -9,7 +9,7 @@ use routing::Target;
 use std::net::SocketAddr;
 
 impl Node {
-    pub(super) fn serve_recording_session(&mut self, request: Request) -> Option<Input> {
+    pub(super) fn serve_recording_session(&mut self, (recorder, request): (schema::Name, Request)) -> Option<Input> {
         let reply = match &request {
             Request::Locate { trunk, .. } => {
                 let hops = self.acquire_egress(&Target::Trunk(trunk.clone()), AttemptFlags::default());
@@ -21,6 +21,6 @@ impl Node {
             Request::Aim { .. } | Request::Close | Request::Report { .. } => None,
         };
         self.siprec.push(request);
-        reply.map(|reply| Input::Siprec(Box::new(reply)))
+        reply.map(|reply| Input::Siprec(Box::new((recorder, reply))))
     }
 }
