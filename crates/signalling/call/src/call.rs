@@ -4,7 +4,7 @@ use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
-use crate::dialog::{digits, streaming};
+use crate::dialog::{digits, linked_pause, streaming};
 use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::error::Error;
 use crate::id::CallId;
@@ -330,6 +330,7 @@ impl Call {
         let is_connected = call.is_some();
         if core.events.is_empty() && self.state.answered().is_some() {
             siprec::update(core, env);
+            linked_pause::update(core, env);
         }
         let event = core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
             digits::send_next(core, env);
@@ -398,6 +399,7 @@ impl Call {
             .chain(pays)
             .chain(self.onward_timeout())
             .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
+            .chain(self.state.answered().and_then(|_| linked_pause::poll_timeout(&self.core)))
             .chain(self.core.media.playback_timeout())
             .chain(self.core.media.recording_timeout())
             .min()

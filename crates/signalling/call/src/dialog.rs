@@ -9,6 +9,7 @@ pub(crate) mod digits;
 pub(crate) mod forward;
 pub(crate) mod glare;
 pub(crate) mod leave;
+pub(crate) mod linked_pause;
 pub(crate) mod local;
 pub(crate) mod ports;
 pub(crate) mod replaces;

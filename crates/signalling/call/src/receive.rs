@@ -4,7 +4,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::{Event, Loss};
 use crate::core::transactions::{Due, Purpose};
-use crate::dialog::{abandoned_invite, challenge, replaces};
+use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
 use crate::effect::MediaSide;
 use crate::setup::fork;
 use crate::siprec;
@@ -30,7 +30,7 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
         core.end_recovery(id, flow);
     }
     let client = core.tx.client_of(branch, method)?;
-    let (to, id, ack) = (client.to, client.id, client.ack_outline());
+    let (side, to, id, ack) = (client.side, client.to, client.id, client.ack_outline());
     let code = message.code().unwrap_or(0);
     let is_2xx = (200..300).contains(&code) && method == Method::Invite;
     let challenged = matches!(code, 401 | 407).then(|| client.repeatable()).flatten();
@@ -56,6 +56,7 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
         siprec::on_response(core, env, id, &message);
         return None;
     }
+    linked_pause::on_response(core, env, side, id, code);
     Some(Event::Response { about, message: Box::new(message) })
 }
 
@@ -177,6 +178,10 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
     leg.hear(&message, flow, env.locals);
     if leg.pinned && leg.flow != before {
         core.on_moved(side, *flow);
+    }
+    if linked_pause::on_request(core, side, &message, flow) {
+        core.refuse(env, server, 200);
+        return None;
     }
     core.hold_back(Event::Request { server, side, path, message })
 }

@@ -3,6 +3,7 @@
 use crate::call::Call;
 use crate::context::{Context, Env};
 use crate::core::attempt::{Try, account_of, trunk_of, user_of};
+use crate::dialog::linked_pause;
 use crate::id::CallId;
 use crate::identity::source::Source;
 use crate::record::{EndedBy, Row};
@@ -93,7 +94,10 @@ impl Call {
             attempts: core.attempts,
             destination: None,
             payers: Vec::new(),
-            recording: core.media.recording_state(),
+            recording: core
+                .media
+                .recording_state()
+                .map(|state| crate::RecordingState { is_pending: !linked_pause::is_confirmed(&self.core), ..state }),
             emergency: caller.is_some_and(|caller| {
                 core.is_emergency() || caller.is_callback() || is_well_known_emergency(&caller.called_in)
             }),

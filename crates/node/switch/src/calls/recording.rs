@@ -22,7 +22,7 @@ pub enum PauseOutcome {
     Done,
     /// The call is not being recorded, or not for that account.
     NotRecorded,
-    /// The change may be lost in a takeover.
+    /// The change may be lost in a takeover, or has not reached a linked call yet.
     NotReplicated,
 }
 
@@ -65,6 +65,9 @@ impl Calls {
         // The reply follows the turn that has handled the request.
         ask(&call).await?;
         let replicated = async {
+            while ask(&call).await.and_then(|summary| summary.recording).is_some_and(|state| state.is_pending) {
+                sleep(POLL).await;
+            }
             while self.replication.has_backup(id) && !call.slot.replica(|replica| replica.is_kept_after(before)) {
                 sleep(POLL).await;
             }

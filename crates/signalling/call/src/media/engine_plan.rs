@@ -158,7 +158,7 @@ impl Media {
         let plays = held.is_some() || services.has_local_party() || services.player.is_warning();
         let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));
         let needs_engine = !is_passive || services.is_tapped();
-        let pause = services.recording.as_ref().and_then(|recording| recording.pause());
+        let pause = services.pause();
         let (is_paused, unpaused) = (pause.is_some(), pause.unwrap_or_default());
         let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused };
         let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());

@@ -1,4 +1,4 @@
-//! Whether a call is recorded, its pause and its notice.
+//! Whether a call is recorded, for whom, and its notice.
 //!
 //! The settings are evaluated for each attempt until the call is answered. From then on the recording lasts until the
 //! call ends, including through transfers.
@@ -6,6 +6,7 @@
 use crate::context::Env;
 use crate::effect::{Effect, EngineRequest, MediaSide, Playback, Point};
 use crate::media::Media;
+use crate::media::pause::Pauses;
 use crate::media::player::MARGIN;
 use primitives::clock::Instant;
 use routing::Origin;
@@ -36,14 +37,12 @@ pub(crate) struct StoredRecording {
     accounts: Vec<String>,
     #[prost(bool, tag = "6")]
     has_started: bool,
+    /// Only in checkpoints: some account has paused, so that an older node pauses all.
     #[prost(bool, tag = "7")]
-    is_paused: bool,
+    pub(super) is_paused: bool,
     /// The parties that have heard the whole notice, with bit 0 for leg A.
     #[prost(uint32, tag = "8")]
     notified: u32,
-    /// The accounts that `is_paused` does not apply to. An older node pauses these too.
-    #[prost(string, repeated, tag = "20")]
-    unpaused: Vec<String>,
     #[prost(message, repeated, tag = "21")]
     destinations: Vec<Destination>,
 }
@@ -86,6 +85,8 @@ enum Notice {
 pub struct RecordingState {
     /// Whether it is paused for all accounts.
     pub is_paused: bool,
+    /// A call that an attended transfer has linked to this one has not confirmed the last change yet.
+    pub is_pending: bool,
     /// The accounts whose trunks, users or DIDs asked for it.
     pub accounts: Vec<String>,
 }
@@ -133,15 +134,16 @@ impl Recording {
     }
 
     /// During a pause, the recordings that continue.
-    pub(super) fn pause(&self) -> Option<Unpaused> {
-        let stored = Some(&self.stored).filter(|stored| stored.is_paused)?;
-        let is_running =
-            |it: &&Destination| it.account.as_ref().is_some_and(|account| stored.unpaused.contains(account));
-        let running = || stored.destinations.iter().filter(is_running);
-        Some(Unpaused {
+    pub(super) fn unpaused(&self, pauses: &Pauses) -> Option<Unpaused> {
+        let running = || self.stored.destinations.iter().filter(|it| !pauses.applies_to(it.account.as_deref()));
+        pauses.applies_to(None).then(|| Unpaused {
             accounts: distinct(running().filter(|it| it.recorder.is_none()).flat_map(|it| &it.account)),
             recorders: distinct(running().flat_map(|it| &it.recorder)),
         })
+    }
+
+    pub(super) fn checkpoint(&self, is_paused: bool) -> StoredRecording {
+        StoredRecording { is_paused, ..self.stored.clone() }
     }
 
     /// Whether other playback must wait for the notice.
@@ -192,11 +194,6 @@ fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
 }
 
 impl StoredRecording {
-    /// The accounts that can pause a recording of their own.
-    fn owners(&self) -> Vec<String> {
-        distinct(self.destinations.iter().flat_map(|it| &it.account))
-    }
-
     /// Derives the destinations of a single row, or of an older node's checkpoint.
     fn with_destinations(mut self) -> Self {
         if self.destinations.is_empty() {
@@ -208,17 +205,6 @@ impl StoredRecording {
             }
         }
         self
-    }
-
-    fn set_paused(&mut self, account: Option<&str>, is_paused: bool) {
-        let (paused, unpaused): (Vec<_>, _) = self.owners().into_iter().partition(|owner| {
-            let was_paused = self.is_paused && !self.unpaused.contains(owner);
-            if account.is_none_or(|account| account == owner) { is_paused } else { was_paused }
-        });
-        if account.is_none() || paused.len() + unpaused.len() > 0 {
-            self.is_paused = !paused.is_empty() || (account.is_none() && is_paused);
-            self.unpaused = unpaused;
-        }
     }
 
     /// Adds another row's settings. The first notice applies.
@@ -278,7 +264,7 @@ impl Media {
     }
 
     pub(crate) fn is_recorder_paused(&self, trunk: &str) -> bool {
-        let pause = self.services.as_ref().and_then(|services| services.recording.as_ref()?.pause());
+        let pause = self.services.as_deref().and_then(|services| services.pause());
         pause.is_some_and(|unpaused| unpaused.recorders.iter().all(|name| name != trunk))
     }
 
@@ -295,8 +281,9 @@ impl Media {
 
     pub(crate) fn recording_state(&self) -> Option<RecordingState> {
         let recording = self.recording().filter(|recording| recording.has_started)?;
-        let is_paused = recording.is_paused && recording.unpaused.is_empty();
-        Some(RecordingState { is_paused, accounts: recording.owners() })
+        let is_paused = self.services.as_ref()?.pause() == Some(Unpaused::default());
+        let accounts = distinct(recording.destinations.iter().flat_map(|it| &it.account));
+        Some(RecordingState { is_paused, is_pending: false, accounts })
     }
 
     /// Starts the recording and the notice of an answered call. Returns `true` if the call must end, because its
@@ -333,16 +320,5 @@ impl Media {
             recording.stored.notified &= !(1 << side.index());
             recording.notice = None;
         }
-    }
-
-    /// Pauses or resumes a recording that has started, for one `account` or for all.
-    pub(crate) fn pause_recording(&mut self, out: &mut VecDeque<Effect>, account: Option<&str>, is_paused: bool) {
-        let Some(recording) = self.recording_mut().filter(|recording| recording.stored.has_started) else { return };
-        recording.stored.set_paused(account, is_paused);
-        if self.services.as_ref().is_some_and(|services| services.player.has_audio) {
-            self.reconfigure_engine(out);
-        }
-        // Also if nothing has changed: a repeated request waits for this checkpoint.
-        out.push_back(Effect::Checkpoint(Point::C4));
     }
 }

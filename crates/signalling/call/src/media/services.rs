@@ -3,6 +3,7 @@
 
 use crate::context::{Env, past};
 use crate::effect::MediaSide;
+use crate::media::pause::{Pauses, StoredPauses};
 use crate::media::player::Player;
 use crate::media::recording::{Recording, StoredRecording};
 use crate::media::{Codecs, Media};
@@ -141,6 +142,8 @@ pub(crate) struct Services {
     pub(crate) outgoing_digits: VecDeque<(MediaSide, Digit)>,
     pub(super) player: Player,
     pub(super) recording: Option<Box<Recording>>,
+    /// They are not part of `recording`, because a call without one passes them on between linked calls.
+    pub(super) pauses: Option<Box<Pauses>>,
 }
 
 impl Services {
@@ -175,6 +178,11 @@ impl Services {
     /// Whether the call is recorded, here or by an external recorder.
     pub(super) fn is_recorded(&self) -> bool {
         self.recording.is_some()
+    }
+
+    /// During a pause, the recordings that continue.
+    pub(super) fn pause(&self) -> Option<transcoder::Unpaused> {
+        self.recording.as_ref()?.unpaused(self.pauses.as_deref()?)
     }
 
     /// Whether anything listens to the engine's tap.
@@ -220,7 +228,8 @@ impl Services {
             transcodes: self.transcodes,
             played_ms: self.player.position(now).map(|played| played.as_millis() as u64),
             has_warned: self.player.has_warned,
-            recording: self.recording.as_ref().map(|recording| recording.stored.clone()),
+            recording: self.recording.as_ref().map(|recording| recording.checkpoint(self.pause().is_some())),
+            pauses: self.pauses.as_ref().map(|pauses| pauses.stored.clone()),
         }
     }
 
@@ -245,6 +254,8 @@ impl Services {
         services.transcodes = stored.transcodes;
         services.player.resumed = stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age));
         services.player.has_warned = stored.has_warned;
+        let is_paused = stored.recording.as_ref().is_some_and(|recording| recording.is_paused);
+        services.pauses = Pauses::restored(stored.pauses.clone(), is_paused);
         services.recording = stored.recording.clone().map(|stored| Box::new(stored.into()));
         services
     }
@@ -265,6 +276,8 @@ pub(crate) struct StoredServices {
     has_warned: bool,
     #[prost(message, optional, tag = "228")]
     recording: Option<StoredRecording>,
+    #[prost(message, optional, tag = "229")]
+    pauses: Option<StoredPauses>,
 }
 
 /// A [`Profile`] in a checkpoint.
@@ -300,7 +313,7 @@ pub(super) fn replace(services: &mut Option<Box<Services>>, new: Option<Services
         Some(old) => {
             let mut new = new.unwrap_or_default();
             let recording = Recording::continued(old.recording, new.recording.take());
-            Some(Box::new(Services { player: old.player, recording, ..new }))
+            Some(Box::new(Services { player: old.player, pauses: old.pauses, recording, ..new }))
         }
         None => new.map(Box::new),
     };

@@ -15,9 +15,13 @@ const LINE_TWO: usize = 3;
 
 /// Alice talks to Bob, who holds her and talks to Carol on his second line.
 fn consulting() -> World {
+    consulting_with(transfers())
+}
+
+fn consulting_with(view: routing::View) -> World {
     let [alice, others @ ..]: [Script; 4] = std::array::from_fn(|_| Script::default());
     let mut world = World::new(5, Faults::default(), alice, others.into());
-    world.node.view = transfers();
+    world.node.view = view;
     world.call("442071230000");
     world.run_for(SECOND * 2);
     hold(&mut world, BOB);
@@ -215,5 +219,36 @@ fn two_joined_calls_go_on_when_their_node_is_gone() {
         world.run_for(SECOND);
         assert_eq!(world.agents[CAROL].seen.requests.last(), Some(&Method::Info), "{}", world.trace());
         end(world, CAROL);
+    }
+}
+
+#[test]
+fn pause_applies_to_both_linked_calls_until_its_own_call_resumes() {
+    let paused = |world: &mut World| {
+        world.run_for(SECOND * 10);
+        let states = [0, 1].map(|at| world.node.calls[at].summary(world.now).recording.expect("recorded"));
+        assert!(states.iter().all(|state| !state.is_pending), "{}", world.trace());
+        states.map(|state| state.is_paused)
+    };
+    let request = |world: &mut World, at, is_paused| {
+        world.node.input(world.now, &mut world.net, at, call::Input::PauseRecording(is_paused));
+    };
+    for at in [0, 1] {
+        let mut world = consulting_with(testkit::tables::transfers_with("record = true"));
+        request(&mut world, at, true);
+        refer(&mut world, BOB, LINE_TWO);
+        assert_eq!(paused(&mut world), [true; 2], "a pause from before the transfer");
+        request(&mut world, 1 - at, false);
+        world.fail_over(SECOND);
+        assert_eq!(paused(&mut world), [true; 2]);
+        request(&mut world, at, false);
+        assert_eq!(paused(&mut world), [false; 2]);
+        world.net.set_faults(Faults { loss: 1000, ..Faults::default() });
+        request(&mut world, at, true);
+        assert!(world.node.calls[at].summary(world.now).recording.is_some_and(|state| state.is_pending));
+        world.net.set_faults(Faults::default());
+        assert_eq!(paused(&mut world), [true; 2]);
+        assert!(world.agents.iter().all(|agent| !agent.seen.requests.contains(&Method::Options)));
+        end(world, ALICE);
     }
 }
