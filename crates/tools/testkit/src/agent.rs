@@ -2,6 +2,7 @@
 //! but none of its call logic.
 
 mod dialogue;
+mod negotiation;
 mod script;
 
 pub use script::{Answer, Ring, Script};
@@ -9,6 +10,7 @@ pub use script::{Answer, Ring, Script};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use sip::dialog::Dialog;
+use sip::sdp::Direction;
 use sip::transaction::{
     AnswerRetransmit, ClientInvite, ClientNonInvite, ReliableProvisional, ServerInvite, ServerNonInvite, Timers,
 };
@@ -108,6 +110,10 @@ pub struct Agent {
     pub script: Script,
     /// The agent's observations.
     pub seen: Seen,
+    /// The last SDP that it wrote.
+    pub sent_sdp: Option<Bytes>,
+    /// The direction of its last offer.
+    direction: Direction,
     /// The switch's address.
     pub(crate) peer: SocketAddr,
     timers: Timers,
@@ -136,6 +142,8 @@ impl Agent {
             name: address.ip().to_string(),
             script,
             seen: Seen::default(),
+            sent_sdp: None,
+            direction: Direction::of(true, true),
             peer,
             timers: Timers::default(),
             dialogs: Vec::new(),

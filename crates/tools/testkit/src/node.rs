@@ -177,6 +177,8 @@ pub struct Node {
     pub restores: bool,
     /// Number of calls replaced that way.
     pub restored: u64,
+    /// Every executed effect with its call, if a test sets this to `Some`.
+    pub effects: Option<Vec<(CallId, Effect)>>,
     seed: u64,
 }
 
@@ -237,6 +239,7 @@ impl Node {
             ended: 0,
             restores: false,
             restored: 0,
+            effects: None,
             seed,
         }
     }
@@ -332,6 +335,9 @@ impl Node {
         while let Some(effect) = self.calls[at].poll_effect() {
             if self.burns(&effect) {
                 return;
+            }
+            if let Some(effects) = &mut self.effects {
+                effects.push((self.calls[at].id(), effect.clone()));
             }
             if let Effect::Checkpoint(point) = effect {
                 self.points.push(point);

@@ -13,24 +13,6 @@ use sip::{Builder, Message, Method, Name};
 use std::net::SocketAddr;
 
 impl Agent {
-    /// SDP with this direction, on the agent's media port.
-    #[must_use]
-    pub fn describe(&mut self, direction: &str) -> Bytes {
-        self.version += 1;
-        let (ip, version, port) = (self.address.ip(), self.version, self.script.port);
-        let (formats, more) = (self.script.formats, self.script.more_sdp);
-        let head = format!("v=0\r\no=agent 1 {version} IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\n");
-        let media = self.script.media.map_or_else(
-            || {
-                format!(
-                    "m=audio {port} RTP/AVP {formats}\r\na=rtpmap:101 telephone-event/8000\r\na={direction}\r\n{more}"
-                )
-            },
-            str::to_owned,
-        );
-        (head + &media).into()
-    }
-
     /// Calls `number`.
     pub fn call(&mut self, now: Now, number: &str) {
         let body = if self.script.sdp { self.describe("sendrecv") } else { Bytes::new() };
@@ -261,7 +243,7 @@ impl Agent {
         }
         self.dialogs.truncate(1);
         let offerless = !self.clients[at].request.has_sdp();
-        let body = if offerless && message.has_sdp() { self.describe("sendrecv") } else { Bytes::new() };
+        let body = if offerless && message.has_sdp() { self.sdp_for(message) } else { Bytes::new() };
         let branch = self.branch();
         let seq = self.clients[at].request.cseq().map_or(1, |cseq| cseq.number);
         let ack = self.dialogs[0].ack(seq, self.via(&branch), 70).finish_with("application/sdp", &body);
@@ -288,7 +270,7 @@ impl Agent {
             return;
         }
         if message.has_sdp() {
-            self.seen.sdp = Some(message.body());
+            self.seen.sdp = if self.script.negotiates { message.sdp() } else { Some(message.body()) };
         }
         if method == Method::Ack {
             return self.on_ack(now, &message);
@@ -305,6 +287,9 @@ impl Agent {
         self.servers.push(ServerEntry { from, branch: branch.clone(), method, machine, request: message.clone() });
         if self.script.guards && method != Method::Cancel && !self.lets_in(now, &message) {
             return;
+        }
+        if let Some(code) = self.objection(&message) {
+            return self.answer_last(now, code, None);
         }
         match method {
             Method::Invite if message.to_tag().is_none() => self.on_invite(now, message),
@@ -381,6 +366,9 @@ impl Agent {
             s.branch == branch && matches!(&s.machine, Server::Invite(machine) if machine.is_proceeding())
         });
         if let Some(at) = open {
+            if self.script.answer_crosses_cancel {
+                return self.respond_at(now, at, 200, 0, true, false);
+            }
             if self.servers[at].request.to_tag().is_none() {
                 self.plans.clear();
                 self.seen.ended = true;
@@ -438,7 +426,7 @@ impl Agent {
         }
         // An INVITE without an offer asks for ours (RFC 3261 §14.2).
         let wanted = message.has_sdp() || message.method() == Method::Invite;
-        let body = wanted.then(|| self.describe("sendrecv"));
+        let body = wanted.then(|| self.sdp_for(message));
         self.answer_last(now, 200, body);
     }
 
@@ -502,7 +490,7 @@ impl Agent {
             builder.add(Name::Require, "100rel");
             builder.add(Name::RSeq, 1);
         }
-        let body = if sdp { self.describe("sendrecv") } else { Bytes::new() };
+        let body = if sdp { self.sdp_for(&request) } else { Bytes::new() };
         let bytes = builder.finish_with("application/sdp", &body);
         let cseq = request.cseq().expect("checked");
         if reliable {

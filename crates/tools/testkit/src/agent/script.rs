@@ -39,6 +39,14 @@ pub struct Script {
     pub quiet_answer: bool,
     /// As caller: the body is multipart, with SDP and a location.
     pub multipart: bool,
+    /// Answers an offer with one shared codec and the matching direction, or rejects it with 488.
+    pub negotiates: bool,
+    /// Offers SRTP with an SDES key. If it negotiates, it rejects offers without a key.
+    pub requires_sdes: bool,
+    /// As callee: rejects an INVITE that does not support `100rel` with 421.
+    pub requires_100rel: bool,
+    /// As callee: answers just before a CANCEL arrives.
+    pub answer_crosses_cancel: bool,
     /// Its media port.
     pub port: u16,
     /// The payload types in its `m=audio` line.
@@ -94,6 +102,10 @@ impl Default for Script {
             sdp: true,
             quiet_answer: false,
             multipart: false,
+            negotiates: false,
+            requires_sdes: false,
+            requires_100rel: false,
+            answer_crosses_cancel: false,
             port: 4000,
             formats: "8 0 101",
             media: None,

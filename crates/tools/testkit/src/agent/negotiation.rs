@@ -1,0 +1,73 @@
+//! An agent's SDP: fixed by its script, or negotiated as in RFC 3264.
+
+use super::Agent;
+use bytes::Bytes;
+use sip::sdp::{Direction, Session};
+use sip::{Message, Method, Name};
+
+const SUITE: &str = "AES_CM_128_HMAC_SHA1_80";
+const EVENTS: &str = "101";
+
+impl Agent {
+    /// SDP with this direction, on the agent's media port. An agent that negotiates keeps the direction in later SDP.
+    #[must_use]
+    pub fn describe(&mut self, direction: &str) -> Bytes {
+        self.direction = Direction::from_attribute(direction).unwrap_or(self.direction);
+        let (profile, tag) = if self.script.requires_sdes { ("RTP/SAVP", Some(1)) } else { ("RTP/AVP", None) };
+        let audio = || self.audio(profile, self.script.formats, direction, tag);
+        let media = self.script.media.map_or_else(audio, str::to_owned);
+        self.session(&media)
+    }
+
+    /// The answer to the offer in `message`, or an offer if it has none.
+    pub(super) fn sdp_for(&mut self, message: &Message) -> Bytes {
+        if !self.script.negotiates {
+            return self.describe("sendrecv");
+        }
+        let Some(offer) = message.sdp() else { return self.describe(self.direction.attribute()) };
+        let media = self.accept(offer);
+        self.session(media.as_deref().unwrap_or("m=audio 0 RTP/AVP 0\r\n"))
+    }
+
+    /// The status for a request whose offer or extensions the agent cannot work with.
+    pub(super) fn objection(&self, request: &Message) -> Option<u16> {
+        let is_initial = request.method() == Method::Invite && request.to_tag().is_none();
+        let has_100rel = || request.lists(Name::Supported, "100rel") || request.lists(Name::Require, "100rel");
+        if self.script.requires_100rel && is_initial && !has_100rel() {
+            return Some(421);
+        }
+        (self.script.negotiates && self.accept(request.sdp()?).is_none()).then_some(488)
+    }
+
+    /// The media section that answers `offer` with the agent's preferred codec.
+    fn accept(&self, offer: Bytes) -> Option<String> {
+        let offer = Session::from_bytes(offer).ok()?;
+        let (_, audio) = offer.live_audio()?;
+        let shared = || self.script.formats.split(' ').filter(|own| audio.formats().any(|format| format == *own));
+        let mut formats = vec![shared().find(|format| *format != EVENTS)?];
+        formats.extend(shared().find(|format| *format == EVENTS));
+        let tag = match self.script.requires_sdes {
+            true => Some(audio.cryptos().find(|crypto| crypto.suite == SUITE)?.tag),
+            false if audio.proto() == "RTP/AVP" => None,
+            false => return None,
+        };
+        let (own, offered) = (self.direction, audio.direction());
+        let direction = Direction::of(own.sends() && offered.receives(), own.receives() && offered.sends());
+        Some(self.audio(audio.proto(), &formats.join(" "), direction.attribute(), tag))
+    }
+
+    fn audio(&self, profile: &str, formats: &str, direction: &str, crypto_tag: Option<u32>) -> String {
+        let (port, more) = (self.script.port, self.script.more_sdp);
+        let key = || self.address.ip().to_string().replace(['.', ':'], "x");
+        let crypto = crypto_tag.map(|tag| format!("a=crypto:{tag} {SUITE} inline:{:K<40}\r\n", key()));
+        format!("m=audio {port} {profile} {formats}\r\na=rtpmap:101 telephone-event/8000\r\na={direction}\r\n{more}")
+            + &crypto.unwrap_or_default()
+    }
+
+    fn session(&mut self, media: &str) -> Bytes {
+        self.version += 1;
+        let (ip, version) = (self.address.ip(), self.version);
+        let sdp = format!("v=0\r\no=agent 1 {version} IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\n{media}");
+        self.sent_sdp.insert(sdp.into()).clone()
+    }
+}
