@@ -1,9 +1,11 @@
 //! A scripted user agent for one call, as caller or callee. It uses the switch's transaction and dialog state machines,
 //! but none of its call logic.
 
+mod client;
 mod dialogue;
 mod negotiation;
 mod script;
+mod server;
 
 pub use script::{Answer, Ring, Script};
 

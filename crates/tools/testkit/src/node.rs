@@ -2,13 +2,17 @@
 //! tracks resources.
 
 mod failover;
+mod policy;
+mod resources;
 mod siprec;
+
+pub use policy::Policy;
 
 use crate::net::Net;
 use crate::wire::Wire;
 use bytes::Bytes;
-use call::effect::{AttemptFlags, Event, MediaUpdate, Moved, Outcome, Point, Port, Reservation, Stage, Wanted};
-use call::input::{Hop, Refused};
+use call::effect::{Event, MediaUpdate, Moved, Outcome, Point, Reservation, Stage};
+use call::input::Refused;
 use call::record::{Record, Row};
 use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, Locals, Settings};
 use ledger::credit::Money;
@@ -17,9 +21,8 @@ use routing::{Target, View};
 use sip::header::Replaces;
 use sip::uri::Uri;
 use sip::{Flow, Message, Name, Outline, Transport};
-use smallvec::SmallVec;
 use std::collections::{BTreeSet, HashMap};
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,54 +43,6 @@ impl Books {
     pub const fn is_balanced(&self) -> bool {
         self.admitted + self.acquired == 0 && self.anchored == 0
     }
-}
-
-/// The node's simulated conditions and failures.
-#[derive(Clone, Debug, Default)]
-pub struct Policy {
-    /// The inquiries that calls have made.
-    pub inquiries: Vec<call::inquiry::Inquiry>,
-    /// The replies to the next inquiries; `None` for one that gets none.
-    pub replies: std::collections::VecDeque<Option<call::inquiry::Reply>>,
-    /// The ingress trunk's rejection, if any.
-    pub admit: Option<Refused>,
-    /// Trunks that have no channel, and as `account:NAME` the accounts that have none for a leg that they forward.
-    pub full: Vec<&'static str>,
-    /// Trunks whose gateways are known to be down.
-    pub down: Vec<&'static str>,
-    /// Credit available per call to an account with credit control.
-    pub credit: Option<Money>,
-    /// The only account to which `credit` applies; if absent, it applies to all.
-    pub credit_account: Option<&'static str>,
-    /// No media port is free.
-    pub no_ports: bool,
-    /// Media ports are free for only one stream.
-    pub one_stream: bool,
-    /// The relay also has an IPv6 address.
-    pub has_v6: bool,
-    /// Contacts of SIP users and registered trunks, best first.
-    pub contacts: Vec<SocketAddr>,
-    /// Each contact's q-value in thousandths; equal by default.
-    pub preferences: Vec<u16>,
-    /// The contacts' transport, if not UDP.
-    pub over: Option<Transport>,
-    /// The node that holds their connections; 0 for this one.
-    pub edge: u64,
-    /// The node that holds the connections is down.
-    pub is_edge_down: bool,
-    /// A party reachable only through one edge node, as behind NAT: its address and that node. Messages sent to it any
-    /// other way are lost.
-    pub nat: Option<(SocketAddr, u64)>,
-    /// The number of the node that calls are taken over from, and whether it still runs.
-    pub previous: Option<(u64, bool)>,
-    /// Addresses that cannot be reached.
-    pub unreachable: Vec<SocketAddr>,
-    /// The address from which a disconnected party has registered again.
-    pub returned: Option<SocketAddr>,
-    /// Calls that the cluster has delivered to customers.
-    pub deliveries: Vec<call::effect::Delivery>,
-    /// The transport that incoming messages arrive over, if not UDP.
-    pub arrives_over: Option<Transport>,
 }
 
 /// A received BYE.
@@ -569,73 +524,6 @@ impl Node {
         if cseq.method == sip::Method::Invite && self.known.iter().any(|(known, _)| *known == setup_key(&message)) {
             self.finals.insert((key, code, message.to_tag().unwrap_or("").to_owned()));
         }
-    }
-
-    /// Allocates media ports, keeping those that the call holds and can still use.
-    fn anchor(&self, wanted: &Wanted) -> SmallVec<[[SocketAddr; 2]; 1]> {
-        let port = |stream: usize, side: usize, port: Port| {
-            let is_v6 = self.policy.has_v6 && port.peer.is_ipv6();
-            let ip = if is_v6 { Ipv6Addr::LOCALHOST.into() } else { self.address.ip() };
-            let new = SocketAddr::new(ip, u16::try_from(20_000 + 4 * stream + 2 * side).unwrap_or(0));
-            port.held.filter(|held| held.is_ipv6() == is_v6).unwrap_or(new)
-        };
-        let sides = |(stream, [a, b]): (usize, &[Port; 2])| [port(stream, 0, *a), port(stream, 1, *b)];
-        wanted.iter().enumerate().map(sides).collect()
-    }
-
-    fn registered(&self) -> Result<SmallVec<[Hop; 1]>, Refused> {
-        let preferences = self.policy.preferences.iter().copied().chain(std::iter::repeat(1000));
-        let transport = self.policy.over.unwrap_or(Transport::Udp);
-        let connection = u64::from(transport.is_reliable());
-        let hop = |(remote, q): (&SocketAddr, u16)| Hop {
-            gateway: None,
-            host: remote.to_string().into(),
-            uri: Some(format!("sip:line@{remote};ob").into()),
-            route: None,
-            transport,
-            remote: *remote,
-            flow: Some(Flow { edge: self.policy.edge, connection, ..Flow::new(transport, self.address, *remote) }),
-            q,
-        };
-        let hops: SmallVec<[Hop; 1]> = self.policy.contacts.iter().zip(preferences).map(hop).collect();
-        if hops.is_empty() { Err(Refused::NotRegistered) } else { Ok(hops) }
-    }
-
-    fn acquire_accounts(&self, payers: &[Arc<str>], flags: AttemptFlags) -> Result<(), Refused> {
-        let mut full = self.policy.full.iter().copied().filter_map(routing::view::pool_of);
-        let is_full = full.any(|full| payers.iter().any(|payer| **payer == *full));
-        if is_full && !flags.is_emergency && !flags.is_callback { Err(Refused::Channels) } else { Ok(()) }
-    }
-
-    fn acquire_egress(&self, target: &Target, flags: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
-        let trunk = match target {
-            Target::Trunk(trunk) if trunk.is_local_party() => return Ok([Hop::to_announcement()].into()),
-            Target::Trunk(trunk) => trunk,
-            Target::Registered(_) | Target::User(_) => return self.registered(),
-        };
-        if flags.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {
-            return Err(Refused::Down);
-        }
-        if !flags.is_emergency && !flags.is_callback && self.policy.full.iter().any(|name| **name == *trunk.name) {
-            return Err(Refused::Channels);
-        }
-        let gateways = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
-        let hops: SmallVec<[Hop; 1]> = gateways
-            .iter()
-            .filter_map(|gateway| {
-                Some(Hop {
-                    gateway: Some(gateway.address.clone()),
-                    host: Arc::clone(&gateway.address),
-                    uri: None,
-                    route: None,
-                    transport: Transport::Udp,
-                    remote: gateway.address.parse().ok()?,
-                    flow: None,
-                    q: 0,
-                })
-            })
-            .collect();
-        if hops.is_empty() { Err(Refused::Unresolvable) } else { Ok(hops) }
     }
 }
 

@@ -1,0 +1,54 @@
+//! The conditions that a test sets for the node.
+
+use call::input::Refused;
+use ledger::credit::Money;
+use sip::Transport;
+use std::net::SocketAddr;
+
+/// The node's simulated conditions and failures.
+#[derive(Clone, Debug, Default)]
+pub struct Policy {
+    /// The inquiries that calls have made.
+    pub inquiries: Vec<call::inquiry::Inquiry>,
+    /// The replies to the next inquiries; `None` for one that gets none.
+    pub replies: std::collections::VecDeque<Option<call::inquiry::Reply>>,
+    /// The ingress trunk's rejection, if any.
+    pub admit: Option<Refused>,
+    /// Trunks that have no channel, and as `account:NAME` the accounts that have none for a leg that they forward.
+    pub full: Vec<&'static str>,
+    /// Trunks whose gateways are known to be down.
+    pub down: Vec<&'static str>,
+    /// Credit available per call to an account with credit control.
+    pub credit: Option<Money>,
+    /// The only account to which `credit` applies; if absent, it applies to all.
+    pub credit_account: Option<&'static str>,
+    /// No media port is free.
+    pub no_ports: bool,
+    /// Media ports are free for only one stream.
+    pub one_stream: bool,
+    /// The relay also has an IPv6 address.
+    pub has_v6: bool,
+    /// Contacts of SIP users and registered trunks, best first.
+    pub contacts: Vec<SocketAddr>,
+    /// Each contact's q-value in thousandths; equal by default.
+    pub preferences: Vec<u16>,
+    /// The contacts' transport, if not UDP.
+    pub over: Option<Transport>,
+    /// The node that holds their connections; 0 for this one.
+    pub edge: u64,
+    /// The node that holds the connections is down.
+    pub is_edge_down: bool,
+    /// A party reachable only through one edge node, as behind NAT: its address and that node. Messages sent to it any
+    /// other way are lost.
+    pub nat: Option<(SocketAddr, u64)>,
+    /// The number of the node that calls are taken over from, and whether it still runs.
+    pub previous: Option<(u64, bool)>,
+    /// Addresses that cannot be reached.
+    pub unreachable: Vec<SocketAddr>,
+    /// The address from which a disconnected party has registered again.
+    pub returned: Option<SocketAddr>,
+    /// Calls that the cluster has delivered to customers.
+    pub deliveries: Vec<call::effect::Delivery>,
+    /// The transport that incoming messages arrive over, if not UDP.
+    pub arrives_over: Option<Transport>,
+}

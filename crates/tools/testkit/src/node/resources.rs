@@ -1,0 +1,79 @@
+//! Simulated media ports, channels and registrations.
+
+use super::Node;
+use call::effect::{AttemptFlags, Port, Wanted};
+use call::input::{Hop, Refused};
+use routing::Target;
+use sip::{Flow, Transport};
+use smallvec::SmallVec;
+use std::net::{Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+impl Node {
+    /// Allocates media ports, keeping those that the call holds and can still use.
+    pub(super) fn anchor(&self, wanted: &Wanted) -> SmallVec<[[SocketAddr; 2]; 1]> {
+        let port = |stream: usize, side: usize, port: Port| {
+            let is_v6 = self.policy.has_v6 && port.peer.is_ipv6();
+            let ip = if is_v6 { Ipv6Addr::LOCALHOST.into() } else { self.address.ip() };
+            let new = SocketAddr::new(ip, u16::try_from(20_000 + 4 * stream + 2 * side).unwrap_or(0));
+            port.held.filter(|held| held.is_ipv6() == is_v6).unwrap_or(new)
+        };
+        let sides = |(stream, [a, b]): (usize, &[Port; 2])| [port(stream, 0, *a), port(stream, 1, *b)];
+        wanted.iter().enumerate().map(sides).collect()
+    }
+
+    fn registered(&self) -> Result<SmallVec<[Hop; 1]>, Refused> {
+        let preferences = self.policy.preferences.iter().copied().chain(std::iter::repeat(1000));
+        let transport = self.policy.over.unwrap_or(Transport::Udp);
+        let connection = u64::from(transport.is_reliable());
+        let hop = |(remote, q): (&SocketAddr, u16)| Hop {
+            gateway: None,
+            host: remote.to_string().into(),
+            uri: Some(format!("sip:line@{remote};ob").into()),
+            route: None,
+            transport,
+            remote: *remote,
+            flow: Some(Flow { edge: self.policy.edge, connection, ..Flow::new(transport, self.address, *remote) }),
+            q,
+        };
+        let hops: SmallVec<[Hop; 1]> = self.policy.contacts.iter().zip(preferences).map(hop).collect();
+        if hops.is_empty() { Err(Refused::NotRegistered) } else { Ok(hops) }
+    }
+
+    pub(super) fn acquire_accounts(&self, payers: &[Arc<str>], flags: AttemptFlags) -> Result<(), Refused> {
+        let mut full = self.policy.full.iter().copied().filter_map(routing::view::pool_of);
+        let is_full = full.any(|full| payers.iter().any(|payer| **payer == *full));
+        if is_full && !flags.is_emergency && !flags.is_callback { Err(Refused::Channels) } else { Ok(()) }
+    }
+
+    pub(super) fn acquire_egress(&self, target: &Target, flags: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
+        let trunk = match target {
+            Target::Trunk(trunk) if trunk.is_local_party() => return Ok([Hop::to_announcement()].into()),
+            Target::Trunk(trunk) => trunk,
+            Target::Registered(_) | Target::User(_) => return self.registered(),
+        };
+        if flags.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {
+            return Err(Refused::Down);
+        }
+        if !flags.is_emergency && !flags.is_callback && self.policy.full.iter().any(|name| **name == *trunk.name) {
+            return Err(Refused::Channels);
+        }
+        let gateways = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
+        let hops: SmallVec<[Hop; 1]> = gateways
+            .iter()
+            .filter_map(|gateway| {
+                Some(Hop {
+                    gateway: Some(gateway.address.clone()),
+                    host: Arc::clone(&gateway.address),
+                    uri: None,
+                    route: None,
+                    transport: Transport::Udp,
+                    remote: gateway.address.parse().ok()?,
+                    flow: None,
+                    q: 0,
+                })
+            })
+            .collect();
+        if hops.is_empty() { Err(Refused::Unresolvable) } else { Ok(hops) }
+    }
+}
