@@ -1,0 +1,158 @@
+//! The features that the matrix combines, one per line.
+
+use super::media::Rtp;
+use super::scene::{CALLER, FIRST_CARRIER, RECORDER, TARGET, change_codec, hold_and_resume, pause_recording};
+use super::setup::Check::{
+    Audio, Digits, Encryption, FraudCount, Location, Outcome, Price, Recording, Ringback, Siprec,
+};
+use super::setup::Table::{Acme, AcmeIngress, AcmeTrunks, BothAccounts, CallerTrunk, Did, Root, Screen, TargetTrunk};
+use super::setup::{Setup, Table, Takeover};
+use call::inquiry::Reply;
+use ledger::credit::Money;
+use lookup::Answer;
+use testkit::Script;
+use testkit::agent::Ring;
+
+/// A name, and what it changes in a plain call and its expected result.
+pub(super) type Feature = (&'static str, fn(Setup) -> Setup);
+
+/// Features are applied in this order, so an emergency call overrides the outcome that a limit expects.
+pub(super) const DIMENSIONS: [&[Feature]; 5] = [SERVICES, PEERS, LIMITS, TAKEOVERS, EMERGENCY];
+
+const SERVICES: &[Feature] = &[
+    ("recording", |it| it.key(TargetTrunk, "record = true\nrecord_required = true").expect(Recording, "running")),
+    ("paused recording", |it| recorded_by_acme(it).then(pause_recording).expect(Recording, "paused")),
+    ("SIPREC", siprec),
+    ("two recorders", |it| siprec(it).key(CallerTrunk, "siprec = 'other-recorder'").expect(Siprec, "2")),
+    ("transcoding", |it| it.key(TargetTrunk, "transcode = true").party(CALLER, pcma_only).party(TARGET, pcmu_only)),
+    ("DTMF in INFO", |it| it.key(TargetTrunk, "dtmf = 'info'").expect(Digits, "INFO 112")),
+    ("ringback", |it| it.key(BothAccounts, "announcements.ringback = 'ringback'").expect(Ringback, "audible")),
+    ("hold music", |it| on_hold(it).key(BothAccounts, "announcements.hold = 'ringback'")),
+];
+
+const PEERS: &[Feature] = &[
+    ("100rel", |it| it.key(TargetTrunk, "prack = 'local'").party(TARGET, requires_100rel)),
+    ("late offer", late_offer),
+    ("late to early offer", |it| late_offer(it).key(TargetTrunk, "late_offer = 'never'")),
+    ("SDP only in 183", |it| it.party(TARGET, answers_in_183)),
+    ("SRTP end to end", |it| (0..RECORDER).fold(it, |it, at| it.party(at, sdes)).expect(Encryption, "SRTP, SRTP")),
+    ("SRTP caller", |it| srtp_required(it, CallerTrunk, CALLER).expect(Encryption, "SRTP, RTP")),
+    ("SRTP target", |it| srtp_required(it, TargetTrunk, TARGET).expect(Encryption, "RTP, SRTP")),
+    ("hold", |it| it.then(hold_and_resume)),
+    ("second codec", |it| it.party(TARGET, pcmu_only)),
+    ("codec change", |it| it.then(change_codec)),
+    ("RTP sequence restart", |it| it.with(|it| it.rtp = Rtp::SequenceRestart)),
+    ("DTMF with own SSRC", |it| it.with(|it| it.rtp = Rtp::SeparateEvents)),
+    ("carrier failover", |it| first_carrier(it, 503)),
+];
+
+const LIMITS: &[Feature] = &[
+    ("blocked number", |it| refused(it).key(Screen, "block_called = ['4477', '11']")),
+    ("blocking lookup", |it| looked_up(refused(it), Answer { is_blocked: true, ..Answer::default() })),
+    ("blocked LRN", |it| ported(refused(it), "+447900000000").key(Screen, "block_called = ['4479']")),
+    ("trunk deny", |it| refused(it).key(AcmeIngress, "deny = ['4477', '11']")),
+    ("no rate", |it| prepaid(refused(it), 9_000_000).with(|it| it.rates = "")),
+    ("no credit", |it| prepaid(refused(it), 0)),
+    ("no credit, deck on trunk", |it| prepaid(refused(it), 0).with(|it| it.has_deck_on_trunk = true)),
+    ("credit runs out", |it| prepaid(it, 300_000).expect(Outcome, "cut")),
+    ("customer's time limit", |it| it.key(AcmeTrunks, "max_call_seconds = 35").expect(Outcome, "cut")),
+    ("carrier's time limit", |it| it.key(TargetTrunk, "max_call_seconds = 35").expect(Outcome, "cut")),
+    ("carrier full", |it| refused(it).with(|it| it.policy.full.push("target"))),
+    ("account full", account_full),
+    ("carrier forbids", |it| first_carrier(refused(it), 403)),
+    ("fraud limit", |it| it.key(Acme, "fraud.limits = [{ group = 'all', calls = 9 }]").expect(FraudCount, "acme")),
+];
+
+pub(super) const TAKEOVERS: &[Feature] = &[
+    ("takeover two steps early", |it| takeover(it, Takeover::StepsLeft(2))),
+    ("takeover before last step", |it| takeover(it, Takeover::StepsLeft(1))),
+    ("takeover after last step", |it| takeover(it, Takeover::StepsLeft(0))),
+    ("takeover when joined", |it| takeover(it, Takeover::Joined)),
+    ("takeover when talking", |it| takeover(it, Takeover::Talking)),
+];
+
+pub(super) const EMERGENCY: &[Feature] = &[("emergency", emergency)];
+
+fn emergency(setup: Setup) -> Setup {
+    let setup = setup.with(|it| it.is_emergency = true).expect(Outcome, "connected").expect(Location, "sent");
+    setup.expect(Price, "free").expect(FraudCount, "")
+}
+
+fn takeover(setup: Setup, when: Takeover) -> Setup {
+    setup.with(|it| it.takeover = Some(when))
+}
+
+fn recorded_by_acme(setup: Setup) -> Setup {
+    setup.key(AcmeTrunks, "record = true").key(Did, "record = true")
+}
+
+fn siprec(setup: Setup) -> Setup {
+    setup.key(TargetTrunk, "siprec = 'recorder'\nrecord_required = true").expect(Siprec, "1")
+}
+
+fn on_hold(setup: Setup) -> Setup {
+    setup.then(|scene| scene.reinvite(CALLER, "inactive")).expect(Audio, "playback, on hold").ignore(Digits)
+}
+
+/// A caller without an offer cannot receive early media.
+fn late_offer(setup: Setup) -> Setup {
+    setup.party(CALLER, |caller| caller.sdp = false).ignore(Ringback)
+}
+
+fn srtp_required(setup: Setup, trunk: Table, party: usize) -> Setup {
+    setup.key(trunk, "srtp = 'required'").party(party, sdes)
+}
+
+fn first_carrier(setup: Setup, code: u16) -> Setup {
+    setup.with(|it| it.has_first_carrier = true).party(FIRST_CARRIER, |carrier| *carrier = Script::refuses(code))
+}
+
+fn refused(setup: Setup) -> Setup {
+    setup.expect(Outcome, "not called")
+}
+
+fn account_full(setup: Setup) -> Setup {
+    refused(setup).with(|it| {
+        it.policy.full.push("account:acme");
+        it.policy.admit = it.is_direct.then_some(call::input::Refused::Channels);
+        // A call that the account transfers already holds its channel.
+        it.is_excluded |= it.is_dialled && !it.is_direct;
+    })
+}
+
+fn prepaid(setup: Setup, credit_millionths: i64) -> Setup {
+    let credit = (Some(Money(credit_millionths)), Some("acme"));
+    setup
+        .key(Acme, "billing = 'prepaid'\nbalance = '9'")
+        .with(|it| (it.policy.credit, it.policy.credit_account) = credit)
+}
+
+fn looked_up(setup: Setup, answer: Answer) -> Setup {
+    let row = "lookup = [{ name = 'dip', url = 'sip:192.0.2.99', provides = ['lrn', 'block'], prefixes = ['4477'] }]";
+    let reply = Some(Reply::Lookup(lookup::Outcome::Answered(answer)));
+    setup.key(Root, row).with(|it| it.policy.replies = vec![reply; 3].into())
+}
+
+fn ported(setup: Setup, lrn: &str) -> Setup {
+    looked_up(setup, Answer { lrn: lrn.parse().ok(), ..Answer::default() })
+}
+
+fn pcma_only(script: &mut Script) {
+    script.formats = "8 101";
+}
+
+fn pcmu_only(script: &mut Script) {
+    script.formats = "0 101";
+}
+
+fn sdes(script: &mut Script) {
+    script.requires_sdes = true;
+}
+
+fn requires_100rel(script: &mut Script) {
+    (script.requires_100rel, script.rings[0].reliable) = (true, true);
+}
+
+fn answers_in_183(script: &mut Script) {
+    (script.rings[0], script.quiet_answer) = (Ring { sdp: true, ..Ring::plain(100, 183) }, true);
+}
