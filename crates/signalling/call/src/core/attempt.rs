@@ -297,7 +297,8 @@ impl Try {
         if self.flags.is_emergency {
             return until.max(env.now.mono + LONGEST_EMERGENCY);
         }
-        let trunks = [from, trunk_of(&self.plan.target)];
+        let trunks =
+            [from.map(Arc::as_ref), self.plan.target.as_origin().trunk(), env.view.forwarding_trunk(&self.plan)];
         let limits = trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0);
         limits.map(|seconds| env.now.mono + Duration::from_secs(seconds.into())).fold(until, Instant::min)
     }

@@ -437,3 +437,24 @@ fn expected_emergency_callback_does_not_lift_the_credit_limit_of_a_caller() {
         assert_eq!(world.node.rows.last().map(|row| &*row.reason), Some("no credit left"));
     }
 }
+
+#[test]
+fn forwarded_call_ends_at_the_duration_limit_of_the_forwarders_trunk() {
+    let tables = tables("", &did("+13125550101", "account = 'bravo'", "+14155550123"));
+    let tables = tables.replace("\"bravo\"\ningress", "'bravo'\nmax_call_seconds = 10\ningress");
+    for number in ["3125550101", "3125550100"] {
+        let mut world = world(&tables);
+        world.agents[BRAVO].script = redirect("4155550123");
+        let mut world = call(world, number);
+        world.run_for(SECOND * 20);
+        let row = world.node.rows.last().expect("a row");
+        assert_eq!((&*row.egress_trunk, &*row.reason, row.duration_ms), ("first", "duration limit", 10_000));
+    }
+}
+
+#[test]
+fn deny_does_not_stop_forwarding_to_another_did_of_the_account() {
+    let tables = tables("", &did("+13125550101", "account = 'carol'", "+19005550100"));
+    let world = call(world(&tables.replace("caller_policy", "deny = ['1900'], caller_policy")), "3125550101");
+    assert!(world.agents[CAROL].is_talking(), "{}", world.trace());
+}

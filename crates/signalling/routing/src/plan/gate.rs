@@ -151,12 +151,16 @@ pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str
 
 /// The trunk on whose terms a DID forwards a call to `called`: the trunk to which the DID routes, and none if it routes
 /// to a SIP user. For any other DID it is a trunk of the owner that could dial the number itself, preferably one with a
-/// sell deck. If all of them forbid the number, one of those is returned.
+/// sell deck. If all of them forbid the number, one of those is returned. The owner's other DIDs need no trunk.
 pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &Called) -> Option<&'v Trunk> {
     if let Destination::Trunk(name) = &row.to {
         return view.trunk(name).map(|trunk| &**trunk);
     }
     let owner = owner(view, row).filter(|_| !matches!(row.to, Destination::User(_)))?;
+    let next = called.number.filter(|number| *number != row.number).and_then(|number| view.number(number));
+    if next.is_some_and(|next| self::owner(view, next) == Some(owner)) {
+        return None;
+    }
     let trunks = view.tables().trunks().find(Term::Account(owner)).map(|trunk| &**trunk);
     trunks
         .filter(|trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some()))
@@ -173,6 +177,13 @@ pub(super) fn forwarding_deck(view: &View, row: &Number, owner: &Name, called: &
 }
 
 impl View {
+    /// The trunk whose limits apply to an attempt that a DID has forwarded at its owner's cost.
+    #[must_use]
+    pub fn forwarding_trunk<'v>(&'v self, attempt: &'v Attempt) -> Option<&'v Trunk> {
+        let payer = attempt.bill_to.as_ref().filter(|payer| payer.role == Role::Forwarder)?;
+        home_trunk(self, attempt.forwarded_by.as_ref()?, &Called::parse(&payer.number).ok()?)
+    }
+
     /// Whether a screen, or `deny` or `allow` of `origin`, forbids a routing number (RFC 4694). Only its leading digits
     /// count, because it need not be an E.164 number.
     #[must_use]
