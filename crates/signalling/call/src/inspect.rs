@@ -4,6 +4,7 @@ use crate::call::Call;
 use crate::effect::Event;
 use crate::identity::numbers;
 use crate::records::answered::{Connected, answered_legs};
+use crate::records::charging::sells_late_answer;
 use crate::state::State;
 use ledger::credit::Money;
 use schema::{Name, Trunk};
@@ -36,6 +37,15 @@ impl Call {
     #[must_use]
     pub fn invite(&self) -> Option<&[u8]> {
         self.core.invite.as_ref().map(|invite| &**invite.bytes())
+    }
+
+    /// The abandoned attempts that may still be answered and then charged. They keep their credit reservations although
+    /// their CDR rows are closed.
+    pub fn chargeable_abandoned(&self) -> impl Iterator<Item = u32> {
+        let pending = self.core.tx.clients.iter().filter(|client| client.is_needed());
+        pending.filter_map(|client| {
+            sells_late_answer(client.abandoned.as_ref()?, client.attempt).then_some(client.attempt)
+        })
     }
 
     /// Whether this is an emergency call.

@@ -530,6 +530,10 @@ impl Turn<'_> {
         if matches!(effect, None | Some(Effect::ReleaseIngress { .. } | Effect::ReleaseEgress { .. })) {
             self.here.effects.release_pools(self.slot, self.call);
         }
+        // By now the CDR row of a late answer has been charged.
+        if effect.is_none() && self.memory.held_rows.is_empty() {
+            self.here.effects.release_kept_credit(self.slot, self.call);
+        }
         effect
     }
 

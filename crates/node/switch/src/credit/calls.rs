@@ -166,17 +166,22 @@ impl CallEffects {
                 self.credit.release(payer, reservation.unwrap_or_default(), cost);
             }
         }
-        if row.is_final {
-            return self.return_reservations(slot);
-        }
-        for (account, reservation) in slot.reservations(|reservations| reservations.take_leg(row.attempt)) {
-            self.credit.release(&account, reservation, Money::ZERO);
-        }
+        self.release_unspent(slot.reservations(|reservations| reservations.take_closed(row.attempt, row.is_final)));
+    }
+
+    /// Releases the credit that was kept for late answers which can no longer come, or have been charged.
+    pub(crate) fn release_kept_credit(&self, slot: &CallSlot, call: &Call) {
+        let is_over = |attempt| call.chargeable_abandoned().all(|pending| pending != attempt);
+        self.release_unspent(slot.reservations(|reservations| reservations.take_kept(is_over)));
     }
 
     /// Releases all of a call's remaining credit reservations.
     pub(crate) fn return_reservations(&self, slot: &CallSlot) {
-        for (account, reservation) in slot.reservations(Reservations::take_all) {
+        self.release_unspent(slot.reservations(Reservations::take_all));
+    }
+
+    fn release_unspent(&self, reservations: Vec<(Name, Reservation)>) {
+        for (account, reservation) in reservations {
             self.credit.release(&account, reservation, Money::ZERO);
         }
     }

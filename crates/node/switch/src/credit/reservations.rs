@@ -13,6 +13,8 @@ struct Leg {
     attempt: u32,
     account: Name,
     reservation: Reservation,
+    /// The reservation outlasts the leg's CDR row, to cover a late answer.
+    is_kept: bool,
 }
 
 impl Leg {
@@ -27,7 +29,7 @@ impl Reservations {
     pub(crate) fn add(&mut self, attempt: u32, account: &Name, reservation: Reservation) {
         match self.0.iter_mut().find(|leg| leg.is(attempt, account)) {
             Some(leg) => leg.reservation = leg.reservation.with(reservation),
-            None => self.0.push(Leg { attempt, account: account.clone(), reservation }),
+            None => self.0.push(Leg { attempt, account: account.clone(), reservation, is_kept: false }),
         }
     }
 
@@ -42,9 +44,23 @@ impl Reservations {
         Some(self.0.swap_remove(at).reservation)
     }
 
-    /// Removes and returns all credit reservations of a leg.
-    pub(super) fn take_leg(&mut self, attempt: u32) -> Vec<(Name, Reservation)> {
-        self.0.extract_if(.., |leg| leg.attempt == attempt).map(|leg| (leg.account, leg.reservation)).collect()
+    /// Exempts a leg from [`Self::take_closed`].
+    pub(crate) fn keep(&mut self, attempt: u32) {
+        self.0.iter_mut().for_each(|leg| leg.is_kept |= leg.attempt == attempt);
+    }
+
+    /// Removes and returns the reservations that end with a CDR row: those of its leg, or all if it is the final row.
+    pub(super) fn take_closed(&mut self, attempt: u32, is_final: bool) -> Vec<(Name, Reservation)> {
+        self.take_if(|leg| !leg.is_kept && (is_final || leg.attempt == attempt))
+    }
+
+    /// Removes and returns the kept reservations of the attempts that `is_over` selects.
+    pub(super) fn take_kept(&mut self, is_over: impl Fn(u32) -> bool) -> Vec<(Name, Reservation)> {
+        self.take_if(|leg| leg.is_kept && is_over(leg.attempt))
+    }
+
+    fn take_if(&mut self, selects: impl FnMut(&mut Leg) -> bool) -> Vec<(Name, Reservation)> {
+        self.0.extract_if(.., selects).map(|leg| (leg.account, leg.reservation)).collect()
     }
 
     /// Removes and returns all of the call's remaining credit reservations.
@@ -64,6 +80,17 @@ mod tests {
     }
 
     #[test]
+    fn kept_reservation_outlasts_the_final_row_until_its_invite_is_over() {
+        let (mut reservations, account) = (Reservations::default(), Name::from("a"));
+        reservations.add(1, &account, reservation(5));
+        reservations.add(2, &account, reservation(7));
+        reservations.keep(1);
+        assert_eq!(reservations.take_kept(|attempt| attempt == 2), []);
+        assert_eq!(reservations.take_closed(1, true), [(account.clone(), reservation(7))]);
+        assert_eq!(reservations.take_kept(|attempt| attempt == 1), [(account, reservation(5))]);
+    }
+
+    #[test]
     fn a_leg_gives_back_once_what_it_has() {
         let (mut reservations, account) = (Reservations::default(), Name::from("a"));
         [(1, 5), (1, 2), (2, 1)]
@@ -73,7 +100,7 @@ mod tests {
         assert_eq!([(1, "a"), (1, "b"), (3, "a")].map(|(leg, account)| reservations.total(leg, account).0), [7, 3, 0]);
         assert_eq!(reservations.take(1, "a").map(|reservation| reservation.amount), Some(Money(7)));
         assert!(reservations.take(1, "a").is_none());
-        assert_eq!(reservations.take_leg(1), [("b".into(), reservation(3))]);
+        assert_eq!(reservations.take_closed(1, false), [("b".into(), reservation(3))]);
         assert_eq!((reservations.take_all().len(), reservations.take_all().len()), (1, 0));
     }
 }

@@ -4,6 +4,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Try, account_of, trunk_of, user_of};
 use crate::core::caller::Caller;
+use crate::core::event::About;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::identity::numbers;
 use crate::input::MediaStats;
@@ -406,6 +407,14 @@ pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats, unheard: Option<Med
     row.loss_percent = sides.iter().map(|side| loss(side)).fold(0.0, f32::max);
 }
 
+/// Whether the account that forwarded an attempt pays for a late answer. A caller never does, because it was not
+/// connected to that leg. `reserved` is the attempt whose reservation the INVITE holds: 0 once that has passed to
+/// another of the carrier's gateways.
+pub(crate) fn sells_late_answer(attempt: &Try, reserved: u32) -> bool {
+    let is_forwarded = attempt.plan.bill_to.as_ref().is_some_and(|payer| payer.role == Role::Forwarder);
+    is_forwarded && reserved == attempt.number && !attempt.flags.is_emergency
+}
+
 fn attempted(attempt: &Try) -> Effect {
     Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: Direction::Egress })
 }
@@ -418,12 +427,11 @@ impl Core {
     }
 
     /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once, but the
-    /// carrier may bill its first increment, so it gets a row of its own with that cost. The account that forwarded the
-    /// call pays for it. A caller does not, because it was never connected to that leg.
-    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try) {
+    /// carrier may bill its first increment, so it gets a row of its own with that cost. `about` identifies the INVITE.
+    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try, about: About) {
         let deal = env.view.deal(&attempt.plan.sale("", attempt.started.wall));
         let Some(deal) = deal.filter(|deal| deal.bought.is_some()) else { return };
-        let deal = match attempt.plan.bill_to.as_ref().is_some_and(|payer| payer.role == Role::Forwarder) {
+        let deal = match sells_late_answer(attempt, about.attempt) {
             true => Deal { other_charges: Box::default(), ..deal },
             false => Deal { bought: deal.bought, ..Deal::default() },
         };

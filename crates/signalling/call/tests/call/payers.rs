@@ -458,3 +458,17 @@ fn deny_does_not_stop_forwarding_to_another_did_of_the_account() {
     let world = call(world(&tables.replace("caller_policy", "deny = ['1900'], caller_policy")), "3125550101");
     assert!(world.agents[CAROL].is_talking(), "{}", world.trace());
 }
+
+#[test]
+fn cancelled_forwarded_leg_keeps_its_credit_until_its_invite_is_over() {
+    for (number, kept) in [("3125550101", vec![1]), ("4155550123", vec![])] {
+        let mut world = world(&tables("", &did("+13125550101", "account = 'bravo'", "+14155550123")));
+        world.agents[0].script.cancel = Some(SECOND);
+        world.agents[CARRIER].script = Script::unresponsive();
+        let mut world = call(world, number);
+        let pending = |world: &World| world.node.calls.iter().flat_map(Call::chargeable_abandoned).collect::<Vec<_>>();
+        assert_eq!((world.node.rows.len(), pending(&world)), (1, kept));
+        world.run_for(SECOND * 35);
+        assert!(pending(&world).is_empty());
+    }
+}

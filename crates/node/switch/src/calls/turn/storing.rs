@@ -12,6 +12,9 @@ impl Turn<'_> {
     /// Stores a finished CDR row. The final row of a replicated call is not finalised until no standby can take the
     /// call over.
     pub(super) fn close_row(&mut self, now: Now, row: Box<Row>) {
+        for attempt in self.call.chargeable_abandoned() {
+            self.slot.reservations(|reservations| reservations.keep(attempt));
+        }
         let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), Record::Close(row));
         let Some(incarnation) = replicated_in else { return drop(self.perform(now, Effect::Record(record))) };
         self.here.effects.account((self.slot, &mut self.memory.trace), now, &record);
