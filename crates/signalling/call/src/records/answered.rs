@@ -4,6 +4,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::leg::{GUEST, Leg};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
+use crate::record::CallDirection;
 use crate::records::charging::Callee;
 use primitives::clock::{Instant, Now};
 use std::sync::Arc;
@@ -53,9 +54,17 @@ impl Connected {
         self
     }
 
-    /// The context for closing a side's CDR row, with its time set to when that leg ended.
+    /// The context for closing a side's CDR row, with its time set to when that leg ended. A transferor's BYE ends
+    /// only a carrier's leg. The charges of a call to a customer last while the other party waits for the new one.
     pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
-        let left = self.left.filter(|(left, _)| *left == side).map(|(_, at)| at);
+        let is_charged_on = |callee: &Callee| {
+            callee.destination.direction() == CallDirection::Inbound
+                && callee.deal.as_ref().is_some_and(|deal| deal.bought.is_none())
+        };
+        let left = self
+            .left
+            .filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_charged_on))
+            .map(|(_, at)| at);
         Env { now: left.or(self.over_since.as_deref().copied()).unwrap_or(env.now), ..*env }
     }
 }

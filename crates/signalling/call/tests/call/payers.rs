@@ -472,3 +472,16 @@ fn cancelled_forwarded_leg_keeps_its_credit_until_its_invite_is_over() {
         assert!(pending(&world).is_empty());
     }
 }
+
+#[test]
+fn caller_pays_while_it_waits_for_the_target_of_a_transferor_that_has_hung_up() {
+    for code in [200, 486] {
+        let mut world = transferable("");
+        world.agents[CAROL].script.answers = vec![Answer { after: SECOND * 20, code, fork: 0 }];
+        transfer(&mut world, BRAVO, "+19005550100");
+        world.act(BRAVO, Agent::hang_up);
+        world.run_for(SECOND * 30);
+        let row = world.node.rows.iter().find(|row| row.attempt == 1).expect("the caller's row");
+        assert!((20_000..23_000).contains(&row.duration_ms), "{row:?}");
+    }
+}
