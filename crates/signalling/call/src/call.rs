@@ -121,7 +121,7 @@ impl Call {
             Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),
             Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
             Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
-            Input::RecordingLost if core.media.is_recording_required() => Some(Event::Hangup { reason: NOT_RECORDED }),
+            Input::RecordingLost if core.media.is_recording_required() => self.on_hangup(NOT_RECORDED),
             Input::RecordingLost => None,
             Input::Siprec(reply) => {
                 siprec::on_reply(core, &env, *reply);
@@ -186,9 +186,10 @@ impl Call {
         Some(Event::Timer)
     }
 
-    /// A leg that fraud control counts may since have been transferred to an emergency number.
+    /// A leg that fraud control counts, or that must be recorded, may since have been transferred to an emergency number.
     fn on_hangup(&self, reason: &'static str) -> Option<Event> {
-        (reason != crate::record::FRAUD || !self.core.has_emergency_transfer()).then_some(Event::Hangup { reason })
+        (![crate::record::FRAUD, NOT_RECORDED].contains(&reason) || !self.core.has_emergency_service())
+            .then_some(Event::Hangup { reason })
     }
 
     fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
@@ -212,8 +213,8 @@ impl Call {
     fn pay(&mut self, env: &Env<'_>) -> bool {
         let (core, state) = (&mut self.core, &mut self.state);
         let Some(call) = state.answered_mut().filter(|_| !core.has_run_dry) else { return false };
-        if core.has_emergency_transfer() {
-            call.postpone_limits(env.now.mono, core.route.is_some());
+        if core.has_emergency_service() {
+            call.postpone_limits(env.now.mono);
         }
         core.has_run_dry = call.pay(core, env);
         if core.has_run_dry {
@@ -335,7 +336,7 @@ impl Call {
         let event = core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
             digits::send_next(core, env);
             local_party::respond(core, env).or_else(|| {
-                if core.media.update_recording(&mut core.out, env, is_connected) {
+                if core.media.update_recording(&mut core.out, env, is_connected) && !core.has_emergency_service() {
                     return Some(Event::Hangup { reason: NOT_RECORDED });
                 }
                 streaming::update(core, call);

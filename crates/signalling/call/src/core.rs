@@ -3,6 +3,7 @@
 pub(crate) mod attempt;
 pub(crate) mod caller;
 pub(crate) mod credentials;
+pub(crate) mod emergency;
 pub(crate) mod encryption;
 pub(crate) mod event;
 pub(crate) mod forwarded;
@@ -275,6 +276,9 @@ impl Core {
             contact.push_str(";transport=");
             contact.push_str(flow.transport.param());
         }
+        if flow.is_between_calls() && self.calls_emergency_service() {
+            contact.push_str(emergency::LINK_PARAMETER);
+        }
         contact.push('>');
         contact
     }
@@ -474,17 +478,6 @@ impl Core {
             return self.caller.as_ref().map(|caller| caller.source.clone());
         }
         self.resources.acquired_target(attempt).map(Source::at)
-    }
-
-    /// Whether an emergency number was dialled, or is the target of a transfer.
-    pub(crate) fn is_emergency(&self) -> bool {
-        self.caller.as_ref().is_some_and(|caller| caller.emergency) || self.has_emergency_transfer()
-    }
-
-    /// Whether a transfer's leg to an emergency number is ringing or connected.
-    pub(crate) fn has_emergency_transfer(&self) -> bool {
-        let mut legs = self.resources.acquired_targets().iter();
-        self.caller.as_ref().is_some_and(|caller| legs.any(|(attempt, _)| caller.is_emergency_transfer(*attempt)))
     }
 
     /// Adds the `User-Agent` or `Server` header.

@@ -221,7 +221,7 @@ impl Session {
         self.failures = self.failures.saturating_add(1);
         if !was_established || self.failures > 1 {
             self.due = env.now.mono + Duration::from_secs(2_u64.saturating_pow(self.failures)).min(LONGEST_PAUSE);
-            if core.media.is_recorder_required(&self.trunk.name) {
+            if core.media.is_recorder_required(&self.trunk.name) && !core.has_emergency_service() {
                 core.events.push_back(Event::Hangup { reason: NOT_RECORDED });
             }
         }

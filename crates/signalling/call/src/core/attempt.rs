@@ -25,7 +25,7 @@ use trunk::Failure;
 /// first timeout.
 const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
 /// The maximum duration of an emergency call. It only clears a call whose parties have vanished.
-const LONGEST_EMERGENCY: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const LONGEST_EMERGENCY: Duration = Duration::from_secs(24 * 3600);
 
 /// The attempts that routing has planned for a call and that are still to be tried, and the results of those made so
 /// far.

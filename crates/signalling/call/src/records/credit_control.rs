@@ -5,6 +5,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::attempt::LONGEST_EMERGENCY;
 use crate::core::caller::Caller;
 use crate::effect::{Effect, Reservations};
 use crate::record::CallDirection;
@@ -76,9 +77,9 @@ impl Connected {
 
     /// Postpones the limits that a call had before its transfer to an emergency number. They move by only a second at
     /// a time, so that they apply again if the transfer fails.
-    pub(crate) fn postpone_limits(&mut self, now: Instant, is_ringing: bool) {
+    pub(crate) fn postpone_limits(&mut self, now: Instant) {
         let later = now + std::time::Duration::from_secs(1);
-        if is_ringing {
+        if now.since(self.answered) < LONGEST_EMERGENCY {
             self.until = self.until.max(later);
         }
         self.callees_mut().flat_map(|callee| callee.meters.iter_mut()).for_each(|meter| meter.postpone(now, later));

@@ -426,3 +426,29 @@ fn video_is_dropped_if_ports_are_left_only_for_audio() {
     assert_eq!(dial(&mut world, PBX, Script { more_sdp: "m=video 5004 RTP/AVP 31\r\n", ..from(DESK) }, "911"), 200);
     assert!(String::from_utf8_lossy(&sent(&world).body()).contains("m=video 0 "));
 }
+
+#[test]
+fn attended_transfer_suspends_the_limits_of_the_other_call_unless_it_is_a_test() {
+    const SECOND_LINE: usize = 3;
+    for (number, by, other) in [("911", PBX, SECOND_LINE), ("911", SECOND_LINE, PBX), ("933", PBX, SECOND_LINE)] {
+        let mut world = world_with(&[(PBX_KEYS, "max_call_seconds = 30,"), ("from = [", "'192.0.2.4',")]);
+        let address = "192.0.2.4:5060".parse().expect("an address");
+        world.agents.push(Agent::new(address, world.node.address, from(DESK)));
+        assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 200);
+        world.act(SECOND_LINE, |agent, now| agent.call(now, number));
+        world.run_for(3 * SECOND);
+        let target = format!("<sip:{number}@192.0.2.100?Replaces={}>", world.agents[other].replaces());
+        world.act(by, |agent, now| agent.refer(now, &target));
+        world.run_for(5 * SECOND);
+        assert!(world.agents[PBX].seen.ended && world.agents[OTHER].is_talking(), "{}", world.trace());
+        world.node.policy.credit = Some(Money(0));
+        world.fail_over(SECOND);
+        world.run_for(200 * SECOND);
+        assert_eq!(
+            [OTHER, CARRIER].map(|who| world.agents[who].is_talking()),
+            [number == "911"; 2],
+            "{}",
+            world.trace()
+        );
+    }
+}

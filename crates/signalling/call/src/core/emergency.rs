@@ -1,0 +1,39 @@
+//! Whether an emergency service is a party to the call, so that no limit may end it.
+
+use crate::core::Core;
+use crate::record::{EmergencyRole, Findings};
+
+/// Marks the Contact that an emergency call shows to the call with which an attended transfer links it. No party can
+/// write that header, and the other call's checkpoint has it as the dialog's remote target.
+pub(super) const LINK_PARAMETER: &str = ";emergency";
+
+impl Core {
+    /// Whether an emergency or test number was dialled, or was reached by a transfer or redirect.
+    pub(crate) fn is_emergency(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.emergency)
+            || self.emergency_transfer().is_some()
+            || self.is_linked_to_emergency()
+    }
+
+    /// Whether the limits of the call's other legs are suspended. A test number does not suspend them, because it would
+    /// keep an expensive leg up without credit.
+    pub(crate) fn has_emergency_service(&self) -> bool {
+        self.calls_emergency_service() || self.is_linked_to_emergency()
+    }
+
+    pub(super) fn calls_emergency_service(&self) -> bool {
+        let dialled = self.caller.as_ref().and_then(|caller| caller.findings.as_deref());
+        dialled.into_iter().chain(self.emergency_transfer()).any(|findings| findings.emergency() == EmergencyRole::Call)
+    }
+
+    /// The details of a transferred or redirected emergency leg that is ringing or connected.
+    fn emergency_transfer(&self) -> Option<&Findings> {
+        let findings = self.caller.as_ref()?.findings.as_ref()?;
+        self.resources.acquired_targets().iter().find_map(|(attempt, _)| findings.of_transfer(*attempt))
+    }
+
+    fn is_linked_to_emergency(&self) -> bool {
+        let mut legs = self.paths.first().into_iter().flat_map(|path| &path.legs);
+        legs.any(|leg| leg.flow.is_between_calls() && leg.dialog.remote_target().ends_with(LINK_PARAMETER))
+    }
+}
