@@ -118,9 +118,15 @@ impl Caller {
         Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })
     }
 
-    /// Whether an attempt transfers this caller's call to an emergency number.
+    /// Whether an attempt transfers or redirects this caller's call to an emergency number.
     pub(crate) fn is_emergency_transfer(&self, attempt: u32) -> bool {
         self.findings.as_ref().is_some_and(|findings| findings.of_transfer(attempt).is_some())
+    }
+
+    /// Like [`Self::is_emergency_transfer`], for an attempt that has not begun.
+    pub(crate) fn plans_emergency_transfer(&self, attempt: &routing::Attempt) -> bool {
+        attempt.plan.is_none()
+            && self.findings.as_ref().is_some_and(|findings| *findings.transfer_number == *attempt.called)
     }
 
     /// Whether the call may be a callback from an emergency service, and so passes blocks and limits.
@@ -155,7 +161,8 @@ impl Caller {
         self.options = SmallVec::new();
         self.required = SmallVec::new();
         self.codecs = None;
-        self.findings = self.findings.take().map(|known| known.for_cdr().into());
+        self.findings =
+            self.findings.take().map(|known| if known.transfer.is_some() { known } else { known.for_cdr().into() });
         self.early_tags = Box::default();
     }
 }

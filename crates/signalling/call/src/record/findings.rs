@@ -65,12 +65,15 @@ pub struct Findings {
     /// The trunks at which the emergency call failed with its location.
     #[prost(string, repeated, tag = "11")]
     pub(crate) without_location: Vec<String>,
-    /// The details of the call's last transfer to an emergency number.
+    /// The details of the call's last transfer or redirect to an emergency number.
     #[prost(message, optional, boxed, tag = "12")]
     pub(crate) transfer: Option<Box<Findings>>,
     /// The attempts that `transfer` describes.
     #[prost(uint32, repeated, tag = "13")]
     pub(crate) transfer_attempts: Vec<u32>,
+    /// The emergency number that `transfer` describes.
+    #[prost(string, tag = "14")]
+    pub(crate) transfer_number: String,
 }
 
 impl Findings {

@@ -211,7 +211,7 @@ impl Callee {
 
     /// The rates in effect when the call began or, after a transfer, when this attempt began.
     fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Arc<Deal>> {
-        let caller = core.caller.as_deref().filter(|caller| !caller.is_emergency_transfer(attempt.number))?;
+        let caller = core.caller.as_deref()?;
         let (payer, at) = match &self.payer {
             Some(payer) => (payer.account.clone(), attempt.started.wall),
             None if caller.emergency => return None,
@@ -221,6 +221,10 @@ impl Callee {
         if self.payer.is_some() {
             // The transferor's carrier does not deliver a new call.
             deal.other_charges = deal.other_charges.into_iter().filter(|charge| charge.role.pays()).collect();
+        }
+        if caller.is_emergency_transfer(attempt.number) {
+            let other_charges = Some(deal.other_charges).filter(|charges| !charges.is_empty())?;
+            deal = Deal { other_charges, ..Deal::default() };
         }
         Some(Arc::new(deal))
     }
@@ -339,8 +343,7 @@ pub(crate) fn row(
         core.recorded.iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
     let [unrated_sell_destination, unrated_buy_destination] = callee.unrated.map(|name| name.as_str().to_owned());
     let findings = caller.findings.as_deref();
-    let findings =
-        findings.and_then(|own| if callee.payer.is_some() { own.of_transfer(callee.attempt) } else { Some(own) });
+    let findings = findings.and_then(|own| own.of_transfer(callee.attempt).or(callee.payer.is_none().then_some(own)));
     let findings = findings.map(|known| known.for_cdr().into());
     Row {
         call: core.id,

@@ -19,13 +19,14 @@ impl Core {
         let continues = |caller: &Caller| {
             caller.emergency && payer.is_none_or(|payer| payer.source.party() != caller.source.party())
         };
-        let is_emergency_transfer = payer.is_some_and(|payer| payer.emergency);
-        let is_emergency = is_emergency_transfer || self.caller.as_deref().is_some_and(continues);
         if !self.has_attempt_left(env) {
             return None;
         }
         let route = self.route.as_mut()?;
         let (plan, has_others) = route.next()?;
+        let is_emergency_transfer = payer.is_some_and(|payer| payer.emergency)
+            || self.caller.as_ref().is_some_and(|caller| caller.plans_emergency_transfer(&plan));
+        let is_emergency = is_emergency_transfer || self.caller.as_deref().is_some_and(continues);
         let is_callback = payer.or(self.caller.as_deref()).is_some_and(|caller| caller.is_callback_to(&plan));
         let flags = AttemptFlags { has_others, is_emergency, is_callback };
         route.made += 1;
@@ -46,10 +47,11 @@ impl Core {
 
     /// Whether [`Self::begin_attempt`] would begin one.
     pub(crate) fn has_attempt_left(&self, env: &Env<'_>) -> bool {
-        let is_emergency =
-            self.caller.as_ref().is_some_and(|caller| caller.emergency || caller.is_emergency_transfer(self.attempts));
-        let may_go_on = |route: &Route| is_emergency || route.made < env.settings.max_attempts;
-        self.route.as_deref().is_some_and(|route| !route.attempts.is_empty() && may_go_on(route))
+        let Some(route) = &self.route else { return false };
+        route
+            .attempts
+            .front()
+            .is_some_and(|next| route.made < env.settings.max_attempts || self.flags(next).is_emergency)
     }
 
     /// Computes the `AttemptFlags` of the current attempt: whether other attempts remain, and whether this is an
@@ -57,7 +59,10 @@ impl Core {
     pub(crate) fn flags(&self, attempt: &Attempt) -> AttemptFlags {
         AttemptFlags {
             has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
-            is_emergency: self.caller.as_ref().is_some_and(|caller| caller.emergency),
+            is_emergency: self
+                .caller
+                .as_ref()
+                .is_some_and(|caller| caller.emergency || caller.plans_emergency_transfer(attempt)),
             is_callback: self.caller.as_ref().is_some_and(|caller| caller.is_callback_to(attempt)),
         }
     }

@@ -107,10 +107,26 @@ pub(crate) fn prepare_transfer(
         .map(|party| CallerSite::of(env.view, &party, None, number(&party, by.other())))
         .filter(|site| site.location.is_some() && site.expects_callback)
         .unwrap_or_else(|| CallerSite::of(env.view, &payer.source, number(&payer.source, by), payer.number()));
+    store_transfer(core, site, payer, plan);
+}
+
+/// Like [`prepare`], for a callee's 3xx that names an emergency number. The site is that of `originator`, which placed
+/// the call, because the callee is not a party to it.
+pub(crate) fn prepare_redirect(core: &mut Core, env: &Env<'_>, plan: &Plan, originator: &Source) {
+    let Some(caller) = core.caller.as_deref() else { return };
+    // The call's other attempts keep the caller's own identity.
+    let mut caller = Caller { findings: None, ..caller.clone() };
+    let site = CallerSite::of(env.view, originator, None, caller.number());
+    store_transfer(core, site, &mut caller, plan);
+}
+
+/// Stores the details of an emergency leg that the caller has not dialled. `payer` is that leg's caller.
+fn store_transfer(core: &mut Core, site: CallerSite, payer: &mut Caller, plan: &Plan) {
     site.apply(core, payer, plan, false);
     if let Some(caller) = &mut core.caller {
         let findings = caller.findings.get_or_insert_default();
         findings.transfer = payer.findings.take();
+        findings.transfer_number = plan.attempts.first().map(|first| first.called.to_string()).unwrap_or_default();
         findings.transfer_attempts.retain(|attempt| core.resources.acquired_target(*attempt).is_some());
         findings.without_location.clear();
     }
@@ -146,7 +162,7 @@ pub(crate) fn omits_location(caller: &Caller, attempt: &Try) -> bool {
 
 /// The caller's headers that an attempt leaves out, because it has our location or none.
 pub(crate) fn omitted_headers(caller: &Caller, attempt: &Try) -> &'static [&'static str] {
-    let has_ours = caller.findings.as_ref().is_some_and(|findings| !findings.civic.is_empty());
+    let has_ours = findings_of(caller, attempt).is_some_and(|findings| !findings.civic.is_empty());
     if has_ours || omits_location(caller, attempt) { &pidf::HEADERS } else { &[] }
 }
 

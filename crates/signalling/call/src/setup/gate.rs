@@ -6,7 +6,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
-use crate::effect::Effect;
+use crate::effect::{Effect, Reservations};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::records::credit_control;
@@ -35,7 +35,9 @@ impl Core {
         let own = self.caller.as_ref().and_then(|caller| numbers::origin(&caller.source).account());
         let others = bill_to.iter().flat_map(|bill_to| bill_to.requesters()).filter(|account| Some(*account) != own);
         let payers = others.chain(own.filter(|_| flags.is_emergency || flags.is_callback)).cloned().collect();
-        let (wants, seed) = (credit_control::wanted(self, env, payer, plan), self.rng.next());
+        let is_free = self.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(attempt));
+        let wants = if is_free { Reservations::new() } else { credit_control::wanted(self, env, payer, plan) };
+        let seed = self.rng.next();
         self.resources.await_egress(attempt, plan.target.clone(), bill_to);
         self.out.push_back(Effect::AcquireEgress { attempt, target: plan.target.clone(), seed, flags, payers, wants });
     }

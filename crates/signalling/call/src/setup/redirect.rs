@@ -15,8 +15,8 @@ use crate::core::Core;
 use crate::core::attempt::{Route, Signature, Try, trunk_of};
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::setup::{gate, portability};
-use routing::{Attempt, Origin, Refusal, Target};
+use crate::setup::{emergency, gate, portability};
+use routing::{Attempt, Origin, Plan, Refusal, Target};
 use schema::Redirect;
 use sip::addr::NameAddr;
 use sip::param::Params;
@@ -89,14 +89,22 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
     let notation = env.view.notation(redirected.target.as_origin());
     for contact in preferred(message) {
         let Some(uri) = contact.parsed_uri() else { continue };
-        let Some(dialled) = uri.number() else { continue };
+        let Some(dialled) = uri.is_emergency().then(|| contact.uri.to_owned()).or_else(|| uri.number()) else {
+            continue;
+        };
         // A carrier redirects only to numbers, because names are local to an account.
         let number = trunk::translate::shown(&dialled, &notation);
         let is_gateway = matches!(redirected.target, Target::Trunk(_));
         let is_same_number = is_gateway && number.as_deref() == Some(number_of(&redirected.called));
         if is_customer && !is_same_number {
             match plan(env, &originator, &dialled, seed, redirected) {
-                Ok(attempts) => found.extend(attempts),
+                Ok(plan) if plan.emergency => {
+                    plan.attempts.iter().rev().for_each(|next| route.attempts.push_front(next.clone()));
+                    route.redirects += 1;
+                    emergency::prepare_redirect(core, env, &plan, &originator);
+                    return Followed::Yes;
+                }
+                Ok(plan) => found.extend(plan.attempts),
                 Err(refusal) if refusal.is_forbidden() => refused = Some(FORBIDDEN),
                 Err(_) => {}
             }
@@ -184,16 +192,20 @@ fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
 
 /// Routes a redirection by a SIP user or PBX, which pays for the new call. The resulting attempts name the DID that
 /// forwarded the call (RFC 5806), because carriers would not otherwise let us present the original caller's number.
-fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attempt) -> Result<Vec<Attempt>, Refusal> {
+fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attempt) -> Result<Plan, Refusal> {
     let origin = by.target.as_origin();
     let called = trunk::translate::called(env.view, origin, dialled).map_err(|_| Refusal::InvalidNumber)?.number;
-    let plan = env.view.customer_redirect(&gate::query(env, origin, &called, seed), by, &originator.account())?;
+    let mut plan = env.view.customer_redirect(&gate::query(env, origin, &called, seed), by, &originator.account())?;
     let own = match origin {
         Origin::User(user) => user.caller.and_then(|number| env.view.number(number).cloned()),
         Origin::Trunk(_) => None,
     };
     let forwarder = by.forwarded_by.clone().or(own);
-    Ok(plan.attempts.into_iter().map(|next| next.in_place_of(by, forwarder.as_ref())).collect())
+    // The ring time of a DID or group must not cancel an emergency call.
+    if !plan.emergency {
+        plan.attempts = plan.attempts.into_iter().map(|next| next.in_place_of(by, forwarder.as_ref())).collect();
+    }
+    Ok(plan)
 }
 
 /// The Identity headers for one Contact of a 3xx: those embedded in the Contact, or else the response's own.

@@ -35,7 +35,7 @@ use trunk::{Failure, translate};
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
     prepare_for(core, env, &caller, MediaSide::B, attempt);
-    let dialled = E164::dialled(&caller.called);
+    let (dialled, is_emergency) = (E164::dialled(&caller.called), attempt.flags.is_emergency);
     core.caller = Some(caller);
     prepare_media(core, env, dialled, attempt, None);
     let seed = core.rng.next();
@@ -89,7 +89,7 @@ pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut Try) {
     // Portability parameters from a redirection go only in the Request-URI (RFC 4694).
     let (called, ported) =
         attempt.plan.called.split_at(attempt.plan.called.find(';').unwrap_or(attempt.plan.called.len()));
-    let called_out = translate::egress(called, prefix, &notation, caller.emergency);
+    let called_out = translate::egress(called, prefix, &notation, caller.emergency || attempt.flags.is_emergency);
     let shown = shown_to(caller, attempt).or(caller.identity.asserted.as_deref()).unwrap_or("");
     let (called_out, called_rule) = trunk_rules::sent_number(attempt, Number::Called, called_out.into());
     let (caller_out, caller_rule) =
@@ -123,8 +123,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
         core.unfit = Some(unfit);
         return Err(Failure::Unfit);
     }
-    let is_emergency = core.caller.as_ref().is_some_and(|caller| caller.emergency);
-    if !is_emergency && !invite.has_sdp() && peer::needs_offer(trunk_of(&attempt.plan.target)) {
+    if !attempt.flags.is_emergency && !invite.has_sdp() && peer::needs_offer(trunk_of(&attempt.plan.target)) {
         core.unfit = Some(Unfit::LateOffer);
         return Err(Failure::Unfit);
     }

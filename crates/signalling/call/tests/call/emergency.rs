@@ -452,3 +452,27 @@ fn attended_transfer_suspends_the_limits_of_the_other_call_unless_it_is_a_test()
         );
     }
 }
+
+#[test]
+fn redirect_carries_the_callers_location_and_passes_limits_also_after_a_takeover() {
+    for target in ["<sip:911@192.0.2.100>", "<urn:service:sos>"] {
+        let mut world = world_with(&[
+            (PBX_KEYS, "max_call_seconds = 10,"),
+            (r#"name = "other","#, "account = 'acme', extensions = ['200'],"),
+            (r#"["192.0.2.3"]"#, ", plan = 'us'"),
+        ]);
+        world.agents[PBX].script = from(DESK);
+        world.agents[OTHER].script = Script { headers: vec![("Contact", target.to_owned())], ..Script::refuses(302) };
+        world.agents[CARRIER].script.answers[0].after = 5 * SECOND;
+        (world.node.policy.full, world.node.settings.max_attempts) = (vec!["e911"], 1);
+        world.call("200");
+        world.run_for(2 * SECOND);
+        world.fail_over(SECOND);
+        world.run_for(60 * SECOND);
+        assert!(world.agents[PBX].is_talking(), "{}", world.trace());
+        assert!(String::from_utf8_lossy(sent(&world).bytes()).contains("Denver"));
+        hang_up(&mut world, PBX);
+        let roles = world.node.rows.iter().map(|row| row.extension.findings.as_ref().map(|known| known.emergency()));
+        assert_eq!(roles.map(|role| role == Some(EmergencyRole::Call)).collect::<Vec<_>>(), [false, true]);
+    }
+}
