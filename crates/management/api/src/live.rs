@@ -104,6 +104,9 @@ pub struct Call {
     pub caller: String,
     /// The called number as received.
     pub called: String,
+    /// The target of the last blind transfer, as received; only while the call is live. Hidden from customers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transferred_to: Option<String>,
     /// The caller ID that the callee is shown; absent if it is withheld, and after the call has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller_out: Option<String>,

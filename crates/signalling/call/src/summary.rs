@@ -28,6 +28,8 @@ pub struct Summary {
     pub caller: Arc<str>,
     /// The called number as received.
     pub called: Arc<str>,
+    /// The target of the last blind transfer, as received.
+    pub transferred_to: Option<Arc<str>>,
     /// The ingress trunk; empty for a SIP user.
     pub ingress_trunk: Arc<str>,
     /// The egress trunk; empty for a SIP user, or before the first attempt.
@@ -84,6 +86,7 @@ impl Call {
                 Source::User(user) => Some(user.name.clone()),
                 Source::Trunk(_) => None,
             }),
+            transferred_to: None,
             egress_user: None,
             caller_out: Arc::default(),
             called_out: Arc::default(),
@@ -160,6 +163,7 @@ impl Summary {
         self.state = state;
         self.egress_trunk = callee.trunk.clone();
         (self.egress_account, self.egress_user) = (callee.account.clone(), callee.user.clone());
+        self.transferred_to = callee.payer.as_ref().map(|payer| payer.called_in.clone());
         self.called_out = callee.called_out.clone();
         // Whether the transferor withheld its number is no longer known.
         if callee.payer.is_none() {

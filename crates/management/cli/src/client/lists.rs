@@ -126,6 +126,9 @@ fn call_row(call: &mut Value) {
     let from = either(["ingress_trunk", "ingress_user"]);
     let (to, account) = (either(["egress_trunk", "egress_user"]), either(["ingress_account", "egress_account"]));
     (call["from"], call["to"], call["account"]) = (json!(from), json!(to), json!(account));
+    if let Some(target) = call.get("transferred_to").cloned() {
+        call["called"] = target;
+    }
     if let Some(seconds) = call.get("setup_seconds").cloned() {
         call["seconds"] = seconds;
     }

@@ -297,7 +297,7 @@ fn call_line(call: &api::Call, id: usize) -> Line<'static> {
         cut(&call.state, 9),
         cut(&call.ingress_trunk, 10),
         cut(&call.caller, 14),
-        cut(&call.called, 14),
+        cut(call.transferred_to.as_ref().unwrap_or(&call.called), 14),
         call.setup_seconds.unwrap_or(call.seconds),
         cut(&call.codec, 5),
         call.node

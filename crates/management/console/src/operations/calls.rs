@@ -208,7 +208,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
         let seconds = call.setup_seconds.unwrap_or(call.seconds);
         vec![
             Cell::mono(&call.caller),
-            Cell::mono(&call.called).link(call_url(&call.id)),
+            Cell::mono(call.transferred_to.as_ref().unwrap_or(&call.called)).link(call_url(&call.id)),
             Cell::text(call.ingress_user.as_ref().unwrap_or(&call.ingress_trunk)),
             Cell::text(call.egress_user.as_ref().unwrap_or(&call.egress_trunk)),
             Cell::badge(tone, ui::capitalised(&call.state)),

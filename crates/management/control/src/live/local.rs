@@ -304,6 +304,7 @@ impl Local {
             called_out: explain::non_empty(&summary.called_out),
             caller: summary.caller.to_string(),
             called: summary.called.to_string(),
+            transferred_to: summary.transferred_to.as_deref().map(str::to_owned),
             started: summary.started.map(show_time),
             answered: summary.answered.map(show_time),
             seconds: summary.seconds,

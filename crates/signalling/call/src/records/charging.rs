@@ -43,7 +43,7 @@ pub(crate) struct Payer {
     trunk: Arc<str>,
     account: Arc<str>,
     caller_in: Arc<str>,
-    called_in: Arc<str>,
+    pub(crate) called_in: Arc<str>,
     lrn: Arc<str>,
     call_id: Arc<str>,
 }

@@ -387,6 +387,7 @@ fn transferors_keep_their_channel_until_the_call_ends() {
     let mut world = transferable("");
     transfer(&mut world, BRAVO, "+19005550100");
     transfer(&mut world, 0, "+14155550123");
+    assert_eq!(world.node.calls[0].summary(world.now).transferred_to.as_deref(), Some("+14155550123"));
     assert!(world.agents[CAROL].is_talking() && world.agents[CARRIER].is_talking(), "{}", world.trace());
     assert_eq!(counted(&world), ["acme", "bravo", "carol"]);
     world.fail_over(SECOND);
