@@ -11,7 +11,6 @@ use crate::syntax::{Token, is_of_word, tokens};
 
 /// Folders where modules do need each other: which these are, and why. Any other one there has to stay out of it.
 const OPEN: &[(&str, &[&str], &str)] = &[
-    ("call/state", &["acquiring", "anchoring", "answering", "ringing", "trying"], "each state leads to others"),
     (
         "control",
         &["balances", "imports", "live", "plane", "simulate"],

@@ -456,13 +456,7 @@ impl Call {
     /// configuration tables have then been made.
     #[must_use]
     pub const fn is_set_up(&self) -> bool {
-        match self.state {
-            State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Acquiring(_) => false,
-            State::Inquiring(_) | State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => false,
-            State::Ringing(_) => false,
-            State::Answering(_) | State::Connected(_) | State::Transferring(_) => true,
-            State::Clearing(_) | State::Over => true,
-        }
+        self.is_answered() || self.has_ended()
     }
 
     /// Whether [`Effect::Ended`] has been or is about to be polled.

@@ -31,10 +31,7 @@ impl Call {
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => Lines::new(),
             State::Admitting(_) | State::Inquiring(_) | State::Announcing(_) => self.calling(None.into_iter()),
-            State::Acquiring(state) => self.calling([&state.attempt].into_iter()),
-            State::Anchoring(state) => self.calling([&state.attempt].into_iter()),
-            State::Trying(state) => self.calling([state.attempt()].into_iter()),
-            State::Ringing(state) => self.calling(state.attempts()),
+            State::Calling(state) => self.calling(state.dialling.attempts()),
             State::Answering(_) | State::Connected(_) | State::Transferring(_) => {
                 let parties = [MediaSide::A, MediaSide::B].map(|side| self.core.party(side));
                 parties.into_iter().flatten().filter_map(|party| Some((line(&party)?, Engaged::Talks))).collect()

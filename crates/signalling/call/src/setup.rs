@@ -4,6 +4,7 @@
 pub(crate) mod attempts;
 pub(crate) mod blocking;
 pub(crate) mod caller_probe;
+pub(crate) mod callers_offer;
 pub(crate) mod dialling;
 pub(crate) mod early_media;
 pub(crate) mod emergency;

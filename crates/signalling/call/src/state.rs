@@ -1,36 +1,29 @@
 //! The states of a call, one per file. Handling an event consumes the state and returns the next one, so no stale data
 //! survives a transition.
 
-mod acquiring;
 mod admitting;
-mod anchoring;
 mod announcing;
 mod answering;
 pub(crate) mod arriving;
+mod calling;
 mod clearing;
 mod connected;
 mod inquiring;
 mod pager_message;
-mod ringing;
 mod transferring;
-mod trying;
 
-pub(crate) use acquiring::Acquiring;
 pub(crate) use admitting::Admitting;
-pub(crate) use anchoring::Anchoring;
 pub(crate) use announcing::Announcing;
 pub(crate) use answering::Answering;
+pub(crate) use calling::Calling;
 pub(crate) use clearing::Clearing;
 pub(crate) use inquiring::Inquiring;
 pub(crate) use pager_message::PagerMessage;
-pub(crate) use ringing::Ringing;
 pub(crate) use transferring::Transferring;
-pub(crate) use trying::Trying;
 
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::Event;
-use crate::input::Hop;
 use crate::records::answered::Connected;
 use primitives::clock::Instant;
 
@@ -45,14 +38,8 @@ pub(crate) enum State {
     Admitting(Admitting),
     /// Waiting for an external server before routing.
     Inquiring(Box<Inquiring>),
-    /// Waiting for an attempt's egress channel.
-    Acquiring(Box<Acquiring>),
-    /// Waiting for relay ports.
-    Anchoring(Box<Anchoring>),
-    /// An INVITE to the callee is outstanding.
-    Trying(Box<Trying>),
-    /// The members of a ring-all group are being called.
-    Ringing(Box<Ringing>),
+    /// The route is being dialled.
+    Calling(Box<Calling>),
     /// The caller hears why its call is about to be rejected.
     Announcing(Box<Announcing>),
     /// The 200 was sent to the caller and is waiting for its ACK.
@@ -75,10 +62,7 @@ impl State {
             Self::PagerMessage(state) => state.on_event(core, env, event),
             Self::Admitting(state) => state.on_event(core, env, event),
             Self::Inquiring(state) => state.on_event(core, env, event),
-            Self::Acquiring(state) => state.on_event(core, env, event),
-            Self::Anchoring(state) => state.on_event(core, env, event),
-            Self::Trying(state) => state.on_event(core, env, event),
-            Self::Ringing(state) => state.on_event(core, env, event),
+            Self::Calling(state) => state.on_event(core, env, event),
             Self::Announcing(state) => state.on_event(core, env, event),
             Self::Answering(state) => state.on_event(core, env, event),
             Self::Connected(state) => state.on_event(core, env, event),
@@ -86,13 +70,6 @@ impl State {
             Self::Clearing(state) => state.on_event(core, env, event),
             Self::Over => Self::Over,
         }
-    }
-
-    /// The next hops of the current attempt that have not been sent an INVITE yet. These are not in
-    /// [`crate::core::attempt::Try`].
-    pub(crate) fn rest(&self) -> impl Iterator<Item = &Hop> {
-        let trying = if let Self::Trying(state) = self { Some(state) } else { None };
-        trying.into_iter().flat_map(|state| state.rest())
     }
 
     /// The state of the answered call; `None` until the caller has sent its ACK.
@@ -105,10 +82,7 @@ impl State {
             | Self::Admitting(_)
             | Self::Inquiring(_)
             | Self::Announcing(_)
-            | Self::Acquiring(_)
-            | Self::Anchoring(_)
-            | Self::Trying(_)
-            | Self::Ringing(_)
+            | Self::Calling(_)
             | Self::Answering(_)
             | Self::Clearing(_)
             | Self::Over => None,
@@ -131,10 +105,7 @@ impl State {
             | Self::Admitting(_)
             | Self::Inquiring(_)
             | Self::Announcing(_)
-            | Self::Acquiring(_)
-            | Self::Anchoring(_)
-            | Self::Trying(_)
-            | Self::Ringing(_)
+            | Self::Calling(_)
             | Self::Clearing(_)
             | Self::Over => None,
         }
@@ -148,10 +119,7 @@ impl State {
             Self::Admitting(state) => Some(state.until),
             Self::Inquiring(state) => Some(state.until),
             Self::Announcing(state) => Some(state.until),
-            Self::Acquiring(state) => Some(state.until),
-            Self::Anchoring(state) => Some(state.until),
-            Self::Trying(state) => state.poll_timeout(),
-            Self::Ringing(state) => state.poll_timeout(),
+            Self::Calling(state) => state.poll_timeout(),
             Self::Answering(state) => state.poll_timeout(core),
             Self::Connected(state) => state.poll_timeout(core),
             Self::Transferring(state) => state.poll_timeout(core),

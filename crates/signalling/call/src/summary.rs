@@ -111,11 +111,8 @@ impl Call {
             | State::Admitting(_)
             | State::Inquiring(_)
             | State::Announcing(_) => {}
-            State::Acquiring(state) => summary.attempted(&state.attempt),
-            State::Anchoring(state) => summary.attempted(&state.attempt),
-            State::Trying(state) => summary.attempted(state.attempt()),
-            State::Ringing(state) => {
-                if let Some(attempt) = state.attempts().min_by_key(|attempt| attempt.ringing.is_none()) {
+            State::Calling(state) => {
+                if let Some(attempt) = state.dialling.attempts().min_by_key(|attempt| attempt.ringing.is_none()) {
                     summary.attempted(attempt);
                 }
             }
@@ -134,9 +131,10 @@ impl Call {
     /// `caller_out` is empty if the number is withheld from the callee.
     #[must_use]
     pub fn offered_row(&self, cx: &Context<'_>, now: Now) -> Option<Row> {
-        let (State::Trying(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
-        let mut callee = Callee::of(state.attempt());
-        if caller.identity.shown_to(&caller.source.account(), &state.attempt().plan).is_none() {
+        let (State::Calling(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
+        let attempt = state.dialling.outgoing()?.attempt();
+        let mut callee = Callee::of(attempt);
+        if caller.identity.shown_to(&caller.source.account(), &attempt.plan).is_none() {
             callee.caller_out = Arc::default();
         }
         let ending = Ending::new(0, 0, EndedBy::Switch, "");

@@ -85,6 +85,20 @@ impl Route {
         self.attempts.iter().take_while(|next| attempt.member.is_none() || next.member == attempt.member).count()
     }
 
+    /// Removes the attempts of the ring-all group at the front, if there is one.
+    pub(crate) fn take_group(&mut self) -> Vec<Attempt> {
+        let Some(group) = self.attempts.front().and_then(Attempt::parallel_group) else { return Vec::new() };
+        let count = self.attempts.iter().take_while(|attempt| attempt.parallel_group() == Some(group)).count();
+        self.put_off = self.put_off.min(self.attempts.len() - count);
+        self.attempts.drain(..count).collect()
+    }
+
+    /// The route of a group member with these attempts.
+    pub(crate) fn of_member(&self, attempts: &[Attempt]) -> Self {
+        let own = Self::new(attempts.iter().cloned(), self.since);
+        Self { redirects: self.redirects, missed: self.missed, transferor: self.transferor.clone(), ..own }
+    }
+
     /// Defers an attempt until after its alternatives.
     pub(crate) fn put_off(&mut self, attempt: Attempt) {
         self.attempts.insert(self.alternatives(&attempt), attempt);
@@ -119,6 +133,8 @@ pub(crate) struct Try {
     pub(crate) rang: bool,
     /// Whether other attempts remain, and whether this is an emergency call.
     pub(crate) flags: AttemptFlags,
+    /// Other members of a ring-all group are called at the same time.
+    pub(crate) is_parallel: bool,
     /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
     /// The call is to be recorded, so its media cannot bypass the relay.
@@ -205,6 +221,7 @@ impl Try {
             ringing: None,
             rang: false,
             flags: AttemptFlags::default(),
+            is_parallel: false,
             is_counted: false,
             is_recorded: false,
             caller_out: Arc::default(),

@@ -3,7 +3,6 @@
 use crate::context::Env;
 use crate::core::rng::CallRng;
 use crate::core::{Core, advertised};
-use crate::effect::MediaSide;
 use crate::id::CallId;
 use crate::identity::source::Source;
 use crate::media::{KeyMaker, LinkSecurity, is_shaken};
@@ -93,18 +92,6 @@ impl Core {
     /// [`key_maker`] for this call.
     pub(crate) fn key_maker(&mut self, env: &Env<'_>) -> Option<KeyMaker> {
         key_maker(env, self.id, &mut self.rng)
-    }
-
-    /// Makes the SDP offer in the INVITE of transaction `client` the one that the callee's answer is matched against.
-    /// With forking, several INVITEs are outstanding, each with its own offer.
-    pub(crate) fn recall_offer(&mut self, client: u32) {
-        // A later negotiation takes precedence.
-        if !self.media.is_secured() || self.media.open_offer() != Some(MediaSide::A) {
-            return;
-        }
-        if let Some(offer) = self.offered(client) {
-            self.media.recall(MediaSide::B, &offer);
-        }
     }
 
     /// The SDP offer in a pending request of ours.

@@ -34,6 +34,11 @@ impl Ending {
     pub(crate) fn new(code: u16, q850: u16, by: EndedBy, reason: &str) -> Self {
         Self { code, q850, by, reason: reason.into() }
     }
+
+    /// The caller has given up before the answer.
+    pub(crate) fn cancelled() -> Self {
+        Self::new(487, 16, EndedBy::Caller, "cancelled")
+    }
 }
 
 /// The ingress fields of a CDR row, which identify the party that pays. After a transfer this is the transferor, which

@@ -1,25 +1,32 @@
-//! Calls one or several destinations at the same time, until one answers. Each destination fails over through its own
-//! attempts, and each attempt has its own channel, credit and CDR.
+//! The dialler: works through the call's route until a destination answers. It serves the caller's INVITE, transfers
+//! and menu choices alike.
 //!
-//! The early dialogs of the called parties end at this node, so this serves transfers and ring groups, but not the
-//! ordinary setup of a call.
+//! Attempts are made in order, except that the members of a ring-all group are called at once, each with its own
+//! failover. Every attempt has its own channel, credit and CDR row.
+
+mod stage;
+
+pub(crate) use stage::Failed;
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try, failure_of, reason_of};
+use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
+use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::effect::Wanted;
-use crate::input::{Hop, Refused};
-use crate::media::Ports;
+use crate::media::{Ports, is_certified};
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
-use crate::setup::outgoing_invite::{AttemptAction, ELSEWHERE, OutgoingInvite};
-use crate::setup::provisional;
+use crate::setup::outgoing_invite::{ELSEWHERE, OutgoingInvite};
 use crate::setup::reliability::Reliability;
+use crate::setup::{early_media, fork, provisional};
 use primitives::clock::Instant;
-use routing::{Attempt, Missed};
+use routing::{Attempt, Missed, Target};
+use sip::Message;
+use sip::sdp::{Error, Session};
 use smallvec::SmallVec;
+use stage::{Failover, Stage, Turn};
 use trunk::Failure;
 
 /// The party on whose behalf the destinations are called. Each destination has its own copy, which holds the media
@@ -27,130 +34,107 @@ use trunk::Failure;
 pub(crate) trait Dialler: Clone {
     /// The party that requested the attempts, unless it is the caller with its INVITE.
     fn payer(&self) -> Option<&Caller>;
-    /// Prepares an attempt whose hops are known. Returns the relay ports to allocate first, if any.
+    /// Prepares an attempt whose hops are known. Returns the relay ports that it needs, if they may change.
     fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted>;
     /// Takes the ports that [`Self::prepare`] has requested.
     fn anchor(&mut self, core: &mut Core, ports: Ports);
     /// Sends the attempt's INVITE to its first hop.
     fn invite(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure>;
+    /// Closes the CDR row of an unanswered attempt.
+    fn close_row(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending);
+
     /// Closes the CDR row of a failed attempt and counts it in the metrics.
-    fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending);
+    fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+        self.close_row(core, env, attempt, ending);
+        core.count_failed_attempt(attempt, ending.code);
+    }
 }
 
-/// The destinations that are being called. Never empty until [`Self::on_event`] returns a final result.
+/// The destinations that are being called. Never empty until a method returns a final [`Progress`].
 #[derive(Clone, Debug)]
 pub(crate) struct Dialling<D> {
-    destinations: Vec<Destination<D>>,
-    /// The most telling failure of the destinations so far, and whether that one rang.
+    destinations: SmallVec<[Destination<D>; 1]>,
+    /// All attempts of the ring-all group that is being called, with which a node that takes over begins again.
+    pub(crate) group: Vec<Attempt>,
+    /// The most telling failure of its members so far, and whether that member rang.
     failure: Option<(Failure, bool)>,
-}
-
-/// The result of an event.
-pub(crate) enum Progress<D> {
-    /// Nothing that concerns the other party.
-    Pending,
-    /// A provisional response with this status has arrived.
-    Rings(u16),
-    /// The event is this attempt's 2xx. The other destinations have been cancelled.
-    Answered(D, Box<Try>),
-    /// No destination is left.
-    Failed(Box<Failed>),
-}
-
-/// An attempt that has failed and released its channel. Its CDR row is still to be closed.
-pub(crate) struct Failed {
-    pub(crate) attempt: Try,
-    pub(crate) ending: Ending,
-    /// The failure that decides what happens next. With several destinations it may be an earlier attempt's.
-    pub(crate) failure: Failure,
+    /// The caller has been sent the group's 180.
+    is_announced: bool,
+    pub(crate) reliability: Reliability,
 }
 
 /// One destination, with its current attempt.
 #[derive(Clone, Debug)]
 struct Destination<D> {
     dialler: D,
-    /// The attempts that are left. While the destination handles an event, they are swapped with [`Core::route`].
+    /// The attempts that a group member has left. They stand in for [`Core::route`] while it handles an event.
     route: Option<Box<Route>>,
     stage: Stage,
-    reliability: Reliability,
 }
 
-#[derive(Clone, Debug)]
-enum Stage {
-    /// Waiting for an egress channel.
-    Acquiring { attempt: Box<Try>, until: Instant },
-    /// Waiting for relay ports.
-    Anchoring { attempt: Box<Try>, until: Instant },
-    /// The INVITE is outstanding.
-    Trying(Box<OutgoingInvite>),
-}
-
-impl Stage {
-    fn acquiring(env: &Env<'_>, attempt: Try) -> Self {
-        Self::Acquiring { attempt: Box::new(attempt), until: env.now.mono + env.settings.max_wait }
-    }
-}
-
-/// The result of an event for one destination.
-enum Turn {
+/// The result of an event.
+pub(crate) enum Progress<D> {
+    /// The call goes on waiting.
     Pending,
+    /// A provisional response with this status has arrived.
     Rings(u16),
-    Answered,
+    /// The other destinations have been cancelled.
+    Answered(Answer<D>),
+    /// No attempt is left.
     Failed(Box<Failed>),
 }
 
-impl Route {
-    /// The attempts at the front that ring at the same time; empty unless they are those of a ring-all group.
-    pub(crate) fn parallel(&self) -> impl Iterator<Item = &Attempt> {
-        let group = self.attempts.front().and_then(Attempt::parallel_group);
-        self.attempts.iter().take_while(move |attempt| group.is_some() && attempt.parallel_group() == group)
-    }
-
-    /// Removes the attempts to call next, and returns one route per destination: each member of a ring-all group, or
-    /// else everything before the next such group.
-    fn split_front(&mut self) -> Vec<Self> {
-        let parallel = self.parallel().count();
-        let serial = || self.attempts.iter().take_while(|attempt| attempt.parallel_group().is_none()).count();
-        let count = if parallel > 0 { parallel } else { serial() };
-        let front: Vec<Attempt> = self.attempts.drain(..count).collect();
-        self.put_off = self.put_off.min(self.attempts.len());
-        let route = |attempts: &[Attempt]| Self {
-            made: if parallel > 0 { 0 } else { self.made },
-            redirects: self.redirects,
-            missed: self.missed,
-            transferor: self.transferor.clone(),
-            ..Self::new(attempts.iter().cloned(), self.since)
-        };
-        front.chunk_by(|one, next| parallel == 0 || one.member == next.member).map(route).collect()
-    }
-
-    /// Takes back what is left of a route from [`Self::split_front`].
-    fn rejoin(&mut self, front: Self) {
-        (self.made, self.redirects) = (front.made, front.redirects);
-        front.attempts.into_iter().rev().for_each(|attempt| self.attempts.push_front(attempt));
-    }
+/// A 2xx that has not been acknowledged yet.
+pub(crate) struct Answer<D> {
+    pub(crate) dialler: D,
+    pub(crate) attempt: Box<Try>,
+    /// The index of its confirmed dialog in [`Core::paths`].
+    pub(crate) path: usize,
+    pub(crate) message: Box<Message>,
 }
 
 impl<D: Dialler> Dialling<D> {
-    /// Begins the next attempts of the call's route; `None` if none is left.
+    fn new(group: Vec<Attempt>) -> Self {
+        let reliability = Reliability::default();
+        Self { destinations: SmallVec::new(), group, failure: None, is_announced: false, reliability }
+    }
+
+    /// Begins the next attempt of the call's route, or its next ring-all group; `None` if nothing is left.
     pub(crate) fn begin(core: &mut Core, env: &Env<'_>, dialler: &D) -> Option<Self> {
-        let mut rest = core.route.take()?;
-        let mut destinations = Vec::new();
-        for route in rest.split_front() {
-            core.route = Some(Box::new(route));
-            if let Some(attempt) = core.begin_attempt(env, dialler.payer()) {
-                let stage = Stage::acquiring(env, attempt);
-                let (route, reliability) = (core.route.take(), Reliability::default());
-                destinations.push(Destination { dialler: dialler.clone(), route, stage, reliability });
+        let mut dialling = Self::new(core.route.as_mut()?.take_group());
+        if dialling.group.is_empty() {
+            let stage = Stage::acquiring(env, core.begin_attempt(env, dialler.payer())?);
+            dialling.destinations.push(Destination { dialler: dialler.clone(), route: None, stage });
+        }
+        for member in dialling.group.chunk_by(|one, next| one.member == next.member) {
+            let mut route = Some(Box::new(core.route.as_ref()?.of_member(member)));
+            if let Some(stage) = on_route(core, &mut route, |core| begin_member(core, env, dialler)) {
+                dialling.destinations.push(Destination { dialler: dialler.clone(), route, stage });
             }
         }
-        core.route = Some(rest);
-        (!destinations.is_empty()).then_some(Self { destinations, failure: None })
+        (!dialling.destinations.is_empty()).then_some(dialling)
+    }
+
+    /// Resumes the attempt that was in progress on the call's previous node. Any channel that it held there is already
+    /// acquired here. Hops that used that node's connections, and a SIP user's contacts, must be looked up again.
+    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut dialler: D, mut attempt: Try) -> (Self, Progress<D>) {
+        attempt.flags = core.flags(&attempt.plan);
+        let is_acquired = matches!(core.resources.acquired_target(attempt.number), Some(Target::Trunk(_)));
+        let turn = if is_acquired && !attempt.hops.is_empty() && attempt.hops.iter().all(|hop| hop.flow.is_none()) {
+            stage::prepare(core, env, &mut dialler, Box::new(attempt))
+        } else {
+            core.resources.release_egress(&mut core.out, attempt.number);
+            core.reserve(env, dialler.payer(), &attempt);
+            Turn::Pending(Stage::acquiring(env, attempt))
+        };
+        let mut dialling = Self::new(Vec::new());
+        let progress = dialling.follow(core, env, (0, dialler, None), turn, None);
+        (dialling, progress)
     }
 
     /// The current attempt of each destination.
     pub(crate) fn attempts(&self) -> impl Iterator<Item = &Try> {
-        self.destinations.iter().map(Destination::attempt)
+        self.destinations.iter().map(|destination| destination.stage.attempt())
     }
 
     /// The dialler of each destination.
@@ -158,71 +142,175 @@ impl<D: Dialler> Dialling<D> {
         self.destinations.iter().map(|destination| &destination.dialler)
     }
 
-    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let due = |destination: &Destination<D>| match &destination.stage {
-            Stage::Acquiring { until, .. } | Stage::Anchoring { until, .. } => *until,
-            Stage::Trying(outgoing) => outgoing.poll_timeout(),
+    /// The outstanding INVITE, unless a ring-all group is being called.
+    pub(crate) fn outgoing(&self) -> Option<&OutgoingInvite> {
+        let [Destination { stage: Stage::Trying(outgoing), route: None, .. }] = &*self.destinations else {
+            return None;
         };
-        self.destinations.iter().map(due).min()
+        Some(outgoing)
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.destinations.iter().map(|destination| destination.stage.poll_timeout()).min()
     }
 
     /// Whether an event is the result of one of the destinations' requests.
     pub(crate) fn awaits(&self, event: &Event) -> bool {
-        self.destinations.iter().any(|destination| match (event, &destination.stage) {
-            (Event::EgressAcquired { attempt: number, .. }, Stage::Acquiring { attempt, .. }) => {
-                *number == attempt.number
-            }
-            (Event::Anchored(_), Stage::Anchoring { .. }) => true,
-            (Event::Response { about, .. } | Event::Lost { about, .. }, Stage::Trying(outgoing)) => {
-                outgoing.awaits(about.client)
-            }
-            _ => false,
-        })
+        self.destinations.iter().any(|destination| destination.stage.awaits(event))
     }
 
-    /// Handles an alarm, or an event for which [`Self::awaits`] is true.
-    pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, event: &Event) -> Progress<D> {
-        let mut at = 0;
-        while let Some(destination) = self.destinations.get_mut(at) {
-            std::mem::swap(&mut core.route, &mut destination.route);
-            let turn = destination.on_event(core, env, event);
-            std::mem::swap(&mut core.route, &mut destination.route);
-            match turn {
-                Turn::Pending => at += 1,
-                Turn::Rings(code) => return Progress::Rings(code),
-                Turn::Answered => return self.answered(core, env, at),
-                Turn::Failed(mut failed) => {
-                    let dialler = self.destinations.remove(at).dialler;
-                    let outcomes = self.failure.into_iter().chain([(failed.failure, failed.attempt.rang)]);
-                    self.failure = outcomes.min_by_key(|(failure, rang)| rank(*failure, *rang));
-                    if let Some(outcome) = self.failure.filter(|_| self.destinations.is_empty()) {
-                        (failed.failure, failed.attempt.rang) = outcome;
-                        return Progress::Failed(failed);
-                    }
-                    dialler.close_attempt(core, env, &failed.attempt, &failed.ending);
-                }
+    /// Handles a timer, or an event for which [`Self::awaits`] is true.
+    pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, mut event: Event) -> Progress<D> {
+        if let Event::Anchored(Some(ports)) = &event {
+            self.destinations.iter_mut().for_each(|destination| destination.dialler.anchor(core, ports.clone()));
+        }
+        // Counted from the end, which stays valid when a member drops out.
+        for left in (1..=self.destinations.len()).rev() {
+            let at = self.destinations.len() - left;
+            let stage = &self.destinations[at].stage;
+            let is_due = matches!(event, Event::Timer) && stage.poll_timeout() <= env.now.mono;
+            if !is_due && !stage.awaits(&event) {
+                continue;
+            }
+            let Destination { mut dialler, mut route, stage } = self.destinations.remove(at);
+            let turn = on_route(core, &mut route, |core| stage.on_event(core, env, &mut dialler, &mut event));
+            if let Event::Response { message, .. } = event {
+                return self.follow(core, env, (at, dialler, route), turn, Some(message));
+            }
+            if let failed @ Progress::Failed(_) = self.follow(core, env, (at, dialler, route), turn, None) {
+                return failed;
             }
         }
         Progress::Pending
     }
 
-    /// Cancels all destinations but the one at index `at`, which has answered.
-    fn answered(&mut self, core: &mut Core, env: &Env<'_>, at: usize) -> Progress<D> {
-        let winner = self.destinations.remove(at);
-        self.give_up(core, env, Some(ELSEWHERE));
-        self.close(core, env, &Ending::new(487, 26, EndedBy::Switch, "answered elsewhere"));
-        let attempt = Box::new(winner.attempt().clone());
-        // They are needed if the answer turns out to be unusable.
-        if let (Some(rest), Some(own)) = (&mut core.route, winner.route) {
-            rest.rejoin(*own);
+    /// Continues with the destination that was taken from index `at`. `response` is the cause of the `turn`, if any.
+    fn follow(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        (at, dialler, mut route): (usize, D, Option<Box<Route>>),
+        turn: Turn,
+        response: Option<Box<Message>>,
+    ) -> Progress<D> {
+        let (stage, progress) = match (turn, response) {
+            (Turn::Rings(stage), Some(message)) => {
+                let progress = self.on_provisional(core, env, stage.attempt(), &message);
+                (stage, progress)
+            }
+            (Turn::Pending(stage) | Turn::Rings(stage), _) => (stage, Progress::Pending),
+            (Turn::Answered(attempt), message) => return self.answered(core, env, (dialler, route), attempt, message),
+            (Turn::Failed(failed), _) if route.is_none() => return self.failed(core, env, &dialler, failed),
+            (Turn::Failed(failed), _) => {
+                // The group's fallback may need the channel before a cancelled INVITE has ended.
+                core.resources.release_egress(&mut core.out, failed.attempt.number);
+                let next = on_route(core, &mut route, |core| {
+                    if fail_over(core, env, &dialler, &failed) { begin_member(core, env, &dialler) } else { None }
+                });
+                let Some(stage) = next else { return self.member_failed(core, env, &dialler, failed) };
+                (stage, Progress::Pending)
+            }
+        };
+        self.destinations.insert(at, Destination { dialler, route, stage });
+        progress
+    }
+
+    fn on_provisional(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Progress<D> {
+        if core.invite.is_some() && !attempt.is_parallel {
+            core.recall_offer(env, attempt);
+            provisional::relay(core, env, attempt, &mut self.reliability, message);
+        } else {
+            provisional::absorb(core, env, attempt, &mut self.reliability, message);
+            if core.invite.is_some() && attempt.ringing.is_some() && !std::mem::replace(&mut self.is_announced, true) {
+                early_media::alert(core, env);
+            }
         }
-        Progress::Answered(winner.dialler, attempt)
+        Progress::Rings(message.code().unwrap_or(0))
+    }
+
+    /// Cancels the other destinations, and confirms the dialog of an attempt's 2xx.
+    fn answered(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        (dialler, route): (D, Option<Box<Route>>),
+        attempt: Box<Try>,
+        message: Option<Box<Message>>,
+    ) -> Progress<D> {
+        if let Some(own) = route {
+            self.give_up(core, env, Some(ELSEWHERE));
+            self.close(core, env, &Ending::new(487, 26, EndedBy::Switch, "answered elsewhere"));
+            // They are needed if the answer turns out to be unusable.
+            if let Some(rest) = &mut core.route {
+                own.attempts.into_iter().rev().for_each(|attempt| rest.attempts.push_front(attempt));
+            }
+        }
+        *self = Self::new(Vec::new());
+        if let Some(message) = message
+            && let Some(path) = fork::confirm(core, env, &attempt, &message)
+        {
+            return Progress::Answered(Answer { dialler, attempt, path, message });
+        }
+        let failure = Failure::Response { code: 502, q850: Some(111) };
+        let turn = stage::abort(core, *attempt, failure, "answer forms no dialog", Failover::ByCause);
+        self.follow(core, env, (0, dialler, None), turn, None)
+    }
+
+    /// Goes on dialling after an answer whose SDP has this `error`. Its dialog has been ended.
+    pub(crate) fn reject(&mut self, core: &mut Core, env: &Env<'_>, answer: Answer<D>, error: Error) -> Progress<D> {
+        let Answer { mut dialler, mut attempt, message, .. } = answer;
+        let sdp = message.sdp().and_then(|received| Session::from_bytes(received).ok());
+        let turn = if error != Error::NoKeys {
+            let failure = Failure::Response { code: error.status().max(488), q850: Some(88) };
+            stage::abort(core, *attempt, failure, "answer cannot be used", Failover::ByCause)
+        } else if env.settings.fingerprint.is_some() && !attempt.shakes() && sdp.as_ref().is_some_and(is_certified) {
+            // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
+            (attempt.offers_handshake, attempt.is_parallel) = (true, false);
+            core.forget_paths(env);
+            stage::prepare(core, env, &mut dialler, attempt)
+        } else {
+            // Another carrier may support SRTP.
+            core.unfit = Some(Unfit::Called);
+            stage::abort(core, *attempt, Failure::Unfit, Unfit::Called.reason(), Failover::ByCause)
+        };
+        self.follow(core, env, (0, dialler, None), turn, None)
+    }
+
+    /// Handles a member that has no attempt left. With the last one, the group has failed.
+    fn member_failed(&mut self, core: &mut Core, env: &Env<'_>, dialler: &D, mut failed: Box<Failed>) -> Progress<D> {
+        let outcomes = self.failure.into_iter().chain([(failed.failure, failed.attempt.rang)]);
+        self.failure = outcomes.min_by_key(|(failure, rang)| rank(*failure, *rang));
+        let Some(outcome) = self.failure.filter(|_| self.destinations.is_empty()) else {
+            dialler.close_attempt(core, env, &failed.attempt, &failed.ending);
+            return Progress::Pending;
+        };
+        (failed.failure, failed.attempt.rang) = outcome;
+        (failed.message, failed.failover) = (None, Failover::ByCause);
+        self.failed(core, env, dialler, failed)
+    }
+
+    /// Calls what is left of the route, once nothing else is ringing.
+    fn failed(&mut self, core: &mut Core, env: &Env<'_>, dialler: &D, mut failed: Box<Failed>) -> Progress<D> {
+        if fail_over(core, env, dialler, &failed)
+            && let Some(next) = Self::begin(core, env, dialler)
+        {
+            *self = next;
+            core.forget_paths(env);
+            core.keep_refusal(failed.failure, failed.message.as_deref());
+            return Progress::Pending;
+        }
+        if failed.failover == Failover::ByCause
+            && let Some((failure, message)) = core.take_refusal(failed.failure)
+        {
+            (failed.failure, failed.message) = (failure, Some(message));
+        }
+        Progress::Failed(failed)
     }
 
     /// Closes the CDR rows of the current attempts.
     pub(crate) fn close(&self, core: &mut Core, env: &Env<'_>, ending: &Ending) {
         for destination in &self.destinations {
-            destination.dialler.close_attempt(core, env, destination.attempt(), ending);
+            destination.dialler.close_attempt(core, env, destination.stage.attempt(), ending);
         }
     }
 
@@ -238,6 +326,38 @@ impl<D: Dialler> Dialling<D> {
     }
 }
 
+/// Advances the route past a failed attempt. If another one is left, closes the CDR row and returns `true`.
+fn fail_over(core: &mut Core, env: &Env<'_>, dialler: &impl Dialler, failed: &Failed) -> bool {
+    let (attempt, requester) = (&failed.attempt, dialler.payer().or(core.caller.as_deref()));
+    let dialled = requester.map(|caller| caller.called.clone()).unwrap_or_default();
+    match failed.failover {
+        Failover::Deferred => core.put_off(attempt),
+        Failover::Redirected(code) if core.has_attempt_left(env) => {
+            dialler.close_row(core, env, attempt, &Ending::new(code, 0, EndedBy::Callee, "redirected"));
+        }
+        Failover::ByCause if core.reroute(env, &dialled, attempt, failed.failure) && core.has_attempt_left(env) => {
+            dialler.close_attempt(core, env, attempt, &failed.ending);
+        }
+        Failover::Redirected(_) | Failover::ByCause | Failover::Never => return false,
+    }
+    true
+}
+
+fn begin_member(core: &mut Core, env: &Env<'_>, dialler: &impl Dialler) -> Option<Stage> {
+    Some(Stage::acquiring(env, Try { is_parallel: true, ..core.begin_attempt(env, dialler.payer())? }))
+}
+
+/// Runs `step` with a member's `own` route, if there is one, in place of the call's.
+fn on_route<T>(core: &mut Core, own: &mut Option<Box<Route>>, step: impl FnOnce(&mut Core) -> T) -> T {
+    if own.is_none() {
+        return step(core);
+    }
+    std::mem::swap(&mut core.route, own);
+    let result = step(core);
+    std::mem::swap(&mut core.route, own);
+    result
+}
+
 /// How well a member's failure describes that of its whole group; lower is better.
 fn rank(failure: Failure, rang: bool) -> u8 {
     match failure.missed(rang) {
@@ -246,156 +366,4 @@ fn rank(failure: Failure, rang: bool) -> u8 {
         Some(Missed::Unreachable) => 2,
         None => 3,
     }
-}
-
-impl<D: Dialler> Destination<D> {
-    fn attempt(&self) -> &Try {
-        match &self.stage {
-            Stage::Acquiring { attempt, .. } | Stage::Anchoring { attempt, .. } => attempt,
-            Stage::Trying(outgoing) => outgoing.attempt(),
-        }
-    }
-
-    /// Handles an event, and ignores one that is for another destination.
-    fn on_event(&mut self, core: &mut Core, env: &Env<'_>, event: &Event) -> Turn {
-        match (event, &mut self.stage) {
-            (Event::EgressAcquired { attempt: number, result }, Stage::Acquiring { attempt, .. })
-                if *number == attempt.number =>
-            {
-                match result {
-                    Ok(hops) => self.on_acquired(core, env, hops.clone()),
-                    Err(Refused::Down) => self.put_off(core, env),
-                    Err(refused) => self.failed(core, env, failure_of(*refused), reason_of(*refused)),
-                }
-            }
-            (Event::Anchored(Some(ports)), stage) => {
-                let is_waiting = matches!(stage, Stage::Anchoring { .. });
-                self.dialler.anchor(core, ports.clone());
-                if is_waiting { self.send(core, env) } else { Turn::Pending }
-            }
-            (Event::Anchored(None), Stage::Anchoring { .. }) => {
-                self.failed(core, env, Failure::Capacity, "no media port free")
-            }
-            (Event::Response { about, message }, Stage::Trying(outgoing)) => {
-                let step = outgoing.on_response(core, env, about.client, message);
-                if step == AttemptAction::Rings {
-                    provisional::absorb(core, env, outgoing.attempt(), &mut self.reliability, message);
-                }
-                self.follow(core, env, step, message.code().unwrap_or(0))
-            }
-            (Event::Lost { about, loss }, Stage::Trying(outgoing)) => {
-                let step = outgoing.on_lost(core, env, about.client, *loss);
-                self.follow(core, env, step, 0)
-            }
-            (Event::Timer, Stage::Acquiring { attempt, until }) if env.now.mono >= *until => {
-                core.resources.forget_acquiring(attempt.number);
-                self.failed(core, env, Failure::Transport, "trunk did not answer")
-            }
-            (Event::Timer, Stage::Anchoring { until, .. }) if env.now.mono >= *until => {
-                self.failed(core, env, Failure::Capacity, "relay did not answer")
-            }
-            (Event::Timer, Stage::Trying(outgoing)) => {
-                let step = outgoing.on_timer(core, env);
-                self.follow(core, env, step, 0)
-            }
-            _ => Turn::Pending,
-        }
-    }
-
-    fn on_acquired(&mut self, core: &mut Core, env: &Env<'_>, hops: SmallVec<[Hop; 1]>) -> Turn {
-        let mut attempt = Box::new(self.attempt().clone());
-        attempt.set_hops(hops);
-        let ports = self.dialler.prepare(core, env, &mut attempt);
-        self.stage = Stage::Anchoring { attempt, until: env.now.mono + env.settings.max_wait };
-        let Some(ports) = ports else { return self.send(core, env) };
-        // All destinations share the ports.
-        if !core.resources.is_anchoring() {
-            core.resources.anchor(&mut core.out, ports);
-        }
-        Turn::Pending
-    }
-
-    /// Sends the attempt's INVITE to its first hop.
-    fn send(&mut self, core: &mut Core, env: &Env<'_>) -> Turn {
-        let (mut attempt, dialler) = (self.attempt().clone(), &mut self.dialler);
-        if let Err(failure) = dialler.invite(core, env, &mut attempt) {
-            return self.failed(core, env, failure, failure.reject().reason);
-        }
-        let outgoing = OutgoingInvite::new(core, env, attempt, |core, attempt| dialler.invite(core, env, attempt));
-        self.stage = Stage::Trying(Box::new(outgoing));
-        Turn::Pending
-    }
-
-    /// Executes the step that follows from a timeout, or from a response with the status `code`.
-    fn follow(&mut self, core: &mut Core, env: &Env<'_>, step: AttemptAction, code: u16) -> Turn {
-        let (Stage::Trying(outgoing), dialler) = (&mut self.stage, &mut self.dialler) else { return Turn::Pending };
-        match step {
-            AttemptAction::Wait => Turn::Pending,
-            AttemptAction::Rings => {
-                if matches!(code, 180 | 183) {
-                    outgoing.rings(env.now);
-                }
-                Turn::Rings(code)
-            }
-            AttemptAction::Answered => Turn::Answered,
-            AttemptAction::Again => match outgoing.again(core, env, |core, attempt| dialler.invite(core, env, attempt))
-            {
-                Ok(()) => Turn::Pending,
-                Err(failure) => {
-                    outgoing.give_up(core, env, None);
-                    self.failed(core, env, failure, failure.reject().reason)
-                }
-            },
-            AttemptAction::Redirected => {
-                let ending = ending(Failure::Response { code, q850: None }, "redirected");
-                self.end_attempt(core, env, (Failure::Response { code: 482, q850: Some(25) }, ending), true)
-            }
-            AttemptAction::Refused(failure) => self.failed(core, env, failure, ""),
-            AttemptAction::Failed(failure, reason) => self.failed(core, env, failure, reason),
-        }
-    }
-
-    /// Defers an attempt whose carrier is known to be down. That happens only if another attempt is left.
-    fn put_off(&mut self, core: &mut Core, env: &Env<'_>) -> Turn {
-        core.put_off(self.attempt());
-        self.begin_next(core, env)
-    }
-
-    fn begin_next(&mut self, core: &mut Core, env: &Env<'_>) -> Turn {
-        if let Some(next) = core.begin_attempt(env, self.dialler.payer()) {
-            self.stage = Stage::acquiring(env, next);
-        }
-        Turn::Pending
-    }
-
-    /// Handles a failed attempt, and fails over if the failure allows it.
-    fn failed(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure, reason: &str) -> Turn {
-        let requester = self.dialler.payer().or(core.caller.as_deref());
-        let dialled = requester.map(|caller| caller.called.clone()).unwrap_or_default();
-        let goes_on = core.reroute(env, &dialled, self.attempt(), failure);
-        self.end_attempt(core, env, (failure, ending(failure, reason)), goes_on)
-    }
-
-    /// Ends the attempt, and begins the next one if there is one and `goes_on` allows it.
-    fn end_attempt(
-        &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        (failure, ending): (Failure, Ending),
-        goes_on: bool,
-    ) -> Turn {
-        let attempt = self.attempt();
-        core.resources.release_egress(&mut core.out, attempt.number);
-        if !goes_on || !core.has_attempt_left(env) {
-            return Turn::Failed(Box::new(Failed { attempt: attempt.clone(), ending, failure }));
-        }
-        self.dialler.close_attempt(core, env, attempt, &ending);
-        self.begin_next(core, env)
-    }
-}
-
-/// The end of a failed attempt in its CDR row. `reason` is empty if the callee rejected the call.
-pub(crate) fn ending(failure: Failure, reason: &str) -> Ending {
-    let by = if reason.is_empty() { EndedBy::Callee } else { EndedBy::Switch };
-    Ending::new(failure.code(), u16::from(failure.q850()), by, reason)
 }

@@ -20,18 +20,22 @@ pub(crate) fn send_ringing(core: &mut Core, env: &Env<'_>) {
     }
 }
 
-/// Sends a 180 of our own to a caller that requires 100rel (RFC 3262), unless it would have to carry an offer (§5).
+/// Sends the caller 180, and its ringback, for a ring-all group.
 ///
-/// It has its own To tag, so that its RSeq and PRACK never concern a callee. It is not retransmitted.
-pub(crate) fn send_reliable_ringing(core: &mut Core, env: &Env<'_>) {
-    if !reliability::has_offer(core) {
+/// A reliable 180 (RFC 3262) has its own To tag, so that its RSeq and PRACK never concern a callee. It is not
+/// retransmitted, and is omitted if it would have to carry an offer (§5).
+pub(crate) fn alert(core: &mut Core, env: &Env<'_>) {
+    let (own_tag, has_offer) = (core.tag(MediaSide::A), reliability::has_offer(core));
+    let Some(caller) = &mut core.caller else { return };
+    let is_reliable = caller.required.contains(&reliability::OPTION);
+    if is_reliable && !has_offer {
         return;
     }
-    let tag = core.tag(MediaSide::A);
-    let Some(caller) = &mut core.caller else { return };
+    let tag = if is_reliable { own_tag } else { caller.tag.clone() };
     caller.remember(std::iter::once(&*tag));
     core.out.push_back(Effect::Checkpoint(Point::C1));
-    send_180(core, env, &tag, true);
+    send_180(core, env, &tag, is_reliable);
+    ring(core, env);
 }
 
 fn send_180(core: &mut Core, env: &Env<'_>, tag: &str, is_reliable: bool) {

@@ -131,6 +131,39 @@ impl Path {
 }
 
 impl Core {
+    /// Makes the offer in an attempt's current INVITE the one that the callee's answer is matched against. Parallel
+    /// phones each have their own.
+    pub(crate) fn recall_offer(&mut self, env: &Env<'_>, attempt: &Try) {
+        attempt.secure_hop(env, &mut self.media, MediaSide::B);
+        // A later negotiation takes precedence.
+        if self.media.is_secured()
+            && self.media.open_offer() == Some(MediaSide::A)
+            && let Some(offer) = self.offered(attempt.client)
+        {
+            self.media.recall(MediaSide::B, &offer);
+        }
+    }
+
+    /// Drops a failed attempt's early dialogs. The next attempt appears to the caller as a new fork.
+    pub(crate) fn forget_paths(&mut self, env: &Env<'_>) {
+        if self.invite.is_none() {
+            return self.paths.truncate(1);
+        }
+        self.refuse_open(env);
+        if self.paths.is_empty() {
+            return;
+        }
+        let paths = std::mem::take(&mut self.paths);
+        let tag = self.tag(MediaSide::A);
+        if let Some(caller) = &mut self.caller {
+            caller.tag = tag;
+            // The caller may identify the call only by the first early dialog that it received.
+            let early_tags =
+                paths.iter().filter(|path| path.is_announced).map(|path| path.leg(MediaSide::A).dialog.local_tag());
+            caller.remember(early_tags);
+        }
+    }
+
     /// Removes the early dialogs created by `invite`, the client transaction of one of several parallel INVITEs.
     pub(crate) fn forget_fork(&mut self, env: &Env<'_>, invite: u32) {
         let caller = self.invite.clone();

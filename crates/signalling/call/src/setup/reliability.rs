@@ -27,10 +27,9 @@ const MOST_WAITING: usize = 8;
 /// carry an SDP answer that only the caller can give.
 pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &Try) -> bool {
     let callee = trunk_of(&attempt.plan.target);
-    // Towards the members of a ring-all group, we acknowledge in place of the caller.
-    let stands_in = attempt.plan.parallel_group().is_some()
-        && caller.options.contains(&OPTION)
-        && !is_prack_per_leg(caller, callee);
+    // Towards the members of a ring-all group and the target of a transfer, we acknowledge in place of the caller.
+    let is_absorbed = core.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION));
+    let stands_in = is_absorbed && !is_prack_per_leg(caller, callee);
     (stands_in || prack_of(callee) == Prack::Local) && has_offer(core)
 }
 

@@ -390,7 +390,7 @@ fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, att
     let callee = trunk_of(&attempt.plan.target);
     builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
     // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
-    let is_per_leg = attempt.plan.parallel_group().is_some() || peer::is_prack_per_leg(caller, callee);
+    let is_per_leg = attempt.is_parallel || peer::is_prack_per_leg(caller, callee);
     let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION, "precondition"].contains(option);
     let mut supported = String::from(capabilities::SUPPORTED);
     for option in caller.options.iter().filter(passes).chain(offers_prack.then_some(&reliability::OPTION)) {

@@ -4,8 +4,8 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::Event;
 use crate::effect::{Delivery, Effect};
-use crate::record::EndedBy;
-use crate::state::{Acquiring, Clearing, Inquiring, State};
+use crate::records::charging::Ending;
+use crate::state::{Calling, Clearing, Inquiring, State};
 use primitives::clock::Instant;
 
 /// Waiting for the ingress channel or the caller ID check.
@@ -52,9 +52,9 @@ impl Admitting {
         match event {
             Event::Admitted(_) if self.is_checking_delivery => Self::enter(core, env, self.since),
             Event::Admitted(Ok(())) => Inquiring::enter(core, env, self.since),
-            Event::Admitted(result) => Acquiring::plan(core, env, result, self.since),
-            Event::Cancelled { .. } => Clearing::cancelled(core, env),
-            Event::Hangup { reason } => Clearing::ended_early(core, env, 503, 41, EndedBy::Switch, reason),
+            Event::Admitted(result) => Calling::plan(core, env, result, self.since),
+            Event::Cancelled { .. } => Clearing::ended_early(core, env, None, &Ending::cancelled()),
+            Event::Hangup { reason } => Clearing::refused(core, env, 503, 41, reason),
             Event::Timer if env.now.mono >= self.until => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
             Event::Timer
             | Event::Invite { .. }

@@ -3,29 +3,26 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
 use crate::core::encryption::{link_of, srtp_policy_of};
 use crate::core::event::Event;
 use crate::effect::Port;
 use crate::media::{LinkSecurity, MARGIN, Profile, Services, place};
 use crate::record::NO_CREDIT;
-use crate::records::charging::Ending;
+use crate::setup::dialling::Failed;
 use crate::setup::{early_media, final_response};
 use crate::state::{Clearing, State};
 use primitives::clock::Instant;
 use prompts::Sound;
 use routing::Refusal;
 use schema::Srtp;
-use sip::Message;
-use trunk::Failure;
 
 /// Why a call is rejected.
 #[derive(Clone, Debug)]
 pub(super) enum Rejection {
     /// Routing found no attempt.
     Unrouted(Refusal),
-    /// The last attempt failed, with the callee's response if there is one to forward.
-    Failed { attempt: Box<Try>, failure: Failure, message: Option<Box<Message>>, ending: Ending },
+    /// The last attempt failed.
+    Failed(Box<Failed>),
 }
 
 impl Rejection {
@@ -35,9 +32,7 @@ impl Rejection {
             Self::Unrouted(refusal) => {
                 Clearing::refused(core, env, refusal.sip_code(), u16::from(refusal.q850()), &refusal.to_string())
             }
-            Self::Failed { attempt, failure, message, ending } => {
-                Clearing::failed(core, env, &attempt, failure, message.as_deref(), ending)
-            }
+            Self::Failed(failed) => Clearing::failed(core, env, &failed),
         }
     }
 }
@@ -61,22 +56,14 @@ impl Announcing {
     }
 
     /// Like [`Self::unrouted`], for a call whose last attempt failed.
-    pub(super) fn failed(
-        core: &mut Core,
-        env: &Env<'_>,
-        attempt: &Try,
-        failure: Failure,
-        message: Option<&Message>,
-        ending: Ending,
-    ) -> State {
-        let lacks_credit = *ending.reason == *NO_CREDIT;
-        let Some(sound) = sound_for(core, env, failure.reject().code, false, lacks_credit) else {
-            return Clearing::failed(core, env, attempt, failure, message, ending);
+    pub(super) fn failed(core: &mut Core, env: &Env<'_>, failed: Box<Failed>) -> State {
+        let lacks_credit = *failed.ending.reason == *NO_CREDIT;
+        let Some(sound) = sound_for(core, env, failed.failure.reject().code, false, lacks_credit) else {
+            return Clearing::failed(core, env, &failed);
         };
-        core.resources.release_egress(&mut core.out, attempt.number);
+        core.resources.release_egress(&mut core.out, failed.attempt.number);
         core.forget_paths(env);
-        let (attempt, message) = (Box::new(attempt.clone()), message.cloned().map(Box::new));
-        Self::enter(core, env, Rejection::Failed { attempt, failure, message, ending }, sound)
+        Self::enter(core, env, Rejection::Failed(failed), sound)
     }
 
     fn enter(core: &mut Core, env: &Env<'_>, rejection: Rejection, sound: Sound) -> State {

@@ -3,26 +3,23 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
-use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::onward::Origin;
 use crate::dialog::ack;
 use crate::dialog::bye::ByeReason;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
-use crate::media::is_certified;
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending};
 use crate::rejection::SetupResult;
 use crate::setup::caller_probe::AckCheck;
-use crate::setup::final_response;
-use crate::state::{Acquiring, Anchoring, Clearing, State};
+use crate::setup::{final_response, fork};
+use crate::state::{Clearing, State};
 use crate::transfer::onward;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::Message;
-use sip::sdp::Session;
-use trunk::Failure;
+use sip::sdp::Error;
 
 /// Waiting for the caller's ACK.
 #[derive(Clone, Debug)]
@@ -35,8 +32,16 @@ pub(crate) struct Answering {
 }
 
 impl Answering {
-    /// Handles the callee's 2xx in the dialog with index `path`.
-    pub(super) fn enter(core: &mut Core, env: &Env<'_>, attempt: Try, path: usize, message: &Message) -> State {
+    /// Handles the callee's 2xx in the dialog with index `path`. If its SDP is unusable, it gets ACK and BYE.
+    pub(super) fn enter(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: &Try,
+        path: usize,
+        message: &Message,
+    ) -> Result<State, Error> {
+        core.recall_offer(env, attempt);
+        fork::reveal(core, path);
         let kept = core.paths.swap_remove(path);
         core.paths.clear();
         core.paths.push(kept);
@@ -44,15 +49,15 @@ impl Answering {
         let late = (!offered && message.has_sdp()).then_some(attempt.client);
         let described = describe(core, offered, message);
         core.paths[0].early = None;
-        let sdp = match described {
-            Ok(sdp) => sdp,
-            Err(error) => return unusable(core, env, attempt, message, error),
-        };
+        let sdp = described.inspect_err(|_| {
+            ack::acknowledge(core, env, attempt.client, 0, "", b"");
+            core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
+        })?;
         core.route = None;
-        let call = open(core, env, &attempt);
+        let call = open(core, env, attempt);
         if let Some(caller) = core.caller.as_ref().filter(|_| attempt.plan.target.is_local_party()) {
             let origin = Origin::of(env, caller, core.invite.as_deref());
-            onward::begin(core, env, MediaSide::B, &attempt, origin);
+            onward::begin(core, env, MediaSide::B, attempt, origin);
         }
         // Send the ACK only after the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
         // whereas an acknowledged one waits for a BYE.
@@ -65,7 +70,7 @@ impl Answering {
             caller.forget_setup();
         }
         let doubt = AckCheck::begin(core, env, late.is_some());
-        State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt })
+        Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt }))
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
@@ -124,7 +129,7 @@ impl Answering {
 }
 
 /// Rewrites the callee's SDP for the caller.
-fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
+fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<Bytes>, Error> {
     let offer = core.callers_offer().ok().flatten();
     if let Some(offer) = offer.filter(|offer| !core.media.awaits_answer(MediaSide::A, offer)) {
         // An UPDATE followed a fork's reliable answer. If it was this fork, ignore any SDP in its 2xx (RFC 3261
@@ -149,30 +154,6 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
     }
     let codecs = core.codecs_to[MediaSide::A.index()].clone();
     core.media.offer(MediaSide::B, &body, &codecs).map(Some)
-}
-
-/// Handles an unusable SDP answer: sends ACK and BYE to the callee.
-fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message, error: sip::sdp::Error) -> State {
-    ack::acknowledge(core, env, attempt.client, 0, "", b"");
-    core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
-    let is_unkeyed = error == sip::sdp::Error::NoKeys;
-    let has_certificate =
-        || message.sdp().and_then(|received| Session::from_bytes(received).ok()).as_ref().is_some_and(is_certified);
-    if is_unkeyed && env.settings.fingerprint.is_some() && !attempt.shakes() && has_certificate() {
-        // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
-        attempt.offers_handshake = true;
-        core.forget_paths(env);
-        return Anchoring::enter(core, env, attempt);
-    }
-    core.resources.release_egress(&mut core.out, attempt.number);
-    if is_unkeyed {
-        // Another carrier may support SRTP.
-        core.unfit = Some(Unfit::Called);
-        return Acquiring::after_failure(core, env, &attempt, Failure::Unfit, Unfit::Called.reason());
-    }
-    let code = error.status();
-    let failure = Failure::Response { code: if code < 500 { 488 } else { code }, q850: Some(88) };
-    Acquiring::after_failure(core, env, &attempt, failure, "answer cannot be used")
 }
 
 /// Opens the CDR, before the 200 is sent to the caller.

@@ -11,15 +11,15 @@ use crate::record::{EndedBy, Record, Row};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending};
 use crate::rejection::{self, SetupResult};
+use crate::setup::dialling::Failed;
 use crate::setup::final_response;
 use crate::state::State;
 use crate::transfer::{attended, transferor};
 use primitives::clock::Instant;
 use schema::Trunk;
-use sip::{Message, Method};
+use sip::Method;
 use std::sync::Arc;
 use std::time::Duration;
-use trunk::Failure;
 
 /// How long a finished call keeps answering retransmissions. After T4 plus T2, no message can still be in flight.
 const LINGER: Duration = Duration::from_secs(9);
@@ -49,78 +49,33 @@ impl Clearing {
 
     /// Rejects the call before any attempt.
     pub(super) fn refused(core: &mut Core, env: &Env<'_>, code: u16, q850: u16, reason: &str) -> State {
-        Self::refused_at(core, env, None, code, q850, reason)
+        Self::ended_early(core, env, None, &Ending::new(code, q850, EndedBy::Switch, reason))
     }
 
-    /// Rejects the call during an attempt.
-    pub(super) fn refused_at(
-        core: &mut Core,
-        env: &Env<'_>,
-        attempt: Option<&Try>,
-        code: u16,
-        q850: u16,
-        reason: &str,
-    ) -> State {
-        Self::ended_early_at(core, env, attempt, code, q850, EndedBy::Switch, reason)
-    }
-
-    pub(super) fn cancelled(core: &mut Core, env: &Env<'_>) -> State {
-        Self::ended_early(core, env, 487, 16, EndedBy::Caller, "cancelled")
-    }
-
-    pub(super) fn cancelled_at(core: &mut Core, env: &Env<'_>, attempt: &Try) -> State {
-        Self::ended_early_at(core, env, Some(attempt), 487, 16, EndedBy::Caller, "cancelled")
-    }
-
-    pub(super) fn ended_early(
-        core: &mut Core,
-        env: &Env<'_>,
-        code: u16,
-        q850: u16,
-        by: EndedBy,
-        reason: &str,
-    ) -> State {
-        Self::ended_early_at(core, env, None, code, q850, by, reason)
-    }
-
-    /// Ends the call before the answer, responding to the caller with `code`.
-    pub(super) fn ended_early_at(
-        core: &mut Core,
-        env: &Env<'_>,
-        attempt: Option<&Try>,
-        code: u16,
-        q850: u16,
-        by: EndedBy,
-        reason: &str,
-    ) -> State {
-        let ending = Ending::new(code, q850, by, reason);
+    /// Ends the call before the answer, responding to the caller with the status of `ending`.
+    pub(super) fn ended_early(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending) -> State {
+        let Ending { code, q850, by, .. } = *ending;
         if by == EndedBy::Caller {
             core.is_ended_by_party = true;
             // The caller is gone, so checkpoint the end first: no other node may continue the call.
-            conclude(core, env, attempt, &ending, code);
+            conclude(core, env, attempt, ending, code);
             final_response::refuse(core, env, code, q850);
         } else {
             final_response::refuse(core, env, code, q850);
-            conclude(core, env, attempt, &ending, code);
+            conclude(core, env, attempt, ending, code);
         }
         Self::enter(core, env, None, None)
     }
 
     /// Ends the call after its last attempt failed.
-    pub(super) fn failed(
-        core: &mut Core,
-        env: &Env<'_>,
-        attempt: &Try,
-        failure: Failure,
-        message: Option<&Message>,
-        ending: Ending,
-    ) -> State {
+    pub(super) fn failed(core: &mut Core, env: &Env<'_>, failed: &Failed) -> State {
+        let Failed { attempt, ending, failure, message, .. } = failed;
         let reject = failure.reject();
         match message {
             Some(message) => final_response::pass_failure(core, env, message, reject.code, u16::from(reject.q850)),
             None => final_response::refuse(core, env, reject.code, u16::from(reject.q850)),
         }
-        conclude(core, env, Some(attempt), &ending, reject.code);
+        conclude(core, env, Some(attempt), ending, reject.code);
         Self::enter(core, env, None, None)
     }
 

@@ -8,11 +8,11 @@ use crate::core::Core;
 use crate::core::event::Event;
 use crate::effect::{Effect, Point};
 use crate::inquiry::{Inquiry, Reply};
-use crate::record::EndedBy;
+use crate::records::charging::Ending;
 use crate::setup::lookups::{self, Rejected};
 use crate::setup::portability;
 use crate::setup::shaken;
-use crate::state::{Acquiring, Clearing, State};
+use crate::state::{Calling, Clearing, State};
 use lookup::{Failure, Outcome};
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Inquiring {
     pub(crate) fn enter(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
         let Some(caller) = &core.caller else { return State::Over };
         if caller.emergency || caller.is_callback() || env.view.may_be_emergency(&caller.called) {
-            return Acquiring::plan(core, env, Ok(()), since);
+            return Calling::plan(core, env, Ok(()), since);
         }
         portability::read_invite(core, env);
         let missing = shaken::missing_certificates(core, env);
@@ -59,7 +59,7 @@ impl Inquiring {
             let timeout = request.timeout();
             return Self::wait(core, env, since, Inquiry::Lookup(request), timeout);
         }
-        Acquiring::plan(core, env, Ok(()), since)
+        Calling::plan(core, env, Ok(()), since)
     }
 
     fn wait(core: &mut Core, env: &Env<'_>, since: Instant, inquiry: Inquiry, timeout: Duration) -> State {
@@ -93,8 +93,8 @@ impl Inquiring {
     pub(super) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
             Event::Timer if self.reply.is_some() || env.now.mono >= self.until => self.conclude(core, env),
-            Event::Cancelled { .. } => Clearing::cancelled(core, env),
-            Event::Hangup { reason } => Clearing::ended_early(core, env, 503, 41, EndedBy::Switch, reason),
+            Event::Cancelled { .. } => Clearing::ended_early(core, env, None, &Ending::cancelled()),
+            Event::Hangup { reason } => Clearing::refused(core, env, 503, 41, reason),
             Event::Timer
             | Event::Invite { .. }
             | Event::Request { .. }

@@ -3,7 +3,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try, trunk_of};
+use crate::core::attempt::{Route, trunk_of};
 use crate::core::event::Event;
 use crate::core::peer::suppresses_early_media;
 use crate::dialog::bye::ByeReason;
@@ -11,7 +11,7 @@ use crate::effect::MediaSide;
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
-use crate::setup::dialling::{self, Dialler, Dialling, Failed, Progress};
+use crate::setup::dialling::{Dialler, Dialling, Progress};
 use crate::setup::{emergency, gate};
 use crate::state::State;
 use crate::transfer::blind::{Transfer, number_of};
@@ -21,7 +21,6 @@ use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::{Message, Method};
 use std::sync::Arc;
-use trunk::Failure;
 
 /// A call with a transfer in progress.
 #[derive(Clone, Debug)]
@@ -83,9 +82,9 @@ impl Transferring {
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
-            event if self.dialling.awaits(&event) => self.dial(core, env, &event),
+            event if self.dialling.awaits(&event) => self.dial(core, env, event),
             Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, message),
-            Event::Timer => match self.dial(core, env, &Event::Timer) {
+            Event::Timer => match self.dial(core, env, Event::Timer) {
                 // The call's limits and session refreshes keep running during a transfer.
                 State::Transferring(state) => state.pass(core, env, Event::Timer),
                 state => state,
@@ -108,7 +107,7 @@ impl Transferring {
         }
         // Write the new leg's CDR row before the final one, without reordering the SIP messages.
         let end = core.out.split_off(before);
-        dialling.close(core, env, &cancelled());
+        dialling.close(core, env, &Ending::cancelled());
         core.out.extend(end);
         give_up(core, env, &transfer, &dialling);
         state
@@ -116,7 +115,7 @@ impl Transferring {
 
     /// Ends the call with this event. The new leg ends first, so that the transferor is notified before the BYE.
     fn end_with(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        self.dialling.close(core, env, &cancelled());
+        self.dialling.close(core, env, &Ending::cancelled());
         give_up(core, env, &self.transfer, &self.dialling);
         self.call.on_event(core, env, event)
     }
@@ -161,7 +160,7 @@ impl Transferring {
             return;
         }
         // The keys of a DTLS handshake before the answer would not be stored.
-        let is_audible = attempt.plan.parallel_group().is_none()
+        let is_audible = !attempt.is_parallel
             && !attempt.shakes()
             && !suppresses_early_media(&transfer.payer, trunk_of(&attempt.plan.target));
         let paths = core.paths.iter().filter(|path| is_audible && path.invite == attempt.client);
@@ -176,46 +175,33 @@ impl Transferring {
     }
 
     /// Handles an event for the new leg.
-    fn dial(mut self, core: &mut Core, env: &Env<'_>, event: &Event) -> State {
-        if let Event::Anchored(Some(ports)) = event {
-            self.transfer.anchor(core, ports.clone());
-        }
-        match (self.dialling.on_event(core, env, event), event) {
-            (Progress::Answered(winner, attempt), Event::Response { message, .. }) => {
-                self.answered(core, env, winner, *attempt, message)
-            }
-            (Progress::Failed(failed), _) => self.failed(core, env, &failed),
-            (Progress::Rings(code), _) => {
+    fn dial(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        let progress = self.dialling.on_event(core, env, event);
+        self.follow(core, env, progress)
+    }
+
+    fn follow(mut self, core: &mut Core, env: &Env<'_>, progress: Progress<Transfer>) -> State {
+        match progress {
+            Progress::Pending => {}
+            Progress::Rings(code) => {
                 self.transfer.progress(core, env, code);
                 self.play_progress(core, env);
-                State::Transferring(Box::new(self))
             }
-            (Progress::Pending | Progress::Answered(..), _) => State::Transferring(Box::new(self)),
-        }
-    }
-
-    fn answered(self, core: &mut Core, env: &Env<'_>, mut winner: Transfer, attempt: Try, message: &Message) -> State {
-        winner.subscription = self.transfer.subscription;
-        match winner.join(core, env, self.call, &attempt, message) {
-            Ok(call) => State::Connected(call),
-            Err(call) => {
-                core.resources.release_egress(&mut core.out, attempt.number);
-                let failure = Failure::Response { code: 488, q850: Some(88) };
-                let failed = Failed { attempt, ending: dialling::ending(failure, "answer cannot be used"), failure };
-                Self { call, ..self }.failed(core, env, &failed)
+            Progress::Answered(answer) => {
+                let Err(error) = self.transfer.join(core, env, &mut self.call, &answer) else {
+                    return State::Connected(self.call);
+                };
+                let progress = self.dialling.reject(core, env, answer, error);
+                return self.follow(core, env, progress);
+            }
+            Progress::Failed(failed) => {
+                core.forget_paths(env);
+                core.resources.release_egress(&mut core.out, failed.attempt.number);
+                self.transfer.close_attempt(core, env, &failed.attempt, &failed.ending);
+                return self.end(core, env, failed.failure.reject().code);
             }
         }
-    }
-
-    /// Closes the failed attempt's CDR row, and calls what is left of the route or ends the transfer.
-    fn failed(self, core: &mut Core, env: &Env<'_>, Failed { attempt, ending, failure }: &Failed) -> State {
-        core.paths.truncate(1);
-        let goes_on = core.reroute(env, &self.transfer.payer.called, attempt, *failure);
-        self.transfer.close_attempt(core, env, attempt, ending);
-        if goes_on && let Some(dialling) = Dialling::begin(core, env, &self.transfer) {
-            return State::Transferring(Box::new(Self { dialling, ..self }));
-        }
-        self.end(core, env, failure.reject().code)
+        State::Transferring(Box::new(self))
     }
 
     /// Ends a failed transfer and notifies the transferor. The call continues unchanged unless the transferor has hung
@@ -237,11 +223,6 @@ impl Transferring {
             None => State::Connected(self.call),
         }
     }
-}
-
-/// The end of the attempts to the transfer target if the call ends first.
-fn cancelled() -> Ending {
-    Ending::new(487, 16, EndedBy::Caller, "cancelled")
 }
 
 /// Abandons the new leg because the call has ended.

@@ -104,13 +104,9 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let caller = core.caller.as_deref()?;
     let progress = match state {
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
-        State::Admitting(_)
-        | State::Inquiring(_)
-        | State::Acquiring(_)
-        | State::Anchoring(_)
-        | State::Trying(_)
-        | State::Ringing(_)
-        | State::Announcing(_) => Progress::Setup(Box::new(setup(core, state, now)?)),
+        State::Admitting(_) | State::Inquiring(_) | State::Calling(_) | State::Announcing(_) => {
+            Progress::Setup(Box::new(setup(core, state, now)?))
+        }
         State::Answering(state) => {
             let held = held(core, &state.call, None, now)?;
             Progress::Established(Box::new(Established { answer: answer_out(core), ..held }))
@@ -155,7 +151,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,
             missed: core.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
-            is_group_ringing: matches!(state, State::Ringing(_)),
+            is_group_ringing: matches!(state, State::Calling(state) if !state.dialling.group.is_empty()),
             onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),
             leg_charges,
             destination,
@@ -329,23 +325,11 @@ fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now)
 }
 
 pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
-    let attempt = match state {
-        State::Acquiring(state) => Some(&state.attempt),
-        State::Anchoring(state) => Some(&state.attempt),
-        State::Trying(state) => Some(state.attempt()),
-        State::Arriving
-        | State::PagerMessage(_)
-        | State::Admitting(_)
-        | State::Inquiring(_)
-        | State::Ringing(_)
-        | State::Announcing(_)
-        | State::Answering(_)
-        | State::Connected(_)
-        | State::Transferring(_)
-        | State::Clearing(_)
-        | State::Over => None,
-    };
-    let ringing = if let State::Ringing(state) = state { &state.planned[..] } else { &[] };
+    let dialling = if let State::Calling(state) = state { Some(&state.dialling) } else { None };
+    let ringing = dialling.map_or(&[][..], |dialling| &dialling.group);
+    let attempt = dialling.and_then(|dialling| dialling.attempts().next()).filter(|_| ringing.is_empty());
+    let rest =
+        dialling.and_then(|dialling| dialling.outgoing()).into_iter().flat_map(|outgoing| outgoing.rest().iter());
     let reliable = core.caller.as_ref().is_some_and(|caller| caller.options.contains(&"100rel"));
     let former = core.caller.iter().flat_map(|caller| caller.early_tags.iter().cloned());
     let paths = core.paths.iter().map(|path| Box::from(path.leg(MediaSide::A).dialog.local_tag()));
@@ -353,7 +337,7 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         invite: core.invite.as_ref()?.bytes().clone(),
         anchored: core.resources.is_anchored(),
         targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
-        attempt: attempt.map(|attempt| try_part(attempt, state.rest(), now)),
+        attempt: attempt.map(|attempt| try_part(attempt, rest, now)),
         route: core.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
         early_tags: former.chain(paths).collect(),
         bound: core.paths.iter().any(|path| path.early.is_some() || reliable),

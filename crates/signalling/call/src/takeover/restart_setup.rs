@@ -9,7 +9,7 @@ use crate::core::transactions::Client;
 use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::setup::{early_media, emergency, lookups};
-use crate::state::{Acquiring, Admitting, Inquiring, State};
+use crate::state::{Admitting, Calling, Inquiring, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress};
@@ -52,8 +52,8 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     let missed = [Missed::Busy, Missed::NoAnswer, Missed::Unreachable].into_iter().find(is_stored);
     core.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
     match setup.attempt {
-        Some(part) => Acquiring::resume(core, env, restore_try(env, part, caller, since)),
-        None => Acquiring::next(core, env).unwrap_or_else(|| admit(core, env, state)),
+        Some(part) => Calling::resume(core, env, restore_try(env, part, caller, since)),
+        None => Calling::begin(core, env).unwrap_or_else(|| admit(core, env, state)),
     }
 }
 

@@ -110,7 +110,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: 
         return fail(core, env, *attended, code);
     }
     let (by, answer) = (attended.by, new_leg(core, env, client, message).zip(message.sdp()));
-    let Some(old) = core.take_place(env, &attended.handover, (client, message), answer, attended.subscription) else {
+    let Ok(old) = core.take_place(env, &attended.handover, (client, message), answer, attended.subscription) else {
         return fail(core, env, *attended, 488);
     };
     core.reinvite = Some(TransferReinvite::new(by.other(), env.now.mono));

@@ -21,15 +21,16 @@ use crate::media::{Handover, Ports};
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending, Payer};
-use crate::setup::dialling::Dialler;
+use crate::setup::dialling::{Answer, Dialler};
+use crate::setup::gate;
 use crate::setup::write_invite::{self, Content};
-use crate::setup::{fork, gate};
 use crate::transfer::onward::{self, Continued};
 use crate::transfer::refer::Asked;
 use crate::transfer::reinvite;
 use bytes::Bytes;
 use schema::E164;
 use sip::addr::NameAddr;
+use sip::sdp::Error;
 use sip::{Message, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -133,35 +134,33 @@ impl Transfer {
     /// Replaces the transferor with the new party, which has answered. On error the call is unchanged, and the new leg
     /// gets ACK and BYE.
     pub(crate) fn join(
-        self,
+        &self,
         core: &mut Core,
         env: &Env<'_>,
-        call: Box<Connected>,
-        attempt: &Try,
-        message: &Message,
-    ) -> Result<Box<Connected>, Box<Connected>> {
-        let handover = self.offered(core, env, attempt);
+        call: &mut Box<Connected>,
+        answer: &Answer<Self>,
+    ) -> Result<(), Error> {
+        let (attempt, message) = (&*answer.attempt, &*answer.message);
+        let handover = answer.dialler.offered(core, env, attempt);
         let stays = self.by.other();
         let sent_sdp = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
-        let path = fork::confirm(core, env, attempt, message).map(|path| core.paths.swap_remove(path));
-        let answer = path.and_then(|path| Some((path.leg(self.by).clone(), message.sdp().or(path.early)?)));
+        let path = core.paths.swap_remove(answer.path);
+        let answer = Some(path.leg(self.by).clone()).zip(message.sdp().or(path.early));
         core.paths.truncate(1);
-        let Some(old) = core.take_place(env, &handover, (attempt.client, message), answer, self.subscription) else {
-            return Err(call);
-        };
+        let old = core.take_place(env, &handover, (attempt.client, message), answer, self.subscription)?;
         if self.payer.emergency {
             core.media.exempt_from_recording_rules();
         }
-        let call = self.records(core, env, call, &old, attempt);
+        *call = self.records(core, env, call.clone(), &old, attempt);
         if self.is_onward() || attempt.plan.target.is_local_party() {
             let origin =
-                self.continued.map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
+                self.continued.clone().map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
             onward::begin(core, env, self.by, attempt, origin);
         }
         let may_be_rejected = sent_sdp.is_some_and(|sent_sdp| core.media.keeps_audio(stays, sent_sdp));
         core.reinvite = Some(TransferReinvite { may_be_rejected, ..TransferReinvite::new(stays, env.now.mono) });
         reinvite::on_timer(core, env);
-        Ok(call)
+        Ok(())
     }
 
     /// Closes the departing leg's CDR row and opens the new one. If we called the remaining leg, its row stays open
@@ -230,7 +229,6 @@ impl Dialler for Transfer {
             core.media.make_way(self.by);
             self.await_keys(core);
         }
-        core.out.push_back(Effect::Checkpoint(Point::C0));
         let call = self.continued.as_ref().map(|continued| &continued.origin);
         let name = call.map_or("", |call| &call.name);
         let details = CallerDetails {
@@ -255,9 +253,8 @@ impl Dialler for Transfer {
         })
     }
 
-    fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+    fn close_row(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
         let callee = Callee::paid_by(attempt, self.cdr_payer()).unanswered(core, env, Some(attempt));
-        core.count_failed_attempt(attempt, ending.code);
         // Checkpoint first, so that this row's attempt number is never reused.
         core.out.push_back(Effect::Checkpoint(Point::C4));
         core.close_row(env, &callee, ending);
@@ -330,11 +327,11 @@ impl Core {
         (client, message): (u32, &Message),
         answer: Option<(Leg, Bytes)>,
         subscription: Option<Subscription>,
-    ) -> Option<Leg> {
-        let Some((leg, _)) = answer.filter(|(_, sdp)| self.media.adopt(&mut self.out, handover, sdp).is_ok()) else {
-            abandoned_invite::end_fork(self, env, client, message);
-            return None;
-        };
+    ) -> Result<Leg, Error> {
+        let adopted = answer
+            .ok_or(Error::NoOffer)
+            .and_then(|(leg, sdp)| self.media.adopt(&mut self.out, handover, &sdp).map(|()| leg));
+        let leg = adopted.inspect_err(|_| abandoned_invite::end_fork(self, env, client, message))?;
         let side = handover.side;
         (self.codecs_to, self.route) = (handover.codecs.clone(), None);
         self.drop_pending(env);
@@ -351,6 +348,6 @@ impl Core {
         if subscription.is_some() && !old.gone {
             self.transferor = Some(Box::new(Transferor { side, leg: old.clone(), credentials }));
         }
-        Some(old)
+        Ok(old)
     }
 }

@@ -221,3 +221,14 @@ fn voicemail_gets_the_actual_reason_also_from_a_group_and_after_a_takeover() {
         }
     }
 }
+
+#[test]
+fn callee_is_offered_100rel_however_it_is_reached() {
+    let alice = Script { headers: vec![("Supported", "100rel".into())], ..Script::default() };
+    for (keys, expected) in [("", true), ("prack = 'off'", false)] {
+        for world in every_way(["", "", keys, ""], &alice, &Script::default()) {
+            let invite = world.agents[CAROL].seen.invite.as_ref().expect("called");
+            assert_eq!(invite.lists(Name::Supported, "100rel"), expected, "{}", world.trace());
+        }
+    }
+}

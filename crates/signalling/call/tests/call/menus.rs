@@ -337,7 +337,8 @@ fn blocked_or_busy_choice_goes_to_the_fallback_and_then_the_call_ends() {
     let mut world = in_menu([rings(), Script::refuses(486), Script::refuses(486), rings()]);
     press(&mut world, "12");
     settle(&mut world);
-    assert_eq!(rows(&world), [("menu:main", 200, "onward leg failed"), ("alpha", 486, ""), ("two", 486, "")]);
+    let busy = |trunk| (trunk, 486, "the carrier refused the call");
+    assert_eq!(rows(&world), [("menu:main", 200, "onward leg failed"), busy("alpha"), busy("two")]);
 }
 
 #[test]

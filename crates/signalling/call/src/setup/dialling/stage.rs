@@ -1,0 +1,258 @@
+//! The stages of one attempt: its egress channel, its relay ports and its INVITE.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Try, failure_of, reason_of};
+use crate::core::encryption::Unfit;
+use crate::core::event::Event;
+use crate::core::trunk_rules;
+use crate::effect::{Effect, Event as Count, Point, Port, Wanted};
+use crate::input::Refused;
+use crate::record::EndedBy;
+use crate::records::charging::Ending;
+use crate::setup::blocking;
+use crate::setup::dialling::Dialler;
+use crate::setup::outgoing_invite::{AttemptAction, OutgoingInvite};
+use primitives::clock::Instant;
+use sip::Message;
+use trunk::Failure;
+
+/// Resource unavailable.
+const NO_PORTS: Failure = Failure::Response { code: 503, q850: Some(47) };
+
+#[derive(Clone, Debug)]
+pub(super) enum Stage {
+    /// Waiting for an egress channel.
+    Acquiring { attempt: Box<Try>, until: Instant },
+    /// Waiting for these relay ports.
+    Anchoring { attempt: Box<Try>, until: Instant, ports: Wanted },
+    /// The INVITE is outstanding.
+    Trying(Box<OutgoingInvite>),
+}
+
+/// The result of an event for one attempt.
+pub(super) enum Turn {
+    Pending(Stage),
+    /// The event is a provisional response.
+    Rings(Stage),
+    /// The event is a 2xx.
+    Answered(Box<Try>),
+    Failed(Box<Failed>),
+}
+
+/// How the route continues after a failed attempt.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Failover {
+    /// As the failure and the DID's fallbacks determine.
+    ByCause,
+    /// The carrier is known to be down, so the attempt is repeated after the others.
+    Deferred,
+    /// With the targets of a 3xx that has this status.
+    Redirected(u16),
+    /// Every other attempt would fail in the same way.
+    Never,
+}
+
+/// An attempt that has failed. Its CDR row is still to be closed.
+#[derive(Clone, Debug)]
+pub(crate) struct Failed {
+    pub(crate) attempt: Try,
+    pub(crate) ending: Ending,
+    /// The failure to report, which may be an earlier attempt's.
+    pub(crate) failure: Failure,
+    /// The callee's response with that failure.
+    pub(crate) message: Option<Box<Message>>,
+    pub(super) failover: Failover,
+}
+
+impl Failed {
+    /// An attempt that the switch has ended for `reason`.
+    pub(super) fn new(attempt: Try, failure: Failure, reason: &str, failover: Failover) -> Box<Self> {
+        let ending = Ending::new(failure.code(), u16::from(failure.q850()), EndedBy::Switch, reason);
+        Box::new(Self { attempt, ending, failure, message: None, failover })
+    }
+
+    /// An attempt that the callee has rejected.
+    fn refused(core: &Core, mut outgoing: OutgoingInvite, failure: Failure) -> Box<Self> {
+        let (message, attempt) = (outgoing.take_refusal(), outgoing.into_attempt());
+        let has_credentials = attempt.egress().is_some_and(|egress| egress.credentials().is_some());
+        let reason = match (failure, core.unfit) {
+            (Failure::Unfit, Some(unfit)) => unfit.reason(),
+            (Failure::Response { code: 401 | 407, .. }, _) if !has_credentials => {
+                "challenged but no credentials are configured"
+            }
+            _ => failure.reject().reason,
+        };
+        let is_blocked = message.as_deref().is_some_and(blocking::is_blocked);
+        let is_final = is_blocked && !attempt.flags.is_emergency && attempt.plan.member.is_none();
+        let mut failed =
+            Self::new(attempt, failure, reason, if is_final { Failover::Never } else { Failover::ByCause });
+        (failed.message, failed.ending.by) = (message, EndedBy::Callee);
+        failed
+    }
+}
+
+/// Fails an attempt that has no INVITE outstanding, and releases its channel.
+pub(super) fn abort(core: &mut Core, attempt: Try, failure: Failure, reason: &str, failover: Failover) -> Turn {
+    core.resources.forget_acquiring(attempt.number);
+    core.resources.release_egress(&mut core.out, attempt.number);
+    Turn::Failed(Failed::new(attempt, failure, reason, failover))
+}
+
+impl Stage {
+    pub(super) fn acquiring(env: &Env<'_>, attempt: Try) -> Self {
+        Self::Acquiring { attempt: Box::new(attempt), until: env.now.mono + env.settings.max_wait }
+    }
+
+    pub(super) fn attempt(&self) -> &Try {
+        match self {
+            Self::Acquiring { attempt, .. } | Self::Anchoring { attempt, .. } => attempt,
+            Self::Trying(outgoing) => outgoing.attempt(),
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Instant {
+        match self {
+            Self::Acquiring { until, .. } | Self::Anchoring { until, .. } => *until,
+            Self::Trying(outgoing) => outgoing.poll_timeout(),
+        }
+    }
+
+    /// Whether an event is the result of this attempt's request.
+    pub(super) fn awaits(&self, event: &Event) -> bool {
+        match (event, self) {
+            (Event::EgressAcquired { attempt: number, .. }, Self::Acquiring { attempt, .. }) => {
+                *number == attempt.number
+            }
+            (Event::Anchored(_), Self::Anchoring { .. }) => true,
+            (Event::Response { about, .. } | Event::Lost { about, .. }, Self::Trying(outgoing)) => {
+                outgoing.awaits(about.client)
+            }
+            _ => false,
+        }
+    }
+
+    /// Handles an awaited event or the timeout. A response is left as the trunk's rules have rewritten it.
+    pub(super) fn on_event(
+        self,
+        core: &mut Core,
+        env: &Env<'_>,
+        dialler: &mut impl Dialler,
+        event: &mut Event,
+    ) -> Turn {
+        match (self, event) {
+            (Self::Acquiring { mut attempt, .. }, Event::EgressAcquired { result: Ok(hops), .. }) => {
+                attempt.hops = std::mem::take(hops);
+                prepare(core, env, dialler, attempt)
+            }
+            (Self::Acquiring { attempt, .. }, Event::EgressAcquired { result: Err(refused), .. }) => {
+                let failover = if matches!(refused, Refused::Down) { Failover::Deferred } else { Failover::ByCause };
+                abort(core, *attempt, failure_of(*refused), reason_of(*refused), failover)
+            }
+            (Self::Acquiring { attempt, .. }, _) => {
+                abort(core, *attempt, Failure::Transport, "trunk did not answer", Failover::ByCause)
+            }
+            (Self::Anchoring { attempt, .. }, Event::Timer) => {
+                abort(core, *attempt, NO_PORTS, "relay did not answer", Failover::Never)
+            }
+            // If new ports were refused, those of the previous attempt are used.
+            (Self::Anchoring { attempt, .. }, _) if core.resources.is_anchored() => send(core, env, dialler, *attempt),
+            // Audio usually comes first, and a stream without ports is rejected in the SDP.
+            (Self::Anchoring { attempt, mut ports, .. }, _) if attempt.flags.is_emergency && ports.len() > 1 => {
+                ports.pop();
+                request_ports(core, env, attempt, ports)
+            }
+            (Self::Anchoring { attempt, .. }, _) => {
+                abort(core, *attempt, NO_PORTS, "no media port free", Failover::Never)
+            }
+            (Self::Trying(mut outgoing), event) => {
+                let (action, code) = if let Event::Response { about, message } = event {
+                    if let Some(rewritten) = trunk_rules::received_response(core, outgoing.attempt(), message) {
+                        **message = rewritten;
+                    }
+                    (outgoing.on_response(core, env, about.client, message), message.code().unwrap_or(0))
+                } else if let Event::Lost { about, loss } = event {
+                    (outgoing.on_lost(core, env, about.client, *loss), 0)
+                } else {
+                    (outgoing.on_timer(core, env), 0)
+                };
+                follow(core, env, dialler, outgoing, (action, code))
+            }
+        }
+    }
+}
+
+/// Continues an attempt that has its channel and hops.
+pub(super) fn prepare(core: &mut Core, env: &Env<'_>, dialler: &mut impl Dialler, mut attempt: Box<Try>) -> Turn {
+    match dialler.prepare(core, env, &mut attempt).filter(|ports| !ports.iter().flatten().all(Port::fits)) {
+        Some(ports) => request_ports(core, env, attempt, ports),
+        None => send(core, env, dialler, *attempt),
+    }
+}
+
+fn request_ports(core: &mut Core, env: &Env<'_>, attempt: Box<Try>, ports: Wanted) -> Turn {
+    // The members of a group share their ports.
+    if !(attempt.is_parallel && core.resources.is_anchoring()) {
+        core.resources.anchor(&mut core.out, ports.clone());
+    }
+    Turn::Pending(Stage::Anchoring { attempt, until: env.now.mono + env.settings.max_wait, ports })
+}
+
+/// Sends the attempt's INVITE to its first hop.
+fn send(core: &mut Core, env: &Env<'_>, dialler: &mut impl Dialler, mut attempt: Try) -> Turn {
+    core.out.push_back(Effect::Checkpoint(Point::C0));
+    match dialler.invite(core, env, &mut attempt) {
+        Ok(()) => {
+            let outgoing = OutgoingInvite::new(core, env, attempt, |core, attempt| dialler.invite(core, env, attempt));
+            Turn::Pending(Stage::Trying(Box::new(outgoing)))
+        }
+        Err(Failure::Response { code, .. }) => {
+            let reason = core.unfit.map_or("offer cannot be passed on", Unfit::reason);
+            abort(core, attempt, Failure::Response { code, q850: Some(0) }, reason, Failover::Never)
+        }
+        Err(failure) => {
+            let unfit = core.unfit.filter(|unfit| matches!(unfit, Unfit::NoBudget | Unfit::LateOffer));
+            abort(core, attempt, failure, unfit.map_or(failure.reject().reason, Unfit::reason), Failover::ByCause)
+        }
+    }
+}
+
+/// Executes the action that follows from a timeout, or from a response with the status `code`.
+fn follow(
+    core: &mut Core,
+    env: &Env<'_>,
+    dialler: &mut impl Dialler,
+    mut outgoing: Box<OutgoingInvite>,
+    (action, code): (AttemptAction, u16),
+) -> Turn {
+    match action {
+        AttemptAction::Wait => Turn::Pending(Stage::Trying(outgoing)),
+        AttemptAction::Rings => {
+            let attempt = outgoing.attempt();
+            if matches!(code, 180 | 183) && attempt.ringing.is_none() {
+                let delay = env.now.mono.since(attempt.since);
+                core.out.push_back(Effect::Event(Count::Rang { trunk: attempt.metric(), delay }));
+                outgoing.rings(env.now);
+            }
+            Turn::Rings(Stage::Trying(outgoing))
+        }
+        AttemptAction::Answered => Turn::Answered(Box::new(outgoing.into_attempt())),
+        AttemptAction::Again => {
+            core.out.push_back(Effect::Checkpoint(Point::C0));
+            let Err(failure) = outgoing.again(core, env, |core, attempt| dialler.invite(core, env, attempt)) else {
+                return Turn::Pending(Stage::Trying(outgoing));
+            };
+            outgoing.give_up(core, env, None);
+            abort(core, outgoing.into_attempt(), failure, failure.reject().reason, Failover::ByCause)
+        }
+        AttemptAction::Redirected => {
+            // This is the result if no further attempt is allowed.
+            let failure = Failure::Response { code: 482, q850: Some(25) };
+            abort(core, outgoing.into_attempt(), failure, "too many redirections", Failover::Redirected(code))
+        }
+        AttemptAction::Refused(failure) => Turn::Failed(Failed::refused(core, *outgoing, failure)),
+        AttemptAction::Failed(failure, reason) => {
+            Turn::Failed(Failed::new(outgoing.into_attempt(), failure, reason, Failover::ByCause))
+        }
+    }
+}

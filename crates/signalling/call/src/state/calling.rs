@@ -1,0 +1,219 @@
+//! The caller waits while its route is dialled: handles its early dialogs, its CANCEL and the dialler's result.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Route, Try};
+use crate::core::event::{About, Event};
+use crate::core::transactions::Purpose;
+use crate::dialog::forward;
+use crate::effect::MediaSide;
+use crate::input::Refused;
+use crate::note::Note;
+use crate::record::EndedBy;
+use crate::records::charging::Ending;
+use crate::setup::caller_probe::CallerProbe;
+use crate::setup::callers_offer::CallersOffer;
+use crate::setup::dialling::{Dialler, Dialling, Progress};
+use crate::setup::{emergency, fork, gate};
+use crate::state::{Announcing, Answering, Clearing, State};
+use crate::transfer::{passing, refer};
+use primitives::clock::Instant;
+use sip::{Message, Method};
+use std::sync::Arc;
+
+/// The state of a call that has been routed and is waiting for an answer.
+#[derive(Clone, Debug)]
+pub(crate) struct Calling {
+    pub(crate) dialling: Dialling<CallersOffer>,
+    /// Periodically probes whether the caller is still waiting. Only set after a takeover.
+    caller_probe: Option<Box<CallerProbe>>,
+    /// The callee's 2xx, while it waits for the caller's PRACK.
+    held: Option<Box<Event>>,
+}
+
+impl Calling {
+    fn new(core: &Core, env: &Env<'_>, dialling: Dialling<CallersOffer>) -> Box<Self> {
+        Box::new(Self { dialling, caller_probe: CallerProbe::begin(core, env), held: None })
+    }
+
+    /// Routes the call and requests the first egress channel. `admitted` is the result for the ingress channel; only an
+    /// emergency call continues without one. The caller has been waiting since `since`.
+    pub(crate) fn plan(core: &mut Core, env: &Env<'_>, admitted: Result<(), Refused>, since: Instant) -> State {
+        let seed = core.rng.next();
+        let Some(caller) = &mut core.caller else { return State::Over };
+        let planned = gate::plan(env, caller, seed);
+        if let Err(refused) = admitted
+            && !planned.as_ref().is_ok_and(|plan| plan.emergency)
+        {
+            let (q850, reason) = match refused {
+                Refused::Rate => (42, "over the rate"),
+                Refused::NoLeader => (41, "the trunk's limits cannot be asked"),
+                Refused::Channels | Refused::NotRegistered | Refused::Gone => (34, "no channel free"),
+                Refused::Unresolvable | Refused::Unanswered | Refused::Down | Refused::NoService => {
+                    (34, "no channel free")
+                }
+                // Credit is requested per attempt, not at admission.
+                Refused::Credit | Refused::NoBooks => (34, "no channel free"),
+            };
+            return Clearing::refused(core, env, 503, q850, reason);
+        }
+        match planned {
+            Ok(plan) => {
+                caller.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
+                caller.emergency = plan.emergency;
+                let (lrn, emergency) = (caller.lrn.clone(), plan.emergency);
+                let planned = u32::try_from(plan.attempts.len()).unwrap_or(u32::MAX);
+                core.note(Note::Planned { attempts: planned, lrn, emergency });
+                if emergency {
+                    emergency::prepare(core, env, &plan);
+                }
+                core.route = Some(Box::new(Route::new(plan.attempts, since)));
+                Self::begin(core, env).unwrap_or_else(|| Clearing::refused(core, env, 404, 3, "no route"))
+            }
+            Err(refusal) => Announcing::unrouted(core, env, refusal),
+        }
+    }
+
+    /// Begins to dial the call's route; `None` if it is empty.
+    pub(crate) fn begin(core: &mut Core, env: &Env<'_>) -> Option<State> {
+        let dialling = Dialling::begin(core, env, &CallersOffer::default())?;
+        Some(State::Calling(Self::new(core, env, dialling)))
+    }
+
+    /// Resumes the attempt that was in progress on the call's previous node.
+    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, attempt: Try) -> State {
+        let (dialling, progress) = Dialling::resume(core, env, CallersOffer::default(), attempt);
+        Self::new(core, env, dialling).follow(core, env, progress)
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let caller_probe = self.caller_probe.as_deref().and_then(CallerProbe::poll_timeout);
+        let waiting = caller_probe.into_iter().chain(self.dialling.poll_timeout()).filter(|_| self.held.is_none());
+        waiting.chain(self.dialling.reliability.poll_timeout()).min()
+    }
+
+    /// Handles an event. The answer is held back while a reliable response with SDP has no PRACK (RFC 3262 §3).
+    pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        let is_prack = matches!(&event, Event::Request { message, .. } if message.method() == Method::Prack);
+        if let Event::Request { side: MediaSide::A, message, .. } = &event
+            && is_prack
+        {
+            self.dialling.reliability.on_prack(core, env, message);
+        } else if let Event::Timer = event {
+            self.dialling.reliability.on_timer(core, env);
+        }
+        let (mut waits, is_awaited) = (self.dialling.reliability.delays_answer(), self.dialling.awaits(&event));
+        let answer = match (self.held.take(), &event) {
+            (None, Event::Response { message, .. })
+                if waits && is_awaited && matches!(message.code(), Some(200..300)) =>
+            {
+                Box::new(event)
+            }
+            (None, _) => return self.handle(core, env, event),
+            (Some(answer), Event::Request { server, side, path, message }) if is_prack => {
+                forward::request(core, env, *server, *side, *path, message);
+                answer
+            }
+            (Some(answer), Event::Timer) => answer,
+            (Some(answer), Event::Response { about, .. }) if is_awaited || about.purpose == Purpose::FireAndForget => {
+                answer
+            }
+            // Any other event, such as a CANCEL, crossed the answer.
+            (Some(answer), _) => {
+                core.events.push_back(event);
+                waits = false;
+                answer
+            }
+        };
+        if !waits {
+            return self.handle(core, env, *answer);
+        }
+        self.held = Some(answer);
+        State::Calling(self)
+    }
+
+    #[allow(clippy::wildcard_enum_match_arm, reason = "`Dialling::awaits` selects among the other events")]
+    fn handle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        if let (Event::Timer, Some(caller_probe)) = (&event, &mut self.caller_probe) {
+            caller_probe.on_timer(core, env);
+        }
+        match event {
+            event if matches!(event, Event::Timer) || self.dialling.awaits(&event) => {
+                if let Event::EgressAcquired { .. } = event {
+                    self.caller_probe = CallerProbe::begin(core, env);
+                }
+                let progress = self.dialling.on_event(core, env, event);
+                return self.follow(core, env, progress);
+            }
+            Event::Cancelled { reason, .. } => return self.give_up(core, env, &Ending::cancelled(), reason.as_deref()),
+            Event::Hangup { reason } => {
+                return self.give_up(core, env, &Ending::new(503, 41, EndedBy::Switch, reason), None);
+            }
+            // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
+            Event::Request { server, side: MediaSide::A, message, .. } if message.method() == Method::Bye => {
+                core.refuse(env, server, 200);
+                return self.give_up(core, env, &Ending::new(487, 16, EndedBy::Caller, "ended early"), None);
+            }
+            Event::Request { server, side, path, message } => {
+                self.on_request(core, env, (server, side, path), &message)
+            }
+            Event::Response { about: About { purpose: Purpose::StillWaits, .. }, message } => {
+                let code = message.code().unwrap_or(0);
+                if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code)) {
+                    return self.give_up(core, env, &Ending::cancelled(), None);
+                }
+            }
+            Event::Response { about: about @ About { purpose: Purpose::Bridge { server }, .. }, message } => {
+                forward::response(core, env, about, server, &message);
+            }
+            Event::Lost { about: About { purpose: Purpose::Bridge { server }, .. }, .. } => {
+                forward::lost(core, env, server)
+            }
+            _ => {}
+        }
+        State::Calling(self)
+    }
+
+    fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: Progress<CallersOffer>) -> State {
+        match progress {
+            Progress::Pending | Progress::Rings(_) => State::Calling(self),
+            Progress::Failed(failed) => Announcing::failed(core, env, failed),
+            Progress::Answered(mut answer) => {
+                answer.dialler.resume(core);
+                Answering::enter(core, env, &answer.attempt, answer.path, &answer.message).unwrap_or_else(|error| {
+                    let progress = self.dialling.reject(core, env, answer, error);
+                    self.follow(core, env, progress)
+                })
+            }
+        }
+    }
+
+    /// Handles a request in an early dialog.
+    fn on_request(
+        &self,
+        core: &mut Core,
+        env: &Env<'_>,
+        (server, side, path): (u32, MediaSide, usize),
+        message: &Arc<Message>,
+    ) {
+        if self.dialling.outgoing().is_none() || message.method() == Method::Bye {
+            fork::answer_locally(core, env, server, message);
+        } else if message.method() != Method::Refer {
+            forward::request(core, env, server, side, path, message);
+        } else if let Some(code) = refer::early_refusal(core, side) {
+            core.refuse(env, server, code);
+        } else if !passing::pass(core, env, server, side, path, message) {
+            // We would have to perform the transfer ourselves, which requires an answered call.
+            core.refuse(env, server, 491);
+        }
+    }
+
+    /// Ends the call. Of several attempts, the first one gets the final CDR row.
+    fn give_up(&self, core: &mut Core, env: &Env<'_>, ending: &Ending, cancel_reason: Option<&str>) -> State {
+        self.dialling.give_up(core, env, cancel_reason);
+        let mut attempts = self.dialling.attempts();
+        let first = attempts.next();
+        attempts.for_each(|attempt| CallersOffer::default().close_attempt(core, env, attempt, ending));
+        Clearing::ended_early(core, env, first, ending)
+    }
+}
