@@ -84,8 +84,8 @@ impl Call {
             Input::DeliveryChecked(original) => self.on_delivery_checked(original),
             Input::Replied { id, reply } => self.on_reply(id, *reply),
             Input::EgressAcquired { attempt, result } => {
-                core.resources.on_acquired(&mut core.out, attempt, result.is_ok());
-                Some(Event::EgressAcquired { attempt, result })
+                let result = core.resources.on_acquired(&mut core.out, attempt, result);
+                result.map(|result| Event::EgressAcquired { attempt, result })
             }
             Input::Reserved { attempt, account, total } => {
                 self.on_reserved(&env, attempt, &account, total);

@@ -3,6 +3,7 @@
 use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::attempt::{Try, trunk_of};
+use crate::core::resources::GrantedHops;
 use crate::effect::{Effect, MediaSide};
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
@@ -63,7 +64,7 @@ impl Sample<'_> {
         let (invite, mut caller) = (core.invite.clone()?, core.caller.take()?);
         caller.emergency = self.is_emergency;
         let mut attempt = Try::new(1, attempt.clone(), now, now.mono);
-        attempt.hops.push_back(hop(&attempt));
+        attempt.hops = GrantedHops::unchecked(vec![hop(&attempt)]);
         write_invite::prepare_for(&mut core, &env, &caller, MediaSide::B, &mut attempt);
         core.caller = Some(caller);
         let forwards = env.settings.max_forwards.saturating_sub(1);

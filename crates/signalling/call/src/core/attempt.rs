@@ -3,6 +3,7 @@
 use crate::context::Env;
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::{Unfit, is_read};
+use crate::core::resources::GrantedHops;
 use crate::effect::{AttemptFlags, MediaSide};
 use crate::identity::source::Source;
 use crate::input::{Hop, Refused};
@@ -14,7 +15,6 @@ use schema::{Egress, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
 use sip::session_timer::Policy;
-use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,7 +123,7 @@ pub(crate) struct Try {
     pub(crate) number: u32,
     pub(crate) plan: Attempt,
     /// The next hops, best first. The first is in use.
-    pub(crate) hops: VecDeque<Hop>,
+    pub(crate) hops: GrantedHops,
     /// When the attempt started: when its INVITE was sent or, for the first attempt, when the caller's INVITE arrived.
     pub(crate) started: Now,
     /// When the caller started waiting, across all attempts.
@@ -215,7 +215,7 @@ impl Try {
         Self {
             number,
             plan,
-            hops: VecDeque::new(),
+            hops: GrantedHops::default(),
             started,
             since,
             ringing: None,
@@ -294,12 +294,6 @@ impl Try {
     /// The name of the current hop's gateway, for health tracking; `None` for a registered contact.
     pub(crate) fn gateway(&self) -> Option<Arc<str>> {
         self.hops.front().and_then(|hop| hop.gateway.clone())
-    }
-
-    /// Sets the next hops.
-    pub(crate) fn set_hops(&mut self, hops: SmallVec<[Hop; 1]>) {
-        self.hops = VecDeque::with_capacity(hops.len());
-        self.hops.extend(hops);
     }
 
     /// Whether a failure causes failover to the next attempt instead of being returned to the caller.

@@ -1,8 +1,9 @@
 //! Events that states handle: inputs already matched to their transactions, and expired timers.
 
+use crate::core::resources::GrantedHops;
 use crate::core::transactions::{Client, Purpose};
 use crate::effect::MediaSide;
-use crate::input::{Hop, MediaStats, Refused};
+use crate::input::{MediaStats, Refused};
 use sip::{Flow, Message};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
@@ -68,7 +69,7 @@ pub(crate) enum Event {
     Admitted(Result<(), Refused>),
     EgressAcquired {
         attempt: u32,
-        result: Result<SmallVec<[Hop; 1]>, Refused>,
+        result: Result<GrantedHops, Refused>,
     },
     Anchored(Option<SmallVec<[[SocketAddr; 2]; 1]>>),
     MediaSilent {

@@ -1,11 +1,44 @@
 //! Resources that a call holds and must release on every code path: channels, ports and its open CDR.
 
 use crate::effect::{Effect, Wanted};
+use crate::input::{Hop, Refused};
 use routing::{BillTo, Target};
 use schema::{Name, Trunk};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
+
+/// The next hops of an attempt that holds its channels, CPS and credit, best first.
+///
+/// An INVITE has no other source of an address, and only [`Resources::on_acquired`] fills this list, so a leg cannot
+/// skip the gate.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct GrantedHops(VecDeque<Hop>);
+
+impl GrantedHops {
+    /// Hops without a grant on this node: those in a checkpoint, or those of a preview, which sends nothing.
+    pub(crate) fn unchecked(hops: Vec<Hop>) -> Self {
+        Self(hops.into())
+    }
+
+    /// Removes and returns all hops but the first.
+    pub(crate) fn split_rest(&mut self) -> Self {
+        Self(self.0.split_off(self.0.len().min(1)))
+    }
+
+    /// Removes and returns the first hop, if `is_wanted` accepts it.
+    pub(crate) fn take_first_if(&mut self, is_wanted: impl FnOnce(&mut Hop) -> bool) -> Option<Self> {
+        self.0.pop_front_if(is_wanted).map(|hop| Self([hop].into()))
+    }
+}
+
+impl std::ops::Deref for GrantedHops {
+    type Target = VecDeque<Hop>;
+
+    fn deref(&self) -> &VecDeque<Hop> {
+        &self.0
+    }
+}
 
 /// The accounts that pay for a forwarded or transferred leg. Each of them holds a channel for the call.
 #[derive(Clone, Debug)]
@@ -94,17 +127,22 @@ impl Resources {
         }
     }
 
-    /// Records the result of an egress channel request.
-    pub(crate) fn on_acquired(&mut self, out: &mut VecDeque<Effect>, attempt: u32, granted: bool) {
-        if let Some(at) = self.acquiring.iter().position(|(number, _, _)| *number == attempt) {
-            let (_, target, stale) = self.acquiring.remove(at);
-            if granted && stale {
-                out.push_back(Effect::ReleaseEgress { target });
-            } else if granted {
-                self.acquired.push((attempt, target));
-            }
-            self.prune_payers(|leg| leg.is_answered);
+    /// Records the result of an egress channel request, and returns it unless it is no longer wanted.
+    pub(crate) fn on_acquired(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        attempt: u32,
+        result: Result<SmallVec<[Hop; 1]>, Refused>,
+    ) -> Option<Result<GrantedHops, Refused>> {
+        let at = self.acquiring.iter().position(|(number, _, _)| *number == attempt)?;
+        let (_, target, stale) = self.acquiring.remove(at);
+        if result.is_ok() && stale {
+            out.push_back(Effect::ReleaseEgress { target });
+        } else if result.is_ok() {
+            self.acquired.push((attempt, target));
         }
+        self.prune_payers(|leg| leg.is_answered);
+        (!stale).then(|| result.map(|hops| GrantedHops(hops.to_vec().into())))
     }
 
     /// Requests relay ports.
@@ -237,7 +275,7 @@ mod tests {
         resources.await_egress(1, Target::Trunk(trunk()), None);
         resources.forget_acquiring(1);
         assert!(resources.is_waiting());
-        resources.on_acquired(&mut out, 1, true);
+        assert!(resources.on_acquired(&mut out, 1, Ok(SmallVec::new())).is_none());
         assert!(matches!(out.pop_front(), Some(Effect::ReleaseEgress { .. })));
         assert!(resources.is_balanced() && !resources.is_waiting());
     }
@@ -248,7 +286,8 @@ mod tests {
         resources.admit(&mut out, Target::Trunk(trunk()));
         resources.admitted(true);
         resources.await_egress(1, Target::Trunk(trunk()), None);
-        resources.on_acquired(&mut out, 1, true);
+        assert!(resources.on_acquired(&mut out, 2, Ok(SmallVec::new())).is_none(), "never requested");
+        assert!(resources.on_acquired(&mut out, 1, Ok(SmallVec::new())).is_some());
         resources.anchor(&mut out, Wanted::new());
         resources.anchored(true);
         assert!(!resources.is_balanced());

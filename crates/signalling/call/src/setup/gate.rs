@@ -1,6 +1,7 @@
 //! The checks on every outbound leg (the "outbound gate"). The number is normalised (`trunk::translate`), then
 //! screened, authorised and assigned a paying account (`routing`), which yields a read-only [`routing::Attempt`].
-//! [`Core::reserve`] requests its channels and credit, and only their grant gives it next hops to send an INVITE to.
+//! [`Core::reserve`] requests its channels and credit, and only their grant yields the
+//! [`GrantedHops`](crate::core::resources::GrantedHops) that an INVITE needs.
 
 use crate::context::Env;
 use crate::core::Core;

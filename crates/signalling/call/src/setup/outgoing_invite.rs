@@ -10,18 +10,17 @@ use crate::core::attempt::{Try, trunk_of};
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::Unfit;
 use crate::core::event::Loss;
+use crate::core::resources::GrantedHops;
 use crate::core::transactions::Purpose;
 use crate::core::trunk_rules;
 use crate::dialog::abandoned_invite;
 use crate::effect::{Effect, Outcome};
-use crate::input::Hop;
 use crate::setup::redirect::{self, Followed};
 use primitives::clock::{Instant, Now};
 use routing::Target;
 use schema::Srtp;
 use sip::{Message, Method};
 use smallvec::SmallVec;
-use std::collections::VecDeque;
 use std::time::Duration;
 use trunk::Failure;
 
@@ -38,7 +37,7 @@ pub(crate) struct OutgoingInvite {
     /// The index of the branch that responded last.
     current: usize,
     /// The hops to call if no current branch takes the call, best first.
-    rest: VecDeque<Hop>,
+    rest: GrantedHops,
     ring_until: Instant,
     /// The absolute ringing deadline, which no response extends.
     latest: Instant,
@@ -184,8 +183,8 @@ impl Branch {
 
 impl Try {
     /// Switches the attempt to another hop and resets the per-hop state.
-    fn turn_to(&mut self, hop: Hop) {
-        self.hops = VecDeque::from([hop]);
+    fn turn_to(&mut self, hop: GrantedHops) {
+        self.hops = hop;
         self.login = None;
         self.credentials = Headers::new();
         (self.raised, self.insists, self.offers_handshake, self.is_plain) = (false, false, false, false);
@@ -213,7 +212,7 @@ impl OutgoingInvite {
         send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
     ) -> Self {
         core.count_attempt(&mut attempt);
-        let rest = attempt.hops.split_off(attempt.hops.len().min(1));
+        let rest = attempt.hops.split_rest();
         let ring_until = env.now.mono + attempt.ring_time(env);
         let branches = SmallVec::from_iter([Branch::called(core, env, attempt)]);
         let latest = env.now.mono + env.settings.max_call;
@@ -241,7 +240,7 @@ impl OutgoingInvite {
     }
 
     /// The attempt's next hops that have not been sent an INVITE yet.
-    pub(crate) const fn rest(&self) -> &VecDeque<Hop> {
+    pub(crate) const fn rest(&self) -> &GrantedHops {
         &self.rest
     }
 
@@ -267,8 +266,7 @@ impl OutgoingInvite {
         }
         let first = self.attempt().clone();
         let q = first.hops.front().map(|hop| hop.q);
-        while self.rest.front().is_some_and(|hop| Some(hop.q) == q) {
-            let Some(hop) = self.rest.pop_front() else { return };
+        while let Some(hop) = self.rest.take_first_if(|hop| Some(hop.q) == q) {
             let mut attempt = first.clone();
             attempt.turn_to(hop);
             if send(core, &mut attempt).is_ok() {
@@ -423,7 +421,7 @@ impl OutgoingInvite {
             || (is_registered && !is_personal)
             // One of the carrier's gateways is overloaded; the callee is not busy.
             || failure.reroutes(&[503], attempt.rang);
-        if let Some(hop) = self.rest.pop_front_if(|_| goes_on) {
+        if let Some(hop) = self.rest.take_first_if(|_| goes_on) {
             let branch = &mut self.branches[self.current];
             branch.attempt.turn_to(hop);
             // The stored 480 belongs to the previous hop.

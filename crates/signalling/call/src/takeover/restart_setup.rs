@@ -5,6 +5,7 @@ use crate::context::{Env, past};
 use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
+use crate::core::resources::GrantedHops;
 use crate::core::transactions::Client;
 use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
@@ -145,7 +146,7 @@ fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
 fn restore_try(env: &Env<'_>, part: TryPart, caller: (CallerId, Option<Ported>), since: Instant) -> Try {
     let then = |(wall, ago): (Wall, Duration)| Now { mono: past(env.now.mono, ago), wall };
     let mut attempt = Try::new(part.number, restore_attempt(env, &part.plan, caller), then(part.started), since);
-    attempt.hops = part.hops.into();
+    attempt.hops = GrantedHops::unchecked(part.hops);
     attempt.ringing = part.ringing.map(then);
     attempt.rang = attempt.ringing.is_some();
     attempt
