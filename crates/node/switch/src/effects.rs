@@ -385,7 +385,12 @@ impl CallEffects {
                 if step != AdmissionStage::Channel {
                     self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
                 }
-                Performed::Answer(purpose.refusal().input(why))
+                let refusal = purpose.refusal();
+                Performed::Answer(if step == AdmissionStage::Pool {
+                    refusal.of_account(why)
+                } else {
+                    refusal.input(why)
+                })
             }
         }
     }

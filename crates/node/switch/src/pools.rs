@@ -31,7 +31,7 @@ impl CallEffects {
                     Acquired::Now => {}
                     Acquired::Refused(refused) => {
                         self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
-                        return ControlFlow::Break(Performed::Answer(purpose.refusal().input(refused)));
+                        return ControlFlow::Break(Performed::Answer(purpose.refusal().of_account(refused)));
                     }
                     Acquired::Later => return ControlFlow::Break(Performed::Done),
                 }
@@ -96,6 +96,12 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
+    /// Like [`Self::input`], for an account's limit, which the CDR must not attribute to the carrier.
+    pub(crate) const fn of_account(self, why: Refused) -> Input {
+        let is_full = matches!((self, why), (Self::Egress(_), Refused::Channels | Refused::Rate));
+        self.input(if is_full { Refused::AccountLimit } else { why })
+    }
+
     pub(crate) const fn input(self, why: Refused) -> Input {
         match self {
             Self::Admit => Input::Admitted(Err(why)),

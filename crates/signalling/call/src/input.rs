@@ -205,6 +205,8 @@ pub enum Refused {
     NoBooks,
     /// The stream's service accepts no connection.
     NoService,
+    /// An account that pays for the leg or receives it has reached its channel or CPS limit.
+    AccountLimit,
 }
 
 /// One next hop to which an attempt can be sent.

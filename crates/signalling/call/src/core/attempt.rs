@@ -333,7 +333,7 @@ pub(crate) const fn failure_of(refused: Refused) -> Failure {
     match refused {
         Refused::Channels | Refused::Rate | Refused::NoLeader => Failure::Capacity,
         Refused::Credit => Failure::Response { code: 402, q850: Some(21) },
-        Refused::NoBooks => Failure::Capacity,
+        Refused::NoBooks | Refused::AccountLimit => Failure::Capacity,
         Refused::NotRegistered => Failure::Absent,
         Refused::Unresolvable | Refused::Unanswered | Refused::Gone | Refused::Down | Refused::NoService => {
             Failure::Transport
@@ -346,6 +346,7 @@ pub(crate) const fn reason_of(refused: Refused) -> &'static str {
     match refused {
         Refused::Channels | Refused::Rate => Failure::Capacity.reject().reason,
         Refused::NoLeader => "the trunk's limits cannot be asked",
+        Refused::AccountLimit => "account limit reached",
         Refused::Credit => NO_CREDIT,
         Refused::NoBooks => "the payer's balance cannot be asked",
         Refused::NotRegistered => Failure::Absent.reject().reason,

@@ -53,7 +53,7 @@ impl Calling {
                     (34, "no channel free")
                 }
                 // Credit is requested per attempt, not at admission.
-                Refused::Credit | Refused::NoBooks => (34, "no channel free"),
+                Refused::Credit | Refused::NoBooks | Refused::AccountLimit => (34, "no channel free"),
             };
             return Clearing::refused(core, env, 503, q850, reason);
         }

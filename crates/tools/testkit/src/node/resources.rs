@@ -43,7 +43,7 @@ impl Node {
     pub(super) fn acquire_accounts(&self, payers: &[Arc<str>], flags: AttemptFlags) -> Result<(), Refused> {
         let mut full = self.policy.full.iter().copied().filter_map(routing::view::pool_of);
         let is_full = full.any(|full| payers.iter().any(|payer| **payer == *full));
-        if is_full && !flags.is_emergency && !flags.is_callback { Err(Refused::Channels) } else { Ok(()) }
+        if is_full && !flags.is_emergency && !flags.is_callback { Err(Refused::AccountLimit) } else { Ok(()) }
     }
 
     pub(super) fn acquire_egress(&self, target: &Target, flags: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
