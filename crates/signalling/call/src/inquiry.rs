@@ -1,12 +1,14 @@
 //! The questions for external servers that a new call waits for before it is routed, and their replies.
 
+use lookup::Outcome;
+pub use lookup::Request;
 use std::sync::Arc;
 
 /// A question that the driver answers, with [`crate::Input::Replied`].
 #[derive(Clone, Debug)]
 pub enum Inquiry {
     /// Query a lookup server.
-    Lookup(lookup::Request),
+    Lookup(Request),
     /// Fetch the certificates at these URLs into the cache of [`crate::Settings::stir`].
     Certificates(Vec<Arc<str>>),
 }
@@ -15,7 +17,7 @@ pub enum Inquiry {
 #[derive(Clone, Debug)]
 pub enum Reply {
     /// The result of a lookup.
-    Lookup(lookup::Outcome),
+    Lookup(Outcome),
     /// The downloads are over, and their results are in the cache.
     Certificates,
 }

@@ -334,6 +334,8 @@ pub(crate) const fn failure_of(refused: Refused) -> Failure {
         Refused::Channels | Refused::Rate | Refused::NoLeader => Failure::Capacity,
         Refused::Credit => Failure::Response { code: 402, q850: Some(21) },
         Refused::NoBooks | Refused::AccountLimit => Failure::Capacity,
+        Refused::Blocked => Failure::Response { code: 603, q850: Some(21) },
+        Refused::LookupFailed => Failure::Response { code: 503, q850: Some(41) },
         Refused::NotRegistered => Failure::Absent,
         Refused::Unresolvable | Refused::Unanswered | Refused::Gone | Refused::Down | Refused::NoService => {
             Failure::Transport
@@ -347,6 +349,8 @@ pub(crate) const fn reason_of(refused: Refused) -> &'static str {
         Refused::Channels | Refused::Rate => Failure::Capacity.reject().reason,
         Refused::NoLeader => "the trunk's limits cannot be asked",
         Refused::AccountLimit => "account limit reached",
+        Refused::Blocked => "blocked by a lookup",
+        Refused::LookupFailed => "lookup failed",
         Refused::Credit => NO_CREDIT,
         Refused::NoBooks => "the payer's balance cannot be asked",
         Refused::NotRegistered => Failure::Absent.reject().reason,

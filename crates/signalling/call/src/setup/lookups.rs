@@ -2,13 +2,15 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::attempt::reason_of;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
+use crate::input::Refused;
 use crate::note::Note;
 use crate::record::Findings;
 use lookup::{Answer, Failure, Outcome, Request};
-use routing::View;
-use schema::{E164, Gateway, Lookup, LookupCalls, LookupFallback, LookupResult, Name};
+use routing::{Attempt, View};
+use schema::{E164, Gateway, Lookup, LookupCalls, LookupFallback, LookupResult, Name, Trunk};
 use sip::uri::split_host_port;
 use trunk::caller::Names;
 
@@ -20,8 +22,8 @@ pub(crate) struct Rejected {
     pub(crate) reason: &'static str,
 }
 
-const BLOCKED: Rejected = Rejected { code: 603, q850: 21, reason: "blocked by a lookup" };
-const FAILED: Rejected = Rejected { code: 503, q850: 41, reason: "lookup failed" };
+const BLOCKED: Rejected = Rejected { code: 603, q850: 21, reason: reason_of(Refused::Blocked) };
+const FAILED: Rejected = Rejected { code: 503, q850: 41, reason: reason_of(Refused::LookupFailed) };
 
 /// The first lookup that applies to the call, has not been made, and could provide a result that is still missing. A
 /// second lookup for the same result is thereby a backup of the first.
@@ -36,13 +38,8 @@ pub(crate) fn next(env: &Env<'_>, caller: &Caller) -> Option<Request> {
     let (did, none) = (env.view.number(called), Findings::default());
     let known = caller.findings.as_deref().unwrap_or(&none);
     let account = did.map_or_else(|| Some(caller.source.account()), |did| did.account.clone());
-    let is_in = |names: &[Name], name: Option<&Name>| names.is_empty() || name.is_some_and(|name| names.contains(name));
-    let applies = |row: &Lookup| {
-        row.calls != if did.is_some() { LookupCalls::Outbound } else { LookupCalls::Inbound }
-            && (row.prefixes.is_empty() || row.prefixes.iter().any(|prefix| prefix.begins(called.digits())))
-            && is_in(&row.trunks, caller.source.trunk().map(|trunk| &trunk.name))
-            && is_in(&row.accounts, account.as_ref())
-    };
+    let applies =
+        |row: &Lookup| applies(row, called, did.is_some(), numbers::origin(&caller.source).trunk(), account.as_ref());
     let is_missing = |result: &LookupResult| match result {
         LookupResult::Lrn => did.is_none() && !known.is_dipped && env.view.lrn(called).is_none(),
         LookupResult::Name => shown.is_some() && !caller.hidden && known.caller_name.is_empty(),
@@ -53,6 +50,28 @@ pub(crate) fn next(env: &Env<'_>, caller: &Caller) -> Option<Request> {
     let row =
         lookups.values().find(|row| applies(row) && row.provides.iter().any(is_missing) && !is_made(&row.name))?;
     Some(Request { lookup: row.clone(), called, caller: shown })
+}
+
+/// The blocking lookups that an attempt to an outside number would have passed if its payer had dialled it. `caller`
+/// placed or transferred the call.
+pub(crate) fn blocking(env: &Env<'_>, caller: &Caller, attempt: &Attempt) -> Box<[Request]> {
+    let Some(called) = attempt.plan.as_ref().and_then(|_| attempt.called.parse::<E164>().ok()) else {
+        return Box::default();
+    };
+    let trunk = env.view.forwarding_trunk(attempt).or(numbers::origin(&caller.source).trunk());
+    let account = attempt.payer(&caller.source.account()).account;
+    let rows = env.view.tables().lookups().values();
+    rows.filter(|row| row.provides(LookupResult::Block) && applies(row, called, false, trunk, Some(&account)))
+        .map(|row| Request { lookup: row.clone(), called, caller: caller.number() })
+        .collect()
+}
+
+fn applies(row: &Lookup, called: E164, is_inbound: bool, trunk: Option<&Trunk>, account: Option<&Name>) -> bool {
+    let is_in = |names: &[Name], name: Option<&Name>| names.is_empty() || name.is_some_and(|name| names.contains(name));
+    row.calls != if is_inbound { LookupCalls::Outbound } else { LookupCalls::Inbound }
+        && (row.prefixes.is_empty() || row.prefixes.iter().any(|prefix| prefix.begins(called.digits())))
+        && is_in(&row.trunks, trunk.map(|trunk| &trunk.name))
+        && is_in(&row.accounts, account)
 }
 
 /// Records the outcome of a lookup in the call and its trace.

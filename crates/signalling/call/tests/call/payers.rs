@@ -487,3 +487,24 @@ fn caller_pays_while_it_waits_for_the_target_of_a_transferor_that_has_hung_up() 
         assert!((20_000..23_000).contains(&row.duration_ms), "{row:?}");
     }
 }
+
+#[test]
+fn blocking_lookup_of_an_account_screens_what_it_forwards_redirects_and_transfers() {
+    let lookup = "[[lookup]]\nname = 'l'\nurl = 'sip:192.0.2.9'\nprovides = ['block']\naccounts = ['bravo']\n";
+    let tables = tables("", &(did("+13125550101", "account = 'bravo'", "+14155550123") + lookup));
+    for (way, is_blocked) in ["forward", "redirect", "transfer"].into_iter().flat_map(|way| [(way, false), (way, true)])
+    {
+        let mut world = world(&tables.replace("\ningress =", "\nrefer = 'follow'\ningress ="));
+        let outcome = lookup::Outcome::Answered(lookup::Answer { is_blocked, ..Default::default() });
+        world.node.policy.replies = [Some(call::inquiry::Reply::Lookup(outcome))].into();
+        if way == "redirect" {
+            world.agents[BRAVO].script = redirect("4155550123");
+        }
+        let mut world = call(world, if way == "forward" { "3125550101" } else { "3125550100" });
+        if way == "transfer" {
+            transfer(&mut world, BRAVO, "+14155550123");
+        }
+        assert_eq!((world.node.policy.inquiries.len(), world.agents[CARRIER].is_talking()), (1, !is_blocked), "{way}");
+        assert_eq!(world.node.rows.iter().any(|row| &*row.reason == "blocked by a lookup"), is_blocked, "{way}");
+    }
+}
