@@ -2,10 +2,12 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::attempt::Try;
 use crate::core::leg::{GUEST, Leg};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
-use crate::record::CallDirection;
-use crate::records::charging::Callee;
+use crate::identity::source::Source;
+use crate::record::{CallDirection, EndedBy, Record};
+use crate::records::charging::{self, Callee, Ending, Payer};
 use primitives::clock::{Instant, Now};
 use std::sync::Arc;
 
@@ -38,12 +40,43 @@ impl Connected {
         if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
     }
 
-    /// Returns the CDR rows of leg A and leg B; `None` for a leg whose INVITE we did not send.
-    pub(crate) fn into_callees(self) -> [Option<Box<Callee>>; 2] {
-        let last = Some(Box::new(self.callee));
-        match self.side {
-            MediaSide::A => [last, self.other],
-            MediaSide::B => [self.other, last],
+    /// Starts the CDR row, the charges and the duration limit of an answered attempt, which `requester` has asked for.
+    /// `payer` is absent if that is the caller. Unless this is the first answer, `former` is the call so far and the
+    /// side that the attempt takes.
+    pub(crate) fn join(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: &Try,
+        (requester, payer): (&Source, Option<Payer>),
+        former: Option<(&Self, MediaSide)>,
+    ) -> Self {
+        let mut call = Self::new(Callee::paid_by(attempt, payer), env.now.mono, env.now.mono + env.settings.max_call);
+        let leaving = former.and_then(|(former, side)| Some((former.callee_of(side)?, former.end_of(side, env))));
+        call.callee.answer(core, env, attempt, leaving.as_ref().map(|(old, then)| (*old, then.now.mono)));
+        if let Some((old, then)) = leaving {
+            core.close_row(&then, old, &Ending::new(200, 16, EndedBy::Callee, "transferred"));
+            call.callee.begin_to_pay(core, env);
+        }
+        if let Some((former, side)) = former {
+            // If we called the remaining party, its row stays open, because its carrier keeps charging.
+            call.other = former.callee_of(side.other()).cloned().map(Box::new);
+            (call.side, call.answered, call.until) = (side, former.answered, former.until);
+        }
+        if core.has_emergency_service() {
+            core.media.exempt_from_recording_rules();
+        }
+        call.until = attempt.deadline(env, requester.trunk(), call.until);
+        call.open_rows(core, env);
+        core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
+        call
+    }
+
+    /// Opens the call's CDR rows on this node.
+    pub(crate) fn open_rows(&self, core: &mut Core, env: &Env<'_>) {
+        let ending = Ending::new(200, 16, EndedBy::Switch, "");
+        for (callee, is_final) in self.other.iter().map(|other| (&**other, false)).chain([(&self.callee, true)]) {
+            let row = core.caller.as_ref().map(|caller| charging::row(core, env, caller, callee, &ending, is_final));
+            core.out.extend(row.map(|row| Effect::Record(Record::Open(Box::new(row)))));
         }
     }
 

@@ -8,9 +8,9 @@ use crate::core::onward::Origin;
 use crate::dialog::ack;
 use crate::dialog::bye::ByeReason;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
-use crate::record::{EndedBy, Record};
+use crate::record::EndedBy;
 use crate::records::answered::Connected;
-use crate::records::charging::{self, Callee, Ending};
+use crate::records::charging::Ending;
 use crate::rejection::SetupResult;
 use crate::setup::caller_probe::AckCheck;
 use crate::setup::{final_response, fork};
@@ -54,7 +54,12 @@ impl Answering {
             core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
         })?;
         core.route = None;
-        let call = open(core, env, attempt);
+        let Some(source) = core.caller.as_ref().map(|caller| caller.source.clone()) else { return Ok(State::Over) };
+        let (trunk, customer, result) = (source.metric(), source.customer(), SetupResult::Answered);
+        core.out.push_back(Effect::Event(Count::Answered { trunk, direction: Direction::Ingress }));
+        core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected: None }));
+        let call = Box::new(Connected::join(core, env, attempt, (&source, None), None));
+        core.out.push_back(Effect::Checkpoint(Point::C2));
         if let Some(caller) = core.caller.as_ref().filter(|_| attempt.plan.target.is_local_party()) {
             let origin = Origin::of(env, caller, core.invite.as_deref());
             onward::begin(core, env, MediaSide::B, attempt, origin);
@@ -154,27 +159,4 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
     }
     let codecs = core.codecs_to[MediaSide::A.index()].clone();
     core.media.offer(MediaSide::B, &body, &codecs).map(Some)
-}
-
-/// Opens the CDR, before the 200 is sent to the caller.
-fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
-    let mut callee = Callee::of(attempt);
-    callee.answer(core, env, attempt, None);
-    if let Some(caller) = &core.caller {
-        let ending = Ending::new(200, 16, EndedBy::Switch, "");
-        let row = charging::row(core, env, caller, &callee, &ending, true);
-        let (ingress, customer) = (caller.source.metric(), caller.source.customer());
-        core.out.push_back(Effect::Record(Record::Open(Box::new(row))));
-        core.out.push_back(Effect::Event(Count::Answered { trunk: ingress, direction: Direction::Ingress }));
-        core.out.push_back(Effect::Event(Count::SetupEnded {
-            customer,
-            result: SetupResult::Answered,
-            rejected: None,
-        }));
-    }
-    core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
-    core.out.push_back(Effect::Checkpoint(Point::C2));
-    let from = core.caller.as_ref().and_then(|caller| caller.source.trunk());
-    let until = attempt.deadline(env, from, env.now.mono + env.settings.max_call);
-    Box::new(Connected::new(callee, env.now.mono, until))
 }

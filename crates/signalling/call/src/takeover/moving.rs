@@ -9,9 +9,9 @@ use crate::core::transactions::Purpose;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, forward, replaces};
 use crate::effect::{Effect, Event as Count, MediaSide, Point};
-use crate::record::{EndedBy, Record};
+use crate::record::EndedBy;
 use crate::records::answered::{Connected, answered_legs};
-use crate::records::charging::{self, Ending};
+use crate::records::charging::Ending;
 use crate::setup::final_response;
 use crate::state::{Clearing, State};
 use crate::takeover::format::AnswerPart;
@@ -22,7 +22,6 @@ use bytes::Bytes;
 use primitives::clock::{Instant, Now, Wall};
 use schema::Referral;
 use sip::{Message, Method};
-use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,7 +57,8 @@ impl Moving {
         mut undone: Option<Box<Undone>>,
         heard: Now,
     ) -> Option<Box<Self>> {
-        open_rows(core, env, call);
+        // The rows on the previous node may never be closed.
+        call.open_rows(core, env);
         core.out.push_back(Effect::Checkpoint(Point::C4));
         let answer = undone.as_mut().and_then(|undone| undone.answer.take());
         let owed = answer.as_ref().map(|answer| (answer.invite, answer.late));
@@ -350,14 +350,4 @@ impl Moving {
     fn over_since(&self, call: Box<Connected>) -> Box<Connected> {
         call.ended_at(self.heard)
     }
-}
-
-/// Opens the call's CDR rows on this node too, because those on its previous node may never be closed.
-fn open_rows(core: &mut Core, env: &Env<'_>, call: &Connected) {
-    let Some(caller) = &core.caller else { return };
-    let ending = Ending::new(200, 16, EndedBy::Switch, "");
-    let other = call.other.as_deref().map(|other| charging::row(core, env, caller, other, &ending, false));
-    let last = charging::row(core, env, caller, &call.callee, &ending, true);
-    let rows = other.into_iter().chain([last]).map(|row| Effect::Record(Record::Open(Box::new(row))));
-    core.out.extend(rows.collect::<SmallVec<[_; 2]>>());
 }

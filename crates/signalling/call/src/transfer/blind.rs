@@ -13,14 +13,13 @@ use crate::core::onward::Origin;
 use crate::core::pending::{Subscription, TransferReinvite, Transferor};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{abandoned_invite, ack};
-use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point, Wanted};
+use crate::effect::{Effect, MediaSide, Point, Wanted};
 use crate::identity::asserted::{AddressRewrite, CallerDetails, at_host};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::media::{Handover, Ports};
-use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
-use crate::records::charging::{self, Callee, Ending, Payer};
+use crate::records::charging::{Callee, Ending, Payer};
 use crate::setup::dialling::{Answer, Dialler};
 use crate::setup::gate;
 use crate::setup::write_invite::{self, Content};
@@ -137,7 +136,7 @@ impl Transfer {
         &self,
         core: &mut Core,
         env: &Env<'_>,
-        call: &mut Box<Connected>,
+        call: &mut Connected,
         answer: &Answer<Self>,
     ) -> Result<(), Error> {
         let (attempt, message) = (&*answer.attempt, &*answer.message);
@@ -148,10 +147,8 @@ impl Transfer {
         let answer = Some(path.leg(self.by).clone()).zip(message.sdp().or(path.early));
         core.paths.truncate(1);
         let old = core.take_place(env, &handover, (attempt.client, message), answer, self.subscription)?;
-        if self.payer.emergency {
-            core.media.exempt_from_recording_rules();
-        }
-        *call = self.records(core, env, call.clone(), &old, attempt);
+        core.count_end(&call.end_of(self.by, env), &old, self.by, call);
+        *call = Connected::join(core, env, attempt, (&self.payer.source, self.cdr_payer()), Some((&*call, self.by)));
         if self.is_onward() || attempt.plan.target.is_local_party() {
             let origin =
                 self.continued.clone().map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
@@ -161,39 +158,6 @@ impl Transfer {
         core.reinvite = Some(TransferReinvite { may_be_rejected, ..TransferReinvite::new(stays, env.now.mono) });
         reinvite::on_timer(core, env);
         Ok(())
-    }
-
-    /// Closes the departing leg's CDR row and opens the new one. If we called the remaining leg, its row stays open
-    /// too, because its carrier keeps charging.
-    fn records(
-        &self,
-        core: &mut Core,
-        env: &Env<'_>,
-        call: Box<Connected>,
-        old: &Leg,
-        attempt: &Try,
-    ) -> Box<Connected> {
-        let mut callee = Callee::paid_by(attempt, self.cdr_payer());
-        let then = call.end_of(self.by, env);
-        callee.answer(core, env, attempt, call.callee_of(self.by).map(|old| (old, then.now.mono)));
-        core.count_end(&then, old, self.by, &call);
-        let (until, answered) = (call.until, call.answered);
-        let mut legs = call.into_callees();
-        if let Some(leaving) = legs[self.by.index()].take() {
-            core.close_row(&then, &leaving, &Ending::new(200, 16, EndedBy::Callee, "transferred"));
-            callee.begin_to_pay(core, env);
-        }
-        let stays = legs[self.by.other().index()].take();
-        if let Some(caller) = &core.caller {
-            let ending = Ending::new(200, 16, EndedBy::Switch, "");
-            let opened = stays.iter().map(|stays| charging::row(core, env, caller, stays, &ending, false));
-            let rows: SmallVec<[_; 2]> =
-                opened.chain([charging::row(core, env, caller, &callee, &ending, true)]).collect();
-            core.out.extend(rows.into_iter().map(|row| Effect::Record(Record::Open(Box::new(row)))));
-        }
-        core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
-        let until = attempt.deadline(env, self.payer.source.trunk(), until);
-        Box::new(Connected { callee, side: self.by, other: stays, until, answered, left: None, over_since: None })
     }
 }
 
