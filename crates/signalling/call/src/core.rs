@@ -13,11 +13,14 @@ pub(crate) mod pairing;
 pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod recovery;
+mod request;
 pub(crate) mod resources;
 pub(crate) mod rng;
 pub(crate) mod siprec;
 pub(crate) mod transactions;
 pub(crate) mod trunk_rules;
+
+pub(crate) use request::Request;
 
 use crate::context::Env;
 use crate::core::attempt::{Route, trunk_of};
@@ -30,8 +33,8 @@ use crate::core::onward::Onward;
 use crate::core::pending::{AttendedTransfer, Replacement, TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::core::rng::CallRng;
-use crate::core::transactions::{Client, Purpose, Server, Transactions};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::core::transactions::{Client, Server, Transactions};
+use crate::effect::{Effect, MediaSide};
 use crate::id::{CallId, hex};
 use crate::identity::source::Source;
 use crate::media::{Codecs, Media};
@@ -42,7 +45,7 @@ use schema::Trunk;
 use sip::sdp::Session;
 use sip::transaction::Action;
 use sip::via::MAGIC_COOKIE;
-use sip::{Builder, Flow, Message, Method, Name, Outline};
+use sip::{Builder, Flow, Message, Name, Outline};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -396,6 +399,23 @@ impl Core {
         Some(Builder::response(request, code, phrase, tag))
     }
 
+    /// Starts building a response to the caller's INVITE that creates a dialog with our `tag`. Also returns its
+    /// transaction.
+    pub(crate) fn reply_to_caller(
+        &mut self,
+        env: &Env<'_>,
+        (code, phrase): (u16, &[u8]),
+        tag: &str,
+    ) -> Option<(u32, Builder)> {
+        let (server, flow) = self.caller.as_ref().map(|caller| (caller.server, caller.flow))?;
+        let mut reply = self.reply_as(server, code, phrase, tag)?;
+        reply.copy_ref(self.invite.as_ref()?, &[Name::RecordRoute]);
+        reply.add(Name::Contact, self.contact(env, &flow, MediaSide::A));
+        reply.add(Name::Allow, self.allow(MediaSide::A));
+        Self::sign(env, &mut reply, Name::Server);
+        Some((server, reply))
+    }
+
     /// Sends a serialised response, after applying the rules of the caller's trunk.
     pub(crate) fn respond(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
         let (code, bytes) = trunk_rules::sent_response(self, server, code, bytes);
@@ -417,60 +437,6 @@ impl Core {
         self.respond(env, server, code, reply.finish());
     }
 
-    /// Builds and sends an in-dialog request on the leg of `side`, and returns its client transaction's ID. `fill` adds
-    /// extra headers; the body may be empty.
-    pub(crate) fn request(
-        &mut self,
-        env: &Env<'_>,
-        side: MediaSide,
-        request: Request<'_>,
-        fill: impl FnOnce(&mut Builder),
-    ) -> Option<u32> {
-        let number = self.number();
-        let path = self.paths.get(request.path)?;
-        let flow = path.leg(side).flow;
-        let via = self.via(env, &flow, number);
-        let targets = matches!(request.method, "INVITE" | "UPDATE" | "REFER" | "SUBSCRIBE" | "NOTIFY");
-        let contact = targets.then(|| self.contact(env, &flow, side));
-        let attempt = self.paths[request.path].attempt;
-        let credentials = self.credentials_for(self.paths[request.path].leg(side));
-        let is_away = self.paths[request.path].leg(side).is_away() && !self.is_certified(side);
-        let offers = matches!(request.method, "INVITE" | "UPDATE");
-        let body = if offers { self.offer_to(side, request.body) } else { Cow::Borrowed(request.body) };
-        let dialog = &mut self.paths[request.path].leg_mut(side).dialog;
-        let reserved = dialog.ceiling();
-        let mut builder = dialog.request_as(request.method, via, contact.as_deref(), request.max_forwards);
-        fill(&mut builder);
-        let bytes = builder.finish_with(request.content_type, &body);
-        let method = Method::of(request.method.as_bytes());
-        let timers = &env.settings.timers;
-        let mut client = if method == Method::Invite {
-            Client::invite(env.now.mono, number, side, flow, bytes.clone(), timers)
-        } else {
-            Client::other(env.now.mono, number, method, side, flow, bytes.clone(), timers)
-        };
-        if let Purpose::Bridge { .. } = request.purpose {
-            client.hurry(timers);
-        }
-        client.purpose = request.purpose;
-        client.attempt = attempt;
-        client.credentials = credentials;
-        self.prepare_recovery(env, request.path, &mut client);
-        client.outline = client.outline.within();
-        let outline = client.outline;
-        self.tx.clients.push(Box::new(client));
-        // A node that takes over must use higher CSeq numbers than this one.
-        if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::FireAndForget
-        {
-            self.out.push_back(Effect::Checkpoint(Point::C4));
-        }
-        // Connecting anyway would take seconds and report a misleading handshake failure.
-        if !is_away || !self.seek(env.now.mono, number) {
-            self.send(outline, bytes, flow, number);
-        }
-        Some(number)
-    }
-
     /// The party on one side of an answered call.
     pub(crate) fn party(&self, side: MediaSide) -> Option<Source> {
         let attempt = self.paths.first()?.leg(side).attempt;
@@ -486,16 +452,6 @@ impl Core {
             builder.add(name, &env.settings.user_agent);
         }
     }
-}
-
-/// An outgoing in-dialog request.
-pub(crate) struct Request<'a> {
-    pub(crate) path: usize,
-    pub(crate) method: &'a str,
-    pub(crate) purpose: Purpose,
-    pub(crate) max_forwards: u8,
-    pub(crate) content_type: &'a str,
-    pub(crate) body: &'a [u8],
 }
 
 /// Whether a URI has the `sips:` scheme, which requires TLS.

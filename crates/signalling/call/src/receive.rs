@@ -43,6 +43,9 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
         repeated_answer(core, env, id, &message, flow);
         return None;
     }
+    if is_2xx && about.purpose.is_within() {
+        client.won = Some(message.to_tag().unwrap_or("").into());
+    }
     let delivers = matches!(action, Action::Deliver | Action::SendAndDeliver(_));
     core.perform(action, ack, to);
     if !delivers || challenged.is_some_and(|sent| challenge::answer(core, env, id, sent, &message)) {

@@ -4,7 +4,6 @@ use crate::capabilities::TRANSPARENT_OPTIONS;
 use crate::context::Env;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::{Codecs, codecs_of};
 use crate::record::{EmergencyRole, Findings, StirRecord};
 use primitives::clock::Wall;
 use schema::{E164, Ported};
@@ -46,7 +45,6 @@ pub(crate) struct Caller {
     pub(crate) required: SmallVec<[&'static str; 1]>,
     /// Our session timer policy. `None`: no timer unless the caller requests one.
     pub(crate) session: Option<Policy>,
-    pub(crate) codecs: Codecs,
     /// The called number is an emergency number for this caller. Known before any check that could reject the call.
     pub(crate) emergency: bool,
     /// The caller requested privacy, which also applies towards parties that a transfer connects later.
@@ -84,7 +82,6 @@ impl Caller {
             }
         }
         Self {
-            codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
             emergency: env.view.emergency(numbers::origin(&source), &called).is_some(),
             stir: None,
             roams: source.roams(),
@@ -160,7 +157,6 @@ impl Caller {
         self.identity = Identity::default();
         self.options = SmallVec::new();
         self.required = SmallVec::new();
-        self.codecs = None;
         self.findings =
             self.findings.take().map(|known| if known.transfer.is_some() { known } else { known.for_cdr().into() });
         self.early_tags = Box::default();

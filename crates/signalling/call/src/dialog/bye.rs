@@ -42,14 +42,7 @@ impl Core {
         };
         let (content_type, body) =
             passed.as_ref().map_or(("", Cow::Borrowed(&b""[..])), |(message, _)| body::dress(message, None));
-        let request = Request {
-            path: 0,
-            method: Method::Bye.token(),
-            purpose: Purpose::FireAndForget,
-            max_forwards: env.settings.max_forwards,
-            content_type,
-            body: &body,
-        };
+        let request = Request { content_type, ..Request::new(env, "BYE", Purpose::FireAndForget, &body) };
         self.request(env, side, request, |builder| {
             if let Some(reason) = reason {
                 builder.add(Name::Reason, reason);
@@ -57,7 +50,6 @@ impl Core {
             if let Some((message, hiding)) = &passed {
                 hiding.copy(builder, message);
             }
-            Core::sign(env, builder, Name::UserAgent);
         });
     }
 
@@ -94,7 +86,7 @@ impl Core {
         if code < 200 && entry.cancelling == Cancelling::Wanted {
             return crate::dialog::abandoned_invite::send_cancel(self, env, client, None);
         }
-        if is_answer && entry.method == Method::Invite && entry.won.is_none() {
+        if is_answer && entry.method == Method::Invite {
             entry.won = Some(message.to_tag().unwrap_or("").into());
             crate::dialog::ack::acknowledge(self, env, client, 0, "", b"");
         }

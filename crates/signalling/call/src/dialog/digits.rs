@@ -74,13 +74,7 @@ pub(crate) fn send_next(core: &mut Core, env: &Env<'_>) {
     let Some(key) = digit.key() else { return };
     let path = if core.invite.is_some() { core.paths.len().saturating_sub(1) } else { 0 };
     let body = format!("Signal={key}\r\nDuration={}\r\n", digit.duration_ms);
-    let request = Request {
-        path,
-        method: Method::Info.token(),
-        purpose: Purpose::Digit,
-        max_forwards: env.settings.max_forwards,
-        content_type: "application/dtmf-relay",
-        body: body.as_bytes(),
-    };
-    core.request(env, to, request, |builder| Core::sign(env, builder, Name::UserAgent));
+    let content_type = "application/dtmf-relay";
+    let request = Request { path, content_type, ..Request::new(env, "INFO", Purpose::Digit, body.as_bytes()) };
+    core.request(env, to, request, |_| {});
 }

@@ -75,19 +75,10 @@ pub(crate) fn request_with(
     let callee = core.paths[path].leg(side.other());
     let as_invite = method == Method::Update && !callee.updates && !callee.dialog.is_early();
     let rack = (method == Method::Prack).then(|| rack_for(core, path, message)).flatten();
-    let request = Request {
-        path,
-        method: if as_invite { Method::Invite.token() } else { message.method_text() },
-        purpose: Purpose::Bridge { server },
-        max_forwards: forwards,
-        content_type,
-        body: &body,
-    };
-    let session = refreshes.then(|| core.paths[path].leg(side.other()).timer).flatten();
-    let min_se = env.settings.min_se;
+    let token = if as_invite { Method::Invite.token() } else { message.method_text() };
+    let request = Request::new(env, token, Purpose::Bridge { server }, &body);
     let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
-    let allow = core.allow(side.other());
-    core.request(env, side.other(), request, |builder| {
+    core.request(env, side.other(), Request { path, max_forwards: forwards, content_type, ..request }, |builder| {
         hiding.copy_all(builder, message);
         for option in local::required(message) {
             builder.add(Name::Require, option);
@@ -95,14 +86,6 @@ pub(crate) fn request_with(
         if let Some(rack) = rack {
             builder.add(Name::RAck, rack);
         }
-        if refreshes {
-            builder.add(Name::Allow, allow);
-            builder.add(Name::Supported, crate::capabilities::SUPPORTED);
-        }
-        if let Some(timer) = session {
-            session_timers::write(builder, &timer, min_se);
-        }
-        Core::sign(env, builder, Name::UserAgent);
     });
 }
 
@@ -200,8 +183,7 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, about: About, server: u32
     if method == Method::Invite {
         return accepted(core, env, about, server, path, &request, message);
     }
-    if let Some(client) = core.tx.client(about.client).filter(|client| client.method == Method::Invite) {
-        client.won = Some(message.to_tag().unwrap_or("").into());
+    if core.tx.client(about.client).is_some_and(|client| client.method == Method::Invite) {
         ack::acknowledge(core, env, about.client, path, "", b"");
     }
     let described = if offers { answered(core, other, message) } else { Ok(None) };
@@ -268,9 +250,6 @@ fn accepted(
 ) {
     let Some(side) = core.tx.server(server).map(|server| server.side) else { return };
     let other = side.other();
-    if let Some(client) = core.tx.client(about.client) {
-        client.won = Some(message.to_tag().unwrap_or("").into());
-    }
     let asks = !request.has_sdp();
     let described = if asks { offered(core, other, message) } else { answered(core, other, message) };
     let late = asks && matches!(described, Ok(Some(_)));

@@ -53,15 +53,8 @@ pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
         }
         let body =
             core.media.pauses_mut().towards(side).fold(HEADING.to_owned(), |body, name| body + name.as_str() + "\n");
-        let request = Request {
-            path: 0,
-            method: Method::Options.token(),
-            purpose: Purpose::FireAndForget,
-            max_forwards: env.settings.max_forwards,
-            content_type: "text/plain",
-            body: body.as_bytes(),
-        };
-        if let Some(client) = core.request(env, side, request, |_| {}) {
+        let request = Request::new(env, "OPTIONS", Purpose::FireAndForget, body.as_bytes());
+        if let Some(client) = core.request(env, side, Request { content_type: "text/plain", ..request }, |_| {}) {
             core.media.pauses_mut().reports[side.index()] = PauseReport::Sent(client);
             // A node that takes over must use a higher CSeq number.
             core.out.push_back(Effect::Checkpoint(Point::C4));

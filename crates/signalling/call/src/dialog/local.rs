@@ -5,7 +5,7 @@ use crate::capabilities::TRANSPARENT_OPTIONS;
 use crate::context::Env;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
-use crate::dialog::session_timers::{self, agree_session, session_of};
+use crate::dialog::session_timers::{agree_session, session_of};
 use crate::dialog::{digits, replaces};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::topology_hiding::TopologyHiding;
@@ -69,26 +69,9 @@ fn refresh(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide, path: u
     if !names || !other.updates || other.gone {
         return;
     }
-    let (timer, min_se) = (other.timer, env.settings.min_se);
-    let request = Request {
-        path,
-        method: Method::Update.token(),
-        purpose: Purpose::Refresh(side.other()),
-        max_forwards: env.settings.max_forwards,
-        content_type: "",
-        body: b"",
-    };
+    let request = Request { path, ..Request::new(env, "UPDATE", Purpose::Refresh(side.other()), b"") };
     let hiding = TopologyHiding::new(core, env, message, side.other());
-    let allow = core.allow(side.other());
-    core.request(env, side.other(), request, |builder| {
-        hiding.copy_all(builder, message);
-        builder.add(Name::Allow, allow);
-        builder.add(Name::Supported, crate::capabilities::SUPPORTED);
-        if let Some(timer) = timer {
-            session_timers::write(builder, &timer, min_se);
-        }
-        Core::sign(env, builder, Name::UserAgent);
-    });
+    core.request(env, side.other(), request, |builder| hiding.copy_all(builder, message));
 }
 
 /// Answers a request locally with 200. If it is a session refresh (`refreshed`), the response also negotiates the

@@ -62,32 +62,9 @@ fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
         timer.retry_after(env.now.mono, Duration::from_secs(2));
         return;
     }
-    let seconds = timer.seconds();
     let body = body.filter(|_| !updates).unwrap_or_default();
-    let request = Request {
-        path: 0,
-        method: if updates { "UPDATE" } else { "INVITE" },
-        purpose: Purpose::Refresh(side),
-        max_forwards: env.settings.max_forwards,
-        content_type: "application/sdp",
-        body: &body,
-    };
-    let min_se = env.settings.min_se;
-    let allow = core.allow(side);
-    core.request(env, side, request, |builder| {
-        builder.add(Name::Supported, crate::capabilities::SUPPORTED);
-        builder.add(Name::SessionExpires, format_args!("{seconds};refresher=uac"));
-        builder.add(Name::MinSe, min_se);
-        builder.add(Name::Allow, allow);
-        Core::sign(env, builder, Name::UserAgent);
-    });
-}
-
-/// Adds a leg's session timer to an outgoing request. Omitting it would turn the timer off (RFC 4028 §7.4).
-pub(crate) fn write(builder: &mut Builder, timer: &SessionTimer, min_se: u32) {
-    let refresher = if timer.we_refresh() { "uac" } else { "uas" };
-    builder.add(Name::SessionExpires, format_args!("{};refresher={refresher}", timer.seconds()));
-    builder.add(Name::MinSe, min_se);
+    let request = Request::new(env, if updates { "UPDATE" } else { "INVITE" }, Purpose::Refresh(side), &body);
+    core.request(env, side, Request { claims_refresh: true, ..request }, |_| {});
 }
 
 /// Handles a 2xx to our refresh.

@@ -4,12 +4,12 @@
 
 use crate::context::Env;
 use crate::core::leg::Leg;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
 use crate::effect::MediaSide;
 use crate::setup::fork;
 use primitives::clock::Instant;
-use sip::{Method, Name};
+use sip::Method;
 use std::time::Duration;
 
 /// The delay before the caller is first probed, which gives the callee's phone time to ring again after the takeover.
@@ -82,13 +82,10 @@ impl CallerProbe {
         }
         let former = former_dialog(core, env, self.asked);
         self.asked += 1;
-        match former {
-            Some(leg) => {
-                ask(core, env, leg);
-                false
-            }
-            None => true,
-        }
+        let Some(leg) = former else { return true };
+        let credentials = core.credentials_for(&leg);
+        core.request_detached(env, (MediaSide::A, leg), (Method::Options, Purpose::StillWaits), credentials);
+        false
     }
 }
 
@@ -132,15 +129,8 @@ impl AckCheck {
 
 /// Sends an OPTIONS probe to the party on `side`, in the dialog with index `path`.
 pub(crate) fn ask_in(core: &mut Core, env: &Env<'_>, side: MediaSide, path: usize) -> Option<u32> {
-    let request = Request {
-        path,
-        method: Method::Options.token(),
-        purpose: Purpose::StillWaits,
-        max_forwards: env.settings.max_forwards,
-        content_type: "",
-        body: b"",
-    };
-    core.request(env, side, request, |options| Core::sign(env, options, Name::UserAgent))
+    let request = Request { path, ..Request::new(env, "OPTIONS", Purpose::StillWaits, b"") };
+    core.request(env, side, request, |_| {})
 }
 
 /// Rebuilds the leg for one of the caller's earlier dialogs, such as those created before a takeover, so that it can be
@@ -151,19 +141,4 @@ fn former_dialog(core: &Core, env: &Env<'_>, at: usize) -> Option<Leg> {
     let tag = caller.early_tags.iter().filter(|tag| !is_ours(tag)).nth(at)?;
     let dialog = fork::with_caller(core, invite, tag)?;
     Some(Leg::new(dialog, caller.flow, caller.roams, invite, env.locals))
-}
-
-fn ask(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
-    let number = core.number();
-    let flow = leg.flow;
-    let mut options =
-        leg.dialog.request(Method::Options, core.via(env, &flow, number), None, env.settings.max_forwards);
-    Core::sign(env, &mut options, Name::UserAgent);
-    let bytes = options.finish();
-    let timers = &env.settings.timers;
-    let mut client = Client::other(env.now.mono, number, Method::Options, MediaSide::A, flow, bytes.clone(), timers);
-    client.purpose = Purpose::StillWaits;
-    client.credentials = core.credentials_for(&leg);
-    client.outline = client.outline.within();
-    core.begin(client, bytes);
 }

@@ -3,6 +3,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::effect::{Effect, MediaSide, Point};
+use crate::media::codecs_of;
 use crate::setup::reliability;
 use prompts::Sound;
 use sip::Name;
@@ -39,18 +40,11 @@ pub(crate) fn alert(core: &mut Core, env: &Env<'_>) {
 }
 
 fn send_180(core: &mut Core, env: &Env<'_>, tag: &str, is_reliable: bool) {
-    let Some((server, flow)) = core.caller.as_ref().map(|caller| (caller.server, caller.flow)) else { return };
-    let Some(mut reply) = core.reply(server, 180, tag) else { return };
+    let Some((server, mut reply)) = core.reply_to_caller(env, (180, b""), tag) else { return };
     if is_reliable {
         reply.add(Name::Require, reliability::OPTION);
         reply.add(Name::RSeq, "1");
     }
-    if let Some(invite) = &core.invite {
-        reply.copy_ref(invite, &[Name::RecordRoute]);
-    }
-    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, core.allow(MediaSide::A));
-    Core::sign(env, &mut reply, Name::Server);
     core.respond(env, server, 180, reply.finish());
 }
 
@@ -78,18 +72,12 @@ pub(crate) fn ring_after_early_media(core: &mut Core, env: &Env<'_>) {
 ///
 /// The 183 has its own To tag, like a fork, because a dialog can have only one answer (RFC 3261 §13.2.1).
 pub(crate) fn play(core: &mut Core, env: &Env<'_>, sound: Sound, repeats: bool) -> Option<()> {
-    let (offer, invite) = (core.callers_offer().ok()??, core.invite.clone()?);
-    let (server, flow, codecs) =
-        core.caller.as_ref().map(|caller| (caller.server, caller.flow, caller.codecs.clone()))?;
+    let offer = core.callers_offer().ok()??;
     let trunk = core.caller.as_ref()?.source.trunk().map(|trunk| &**trunk);
-    let sdp = core.media.play_early(&mut core.out, env.now.mono, (offer, &codecs, trunk), sound, repeats)?;
+    let sdp = core.media.play_early(&mut core.out, env.now.mono, (offer, &codecs_of(trunk), trunk), sound, repeats)?;
     let tag = core.tag(MediaSide::A);
     core.caller.as_mut()?.remember(std::iter::once(&*tag));
-    let mut reply = core.reply(server, 183, &tag)?;
-    reply.copy_ref(&invite, &[Name::RecordRoute]);
-    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, core.allow(MediaSide::A));
-    Core::sign(env, &mut reply, Name::Server);
+    let (server, reply) = core.reply_to_caller(env, (183, b""), &tag)?;
     core.out.push_back(Effect::Checkpoint(Point::C1));
     core.respond(env, server, 183, reply.finish_with("application/sdp", &sdp));
     Some(())

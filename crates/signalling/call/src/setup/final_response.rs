@@ -73,22 +73,16 @@ pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, co
 /// Sends the 200 to the caller and waits for its ACK. With a late offer, `late` is the INVITE on leg B whose own ACK
 /// must wait for the caller's.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Option<Bytes>, late: Option<u32>) {
-    let Some(caller) = &core.caller else { return };
-    let (server, flow, srtp_policies) = (caller.server, caller.flow, caller.session);
     let Some(invite) = core.invite.clone() else { return };
     let Some(tag) = core.paths.first().map(|path| Box::<str>::from(path.leg(MediaSide::A).dialog.local_tag())) else {
         return;
     };
     let code = message.code().unwrap_or(200);
-    let Some(mut reply) = core.reply_as(server, code, message.reason_phrase(), &tag) else { return };
-    reply.copy_ref(&invite, &[Name::RecordRoute]);
-    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, core.allow(MediaSide::A));
+    let Some((server, mut reply)) = core.reply_to_caller(env, (code, message.reason_phrase()), &tag) else { return };
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
-    let agreed = session_of(env, srtp_policies, &invite);
+    let agreed = session_of(env, core.caller.as_ref().and_then(|caller| caller.session), &invite);
     agree_session(env, &mut reply, &mut core.paths[0], MediaSide::A, agreed.as_ref());
     core.pass_headers(env, &mut reply, message, MediaSide::A);
-    Core::sign(env, &mut reply, Name::Server);
     let bytes = body::finish(reply, message, sdp.as_ref());
     core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
     let cseq = invite.cseq().map_or(1, |cseq| cseq.number);

@@ -20,7 +20,7 @@ use sip::{Message, Name};
 pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Reliability, message: &Message) {
     let path = fork::path_of(core, env, attempt, message);
     let Some(caller) = &core.caller else { return };
-    let (server, flow, primary) = (caller.server, caller.flow, caller.tag.clone());
+    let primary = caller.tag.clone();
     let callee = trunk_of(&attempt.plan.target);
     let (is_per_leg, suppresses) =
         (peer::is_prack_per_leg(caller, callee), peer::suppresses_early_media(caller, callee));
@@ -53,12 +53,7 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
         code => (code.unwrap_or(180), message.reason_phrase()),
     };
     let tag: Box<str> = path.map_or(&*primary, |path| core.paths[path].leg(MediaSide::A).dialog.local_tag()).into();
-    let Some(mut reply) = core.reply_as(server, code, phrase, &tag) else { return };
-    if let Some(invite) = &core.invite {
-        reply.copy_ref(invite, &[Name::RecordRoute]);
-    }
-    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, core.allow(MediaSide::A));
+    let Some((server, mut reply)) = core.reply_to_caller(env, (code, phrase), &tag) else { return };
     let rseq = if is_own { own.next_number(core, &tag) } else { None };
     match rseq {
         Some(rseq) => reply.add_number(Name::RSeq, rseq),
@@ -72,7 +67,6 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
     // The header would make the caller wait for early media instead of playing a ringing tone (RFC 5009).
     let omitted: &[&str] = if suppresses { &["P-Early-Media"] } else { &[] };
     TopologyHiding::new(core, env, message, MediaSide::A).without(omitted).copy_all(&mut reply, message);
-    Core::sign(env, &mut reply, Name::Server);
     let bytes = body::finish(reply, message, sdp.as_ref());
     if path.is_some() || sdp.is_some() {
         core.out.push_back(Effect::Checkpoint(Point::C1));

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use primitives::clock::Instant;
 use schema::Prack;
 use sip::header::RAck;
-use sip::{Message, Method, Name};
+use sip::{Message, Name};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -84,17 +84,9 @@ impl Reliability {
         }
         *last = rseq;
         let Some(side) = core.tx.client(core.paths[path].invite).map(|client| client.side) else { return true };
-        let request = Request {
-            path,
-            method: Method::Prack.token(),
-            purpose: Purpose::FireAndForget,
-            max_forwards: env.settings.max_forwards,
-            content_type: "",
-            body: b"",
-        };
+        let request = Request { path, ..Request::new(env, "PRACK", Purpose::FireAndForget, b"") };
         core.request(env, side, request, |builder| {
             builder.add(Name::RAck, format_args!("{rseq} {} INVITE", cseq.number));
-            Core::sign(env, builder, Name::UserAgent);
         });
         true
     }

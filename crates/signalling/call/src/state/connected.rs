@@ -294,8 +294,7 @@ impl Connected {
             0..200 => {}
             200..300 => {
                 session_timers::refreshed(core, env, side, message);
-                if let Some(entry) = core.tx.client(client).filter(|client| client.method == Method::Invite) {
-                    entry.won = Some(message.to_tag().unwrap_or("").into());
+                if core.tx.client(client).is_some_and(|client| client.method == Method::Invite) {
                     ack::acknowledge(core, env, client, 0, "", b"");
                     if let Some(body) = message.sdp() {
                         reinvite::take_answer(core, env, side, &body);

@@ -13,7 +13,7 @@ use crate::effect::{Effect, Event as Count, MediaSide, Moved, Point};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::session_timer::{Policy, SessionTimer};
-use sip::{Message, Method, Name, Outline};
+use sip::{Message, Method, Outline};
 use std::time::Duration;
 
 /// The most takeover re-INVITEs sent per leg, regardless of the responses.
@@ -174,26 +174,9 @@ impl TakeoverReinvite {
         };
         self.tries += 1;
         self.acknowledge_owed(core, env);
-        let request = Request {
-            path: 0,
-            method: Method::Invite.token(),
-            purpose: Purpose::AfterTakeover(self.side),
-            max_forwards: env.settings.max_forwards,
-            content_type: "application/sdp",
-            body: &body,
-        };
-        let leg = core.paths.first().map(|path| path.leg(self.side));
-        let timer = leg.and_then(|leg| leg.timer);
+        let request = Request::new(env, "INVITE", Purpose::AfterTakeover(self.side), &body);
         let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
-        let allow = core.allow(self.side);
-        let sent = core.request(env, self.side, request, |builder| {
-            builder.add(Name::Supported, crate::capabilities::SUPPORTED);
-            builder.add(Name::Allow, allow);
-            if let Some(timer) = timer {
-                session_timers::write(builder, &timer, min_se);
-            }
-            Core::sign(env, builder, Name::UserAgent);
-        });
+        let sent = core.request(env, self.side, Request { min_se, ..request }, |_| {});
         let recovery = sent.and_then(|client| core.tx.client(client)?.recovery.as_deref());
         let until = recovery.map_or(env.now.mono + env.settings.timers.give_up(), |recovery| recovery.until);
         self.stage = sent.map_or(Stage::Done, |client| Stage::Out { client, until, heard: false });
@@ -246,9 +229,6 @@ impl TakeoverReinvite {
 
     fn accepted(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> ReinviteOutcome {
         let Stage::Out { client, .. } = self.stage else { return ReinviteOutcome::Wait };
-        if let Some(entry) = core.tx.client(client) {
-            entry.won = Some(message.to_tag().unwrap_or("").into());
-        }
         self.count(core, Moved::Answered);
         // A party that accepts the re-INVITE has received the previous owner's 200.
         core.tx.answers.retain(|answer| answer.side != self.side);

@@ -6,7 +6,7 @@ use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::resources::GrantedHops;
-use crate::core::transactions::Client;
+use crate::core::transactions::Purpose;
 use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::setup::{early_media, emergency, lookups};
@@ -18,7 +18,7 @@ use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
 use routing::{Attempt, AttemptDetails, BillTo, CallerId, Missed};
 use schema::Ported;
-use sip::{Flow, Message, Method, Name, Transport};
+use sip::{Flow, Message, Method, Transport};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -132,15 +132,8 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
 /// call's previous node.
 fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
     leg.take_over(env.locals, core.spare(), false);
-    let number = core.number();
-    let flow = leg.flow;
-    let mut bye = leg.dialog.request(Method::Bye, core.via(env, &flow, number), None, env.settings.max_forwards);
-    Core::sign(env, &mut bye, Name::UserAgent);
-    let bye = bye.finish();
-    let timers = &env.settings.timers;
-    let mut client = Client::other(env.now.mono, number, Method::Bye, MediaSide::B, flow, bye.clone(), timers);
-    client.credentials = core.credentials_for(&leg);
-    core.begin(client, bye);
+    let credentials = core.credentials_for(&leg);
+    core.request_detached(env, (MediaSide::B, leg), (Method::Bye, Purpose::FireAndForget), credentials);
 }
 
 fn restore_try(env: &Env<'_>, part: TryPart, caller: (CallerId, Option<Ported>), since: Instant) -> Try {

@@ -11,7 +11,7 @@ use crate::core::resources::Resources;
 use crate::effect::MediaSide;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::{Media, Services, codecs_of};
+use crate::media::{Media, Services};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::state::{Admitting, State};
@@ -168,7 +168,6 @@ fn restore_source(env: &Env<'_>, name: &Arc<str>, is_user: bool) -> Source {
 fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
     let source = restore_source(env, &part.name, part.is_user);
     Caller {
-        codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
         source,
         server: 0,
         flow: part.flow,

@@ -31,7 +31,6 @@ use schema::E164;
 use sip::addr::NameAddr;
 use sip::sdp::Error;
 use sip::{Message, Name};
-use smallvec::SmallVec;
 use std::sync::Arc;
 use trunk::Failure;
 use trunk::caller::Presented;
@@ -241,11 +240,8 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     identity.extension = None;
     Some(Caller {
         called: gate::target(env, &source, &asked.number).unwrap_or_default().into(),
-        codecs: None,
         source,
-        server: 0,
         flow: stays.flow,
-        roams: false,
         started: env.now.wall,
         caller_in: shown.into(),
         called_in: asked.number.as_str().into(),
@@ -254,13 +250,9 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
         stir: None,
         findings: None,
         call_id: message.call_id().into(),
-        tag: Arc::default(),
-        options: SmallVec::new(),
-        required: SmallVec::new(),
-        session: None,
         emergency: false,
         hidden,
-        early_tags: Box::default(),
+        ..Caller::clone(caller)
     })
 }
 

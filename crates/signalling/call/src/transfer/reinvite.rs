@@ -9,7 +9,7 @@ use crate::core::{Core, Request};
 use crate::dialog::{ack, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
 use bytes::Bytes;
-use sip::{Message, Method, Name};
+use sip::{Message, Method};
 use std::time::Duration;
 
 /// The most times that the re-INVITE after a transfer is sent.
@@ -56,25 +56,8 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
     reinvite.at = None;
     reinvite.tries += 1;
     core.reinvite = Some(reinvite);
-    let request = Request {
-        path: 0,
-        method: "INVITE",
-        purpose: Purpose::AfterTransfer(reinvite.side),
-        max_forwards: env.settings.max_forwards,
-        content_type: "application/sdp",
-        body: &body,
-    };
-    let timer = core.paths.first().and_then(|path| path.leg(reinvite.side).timer);
-    let min_se = env.settings.min_se;
-    let allow = core.allow(reinvite.side);
-    core.request(env, reinvite.side, request, |builder| {
-        builder.add(Name::Supported, crate::capabilities::SUPPORTED);
-        builder.add(Name::Allow, allow);
-        if let Some(timer) = timer {
-            session_timers::write(builder, &timer, min_se);
-        }
-        Core::sign(env, builder, Name::UserAgent);
-    });
+    let request = Request::new(env, "INVITE", Purpose::AfterTransfer(reinvite.side), &body);
+    core.request(env, reinvite.side, request, |_| {});
 }
 
 /// Whether an offer is open or an INVITE with this leg is pending.
@@ -102,9 +85,6 @@ pub(crate) fn on_response(
     }
     let Some(mut reinvite) = core.reinvite.filter(|reinvite| reinvite.side == side) else { return Ok(()) };
     if code < 300 {
-        if let Some(entry) = core.tx.client(client) {
-            entry.won = Some(message.to_tag().unwrap_or("").into());
-        }
         ack::acknowledge(core, env, client, 0, "", b"");
         session_timers::refreshed(core, env, side, message);
         let body = message.sdp();

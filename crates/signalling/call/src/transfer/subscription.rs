@@ -24,19 +24,11 @@ impl Subscription {
 
     fn notify(self, core: &mut Core, env: &Env<'_>, code: u16, state: &str) {
         let body = format!("SIP/2.0 {code} {}\r\n", sip::status::reason(code));
-        let request = Request {
-            path: 0,
-            method: "NOTIFY",
-            purpose: Purpose::Notify,
-            max_forwards: env.settings.max_forwards,
-            content_type: "message/sipfrag;version=2.0",
-            body: body.as_bytes(),
-        };
-        core.request(env, self.side, request, |builder| {
+        let request = Request::new(env, "NOTIFY", Purpose::Notify, body.as_bytes());
+        core.request(env, self.side, Request { content_type: "message/sipfrag;version=2.0", ..request }, |builder| {
             builder.add(Name::Event, format_args!("refer;id={}", self.id));
             builder.add(Name::SubscriptionState, state);
             builder.add(Name::Allow, crate::capabilities::ALLOW);
-            Core::sign(env, builder, Name::UserAgent);
         });
         // A restored call must use higher CSeq numbers than this request.
         core.out.push_back(Effect::Checkpoint(Point::C4));

@@ -4,9 +4,10 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::pending::Transferor;
+use crate::core::transactions::Purpose;
 use primitives::clock::Instant;
-use sip::{Message, Method, Name};
+use sip::{Message, Method};
 
 /// Returns whether `message` is a BYE from the detached transferor, and if so drops the transferor's leg.
 pub(crate) fn takes(core: &mut Core, message: &Message) -> bool {
@@ -36,15 +37,6 @@ pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
 
 /// Ends the transferor's leg, even if a NOTIFY is pending.
 pub(crate) fn end_now(core: &mut Core, env: &Env<'_>) {
-    let Some(mut transferor) = core.transferor.take() else { return };
-    let number = core.number();
-    let flow = transferor.leg.flow;
-    let via = core.via(env, &flow, number);
-    let mut bye = transferor.leg.dialog.request(Method::Bye, via, None, env.settings.max_forwards);
-    Core::sign(env, &mut bye, Name::UserAgent);
-    let bye = bye.finish();
-    let timers = &env.settings.timers;
-    let mut client = Client::other(env.now.mono, number, Method::Bye, transferor.side, flow, bye.clone(), timers);
-    client.credentials = transferor.credentials;
-    core.begin(client, bye);
+    let Some(Transferor { side, leg, credentials }) = core.transferor.take().map(|boxed| *boxed) else { return };
+    core.request_detached(env, (side, leg), (Method::Bye, Purpose::FireAndForget), credentials);
 }

@@ -1,0 +1,116 @@
+//! Builds and sends requests within a dialog.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::credentials::Credentials;
+use crate::core::leg::Leg;
+use crate::core::transactions::{Client, Purpose};
+use crate::effect::{Effect, MediaSide, Point};
+use sip::{Builder, Method, Name};
+use std::borrow::Cow;
+
+/// An outgoing in-dialog request.
+pub(crate) struct Request<'a> {
+    pub(crate) path: usize,
+    pub(crate) method: &'a str,
+    pub(crate) purpose: Purpose,
+    pub(crate) max_forwards: u8,
+    pub(crate) content_type: &'a str,
+    pub(crate) body: &'a [u8],
+    /// The Min-SE of an INVITE or UPDATE, in seconds.
+    pub(crate) min_se: u32,
+    /// We become the session's refresher, if we are not yet.
+    pub(crate) claims_refresh: bool,
+}
+
+impl<'a> Request<'a> {
+    /// A request of our own in the call's first pair of legs. `body` is SDP or empty.
+    pub(crate) fn new(env: &Env<'_>, method: &'a str, purpose: Purpose, body: &'a [u8]) -> Self {
+        let (max_forwards, min_se, content_type) = (env.settings.max_forwards, env.settings.min_se, "application/sdp");
+        Self { path: 0, method, purpose, max_forwards, content_type, body, min_se, claims_refresh: false }
+    }
+}
+
+impl Core {
+    /// Builds and sends an in-dialog request on the leg of `side`, and returns its client transaction's ID. `fill` adds
+    /// extra headers; the body may be empty.
+    pub(crate) fn request(
+        &mut self,
+        env: &Env<'_>,
+        side: MediaSide,
+        request: Request<'_>,
+        fill: impl FnOnce(&mut Builder),
+    ) -> Option<u32> {
+        let number = self.number();
+        let path = self.paths.get(request.path)?;
+        let flow = path.leg(side).flow;
+        let via = self.via(env, &flow, number);
+        let targets = matches!(request.method, "INVITE" | "UPDATE" | "REFER" | "SUBSCRIBE" | "NOTIFY");
+        let contact = targets.then(|| self.contact(env, &flow, side));
+        let attempt = self.paths[request.path].attempt;
+        let credentials = self.credentials_for(self.paths[request.path].leg(side));
+        let is_away = self.paths[request.path].leg(side).is_away() && !self.is_certified(side);
+        let offers = matches!(request.method, "INVITE" | "UPDATE");
+        let body = if offers { self.offer_to(side, request.body) } else { Cow::Borrowed(request.body) };
+        let dialog = &mut self.paths[request.path].leg_mut(side).dialog;
+        let reserved = dialog.ceiling();
+        let mut builder = dialog.request_as(request.method, via, contact.as_deref(), request.max_forwards);
+        fill(&mut builder);
+        if offers {
+            builder.add(Name::Allow, self.allow(side));
+            builder.add(Name::Supported, crate::capabilities::SUPPORTED);
+        }
+        // Omitting the session timer would turn it off (RFC 4028 §7.4).
+        if let Some(timer) = self.paths[request.path].leg(side).timer.filter(|_| offers) {
+            let refresher = if request.claims_refresh || timer.we_refresh() { "uac" } else { "uas" };
+            builder.add(Name::SessionExpires, format_args!("{};refresher={refresher}", timer.seconds()));
+            builder.add(Name::MinSe, request.min_se);
+        }
+        Self::sign(env, &mut builder, Name::UserAgent);
+        let bytes = builder.finish_with(request.content_type, &body);
+        let method = Method::of(request.method.as_bytes());
+        let timers = &env.settings.timers;
+        let mut client = if method == Method::Invite {
+            Client::invite(env.now.mono, number, side, flow, bytes.clone(), timers)
+        } else {
+            Client::other(env.now.mono, number, method, side, flow, bytes.clone(), timers)
+        };
+        if let Purpose::Bridge { .. } = request.purpose {
+            client.hurry(timers);
+        }
+        client.purpose = request.purpose;
+        client.attempt = attempt;
+        client.credentials = credentials;
+        self.prepare_recovery(env, request.path, &mut client);
+        client.outline = client.outline.within();
+        let outline = client.outline;
+        self.tx.clients.push(Box::new(client));
+        // A node that takes over must use higher CSeq numbers than this one.
+        if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::FireAndForget
+        {
+            self.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        // Connecting anyway would take seconds and report a misleading handshake failure.
+        if !is_away || !self.seek(env.now.mono, number) {
+            self.send(outline, bytes, flow, number);
+        }
+        Some(number)
+    }
+
+    /// Sends a request without a body on a leg that is no longer part of the call.
+    pub(crate) fn request_detached(
+        &mut self,
+        env: &Env<'_>,
+        (side, mut leg): (MediaSide, Leg),
+        (method, purpose): (Method, Purpose),
+        credentials: Option<Box<Credentials>>,
+    ) {
+        let (number, flow) = (self.number(), leg.flow);
+        let mut builder = leg.dialog.request(method, self.via(env, &flow, number), None, env.settings.max_forwards);
+        Self::sign(env, &mut builder, Name::UserAgent);
+        let bytes = builder.finish();
+        let mut client = Client::other(env.now.mono, number, method, side, flow, bytes.clone(), &env.settings.timers);
+        (client.purpose, client.credentials, client.outline) = (purpose, credentials, client.outline.within());
+        self.begin(client, bytes);
+    }
+}
