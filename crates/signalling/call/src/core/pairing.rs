@@ -68,6 +68,10 @@ impl Core {
             media.change_services(side, services, by_side(side, parties.map(|party| party.is_some())));
         }
 
+        if is_emergency {
+            media.exempt_from_recording_rules();
+        }
+
         let [configured, srtp] = parties.map(|party| party.map_or(Srtp::Off, |it| srtp_policy_of(it, is_emergency)));
         // If the media bypasses the relay, encryption is up to the endpoints.
         let srtp = if is_relayed { srtp } else { Srtp::Off };

@@ -133,7 +133,7 @@ impl Media {
             self.set_srtp_policy(side, policy);
             self.reach(side, link);
         }
-        self.services.take_if(|_| former.services.is_none());
+        self.services.take_if(|own| former.services.is_none() && own.pauses.is_none());
         if let (Some(services), Some(former)) = (&mut self.services, &former.services) {
             (services.profiles[side.index()], services.transcodes) = (former.profile(side).clone(), former.transcodes);
         }
