@@ -23,12 +23,11 @@ pub(crate) mod trunk_rules;
 pub(crate) use request::Request;
 
 use crate::context::Env;
-use crate::core::attempt::{Route, trunk_of};
+use crate::core::attempt::Route;
 use crate::core::caller::Caller;
-use crate::core::credentials::Credentials;
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
-use crate::core::leg::{Leg, Path};
+use crate::core::leg::Path;
 use crate::core::onward::Onward;
 use crate::core::pending::{AttendedTransfer, Replacement, TransferReinvite, Transferor};
 use crate::core::resources::Resources;
@@ -439,11 +438,8 @@ impl Core {
 
     /// The party on one side of an answered call.
     pub(crate) fn party(&self, side: MediaSide) -> Option<Source> {
-        let attempt = self.paths.first()?.leg(side).attempt;
-        if attempt == 0 {
-            return self.caller.as_ref().map(|caller| caller.source.clone());
-        }
-        self.resources.acquired_target(attempt).map(Source::at)
+        let leg = self.paths.first()?.leg(side);
+        self.sender_of(leg).cloned().or_else(|| self.resources.acquired_target(leg.attempt).map(Source::at))
     }
 
     /// Adds the `User-Agent` or `Server` header.
@@ -479,14 +475,4 @@ pub(crate) fn response_flow(flow: &Flow, request: &Message) -> Flow {
         to.remote.set_port(via.port.unwrap_or(5060));
     }
     to
-}
-
-impl Core {
-    /// The credentials for answering digest challenges from a leg's peer.
-    pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<Credentials>> {
-        match leg.attempt {
-            0 => Credentials::of(self.caller.as_ref().and_then(|caller| caller.source.trunk())),
-            attempt => Credentials::of(self.resources.acquired_target(attempt).and_then(trunk_of)),
-        }
-    }
 }

@@ -2,6 +2,7 @@
 
 use crate::context::Locals;
 use crate::effect::MediaSide;
+use crate::identity::source::Source;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::dialog::Dialog;
@@ -11,8 +12,7 @@ use sip::{Flow, Message, Method, Name, Realm, Transport};
 use std::net::{IpAddr, SocketAddr};
 
 /// The placeholder attempt number of a party that joined the call through an INVITE with Replaces (RFC 3891). Such a
-/// party holds no channel, has no CDR row and is not counted in metrics. Its actions are charged to the call that it
-/// joined.
+/// party holds no channel, has no CDR row and is not counted in metrics.
 pub(crate) const GUEST: u32 = u32::MAX;
 
 /// One leg of a call: the SIP dialog with one party, the flow that reaches it, and its session timer.
@@ -35,6 +35,8 @@ pub(crate) struct Leg {
     pub(crate) unanswered: u8,
     /// The attempt that created the leg: 0 for the caller, and [`GUEST`] for a party that joined through Replaces.
     pub(crate) attempt: u32,
+    /// The trunk or SIP user that joined through Replaces. A caller or callee is found by `attempt`.
+    pub(crate) guest: Option<Box<Source>>,
     /// The peer has sent BYE, but the call continues because its transfer is in progress.
     pub(crate) gone: bool,
 }
@@ -56,6 +58,7 @@ impl Leg {
             updates,
             unanswered: 0,
             attempt,
+            guest: None,
             gone,
         };
         leg.aim(&flow, via_of(message), locals);

@@ -4,7 +4,10 @@ use crate::capabilities;
 use crate::core::Core;
 use crate::core::attempt::trunk_of;
 use crate::core::caller::Caller;
+use crate::core::credentials::Credentials;
+use crate::core::leg::Leg;
 use crate::effect::MediaSide;
+use crate::identity::source::Source;
 use schema::{EarlyMedia, Hold, LateOffer, Prack, Trunk};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,11 +15,24 @@ use std::sync::Arc;
 impl Core {
     /// The trunk of the party on one side, in an early or confirmed dialog.
     pub(crate) fn trunk_at(&self, side: MediaSide) -> Option<&Arc<Trunk>> {
-        match self.paths.first().map(|path| path.leg(side).attempt) {
-            None if side == MediaSide::B => None,
-            None | Some(0) => self.caller.as_ref()?.source.trunk(),
-            Some(attempt) => trunk_of(self.resources.acquired_target(attempt)?),
+        match self.paths.first() {
+            Some(path) => self.trunk_of(path.leg(side)),
+            None => self.caller.as_ref().filter(|_| side == MediaSide::A)?.source.trunk(),
         }
+    }
+
+    /// A leg's party, if it was that party which sent the INVITE.
+    pub(super) fn sender_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Source> {
+        if leg.attempt == 0 { Some(&self.caller.as_ref()?.source) } else { leg.guest.as_deref() }
+    }
+
+    fn trunk_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Arc<Trunk>> {
+        self.sender_of(leg).map_or_else(|| trunk_of(self.resources.acquired_target(leg.attempt)?), Source::trunk)
+    }
+
+    /// The credentials for answering digest challenges from a leg's peer.
+    pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<Credentials>> {
+        Credentials::of(self.trunk_of(leg))
     }
 
     /// Our Allow header for the party on one side.

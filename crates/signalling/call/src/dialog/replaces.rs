@@ -110,7 +110,7 @@ pub(crate) fn pair(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide,
     let Some(mut pending) = core.replacement.take_if(|pending| pending.server == server) else { return false };
     pending.former = Some((core.media.clone(), core.codecs_to.clone()));
     let offer = request.sdp().and_then(|body| core.media.read(body).ok());
-    let guest = core.guest(side, pending.source.take(), link_of(env, offer.as_deref(), &flow));
+    let guest = core.guest(side, pending.source.clone(), link_of(env, offer.as_deref(), &flow));
     let (_, recording) = core.pair(env, &guest, None);
     let requires_srtp = !guest.is_emergency && guest.source.is_some_and(|source| source.srtp() == Srtp::Required);
     let needs_relay = requires_srtp || recording.as_ref().is_some_and(Recording::is_required);
@@ -149,6 +149,7 @@ pub(crate) fn take_place(
     let roams = request.get(Name::Authorization).is_some();
     let leg = Leg::new(dialog, flow, roams, request, env.locals).of_attempt(GUEST);
     let mut pending = core.replacement.take().unwrap_or_default();
+    let leg = Leg { guest: pending.source.take().map(Box::new), ..leg };
     pending.replaced = Some(core.join(env, side, leg, pending.recording.take()));
     core.replacement = Some(pending);
     Some(tag)

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
@@ -16,8 +16,12 @@ impl Core {
     /// the caller pays.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>, payer: Option<&Caller>) -> Option<Try> {
         // The emergency service may pass its caller on to an ordinary number.
+        let guests = self.paths.iter().flat_map(|path| &path.legs).filter_map(|leg| leg.guest.as_deref());
         let continues = |caller: &Caller| {
-            caller.emergency && payer.is_none_or(|payer| payer.source.party() != caller.source.party())
+            caller.emergency
+                && payer.is_none_or(|payer| {
+                    guests.clone().chain([&caller.source]).all(|it| it.party() != payer.source.party())
+                })
         };
         if !self.has_attempt_left(env) {
             return None;

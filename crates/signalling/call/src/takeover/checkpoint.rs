@@ -9,13 +9,13 @@ use crate::effect::MediaSide;
 use crate::error::Error;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::record::{DealTerms, Destination, StirRecord, StoredCharge};
+use crate::record::{DealTerms, StoredCharge};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::Meter;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
-use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredLegPayers};
+use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{
     AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
     TransferPart, TryPart, VERSION,
@@ -125,9 +125,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let setup = if let Progress::Setup(setup) = &progress { Some(setup) } else { None };
     let (attempt_payers, attempt_members) = setup.map(|setup| (setup.payers(), setup.members())).unwrap_or_default();
     let leg_charges = leg_charges(&progress);
-    let (destination, other_destination) = destinations(&progress);
-    let callee_user = callee_user(&progress);
-    let (signed, other_signed) = signed(&progress);
+    let (callee, other) = state.answered().map_or((None, None), |call| (Some(&call.callee), call.other.as_deref()));
     Some(Snapshot {
         version: VERSION,
         id: core.id,
@@ -154,12 +152,13 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             is_group_ringing: matches!(state, State::Calling(state) if !state.dialling.group.is_empty()),
             onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),
             leg_charges,
-            destination,
-            other_destination,
-            callee_user,
+            destination: callee.map(|callee| callee.destination),
+            other_destination: other.map(|other| other.destination),
+            callee_user: callee.and_then(|callee| callee.user.as_deref()).map(str::to_owned),
             received_stir: caller.stir.clone(),
-            signed,
-            other_signed,
+            signed: callee.and_then(|callee| callee.signed.clone()),
+            other_signed: other.and_then(|other| other.signed.clone()),
+            guests: StoredGuest::of(core),
             findings: caller.findings.clone(),
             siprec: StoredSiprec::of_call(core),
         },
@@ -195,21 +194,6 @@ fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
             std::iter::once(&held.callee).chain(held.other.as_deref()).map(|callee| callee.deal.clone()).collect()
         }
     }
-}
-
-fn destinations(progress: &Progress) -> (Option<Destination>, Option<Destination>) {
-    let Progress::Established(held) = progress else { return (None, None) };
-    (Some(held.callee.destination), held.other.as_ref().map(|other| other.destination))
-}
-
-fn signed(progress: &Progress) -> (Option<Box<StirRecord>>, Option<Box<StirRecord>>) {
-    let Progress::Established(held) = progress else { return (None, None) };
-    (held.callee.signed.clone(), held.other.as_ref().and_then(|other| other.signed.clone()))
-}
-
-fn callee_user(progress: &Progress) -> Option<String> {
-    let Progress::Established(held) = progress else { return None };
-    held.callee.user.as_deref().map(str::to_owned)
 }
 
 fn reserved(progress: &Progress) -> Vec<Money> {

@@ -2,6 +2,7 @@
 
 mod onward;
 
+use crate::core::Core;
 use crate::core::resources::LegPayers;
 use crate::media::StoredServices;
 use crate::record::{DealTerms, Destination, RecordedHeader, StirRecord, StoredCharge};
@@ -65,6 +66,9 @@ pub(crate) struct Extension {
     /// The Diversion reason of an unanswered call's latest fallback.
     #[prost(string, optional, tag = "261")]
     pub(crate) missed: Option<String>,
+    /// The parties that joined through Replaces.
+    #[prost(message, repeated, tag = "262")]
+    pub(crate) guests: Vec<StoredGuest>,
     /// The session with an external recorder.
     #[prost(message, optional, boxed, tag = "236")]
     pub(crate) siprec: Option<Box<crate::siprec::StoredSiprec>>,
@@ -140,6 +144,29 @@ impl AttemptPayer {
             let role = Role::named(&payer.role).unwrap_or(of_older_release);
             Some(Arc::new(BillTo { account, number, role, deck: payer.deck.as_deref().map(Arc::from), previous }))
         })
+    }
+}
+
+/// The trunk or SIP user of a leg that joined through Replaces.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredGuest {
+    #[prost(bool, tag = "1")]
+    pub(crate) is_leg_b: bool,
+    #[prost(string, tag = "2")]
+    pub(crate) name: String,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_user: bool,
+}
+
+impl StoredGuest {
+    pub(crate) fn of(core: &Core) -> Vec<Self> {
+        let legs = core.paths.iter().flat_map(|path| &path.legs).zip([false, true]);
+        let guests = legs.filter_map(|(leg, is_leg_b)| {
+            let guest = leg.guest.as_deref()?;
+            let name = guest.user_name().map_or_else(|| guest.trunk_name().to_string(), str::to_owned);
+            Some(Self { is_leg_b, name, is_user: guest.trunk().is_none() })
+        });
+        guests.collect()
     }
 }
 

@@ -15,7 +15,7 @@ use crate::media::{Media, Services};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::state::{Admitting, State};
-use crate::takeover::extension::{LegCharges, StoredLegPayers};
+use crate::takeover::extension::{LegCharges, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
 use crate::takeover::undo::Undone;
 use ledger::credit::Money;
@@ -87,6 +87,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             let mut call = restore_held(&mut core, env, *held, age, admitted);
             let legs = &snapshot.extension.leg_charges;
             call.resume_paying(env, &caller, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
+            restore_guests(&mut core, env, snapshot.extension.guests);
             core.media.security = snapshot.security;
             let services = snapshot.extension.services;
             core.media.set_services(services.map(|stored| Services::restored(&stored, env.now.mono, age)));
@@ -157,6 +158,12 @@ fn restore_held(
     call
 }
 
+fn restore_guests(core: &mut Core, env: &Env<'_>, guests: Vec<StoredGuest>) {
+    for StoredGuest { is_leg_b, name, is_user } in guests {
+        core.paths[0].legs[usize::from(is_leg_b)].guest = Some(Box::new(restore_source(env, &name.into(), is_user)));
+    }
+}
+
 /// The SIP user or trunk with this name.
 fn restore_source(env: &Env<'_>, name: &Arc<str>, is_user: bool) -> Source {
     match env.view.user(name).filter(|_| is_user) {
@@ -204,6 +211,7 @@ pub(crate) fn restore_leg(part: LegPart, age: Duration, now: Instant) -> Leg {
         updates: part.updates,
         unanswered: 0,
         attempt: part.attempt,
+        guest: None,
         gone: part.gone,
     }
 }

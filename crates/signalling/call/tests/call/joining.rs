@@ -232,3 +232,16 @@ fn callee_is_offered_100rel_however_it_is_reached() {
         }
     }
 }
+
+#[test]
+fn party_that_joined_with_replaces_can_transfer_the_call_also_after_a_takeover() {
+    let mut world = with_bob([""; 4], Script::default());
+    replace_bob(&mut world);
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    world.act(CAROL, |carol, now| carol.refer(now, "<sip:+442071230000@192.0.2.100>"));
+    world.run_for(SECOND * 2);
+    assert!(world.agents[BOB].is_talking() && world.agents[CAROL].seen.ended, "{}", world.trace());
+    assert_eq!(world.node.opened.last().map(|row| &*row.ingress_trunk), Some("t3"), "it pays for the new leg");
+    end(world);
+}
