@@ -35,12 +35,15 @@ pub(crate) struct TransferReinvite {
     /// The party's audio works without this re-INVITE, so it may reject the offer, but it must respond. Not
     /// checkpointed.
     pub(crate) may_be_rejected: bool,
+    /// The codec in which the party heard a menu or stream. It is transcoded if the party rejects the offer. Not
+    /// checkpointed.
+    pub(crate) former_codec: Option<transcoder::Codec>,
 }
 
 impl TransferReinvite {
     /// A re-INVITE for a party that was joined with a new peer.
     pub(crate) const fn new(side: MediaSide, at: Instant) -> Self {
-        Self { side, at: Some(at), tries: 0, answers: false, vital: true, may_be_rejected: false }
+        Self { side, at: Some(at), tries: 0, answers: false, vital: true, may_be_rejected: false, former_codec: None }
     }
 
     /// An optional re-INVITE, which reports that the other party changed its address or the media that it accepts.

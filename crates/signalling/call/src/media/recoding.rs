@@ -3,11 +3,13 @@
 //! An offer lists the codecs that both parties allow first, and then those that need transcoding. An answer keeps the
 //! shared codecs if there are any. The call is therefore transcoded only if it has to be.
 
-use crate::effect::MediaSide;
+use crate::context::Env;
+use crate::effect::{Effect, MediaSide, Point};
 use crate::media::services::{Services, codec_of, is_event, same_format};
 use crate::media::{Codecs, Media, handshake};
 use schema::Dtmf;
 use sip::sdp::{Media as Stream, NO_DIGITS, Payload, Recoding, Session, recoded};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use transcoder::Codec;
 
@@ -101,6 +103,42 @@ pub(super) fn widened(codecs: &Codecs, offer: &Session) -> Codecs {
 }
 
 impl Media {
+    /// The audio codec in use with the party on `side`.
+    pub(crate) fn codec_of(&self, side: MediaSide) -> Option<Codec> {
+        self.history(side).codec(self.received(side)?.live_audio()?.0)
+    }
+
+    /// Whether all that is known of a party's codecs is its answer to our offer.
+    pub(crate) fn has_only_answered(&self, side: MediaSide) -> bool {
+        self.offerer != side && self.dropped_codecs[side.index()] == 0
+    }
+
+    /// Enables transcoding although no trunk asks for it, if the engine has the capacity.
+    pub(crate) fn allow_transcoding(&mut self, env: &Env<'_>) {
+        if let Some(services) = &mut self.services {
+            services.transcodes |= !env.settings.engine_budget.is_spent();
+        }
+    }
+
+    /// Transcodes for the party on `side`, which stays with `codec`. `None` if that is not possible.
+    pub(crate) fn keep_codec(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        env: &Env<'_>,
+        side: MediaSide,
+        codec: Codec,
+    ) -> Option<()> {
+        let (own, others) = (self.received(side)?, self.received(side.other())?);
+        let offer = recode(&own, |_, stream| {
+            let payloads = stream.payloads().filter(|it| it.is_auxiliary() || codec_of(it) == Some(codec)).collect();
+            Some(Recoding { payloads, ptime: None })
+        })?;
+        self.allow_transcoding(env);
+        self.exchange(out, side, &offer, others.body()).ok()?;
+        out.push_back(Effect::Checkpoint(Point::C4));
+        (self.codec_of(side) == Some(codec)).then_some(())
+    }
+
     /// An offer that prefers the codecs in which a call can be recorded and get music on hold; `None` if it needs no
     /// change. The others are removed only for a required recording, because the receiver may have nothing else.
     pub(super) fn decodable_first(&self, offer: &Session) -> Option<Session> {

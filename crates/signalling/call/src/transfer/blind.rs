@@ -142,6 +142,7 @@ impl Transfer {
         let handover = answer.dialler.offered(core, env, attempt);
         let stays = self.by.other();
         let sent_sdp = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
+        let former_codec = sent_sdp.as_ref().and_then(|_| core.media.codec_of(stays));
         let path = core.paths.swap_remove(answer.path);
         let answer = Some(path.leg(self.by).clone()).zip(message.sdp().or(path.early));
         core.paths.truncate(1);
@@ -154,7 +155,8 @@ impl Transfer {
             onward::begin(core, env, self.by, attempt, origin);
         }
         let may_be_rejected = sent_sdp.is_some_and(|sent_sdp| core.media.keeps_audio(stays, sent_sdp));
-        core.reinvite = Some(TransferReinvite { may_be_rejected, ..TransferReinvite::new(stays, env.now.mono) });
+        core.reinvite =
+            Some(TransferReinvite { may_be_rejected, former_codec, ..TransferReinvite::new(stays, env.now.mono) });
         reinvite::on_timer(core, env);
         Ok(())
     }
@@ -175,6 +177,10 @@ impl Dialler for Transfer {
         let stays = stays.as_ref().and_then(Source::trunk);
         let dialled = E164::dialled(&self.payer.called);
         write_invite::prepare_media(core, env, dialled, attempt, Some(&mut self.handover));
+        if self.is_onward() && core.media.has_only_answered(self.by.other()) {
+            // Its other codecs are unknown, so the destination need not share the one that it chose for the menu.
+            self.handover.media.allow_transcoding(env);
+        }
         (write_invite::is_relayed(stays, attempt) && !core.resources.is_anchored()).then(|| self.ports(core, attempt))
     }
 

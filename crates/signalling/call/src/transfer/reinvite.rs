@@ -105,7 +105,9 @@ pub(crate) fn on_response(
     if !matches!(code, 491 | 500) || reinvite.tries >= MAX_TRIES {
         core.reinvite = None;
         // RFC 3261 §12.2.1.2: 408 and 481 mean that the dialog is gone.
-        let goes_on = reinvite.may_be_rejected && !matches!(code, 408 | 481);
+        let keeps = |codec| core.media.keep_codec(&mut core.out, env, side, codec).is_some();
+        let goes_on =
+            !matches!(code, 408 | 481) && (reinvite.may_be_rejected || reinvite.former_codec.is_some_and(keeps));
         return if reinvite.vital && !goes_on { Err("parties cannot be joined") } else { Ok(()) };
     }
     // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side. After a 500, honour its

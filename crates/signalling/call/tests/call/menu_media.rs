@@ -58,6 +58,11 @@ fn choose(world: &mut World, code: u8) {
     assert!(world.agents[CALLER].seen.requests.contains(&Method::Invite), "{}", world.trace());
 }
 
+fn has_engine(world: &World) -> bool {
+    let last = world.node.engine.iter().rfind(|request| matches!(request, EngineRequest::Configure(_)));
+    matches!(last, Some(EngineRequest::Configure(Some(_))))
+}
+
 fn answers_after(seconds: u32) -> Script {
     Script { answers: vec![Answer { after: SECOND * seconds, code: 200, fork: 0 }], ..Script::default() }
 }
@@ -97,13 +102,14 @@ fn opus_caller_keeps_its_8_khz_events_in_a_second_menu() {
 }
 
 #[test]
-fn rejected_reinvite_ends_the_call_only_if_the_codec_has_changed_or_the_dialog_is_gone() {
-    for (code, formats, goes_on) in [(488, "8 101", true), (488, "0 101", false), (481, "8 101", false)] {
+fn rejected_reinvite_ends_the_call_only_if_the_dialog_is_gone() {
+    for (code, formats, goes_on) in [(488, "8 101", true), (488, "0 101", true), (481, "8 101", false)] {
         let mut world = in_menu(Script::default(), formats);
         world.agents[CALLER].script.moves.push((code, &[]));
         choose(&mut world, 1);
         assert_eq!(world.agents[1].is_talking(), goes_on, "{code} {formats}\n{}", world.trace());
         if goes_on {
+            assert_eq!(has_engine(&world), formats == "0 101", "the caller's PCMA is transcoded");
             hang_up(world);
         }
     }
@@ -130,4 +136,12 @@ fn ringback_follows_the_early_media_of_an_earlier_member() {
         world.run_for(SECOND * 3);
         hang_up(world);
     }
+}
+
+#[test]
+fn late_offer_caller_reaches_a_destination_without_the_menus_codec() {
+    let mut world = in_menu(Script { sdp: false, formats: "8 101", ..Script::default() }, "0 101");
+    choose(&mut world, 1);
+    assert!(world.agents[1].is_talking() && has_engine(&world), "{}", world.trace());
+    hang_up(world);
 }
