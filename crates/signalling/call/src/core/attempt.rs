@@ -137,8 +137,8 @@ pub(crate) struct Try {
     pub(crate) is_parallel: bool,
     /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
-    /// The call is to be recorded, so its media cannot bypass the relay.
-    pub(crate) is_recorded: bool,
+    /// The call is to be recorded or has an offer of ours, so its media cannot bypass the relay.
+    pub(crate) needs_relay: bool,
     pub(crate) caller_out: Arc<str>,
     pub(crate) called_out: Arc<str>,
     /// Parameters of the called number in the Request-URI, each with its `;`.
@@ -223,7 +223,7 @@ impl Try {
             flags: AttemptFlags::default(),
             is_parallel: false,
             is_counted: false,
-            is_recorded: false,
+            needs_relay: false,
             caller_out: Arc::default(),
             called_out: Arc::default(),
             ported: Arc::default(),

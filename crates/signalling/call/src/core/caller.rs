@@ -47,6 +47,8 @@ pub(crate) struct Caller {
     pub(crate) session: Option<Policy>,
     /// The called number is an emergency number for this caller. Known before any check that could reject the call.
     pub(crate) emergency: bool,
+    /// Its INVITE has no SDP. Not set after the takeover of an answered call.
+    pub(crate) is_late_offer: bool,
     /// The caller requested privacy, which also applies towards parties that a transfer connects later.
     pub(crate) hidden: bool,
     /// Our To tags of the early dialogs that we have ended without notifying the caller, which may still send requests
@@ -83,6 +85,7 @@ impl Caller {
         }
         Self {
             emergency: env.view.emergency(numbers::origin(&source), &called).is_some(),
+            is_late_offer: !invite.has_sdp(),
             stir: None,
             roams: source.roams(),
             source,

@@ -22,8 +22,6 @@ pub(crate) enum Unfit {
     Read,
     /// The parties share no codec, and the media engine has no CPU time left to transcode.
     NoBudget,
-    /// The caller made no offer, and the callee needs one.
-    LateOffer,
 }
 
 impl Unfit {
@@ -35,7 +33,6 @@ impl Unfit {
             Self::Called => "encrypted media refused",
             Self::Read => "keys only over TLS",
             Self::NoBudget => "no capacity to transcode",
-            Self::LateOffer => "the trunk needs an offer",
         }
     }
 
@@ -45,9 +42,7 @@ impl Unfit {
         match self {
             Self::BadSdp(Error::NoKeys) => builder.add(Name::Warning, format_args!("302 {here} \"{}\"", Error::NoKeys)),
             Self::BadSdp(error) => builder.add(Name::Warning, format_args!("399 {here} \"{error}\"")),
-            Self::NoBudget | Self::LateOffer => {
-                builder.add(Name::Warning, format_args!("399 {here} \"{}\"", self.reason()))
-            }
+            Self::NoBudget => builder.add(Name::Warning, format_args!("399 {here} \"{}\"", self.reason())),
             Self::Called => {
                 builder.add(Name::Warning, format_args!("302 {here} \"the called side takes no encrypted media\""));
             }

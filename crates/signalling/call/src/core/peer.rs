@@ -45,6 +45,11 @@ impl Core {
         self.caller.as_ref().is_some_and(|caller| is_prack_per_leg(caller, callee))
     }
 
+    /// [`makes_offer`] for this call's caller and callee.
+    pub(crate) fn has_made_offer(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| makes_offer(caller, self.trunk_at(MediaSide::B)))
+    }
+
     /// Whether the party on one side must not get an INVITE without SDP.
     pub(crate) fn needs_offer(&self, side: MediaSide) -> bool {
         needs_offer(self.trunk_at(side))
@@ -62,7 +67,13 @@ impl Core {
     }
 }
 
-pub(crate) fn needs_offer(trunk: Option<&Arc<Trunk>>) -> bool {
+/// Whether this callee gets an offer of ours, because it needs one and the caller has made none. Its answer is then the
+/// offer to the caller. An emergency call does not risk a codec that its caller lacks.
+pub(crate) fn makes_offer(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
+    caller.is_late_offer && !caller.emergency && needs_offer(callee)
+}
+
+fn needs_offer(trunk: Option<&Arc<Trunk>>) -> bool {
     trunk.is_some_and(|trunk| trunk.late_offer == LateOffer::Never)
 }
 
@@ -73,7 +84,8 @@ pub(crate) fn prack_of(trunk: Option<&Arc<Trunk>>) -> Prack {
 /// Whether this callee's early media is kept from the caller. An emergency caller must hear every announcement.
 pub(crate) fn suppresses_early_media(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
     let egress = callee.and_then(|trunk| trunk.egress.as_ref());
-    !caller.emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress)
+    makes_offer(caller, callee)
+        || (!caller.emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress))
 }
 
 /// Whether each leg acknowledges provisional responses on its own. The caller cannot acknowledge an SDP answer that is

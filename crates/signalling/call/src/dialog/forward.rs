@@ -7,6 +7,7 @@
 use crate::capabilities;
 use crate::context::Env;
 use crate::core::event::{About, Event};
+use crate::core::pending::TransferReinvite;
 use crate::core::transactions::{Cancelling, Client, Purpose};
 use crate::core::{Core, Request};
 use crate::dialog::ack::{self, await_ack};
@@ -390,12 +391,18 @@ pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
 /// Handles the ACK of our 2xx to an offerless INVITE. Its SDP answer is forwarded in our own ACK to the leg that made
 /// the offer.
 pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, message: &Message) {
+    // A callee that has answered our own offer expects no SDP in the ACK, and learns the caller's choice afterwards.
+    let is_settled = core.has_made_offer() && core.tx.client(client).is_some_and(|it| it.purpose == Purpose::Setup);
+    if is_settled {
+        core.media.settle_own_offer();
+        core.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
+    }
     let answered = answered(core, side, message);
     if let Err(sip::sdp::Error::NoKeys) = answered {
         // No further negotiation is possible, and unencrypted media is not allowed.
         core.events.push_back(Event::Hangup { reason: "no keys for encrypted media" });
     }
-    let body = answered.ok().flatten().unwrap_or_default();
+    let body = answered.ok().flatten().filter(|_| !is_settled).unwrap_or_default();
     core.media.close_offer();
     ack::acknowledge(core, env, client, 0, "application/sdp", &body);
 }

@@ -2,10 +2,13 @@
 //!
 //! Its address is a placeholder that never reaches the relay or a peer.
 
+use crate::effect::MediaSide;
 use crate::media::recoding::{events_at, is_live_audio, payload_of};
 use crate::media::services::{convertible, is_event};
+use crate::media::{Codecs, Media};
 use bytes::Bytes;
-use sip::sdp::{Direction, Payload, Session};
+use schema::Srtp;
+use sip::sdp::{Direction, Error, Payload, Session};
 use std::fmt::Write as _;
 use transcoder::Codec;
 
@@ -31,7 +34,32 @@ pub(crate) fn answer(offer: &Session) -> Option<Bytes> {
 
 /// Offers all codecs that the engine supports.
 pub(crate) fn offer() -> Bytes {
-    let codecs = Codec::STANDARD.into_iter().filter(|codec| codec.is_available()).map(payload_of);
+    offer_of(Codec::STANDARD.into_iter().filter(|codec| codec.is_available()))
+}
+
+impl Media {
+    /// An offer to the callee in place of the caller's: of the trunks' `codecs`, or else of G.711.
+    pub(crate) fn own_offer(&mut self, codecs: &Codecs) -> Result<Bytes, Error> {
+        let known = Codec::STANDARD.into_iter().chain([Codec::G729]);
+        let offer = Session::from_bytes(offer_of(
+            known.filter(|codec| codecs.is_some() || matches!(codec, Codec::Pcma | Codec::Pcmu)),
+        ))?;
+        // The caller's keys are checked in its answer.
+        let policy = self.security_of(MediaSide::A).map_or(Srtp::Off, |(policy, _)| policy);
+        self.set_srtp_policy(MediaSide::A, policy.min(Srtp::Optional));
+        let written = self.write_offer(MediaSide::B, &offer, codecs);
+        self.set_srtp_policy(MediaSide::A, policy);
+        written
+    }
+
+    /// Notes that the open offer is also the callee's answer to [`Self::own_offer`], so that its keys stay in force.
+    pub(crate) fn settle_own_offer(&mut self) {
+        self.remote[MediaSide::B.index()] = self.offer.as_ref().map(|offer| super::compact(offer.session.body()));
+    }
+}
+
+fn offer_of(codecs: impl Iterator<Item = Codec>) -> Bytes {
+    let codecs = codecs.map(payload_of);
     let mut body = SESSION.to_owned();
     write_audio(&mut body, "RTP/AVP", &codecs.chain([events_at(8000)]).collect::<Vec<_>>(), Direction::SendRecv);
     body.into()

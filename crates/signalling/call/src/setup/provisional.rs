@@ -85,10 +85,9 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
 
 /// Acknowledges a provisional response that is not forwarded, and keeps its SDP, which a 2xx need not repeat.
 pub(crate) fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Reliability, message: &Message) {
-    let Some(path) = fork::path_of(core, env, attempt, message).filter(|_| reliability::has_offer(core)) else {
-        return;
-    };
-    if (!message.lists(Name::Require, OPTION) || own.acknowledge(core, env, path, message)) && message.has_sdp() {
+    let Some(path) = fork::path_of(core, env, attempt, message) else { return };
+    let needs_prack = message.lists(Name::Require, OPTION) && reliability::has_offer(core);
+    if (!needs_prack || own.acknowledge(core, env, path, message)) && message.has_sdp() {
         core.paths[path].early = message.sdp();
     }
 }

@@ -35,7 +35,8 @@ use trunk::{Failure, translate};
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
     prepare_for(core, env, &caller, MediaSide::B, attempt);
-    let (dialled, is_emergency) = (E164::dialled(&caller.called), attempt.flags.is_emergency);
+    attempt.needs_relay = peer::makes_offer(&caller, trunk_of(&attempt.plan.target));
+    let dialled = E164::dialled(&caller.called);
     core.caller = Some(caller);
     prepare_media(core, env, dialled, attempt, None);
     let seed = core.rng.next();
@@ -60,7 +61,7 @@ pub(crate) fn prepare_media(
         is_emergency: attempt.flags.is_emergency,
     };
     let (srtp, recording) = core.pair(env, &target, handover.as_deref_mut());
-    (attempt.srtp, attempt.is_recorded) = (srtp, recording.is_some());
+    (attempt.srtp, attempt.needs_relay) = (srtp, attempt.needs_relay || recording.is_some());
     handover.map_or(&mut core.media, |handover| &mut handover.media).add_recording(recording);
 }
 
@@ -123,11 +124,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
         core.unfit = Some(unfit);
         return Err(Failure::Unfit);
     }
-    if !attempt.flags.is_emergency && !invite.has_sdp() && peer::needs_offer(trunk_of(&attempt.plan.target)) {
-        core.unfit = Some(Unfit::LateOffer);
-        return Err(Failure::Unfit);
-    }
-    let offer = offer_for(core).map_err(|error| {
+    let offer = offer_for(core, attempt).map_err(|error| {
         if error == sip::sdp::Error::NoCommonCodec && core.media.lacks_budget() {
             core.unfit = Some(Unfit::NoBudget);
             return Failure::Capacity;
@@ -270,11 +267,13 @@ pub(crate) fn flow_to(env: &Env<'_>, attempt: &Try, hop: &Hop) -> Option<Flow> {
     Some(Flow::new(hop.transport, local.bound, hop.remote))
 }
 
-/// The offer for the callee, if the caller makes one.
-fn offer_for(core: &mut Core) -> Result<Option<Bytes>, sip::sdp::Error> {
-    let Some(offer) = core.callers_offer()? else { return Ok(None) };
+/// The offer for the callee, if the caller makes one or the callee needs one.
+fn offer_for(core: &mut Core, attempt: &Try) -> Result<Option<Bytes>, sip::sdp::Error> {
     let codecs = core.codecs_to[MediaSide::B.index()].clone();
-    core.media.offer_read(MediaSide::A, offer, &codecs).map(Some)
+    if core.caller.as_ref().is_some_and(|caller| peer::makes_offer(caller, trunk_of(&attempt.plan.target))) {
+        return core.media.own_offer(&codecs).map(Some);
+    }
+    core.callers_offer()?.map(|offer| core.media.offer_read(MediaSide::A, offer, &codecs)).transpose()
 }
 
 /// Builds the Request-URI for a hop. `parameters` are appended to the called number.
@@ -416,5 +415,5 @@ pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
             trunk.media == schema::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
         })
     };
-    attempt.is_recorded || !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
+    attempt.needs_relay || !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
 }

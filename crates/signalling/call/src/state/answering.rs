@@ -46,13 +46,13 @@ impl Answering {
         core.paths.clear();
         core.paths.push(kept);
         let offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
-        let late = (!offered && message.has_sdp()).then_some(attempt.client);
         let described = describe(core, offered, message);
         core.paths[0].early = None;
         let sdp = described.inspect_err(|_| {
             ack::acknowledge(core, env, attempt.client, 0, "", b"");
             core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
         })?;
+        let late = (!offered && sdp.is_some()).then_some(attempt.client);
         core.route = None;
         let Some(source) = core.caller.as_ref().map(|caller| caller.source.clone()) else { return Ok(State::Over) };
         let (trunk, customer, result) = (source.metric(), source.customer(), SetupResult::Answered);
@@ -144,7 +144,7 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
         }
         core.media.reopen(MediaSide::A, offer);
     }
-    let Some(body) = message.sdp() else {
+    let Some(body) = message.sdp().or_else(|| core.paths[0].early.clone().filter(|_| core.has_made_offer())) else {
         // RFC 3261 §13.2.1: the 2xx need not repeat this fork's early SDP. Apply it again, because the caller may have
         // missed it and another fork may have reconfigured the relay since.
         let early = core.paths[0].early.take().filter(|_| offered);

@@ -184,6 +184,7 @@ fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
         called_in: part.called_in,
         called: Box::default(),
         identity: trunk::Identity::default(),
+        is_late_offer: false,
         stir: None,
         lrn: part.lrn,
         findings: None,

@@ -253,6 +253,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
         called_in: asked.number.as_str().into(),
         identity,
         lrn: Arc::default(),
+        is_late_offer: false,
         stir: None,
         findings: None,
         call_id: message.call_id().into(),

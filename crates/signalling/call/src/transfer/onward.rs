@@ -71,6 +71,7 @@ pub(super) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<(
         hidden: origin.is_hidden,
         // The fallbacks of the attempts are found from the first DID on the way to them.
         called: plan.number.map_or(did, |first| first.number.to_string()).into(),
+        is_late_offer: false,
         stir: None,
         findings: None,
         ..Caller::clone(core.caller.as_ref()?)

@@ -155,9 +155,13 @@ fn a_hold_is_inactive_for_a_trunk_that_needs_that() {
 #[test]
 fn a_trunk_without_late_offers_gets_no_invite_without_sdp() {
     let never = "late_offer = \"never\"";
-    let world = calling("", never, Script { sdp: false, ..Script::default() }, Script::default());
-    assert!(world.agents[CALLEE].seen.invite.is_none() && world.agents[2].is_talking(), "{}", world.trace());
-    assert_eq!(&*world.node.rows[0].reason, "the trunk needs an offer");
+    for callee in [Script::default(), Script { quiet_answer: true, ..early(false) }] {
+        let world = calling("", never, Script { sdp: false, formats: "0 101", ..Script::default() }, callee);
+        assert!(String::from_utf8_lossy(&invite(&world).body()).contains("RTP/AVP 8 0 101"), "{}", world.trace());
+        let choice = world.agents[CALLEE].seen.within.last().expect("a re-INVITE").body();
+        assert!(String::from_utf8_lossy(&choice).contains("RTP/AVP 0 101"), "{}", world.trace());
+        assert!(world.agents[..2].iter().all(|agent| agent.is_talking() && agent.media_target().is_some()));
+    }
     let mut world = calling("", never, Script::default(), Script::default());
     let before = world.callee().seen.requests.len();
     world.act(CALLER, |agent, now| agent.request(now, "INVITE", "", b""));

@@ -211,7 +211,7 @@ fn send(core: &mut Core, env: &Env<'_>, dialler: &mut impl Dialler, mut attempt:
             abort(core, attempt, Failure::Response { code, q850: Some(0) }, reason, Failover::Never)
         }
         Err(failure) => {
-            let unfit = core.unfit.filter(|unfit| matches!(unfit, Unfit::NoBudget | Unfit::LateOffer));
+            let unfit = core.unfit.filter(|unfit| *unfit == Unfit::NoBudget);
             abort(core, attempt, failure, unfit.map_or(failure.reject().reason, Unfit::reason), Failover::ByCause)
         }
     }
