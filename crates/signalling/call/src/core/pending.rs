@@ -67,6 +67,8 @@ pub(crate) struct AttendedTransfer {
     pub(crate) handover: Handover,
     pub(crate) subscription: Option<Subscription>,
     pub(crate) until: Instant,
+    /// The other call's callee has not answered yet.
+    pub(crate) rings: bool,
 }
 
 /// An authenticated INVITE with Replaces. Like any forwarded request, it does not survive a takeover.

@@ -56,7 +56,9 @@ impl Core {
     /// Rejects the requests that are still waiting for the other leg (RFC 3261 §15.1.2).
     pub(crate) fn refuse_open(&mut self, env: &Env<'_>) {
         let setup = self.caller.as_ref().map_or(0, |caller| caller.server);
-        let open = self.tx.servers.iter().filter(|server| server.is_open() && server.id != setup);
+        // Like the caller's INVITE, one that waits to replace it outlasts a failed attempt.
+        let waiting = self.replacement.as_ref().filter(|_| self.invite.is_some()).map_or(0, |pending| pending.server);
+        let open = self.tx.servers.iter().filter(|server| server.is_open() && ![setup, waiting].contains(&server.id));
         let open: SmallVec<[(u32, Method); 4]> = open.map(|server| (server.id, server.method)).collect();
         for (server, method) in open {
             self.refuse(env, server, if method == Method::Invite { 487 } else { 481 });

@@ -80,6 +80,9 @@ impl Core {
     }
 
     fn is_too_soon(&self, event: &Event) -> bool {
-        matches!(event, Event::Request { side, message, .. } if comes_too_soon(self, *side, message))
+        let Event::Request { side, message, .. } = event else { return false };
+        // An INVITE with Replaces waits until the dialog that it replaces is complete.
+        let is_unfinished = || self.invite.is_some() || self.tx.answers.iter().any(|answer| !answer.machine.is_over());
+        comes_too_soon(self, *side, message) || (message.to_tag().is_none() && is_unfinished())
     }
 }

@@ -34,16 +34,17 @@ pub(crate) fn is_meant(core: &Core, message: &Message) -> bool {
 pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
     // Without a Contact the new party would be unreachable.
     let replaces = message.get(Name::Replaces).and_then(Replaces::parse).filter(|_| message.contact().is_some());
-    let found = replaces.map(|replaces| find(core, &replaces));
+    let found = replaces.map(|replaces| find(core, &replaces, flow));
     let side = match found.unwrap_or(Err(400)) {
         Ok(side) => side,
         Err(code) => return refuse(core, env, &message, flow, code),
     };
-    if core.attended.is_some() {
+    let is_ringing = core.invite.is_some();
+    if core.attended.is_some() || is_waiting(core) {
         return refuse(core, env, &message, flow, 491);
     }
     // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
-    if let Some(code) = glare::glare(core, side, 0, &message) {
+    if let Some(code) = glare::glare(core, side, 0, &message).filter(|_| !is_ringing) {
         return if flow.transport.is_reliable() { refuse(core, env, &message, flow, code) } else { None };
     }
     let mut source = None;
@@ -63,7 +64,23 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
     }
     let server = core.serve(env, side, flow, &message);
     core.replacement = Some(Box::new(Replacement { server, source, ..Replacement::default() }));
-    Some(Event::Request { server, side, path: 0, message })
+    let event = Event::Request { server, side, path: 0, message };
+    if !is_ringing {
+        return Some(event);
+    }
+    core.refuse(env, server, 180);
+    core.hold_back(event)
+}
+
+/// Whether another call is waiting to take the caller's place once the callee has answered.
+pub(crate) fn is_waiting(core: &Core) -> bool {
+    core.invite.is_some() && core.replacement.is_some()
+}
+
+/// Whether the caller has hung up since that call began to wait.
+pub(crate) fn has_caller_left(core: &Core) -> bool {
+    let own = core.caller.as_ref().map(|caller| caller.server);
+    is_waiting(core) && !core.tx.servers.iter().any(|server| Some(server.id) == own && server.is_open())
 }
 
 fn refuse(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow, code: u16) -> Option<Event> {
@@ -73,17 +90,26 @@ fn refuse(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow, c
 }
 
 /// The party to replace, or the status for rejecting the request (RFC 3891 §3).
-fn find(core: &Core, replaces: &Replaces<'_>) -> Result<MediaSide, u16> {
+fn find(core: &Core, replaces: &Replaces<'_>, flow: &Flow) -> Result<MediaSide, u16> {
     let leg = core.paths.iter().flat_map(|path| path.legs.iter().zip([MediaSide::A, MediaSide::B])).find(|(leg, _)| {
         let dialog = &leg.dialog;
         (dialog.call_id(), dialog.local_tag(), dialog.remote_tag())
             == (replaces.call_id, replaces.to_tag, replaces.from_tag)
     });
+    // The caller transfers its other call to our callee, which is still ringing (RFC 5589 §7.6).
+    if let (Some(caller), Some(invite)) = (&core.caller, &core.invite)
+        && flow.is_between_calls()
+        && invite.has_sdp()
+        && *caller.call_id == *replaces.call_id
+        && (leg.is_some() || caller.early_tags.iter().any(|tag| **tag == *replaces.to_tag))
+    {
+        return Ok(MediaSide::A);
+    }
     match leg {
         Some((leg, _)) if leg.gone => Err(603),
         Some((leg, _)) if !leg.dialog.is_early() && replaces.early_only => Err(486),
         Some((leg, side)) if !leg.dialog.is_early() => Ok(side),
-        // An early dialog can be neither transferred nor picked up.
+        // A ringing call cannot be picked up.
         Some(_) | None => Err(481),
     }
 }

@@ -8,6 +8,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Try, trunk_of};
 use crate::core::peer;
+use crate::dialog::replaces;
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
@@ -18,6 +19,9 @@ use sip::{Message, Name};
 
 /// Forwards the callee's provisional response (18x) to the caller.
 pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Reliability, message: &Message) {
+    if replaces::has_caller_left(core) {
+        return absorb(core, env, attempt, own, message);
+    }
     let path = fork::path_of(core, env, attempt, message);
     let Some(caller) = &core.caller else { return };
     let primary = caller.tag.clone();

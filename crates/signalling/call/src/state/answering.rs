@@ -5,8 +5,8 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::event::Event;
 use crate::core::onward::Origin;
-use crate::dialog::ack;
 use crate::dialog::bye::ByeReason;
+use crate::dialog::{ack, replaces};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
@@ -58,7 +58,7 @@ impl Answering {
         let (trunk, customer, result) = (source.metric(), source.customer(), SetupResult::Answered);
         core.out.push_back(Effect::Event(Count::Answered { trunk, direction: Direction::Ingress }));
         core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected: None }));
-        let call = Box::new(Connected::join(core, env, attempt, (&source, None), None));
+        let mut call = Box::new(Connected::join(core, env, attempt, (&source, None), None));
         core.out.push_back(Effect::Checkpoint(Point::C2));
         if let Some(caller) = core.caller.as_ref().filter(|_| attempt.plan.target.is_local_party()) {
             let origin = Origin::of(env, caller, core.invite.as_deref());
@@ -70,9 +70,17 @@ impl Answering {
             ack::acknowledge(core, env, attempt.client, 0, "", b"");
         }
         core.tx.answered(attempt.client);
+        let has_left = replaces::has_caller_left(core);
         final_response::answer(core, env, message, sdp, late);
         if let Some(caller) = &mut core.caller {
             caller.forget_setup();
+        }
+        if has_left {
+            core.forget_invite();
+            core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
+            core.depart(env, MediaSide::A);
+            call.left = Some((MediaSide::A, env.now));
+            return Ok(State::Connected(call));
         }
         let doubt = AckCheck::begin(core, env, late.is_some());
         Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt }))

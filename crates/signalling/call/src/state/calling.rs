@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::core::attempt::{Route, Try};
 use crate::core::event::{About, Event};
 use crate::core::transactions::Purpose;
-use crate::dialog::forward;
+use crate::dialog::{forward, replaces};
 use crate::effect::MediaSide;
 use crate::input::Refused;
 use crate::note::Note;
@@ -14,7 +14,7 @@ use crate::records::charging::Ending;
 use crate::setup::caller_probe::CallerProbe;
 use crate::setup::callers_offer::CallersOffer;
 use crate::setup::dialling::{Dialler, Dialling, Progress};
-use crate::setup::{emergency, fork, gate};
+use crate::setup::{emergency, final_response, fork, gate};
 use crate::state::{Announcing, Answering, Clearing, State};
 use crate::transfer::{passing, refer};
 use primitives::clock::Instant;
@@ -149,6 +149,7 @@ impl Calling {
                 let progress = self.dialling.on_event(core, env, event);
                 return self.follow(core, env, progress);
             }
+            Event::Cancelled { server, .. } if withdraw(core, env, Some(server)) => {}
             Event::Cancelled { reason, .. } => return self.give_up(core, env, &Ending::cancelled(), reason.as_deref()),
             Event::Hangup { reason } => {
                 return self.give_up(core, env, &Ending::new(503, 41, EndedBy::Switch, reason), None);
@@ -156,7 +157,9 @@ impl Calling {
             // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
             Event::Request { server, side: MediaSide::A, message, .. } if message.method() == Method::Bye => {
                 core.refuse(env, server, 200);
-                return self.give_up(core, env, &Ending::new(487, 16, EndedBy::Caller, "ended early"), None);
+                if !withdraw(core, env, None) {
+                    return self.give_up(core, env, &Ending::new(487, 16, EndedBy::Caller, "ended early"), None);
+                }
             }
             Event::Request { server, side, path, message } => {
                 self.on_request(core, env, (server, side, path), &message)
@@ -200,7 +203,7 @@ impl Calling {
         (server, side, path): (u32, MediaSide, usize),
         message: &Arc<Message>,
     ) {
-        if self.dialling.outgoing().is_none() || message.method() == Method::Bye {
+        if self.dialling.outgoing().is_none() || replaces::has_caller_left(core) || message.method() == Method::Bye {
             fork::answer_locally(core, env, server, message);
         } else if message.method() != Method::Refer {
             forward::request(core, env, server, side, path, message);
@@ -220,4 +223,19 @@ impl Calling {
         attempts.for_each(|attempt| CallersOffer::default().close_attempt(core, env, attempt, ending));
         Clearing::ended_early(core, env, first, ending)
     }
+}
+
+/// Ends the INVITE of transaction `server`, or else the caller's, while another call waits to take the caller's place.
+/// Returns whether one of the two is left, so that the callee keeps ringing.
+fn withdraw(core: &mut Core, env: &Env<'_>, server: Option<u32>) -> bool {
+    let has_caller = !replaces::has_caller_left(core);
+    if let Some(pending) = core.replacement.take_if(|pending| Some(pending.server) == server) {
+        core.held = None;
+        core.refuse(env, pending.server, 487);
+        return has_caller;
+    }
+    if replaces::is_waiting(core) {
+        final_response::refuse(core, env, 487, 16);
+    }
+    replaces::is_waiting(core)
 }

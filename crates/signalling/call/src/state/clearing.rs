@@ -125,6 +125,7 @@ impl Clearing {
     }
 
     fn enter(core: &mut Core, env: &Env<'_>, row: Option<Box<Row>>, bye_waits: Option<ByeReason>) -> State {
+        core.replacement = None;
         core.refuse_open(env);
         crate::siprec::end(core, env);
         core.resources.release_channels(&mut core.out);

@@ -160,6 +160,10 @@ impl Connected {
         let method = message.method();
         match method {
             Method::Bye => return self.on_bye(core, env, server, side, message),
+            Method::Invite if message.to_tag().is_none() && self.left.is_none_or(|(gone, _)| gone == side) => {
+                forward::request(core, env, server, side, path, message);
+                return self.settle(core, env, Some(side));
+            }
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
             Method::Refer if refer::policy(core, side) == Referral::Refuse => core.refuse(env, server, 603),
             Method::Refer if replaces::names_dialog(message) => attended::begin(core, env, server, side, message),
@@ -210,6 +214,7 @@ impl Connected {
             } else {
                 core.depart(env, side)
             }
+            attended::play_ringback(core);
             self.left = Some((side, env.now));
             return State::Connected(self);
         }

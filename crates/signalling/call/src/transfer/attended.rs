@@ -66,7 +66,7 @@ fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Mes
     }
     let client = invite(core, env, by, other, &asked, &offer);
     let until = env.now.mono + TIMEOUT;
-    core.attended = Some(Box::new(AttendedTransfer { by, client, handover, subscription, until }));
+    core.attended = Some(Box::new(AttendedTransfer { by, client, handover, subscription, until, rings: false }));
     Ok(())
 }
 
@@ -103,6 +103,12 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
 /// other call.
 pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Joined {
     let code = message.code().unwrap_or(0);
+    if let Some(mut attended) = core.attended.take_if(|attended| code == 180 && attended.client == client) {
+        (attended.rings, attended.until) = (true, env.now.mono + env.settings.max_ring + TIMEOUT);
+        attended.subscription.iter_mut().for_each(|subscription| subscription.progress(core, env, code));
+        core.attended = Some(attended);
+        play_ringback(core);
+    }
     let Some(attended) = core.attended.take_if(|attended| code >= 200 && attended.client == client) else {
         return Joined::Pending;
     };
@@ -116,6 +122,14 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: 
     core.reinvite = Some(TransferReinvite::new(by.other(), env.now.mono));
     reinvite::on_timer(core, env);
     Joined::Done(by, Box::new(old))
+}
+
+/// Plays ringback to the remaining party if the transferor has hung up and the other call is still ringing.
+pub(crate) fn play_ringback(core: &mut Core) {
+    let by = core.attended.as_ref().filter(|attended| attended.rings).map(|attended| attended.by);
+    if let Some(by) = by.filter(|by| core.paths[0].leg(*by).gone && core.media.can_play_progress()) {
+        core.media.ring_in_place_of(&mut core.out, by);
+    }
 }
 
 /// Handles an INVITE to the other call that got no response.

@@ -4,6 +4,7 @@
 use call::record::EndedBy;
 use sip::{Method, Name};
 use std::time::Duration;
+use testkit::agent::Answer;
 use testkit::tables::transfers;
 use testkit::{Faults, Script, World};
 
@@ -251,4 +252,57 @@ fn pause_applies_to_both_linked_calls_until_its_own_call_resumes() {
         assert!(world.agents.iter().all(|agent| !agent.seen.requests.contains(&Method::Options)));
         end(world, ALICE);
     }
+}
+
+/// Bob has transferred Alice to Carol, who responds with `code` after ringing for 50 seconds. If he `leaves`, he has
+/// also hung up both lines.
+fn transferred_while_ringing(code: u16, leaves: bool) -> World {
+    let carol = Script { answers: vec![Answer { after: SECOND * 50, code, fork: 0 }], ..Script::default() };
+    let line_two = Script { cancel: leaves.then_some(SECOND * 2), ..Script::default() };
+    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default(), carol, line_two]);
+    world.node.view = transfers();
+    world.call("442071230000");
+    world.run_for(SECOND);
+    world.act(LINE_TWO, |agent, now| agent.call(now, "4930123456"));
+    world.run_for(SECOND);
+    refer(&mut world, BOB, LINE_TWO);
+    world.run_for(SECOND * 2);
+    assert_eq!(world.agents[BOB].seen.notified, [(100, false), (180, false)], "{}", world.trace());
+    if leaves {
+        world.act(BOB, testkit::Agent::hang_up);
+    }
+    world
+}
+
+#[test]
+fn party_that_is_still_ringing_gets_the_transferred_call() {
+    for leaves in [false, true] {
+        let mut world = transferred_while_ringing(200, leaves);
+        world.run_for(SECOND * 55);
+        let talking = [ALICE, BOB, CAROL, LINE_TWO].map(|who| world.agents[who].is_talking());
+        assert_eq!(talking, [true, false, true, false], "{}", world.trace());
+        assert!(world.agents[CAROL].seen.cancel.is_none(), "her phone rings only once");
+        world.act(ALICE, testkit::Agent::hang_up);
+        world.run_for(SECOND * 150);
+        world.assert_settled();
+    }
+}
+
+#[test]
+fn ringing_party_is_cancelled_once_nobody_waits_for_it() {
+    for leaves in [false, true] {
+        let mut world = transferred_while_ringing(486, leaves);
+        world.act(ALICE, testkit::Agent::hang_up);
+        world.run_for(SECOND * 200);
+        assert_eq!(world.agents[CAROL].seen.cancel.is_some(), leaves, "{}", world.trace());
+        world.assert_settled();
+    }
+}
+
+#[test]
+fn transferor_keeps_its_call_if_the_ringing_party_does_not_answer() {
+    let mut world = transferred_while_ringing(486, false);
+    world.run_for(SECOND * 55);
+    assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(487, true)), "{}", world.trace());
+    assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
 }
