@@ -32,6 +32,7 @@ use sip::addr::NameAddr;
 use sip::sdp::Error;
 use sip::{Message, Name};
 use std::sync::Arc;
+use transcoder::Codec;
 use trunk::Failure;
 use trunk::caller::Presented;
 
@@ -154,7 +155,15 @@ impl Transfer {
                 self.continued.clone().map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
             onward::begin(core, env, self.by, attempt, origin);
         }
-        let may_be_rejected = sent_sdp.is_some_and(|sent_sdp| core.media.keeps_audio(stays, sent_sdp));
+        let keeps_audio = |core: &Core| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio(stays, sdp));
+        let may_be_rejected = keeps_audio(core);
+        // Some phones accept a change from G.722 but then lose their audio, and transcoding it is cheap.
+        let is_transcoded = !may_be_rejected
+            && former_codec == Some(Codec::G722)
+            && core.media.keep_codec(&mut core.out, env, stays, Codec::G722).is_some();
+        if is_transcoded && keeps_audio(core) {
+            return Ok(());
+        }
         core.reinvite =
             Some(TransferReinvite { may_be_rejected, former_codec, ..TransferReinvite::new(stays, env.now.mono) });
         reinvite::on_timer(core, env);

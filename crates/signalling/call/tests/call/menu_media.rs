@@ -145,3 +145,14 @@ fn late_offer_caller_reaches_a_destination_without_the_menus_codec() {
     assert!(world.agents[1].is_talking() && has_engine(&world), "{}", world.trace());
     hang_up(world);
 }
+
+#[test]
+fn g722_caller_keeps_its_codec_after_a_choice() {
+    let mut world = in_menu(Script { formats: "9 8 101", ..Script::default() }, "8 101");
+    let input = Input::MediaDigit { to: MediaSide::B, digit: Digit { code: 1, duration_ms: 80 } };
+    world.node.input(world.now, &mut world.net, 0, input);
+    world.run_for(SECOND * 2);
+    assert!(world.agents[1].is_talking() && has_engine(&world), "{}", world.trace());
+    assert!(world.agents[CALLER].seen.within.is_empty(), "{}", world.trace());
+    hang_up(world);
+}
