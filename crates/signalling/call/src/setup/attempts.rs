@@ -16,13 +16,7 @@ impl Core {
     /// the caller pays.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>, payer: Option<&Caller>) -> Option<Try> {
         // The emergency service may pass its caller on to an ordinary number.
-        let guests = self.paths.iter().flat_map(|path| &path.legs).filter_map(|leg| leg.guest.as_deref());
-        let continues = |caller: &Caller| {
-            caller.emergency
-                && payer.is_none_or(|payer| {
-                    guests.clone().chain([&caller.source]).all(|it| it.party() != payer.source.party())
-                })
-        };
+        let is_by_service = payer.is_none_or(|payer| emergency::takes_emergency_calls(env.view, &payer.source));
         if !self.has_attempt_left(env) {
             return None;
         }
@@ -30,17 +24,20 @@ impl Core {
         let (plan, has_others) = route.next()?;
         let is_emergency_transfer = payer.is_some_and(|payer| payer.emergency)
             || self.caller.as_ref().is_some_and(|caller| caller.plans_emergency_transfer(&plan));
-        let is_emergency = is_emergency_transfer || self.caller.as_deref().is_some_and(continues);
+        let is_emergency =
+            is_emergency_transfer || self.caller.as_deref().is_some_and(|caller| caller.emergency && is_by_service);
         let is_callback = payer.or(self.caller.as_deref()).is_some_and(|caller| caller.is_callback_to(&plan));
         let flags = AttemptFlags { has_others, is_emergency, is_callback };
         route.made += 1;
         let since = route.since;
         self.unfit = None;
         self.attempts += 1;
-        if let Some(caller) = self.caller.as_mut().filter(|_| is_emergency_transfer) {
-            caller.findings.get_or_insert_default().transfer_attempts.push(self.attempts);
-        }
         let number = self.attempts;
+        if let Some(findings) = self.caller.as_mut().and_then(|caller| caller.findings.as_mut()) {
+            // A deferred attempt may have had this number.
+            findings.transfer_attempts.retain(|earlier| *earlier != number);
+            findings.transfer_attempts.extend(is_emergency_transfer.then_some(number));
+        }
         self.note(Note::attempt(number, &plan));
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));

@@ -210,6 +210,12 @@ pub(crate) fn plan_retry(core: &mut Core, attempt: &Try, failure: Failure) {
     }
 }
 
+/// Whether a party is a trunk to which emergency calls are routed.
+pub(crate) fn takes_emergency_calls(view: &View, party: &Source) -> bool {
+    let mut entries = view.tables().screens().values().flat_map(|screen| &screen.emergency);
+    party.trunk().is_some_and(|trunk| entries.any(|entry| entry.trunks.contains(&trunk.name)))
+}
+
 /// Marks a new call that may be a callback from an emergency service. Most such calls look like any other, so every
 /// call from another account's trunk counts while the DID expects one. A trunk that takes our emergency calls may also
 /// mark a callback itself (RFC 7090 §4).
@@ -217,9 +223,8 @@ pub(crate) fn recognise_callback(env: &Env<'_>, caller: &mut Caller, invite: &Me
     let (view, Some(trunk)) = (env.view, caller.source.trunk()) else { return };
     let Some(did) = caller.called.parse().ok().and_then(|number| view.number(number)) else { return };
     let is_marked = || {
-        let mut entries = view.tables().screens().values().flat_map(|screen| &screen.emergency);
         invite.get_other("Priority").is_some_and(|priority| priority.trim().eq_ignore_ascii_case("psap-callback"))
-            && entries.any(|entry| entry.trunks.contains(&trunk.name))
+            && takes_emergency_calls(view, &caller.source)
     };
     let is_outside = trunk.tested().is_none() && (trunk.account.is_none() || trunk.account != did.account);
     let is_callback = env.settings.callbacks.expects(env.now.mono, did.number) || is_marked();
