@@ -21,6 +21,7 @@ mod usage;
 mod wire;
 
 pub use blocks::Blocks;
+pub use destination::is_caribbean;
 pub use history::History;
 pub use incident::{Finding, Incident, Rule, Stamp, Taken};
 pub use leg::{Class, Leg};

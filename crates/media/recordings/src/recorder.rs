@@ -12,7 +12,8 @@ const FRAME_MS: u32 = 20;
 struct Segment {
     at: Wall,
     ms: u32,
-    is_paused: bool,
+    /// During a pause, the accounts that continue to record.
+    pause: Option<Vec<String>>,
     samples: Vec<u8>,
 }
 
@@ -32,24 +33,21 @@ impl Recorder {
         Self { call, accounts: Some(accounts), segment: None, emit }
     }
 
-    /// Adds a frame. The audio of a paused one is discarded.
+    /// Adds a frame. The audio of a paused one is kept only for the accounts that have not paused.
     pub fn hear(&mut self, frame: &Frame) {
         if let Some(accounts) = self.accounts.take() {
             for name in accounts.into_iter().map(Name::Account).chain([Name::Start(frame.at)]) {
                 self.emit(name, Vec::new());
             }
         }
-        let Frame { at, is_paused, samples: [a, b] } = *frame;
-        if self
-            .segment
-            .as_ref()
-            .is_some_and(|open| open.is_paused != is_paused || open.at.0 + u64::from(open.ms) != at.0)
-        {
+        let Frame { at, is_paused, samples: [a, b], .. } = *frame;
+        let pause = is_paused.then(|| frame.unpaused.accounts.clone());
+        if self.segment.as_ref().is_some_and(|open| open.pause != pause || open.at.0 + u64::from(open.ms) != at.0) {
             self.flush();
         }
-        let segment = self.segment.get_or_insert(Segment { at, ms: 0, is_paused, samples: Vec::new() });
+        let segment = self.segment.get_or_insert(Segment { at, ms: 0, pause, samples: Vec::new() });
         segment.ms += FRAME_MS;
-        if !is_paused {
+        if segment.pause.as_ref().is_none_or(|unpaused| !unpaused.is_empty()) {
             let interleaved: Vec<i16> = a.into_iter().zip(b).flat_map(<[i16; 2]>::from).collect();
             segment.samples.extend(transcoder::to_ulaw(&interleaved));
         }
@@ -59,8 +57,11 @@ impl Recorder {
     }
 
     fn flush(&mut self) {
-        if let Some(Segment { at, ms, is_paused, samples }) = self.segment.take() {
-            self.emit(if is_paused { Name::Paused(at, ms) } else { Name::Audio(at, ms) }, samples);
+        let Some(Segment { at, ms, pause, samples }) = self.segment.take() else { return };
+        let Some(unpaused) = pause else { return self.emit(Name::Audio(at, ms), samples) };
+        self.emit(Name::Paused(at, ms), Vec::new());
+        for account in unpaused {
+            self.emit(Name::AudioFor(at, ms, account), samples.clone());
         }
     }
 

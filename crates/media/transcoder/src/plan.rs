@@ -3,14 +3,36 @@
 use crate::{Codec, Encoding};
 
 /// The configuration of an engine.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// The index of the audio stream's `m=` line.
     pub stream: u8,
     /// The caller's leg and the callee's.
     pub legs: [Leg; 2],
+    /// Nothing has to be converted, so the engine only feeds the tap: see [`crate::Engine::is_passive`].
+    pub is_passive: bool,
     /// Whether recording is paused: see [`crate::Frame::is_paused`].
     pub is_paused: bool,
+    /// The recordings that the pause does not apply to.
+    pub unpaused: Unpaused,
+}
+
+/// The recordings that continue while another account has paused its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unpaused {
+    /// The accounts that have not paused.
+    pub accounts: Vec<String>,
+    /// The trunks of their external recorders.
+    pub recorders: Vec<String>,
+}
+
+impl Unpaused {
+    /// The recordings that continue through both pauses.
+    pub(crate) fn intersection(mut self, other: Self) -> Self {
+        self.accounts.retain(|account| other.accounts.contains(account));
+        self.recorders.retain(|recorder| other.recorders.contains(recorder));
+        self
+    }
 }
 
 /// What was negotiated with one party.

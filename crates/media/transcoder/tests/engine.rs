@@ -55,8 +55,7 @@ struct Call {
 
 impl Call {
     fn new(from: Leg, to: Leg) -> Self {
-        let engine =
-            Engine::new(Now { mono: at(0), wall: Wall(0) }, 7, Plan { stream: 0, is_paused: false, legs: [from, to] });
+        let engine = Engine::new(Now { mono: at(0), wall: Wall(0) }, 7, Plan { legs: [from, to], ..Plan::default() });
         Self { engine, ms: 0, rtp: Vec::new(), rtcp: Vec::new(), infos: String::new(), undecodable: 0 }
     }
 
@@ -228,7 +227,7 @@ fn stream_continues_when_the_source_or_the_plan_changes() {
         .iter_mut()
         .for_each(|packet| (packet.ssrc, packet.timestamp) = (2, packet.timestamp.wrapping_add(0x5000_0000)));
     call.receive(&input[..20]);
-    call.engine.set_plan(Plan { stream: 0, is_paused: false, legs: [forwarding(EVENTS), forwarding(EVENTS)] });
+    call.engine.set_plan(Plan { legs: [forwarding(EVENTS), forwarding(EVENTS)], ..Plan::default() });
     call.receive(&input[20..]);
     call.assert_one_stream();
     assert_eq!(call.rtp[29].timestamp - call.rtp[0].timestamp, 29 * 160);
@@ -239,7 +238,7 @@ fn stream_continues_when_the_source_or_the_plan_changes() {
 fn late_packet_after_a_change_of_plan_leaves_no_hole_in_the_audio() {
     let forwarded = || Call::new(forwarding(EVENTS), forwarding(EVENTS));
     let transcoded = || Call::new(leg(Codec::Pcmu, 20, EVENTS), leg(Codec::Pcma, 20, EVENTS));
-    let renegotiated = Plan { stream: 0, is_paused: false, legs: [forwarding(EVENTS), forwarding(DigitMethod::Info)] };
+    let renegotiated = Plan { legs: [forwarding(EVENTS), forwarding(DigitMethod::Info)], ..Plan::default() };
     let paused = Plan { is_paused: true, ..transcoded().engine.plan().clone() };
     for (mut call, plan) in [(forwarded(), renegotiated), (transcoded(), paused)] {
         let mut input = packets(&waves(&[440.0], 8000.0, 200));
@@ -341,6 +340,46 @@ fn loss_neither_drops_nor_repeats_a_digit() {
 }
 
 #[test]
+fn events_with_their_own_numbering_arrive_once() {
+    // The SSRC and the timestamp of each key's event.
+    let numberings: [fn(u32) -> (u32, u32); 4] =
+        [|key| (7, key * 1600), |key| (7, 9000 - key * 1600), |key| (7 + key, 0), |key| (1, key * 1600)];
+    for (index, numbering) in numberings.into_iter().enumerate() {
+        let mut input = packets(&waves(&[440.0], 8000.0, 1000));
+        for (key, step) in (0..4_u16).flat_map(|key| (1..8_u16).map(move |step| (key, step))) {
+            let ((ssrc, timestamp), [high, low]) = (numbering(key.into()), (step.min(5) * 160).to_be_bytes());
+            let payload = vec![[1, 1, 2, 3][usize::from(key)], u8::from(step >= 5) << 7, high, low];
+            // The last copy of each end arrives during the next event.
+            let (ms, sequence) = (u64::from(key * 200 + step * 20 + step / 7 * 100), 500 + key * 7 + step);
+            input.push(Sent { ms, payload_type: 101, marker: step == 1, sequence, timestamp, ssrc, payload });
+        }
+        input.sort_by_key(|packet| packet.ms);
+        assert_eq!(convert(forwarding(EVENTS), forwarding(DigitMethod::Info), &input).infos, "1123", "{index}");
+        let call = convert(forwarding(EVENTS), forwarding(EVENTS), &input);
+        assert_eq!(events(&call.rtp), "1123", "{index}");
+        call.assert_one_stream();
+    }
+}
+
+#[test]
+fn audio_continues_when_the_sender_restarts_its_numbers() {
+    for (rewound, lost) in [(0, 0), (40 * 160, 1)] {
+        let mut input = packets(&waves(&[440.0], 8000.0, 1600));
+        for packet in &mut input[40..] {
+            packet.sequence = packet.sequence.wrapping_sub(40);
+            packet.timestamp = packet.timestamp.wrapping_sub(rewound);
+        }
+        for from in [forwarding(EVENTS), leg(Codec::Pcmu, 20, EVENTS)] {
+            let call = convert(from, forwarding(EVENTS), &input);
+            call.assert_one_stream();
+            assert_eq!(call.rtp.len(), 80 - lost);
+        }
+        let frames = tapped(&input, 1700, |_, _| {});
+        assert_eq!(frames.iter().filter(|frame| level(&frame.samples[0], 440.0) > 7000.0).count(), 80 - lost);
+    }
+}
+
+#[test]
 fn digit_sent_as_both_event_and_info_counts_once() {
     let sent = dialled("77", EVENTS);
     let mut call = Call::new(forwarding(EVENTS), forwarding(EVENTS));
@@ -363,6 +402,21 @@ fn clip_replaces_the_audio_until_it_ends() {
     call.assert_one_stream();
     let levels = [(0, 400.0), (10, 1000.0), (20, 400.0)].map(|(at, hz)| level(&audio(&call.rtp[at..at + 10]), hz));
     assert!(levels.iter().all(|level| *level > 7500.0), "{levels:?}");
+}
+
+#[test]
+fn passive_engine_sends_nothing_and_can_take_over_the_relayed_stream() {
+    let mut call = Call::new(forwarding(EVENTS), forwarding(EVENTS));
+    let input = packets(&[0; 64_000]);
+    for (part, is_passive) in input.chunks(100).zip([true, false, true, false]) {
+        call.engine.set_plan(Plan { is_passive, ..call.engine.plan().clone() });
+        call.receive(part);
+    }
+    assert_eq!(call.rtp.len(), 200);
+    assert_eq!([call.rtp[0].sequence, call.rtp[100].sequence], [input[100].sequence, input[300].sequence]);
+    assert_ne!(call.rtp[0].ssrc, call.rtp[100].ssrc);
+    call.engine.set_plan(Plan { is_passive: true, ..call.engine.plan().clone() });
+    assert_eq!(call.rtcp.len(), call.finish().rtcp.len());
 }
 
 #[test]
@@ -482,6 +536,16 @@ fn tap_places_streams_by_the_clock_and_absorbs_jitter_and_loss() {
 }
 
 #[test]
+fn tap_puts_overtaken_packets_back_in_order() {
+    let tone = waves(&[440.0, 613.0], 8000.0, 1000);
+    for late_ms in [21, 55] {
+        let mut sent = packets(&tone);
+        sent.iter_mut().skip(5).step_by(10).for_each(|packet| packet.ms += late_ms);
+        assert!(channel(&tapped(&sent, 1041, |_, _| {}), 0) == linear(&ulaw(&tone)), "{late_ms} ms");
+    }
+}
+
+#[test]
 fn tap_marks_all_audio_that_arrived_during_a_pause() {
     let mut sent = packets(&waves(&[440.0], 8000.0, 1500));
     // A burst just before the pause ends, which is played out after it.
@@ -494,15 +558,29 @@ fn tap_marks_all_audio_that_arrived_during_a_pause() {
 }
 
 #[test]
-fn tap_has_what_is_played_instead_of_the_other_party() {
-    let clip = Arc::new(Clip::new(ulaw(&waves(&[1000.0], 8000.0, 500)).into(), false));
-    let frames = tapped(&packets(&waves(&[440.0], 8000.0, 1500)), 1500, |engine, ms| {
-        if ms == 400 {
-            engine.play(at(ms), 1, Some(Playback { clip: Arc::clone(&clip), offset: Duration::ZERO, repeats: false }));
-        }
+fn buffered_audio_stays_paused_for_an_account_that_resumes() {
+    let frames = tapped(&packets(&waves(&[440.0], 8000.0, 200)), 200, |engine, ms| {
+        let accounts = vec![if ms < 100 { "a" } else { "b" }.to_owned()];
+        let unpaused = transcoder::Unpaused { accounts, recorders: Vec::new() };
+        engine.set_plan(Plan { is_paused: true, unpaused, ..engine.plan().clone() });
     });
-    let heard = channel(&frames, 0);
-    for (from_ms, hz) in [(100, 440.0), (550, 1000.0), (1100, 440.0)] {
-        assert!(level(&heard[from_ms * 8..][..1600], hz) > 7000.0, "{hz} Hz at {from_ms} ms");
+    let accounts: Vec<_> = frames.iter().map(|frame| frame.unpaused.accounts.concat()).collect();
+    assert_eq!(accounts, ["a", "a", "", "", "", "b", "b"]);
+}
+
+#[test]
+fn tap_keeps_a_party_apart_from_a_notice_and_omits_it_during_music() {
+    let clip = Arc::new(Clip::new(ulaw(&waves(&[1000.0], 8000.0, 500)).into(), false));
+    for repeats in [false, true] {
+        let frames = tapped(&packets(&waves(&[440.0], 8000.0, 900)), 900, |engine, ms| {
+            if ms == 400 {
+                engine.play(at(ms), 1, Some(Playback { clip: Arc::clone(&clip), offset: Duration::ZERO, repeats }));
+            }
+        });
+        let tones = |samples: &[i16]| [440.0, 1000.0].map(|hz| level(samples, hz) > 6000.0);
+        assert_eq!(
+            [tones(&frames[30].samples[0]), tones(&frames[30].voices[0])],
+            [[!repeats, true], [!repeats, false]]
+        );
     }
 }

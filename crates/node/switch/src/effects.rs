@@ -72,8 +72,12 @@ pub(crate) enum Purpose {
         seed: u64,
         /// The attempt's flags: emergency, and whether other attempts remain.
         flags: AttemptFlags,
+        /// The accounts that need a channel, besides that of `target`.
+        payers: Box<[schema::Name]>,
         /// The credit that is still to be reserved from the payers.
         wants: Reservations,
+        /// The lookups that are still to allow the leg.
+        lookups: Box<[lookup::Request]>,
     },
 }
 
@@ -86,6 +90,8 @@ pub(crate) enum AdmissionStage {
     Pool,
     /// The credit of one paying account.
     Money,
+    /// The consent of one lookup.
+    Lookup,
 }
 
 /// The result of a request for a channel or credit that a call had to wait for.
@@ -161,10 +167,11 @@ impl CallEffects {
                 Some(me) => self.admit(&me, &from, now),
                 None => Performed::Answer(Input::Admitted(Err(Refused::Gone))),
             },
-            Effect::AcquireEgress { attempt, target, seed, flags, wants } => match me(slot, actor) {
-                Some(me) => self.acquire_egress(&me, now, Purpose::Egress { attempt, target, seed, flags, wants }),
-                None => Performed::Answer(Input::EgressAcquired { attempt, result: Err(Refused::Gone) }),
-            },
+            Effect::AcquireEgress { attempt, target, seed, flags, payers, wants, lookups } => {
+                let purpose = Purpose::Egress { attempt, target, seed, flags, payers, wants, lookups };
+                let gone = || Performed::Answer(Refusal::Egress(attempt).input(Refused::Gone));
+                me(slot, actor).map_or_else(gone, |me| self.acquire_egress(&me, now, purpose))
+            }
             Effect::Watch { attempt, leg } => self.done(|| {
                 slot.set_watched();
                 self.fraud.attempted(now.mono, (id, attempt), leg);
@@ -348,7 +355,7 @@ impl CallEffects {
         let trunk = match purpose.leg() {
             Target::User(_) => return self.on_acquired(me, now, purpose),
             // A local party takes no channel.
-            Target::Trunk(trunk) if trunk.is_local_party() => return self.admitted(me, now, purpose),
+            Target::Trunk(trunk) if trunk.is_local_party() => return self.on_acquired(me, now, purpose),
             Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
                 return Performed::Answer(purpose.refusal().input(Refused::Down));
             }
@@ -371,13 +378,23 @@ impl CallEffects {
     pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: Waited) -> Performed {
         let Waited { purpose, step, result } = waited;
         match result {
-            Ok(()) if step == AdmissionStage::Channel => self.on_acquired(me, now, purpose),
-            Ok(()) => self.admitted(me, now, purpose),
+            Ok(()) if step == AdmissionStage::Money => self.admitted(me, now, purpose),
+            Ok(()) if step == AdmissionStage::Lookup => self.screen(me, now, purpose),
+            Ok(()) => self.on_acquired(me, now, purpose),
+            // Another member of a ring group has got the account's last channel for this call.
+            Err(_) if step == AdmissionStage::Pool && self.holds_pools(&me.slot, &purpose) => {
+                self.admitted(me, now, purpose)
+            }
             Err(why) => {
                 if step != AdmissionStage::Channel {
                     self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
                 }
-                Performed::Answer(purpose.refusal().input(why))
+                let refusal = purpose.refusal();
+                Performed::Answer(if step == AdmissionStage::Pool {
+                    refusal.of_account(why)
+                } else {
+                    refusal.input(why)
+                })
             }
         }
     }
@@ -385,7 +402,7 @@ impl CallEffects {
     /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring the account's
     /// channel.
     fn on_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
-        match self.enter_pool(me, now, purpose) {
+        match self.enter_pools(me, now, purpose) {
             ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),
             ControlFlow::Break(performed) => performed,
         }
@@ -395,9 +412,25 @@ impl CallEffects {
     /// accounts.
     fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         match self.enter_credit(me, purpose) {
-            ControlFlow::Continue(purpose) => self.placed(me, now, purpose),
+            ControlFlow::Continue(purpose) => self.screen(me, now, purpose),
             ControlFlow::Break(performed) => performed,
         }
+    }
+
+    /// Makes an attempt's next lookup. Lookups come last, because providers charge per query.
+    fn screen(self: &Arc<Self>, me: &CallRef, now: Now, mut purpose: Purpose) -> Performed {
+        let Purpose::Egress { lookups, .. } = &mut purpose else { return self.placed(me, now, purpose) };
+        let Some(request) = lookups.first().cloned() else { return self.placed(me, now, purpose) };
+        *lookups = lookups[1..].into();
+        let (call, asked) = (me.clone(), request.clone());
+        let conclude = move |outcome: lookup::Outcome| {
+            let result = ::call::input::lookup_verdict(&asked, &outcome);
+            call.cast(CallMessage::Channel(Box::new(Waited { purpose, step: AdmissionStage::Lookup, result })));
+        };
+        if let Some(outcome) = self.lookups.start(request, conclude.clone()) {
+            conclude(outcome);
+        }
+        Performed::Done
     }
 
     /// Resolves an attempt's next hops, once it has its channels and credit.

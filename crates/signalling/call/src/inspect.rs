@@ -2,12 +2,12 @@
 
 use crate::call::Call;
 use crate::effect::Event;
-use crate::identity::source::Source;
+use crate::identity::numbers;
 use crate::records::answered::{Connected, answered_legs};
+use crate::records::charging::sells_late_answer;
 use crate::state::State;
 use ledger::credit::Money;
-use routing::Target;
-use schema::Trunk;
+use schema::{Name, Trunk};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,15 +18,11 @@ impl Call {
         self.core.resources.channels()
     }
 
-    /// The caller, and every callee that holds a channel.
-    #[must_use]
-    pub fn parties(&self) -> Vec<Target> {
-        let caller = self.core.caller.as_ref().map(|caller| match &caller.source {
-            Source::Trunk(trunk) => Target::Trunk(trunk.clone()),
-            Source::User(user) => Target::User(user.clone()),
-        });
-        let callees = self.core.resources.acquired_targets().iter().map(|(_, target)| target.clone());
-        caller.into_iter().chain(callees.filter(|target| !target.is_local_party())).collect()
+    /// The accounts against whose `channels` the call counts, possibly repeated: those of its parties, and those that
+    /// placed, forwarded or transferred it, even if their own party has left.
+    pub fn accounts(&self) -> impl Iterator<Item = &Name> {
+        let caller = self.core.caller.as_ref().filter(|_| !matches!(self.state, State::Clearing(_) | State::Over));
+        self.core.resources.accounts().chain(caller.and_then(|caller| numbers::origin(&caller.source).account()))
     }
 
     /// The credit reserved for each leg: attempt number, paying account and amount.
@@ -43,10 +39,19 @@ impl Call {
         self.core.invite.as_ref().map(|invite| &**invite.bytes())
     }
 
+    /// The abandoned attempts that may still be answered and then charged. They keep their credit reservations although
+    /// their CDR rows are closed.
+    pub fn chargeable_abandoned(&self) -> impl Iterator<Item = u32> {
+        let pending = self.core.tx.clients.iter().filter(|client| client.is_needed());
+        pending.filter_map(|client| {
+            sells_late_answer(client.abandoned.as_ref()?, client.attempt).then_some(client.attempt)
+        })
+    }
+
     /// Whether this is an emergency call.
     #[must_use]
     pub fn is_emergency(&self) -> bool {
-        self.core.caller.as_ref().is_some_and(|caller| caller.emergency)
+        self.core.is_emergency()
     }
 
     /// Whether the call is established with no transaction or re-INVITE in progress, so that its checkpoint is

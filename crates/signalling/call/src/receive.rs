@@ -4,8 +4,9 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::{Event, Loss};
 use crate::core::transactions::{Due, Purpose};
-use crate::dialog::{abandoned_invite, challenge, replaces};
+use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
 use crate::effect::MediaSide;
+use crate::setup::fork;
 use crate::siprec;
 use sip::transaction::Action;
 use sip::{Builder, Flow, Message, Method, Name};
@@ -29,7 +30,7 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
         core.end_recovery(id, flow);
     }
     let client = core.tx.client_of(branch, method)?;
-    let (to, id, ack) = (client.to, client.id, client.ack_outline());
+    let (side, to, id, ack) = (client.side, client.to, client.id, client.ack_outline());
     let code = message.code().unwrap_or(0);
     let is_2xx = (200..300).contains(&code) && method == Method::Invite;
     let challenged = matches!(code, 401 | 407).then(|| client.repeatable()).flatten();
@@ -41,6 +42,9 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
     if is_2xx && client.won.is_some() {
         repeated_answer(core, env, id, &message, flow);
         return None;
+    }
+    if is_2xx && about.purpose.is_within() {
+        client.won = Some(message.to_tag().unwrap_or("").into());
     }
     let delivers = matches!(action, Action::Deliver | Action::SendAndDeliver(_));
     core.perform(action, ack, to);
@@ -55,6 +59,7 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
         siprec::on_response(core, env, id, &message);
         return None;
     }
+    linked_pause::on_response(core, env, side, id, code);
     Some(Event::Response { about, message: Box::new(message) })
 }
 
@@ -168,10 +173,18 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         core.refuse(env, server, reject.code);
         return None;
     }
+    if path > 0 && core.invite.is_none() && leg.dialog.is_early() {
+        fork::answer_locally(core, env, server, &message);
+        return None;
+    }
     let before = leg.flow;
     leg.hear(&message, flow, env.locals);
     if leg.pinned && leg.flow != before {
         core.on_moved(side, *flow);
+    }
+    if linked_pause::on_request(core, side, &message, flow) {
+        core.refuse(env, server, 200);
+        return None;
     }
     core.hold_back(Event::Request { server, side, path, message })
 }

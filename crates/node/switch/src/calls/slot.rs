@@ -106,6 +106,11 @@ impl TurnState {
         self.call.as_deref()
     }
 
+    /// Whether it is an emergency call.
+    pub(super) fn is_emergency(&self) -> bool {
+        self.call.as_ref().is_some_and(|call| call.is_emergency())
+    }
+
     /// The SIP users in the call.
     pub(super) fn lines(&self) -> Lines {
         self.call.as_ref().map_or_else(Lines::new, |call| call.lines())
@@ -380,9 +385,11 @@ impl CallSlot {
         self.shared.lock().channels.iter().filter(|held| ***held == *trunk).count()
     }
 
-    /// The trunks and SIP users on which the call holds channels, one entry per channel.
-    pub(crate) fn held(&self) -> SmallVec<[Arc<str>; 2]> {
-        self.shared.lock().channels.clone()
+    /// Removes and returns the first channel that `is_spare` selects, given its name and the names before it.
+    pub(crate) fn take_channel(&self, is_spare: impl Fn(&Name, &[Name]) -> bool) -> Option<Name> {
+        let channels = &mut self.shared.lock().channels;
+        let at = (0..channels.len()).find(|at| is_spare(&channels[*at], &channels[..*at]))?;
+        Some(channels.swap_remove(at))
     }
 
     /// Removes one channel of `trunk` from those that the call holds; returns `false` if it holds none.

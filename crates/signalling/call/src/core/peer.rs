@@ -4,7 +4,10 @@ use crate::capabilities;
 use crate::core::Core;
 use crate::core::attempt::trunk_of;
 use crate::core::caller::Caller;
+use crate::core::credentials::Credentials;
+use crate::core::leg::Leg;
 use crate::effect::MediaSide;
+use crate::identity::source::Source;
 use schema::{EarlyMedia, Hold, LateOffer, Prack, Trunk};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,11 +15,24 @@ use std::sync::Arc;
 impl Core {
     /// The trunk of the party on one side, in an early or confirmed dialog.
     pub(crate) fn trunk_at(&self, side: MediaSide) -> Option<&Arc<Trunk>> {
-        match self.paths.first().map(|path| path.leg(side).attempt) {
-            None if side == MediaSide::B => None,
-            None | Some(0) => self.caller.as_ref()?.source.trunk(),
-            Some(attempt) => trunk_of(self.resources.acquired_target(attempt)?),
+        match self.paths.first() {
+            Some(path) => self.trunk_of(path.leg(side)),
+            None => self.caller.as_ref().filter(|_| side == MediaSide::A)?.source.trunk(),
         }
+    }
+
+    /// A leg's party, if it was that party which sent the INVITE.
+    pub(super) fn sender_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Source> {
+        if leg.attempt == 0 { Some(&self.caller.as_ref()?.source) } else { leg.guest.as_deref() }
+    }
+
+    fn trunk_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Arc<Trunk>> {
+        self.sender_of(leg).map_or_else(|| trunk_of(self.resources.acquired_target(leg.attempt)?), Source::trunk)
+    }
+
+    /// The credentials for answering digest challenges from a leg's peer.
+    pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<Credentials>> {
+        Credentials::of(self.trunk_of(leg))
     }
 
     /// Our Allow header for the party on one side.
@@ -27,6 +43,11 @@ impl Core {
     /// [`is_prack_per_leg`] for this call's caller.
     pub(crate) fn is_prack_per_leg(&self, callee: Option<&Arc<Trunk>>) -> bool {
         self.caller.as_ref().is_some_and(|caller| is_prack_per_leg(caller, callee))
+    }
+
+    /// [`makes_offer`] for this call's caller and callee.
+    pub(crate) fn has_made_offer(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| makes_offer(caller, self.trunk_at(MediaSide::B)))
     }
 
     /// Whether the party on one side must not get an INVITE without SDP.
@@ -46,7 +67,13 @@ impl Core {
     }
 }
 
-pub(crate) fn needs_offer(trunk: Option<&Arc<Trunk>>) -> bool {
+/// Whether this callee gets an offer of ours, because it needs one and the caller has made none. Its answer is then the
+/// offer to the caller. An emergency call does not risk a codec that its caller lacks.
+pub(crate) fn makes_offer(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
+    caller.is_late_offer && !caller.emergency && needs_offer(callee)
+}
+
+fn needs_offer(trunk: Option<&Arc<Trunk>>) -> bool {
     trunk.is_some_and(|trunk| trunk.late_offer == LateOffer::Never)
 }
 
@@ -57,7 +84,8 @@ pub(crate) fn prack_of(trunk: Option<&Arc<Trunk>>) -> Prack {
 /// Whether this callee's early media is kept from the caller. An emergency caller must hear every announcement.
 pub(crate) fn suppresses_early_media(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
     let egress = callee.and_then(|trunk| trunk.egress.as_ref());
-    !caller.emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress)
+    makes_offer(caller, callee)
+        || (!caller.emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress))
 }
 
 /// Whether each leg acknowledges provisional responses on its own. The caller cannot acknowledge an SDP answer that is

@@ -3,7 +3,8 @@
 use crate::core::credentials::Credentials;
 use crate::core::leg::Leg;
 use crate::effect::MediaSide;
-use crate::media::Handover;
+use crate::identity::source::Source;
+use crate::media::{Codecs, Handover, Media, Recording};
 use primitives::clock::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -34,12 +35,15 @@ pub(crate) struct TransferReinvite {
     /// The party's audio works without this re-INVITE, so it may reject the offer, but it must respond. Not
     /// checkpointed.
     pub(crate) may_be_rejected: bool,
+    /// The codec in which the party heard a menu or stream. It is transcoded if the party rejects the offer. Not
+    /// checkpointed.
+    pub(crate) former_codec: Option<transcoder::Codec>,
 }
 
 impl TransferReinvite {
     /// A re-INVITE for a party that was joined with a new peer.
     pub(crate) const fn new(side: MediaSide, at: Instant) -> Self {
-        Self { side, at: Some(at), tries: 0, answers: false, vital: true, may_be_rejected: false }
+        Self { side, at: Some(at), tries: 0, answers: false, vital: true, may_be_rejected: false, former_codec: None }
     }
 
     /// An optional re-INVITE, which reports that the other party changed its address or the media that it accepts.
@@ -63,6 +67,22 @@ pub(crate) struct AttendedTransfer {
     pub(crate) handover: Handover,
     pub(crate) subscription: Option<Subscription>,
     pub(crate) until: Instant,
+    /// The other call's callee has not answered yet.
+    pub(crate) rings: bool,
+}
+
+/// An authenticated INVITE with Replaces. Like any forwarded request, it does not survive a takeover.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Replacement {
+    pub(crate) server: u32,
+    /// Its sender; `None` for another call of ours.
+    pub(crate) source: Option<Source>,
+    /// The settings to return to if it fails, once it has been forwarded.
+    pub(crate) former: Option<(Media, [Codecs; 2])>,
+    /// The recording to add if it succeeds.
+    pub(crate) recording: Option<Recording>,
+    /// The leg that it has replaced.
+    pub(crate) replaced: Option<Leg>,
 }
 
 /// The implicit subscription of a REFER: the side that receives the NOTIFYs, and the last status sent.

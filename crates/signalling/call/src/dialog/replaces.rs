@@ -5,13 +5,17 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::encryption::link_of;
 use crate::core::event::Event;
 use crate::core::leg::{GUEST, Leg};
+use crate::core::pending::Replacement;
 use crate::core::transactions::Server;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::glare;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::MediaSide;
 use crate::identity::authentication::{self, AuthOutcome};
+use crate::media::Recording;
+use schema::Srtp;
 use sip::addr::NameAddr;
 use sip::dialog::Dialog;
 use sip::header::Replaces;
@@ -30,18 +34,23 @@ pub(crate) fn is_meant(core: &Core, message: &Message) -> bool {
 pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
     // Without a Contact the new party would be unreachable.
     let replaces = message.get(Name::Replaces).and_then(Replaces::parse).filter(|_| message.contact().is_some());
-    let found = replaces.map(|replaces| find(core, &replaces));
+    let found = replaces.map(|replaces| find(core, &replaces, flow));
     let side = match found.unwrap_or(Err(400)) {
         Ok(side) => side,
         Err(code) => return refuse(core, env, &message, flow, code),
     };
+    let is_ringing = core.invite.is_some();
+    if core.attended.is_some() || is_waiting(core) {
+        return refuse(core, env, &message, flow, 491);
+    }
     // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
-    if let Some(code) = glare::glare(core, side, 0, &message) {
+    if let Some(code) = glare::glare(core, side, 0, &message).filter(|_| !is_ringing) {
         return if flow.transport.is_reliable() { refuse(core, env, &message, flow, code) } else { None };
     }
+    let mut source = None;
     if !flow.is_between_calls() {
         match authentication::identify_source(env, &message, flow) {
-            AuthOutcome::Known(..) => {}
+            AuthOutcome::Known(known, _) => source = Some(known),
             AuthOutcome::Stranger | AuthOutcome::Wrong => return refuse(core, env, &message, flow, 403),
             AuthOutcome::Refused(code) => return refuse(core, env, &message, flow, code),
             AuthOutcome::Challenge(value) => {
@@ -54,7 +63,24 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
         }
     }
     let server = core.serve(env, side, flow, &message);
-    Some(Event::Request { server, side, path: 0, message })
+    core.replacement = Some(Box::new(Replacement { server, source, ..Replacement::default() }));
+    let event = Event::Request { server, side, path: 0, message };
+    if !is_ringing {
+        return Some(event);
+    }
+    core.refuse(env, server, 180);
+    core.hold_back(event)
+}
+
+/// Whether another call is waiting to take the caller's place once the callee has answered.
+pub(crate) fn is_waiting(core: &Core) -> bool {
+    core.invite.is_some() && core.replacement.is_some()
+}
+
+/// Whether the caller has hung up since that call began to wait.
+pub(crate) fn has_caller_left(core: &Core) -> bool {
+    let own = core.caller.as_ref().map(|caller| caller.server);
+    is_waiting(core) && !core.tx.servers.iter().any(|server| Some(server.id) == own && server.is_open())
 }
 
 fn refuse(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow, code: u16) -> Option<Event> {
@@ -64,17 +90,26 @@ fn refuse(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow, c
 }
 
 /// The party to replace, or the status for rejecting the request (RFC 3891 §3).
-fn find(core: &Core, replaces: &Replaces<'_>) -> Result<MediaSide, u16> {
+fn find(core: &Core, replaces: &Replaces<'_>, flow: &Flow) -> Result<MediaSide, u16> {
     let leg = core.paths.iter().flat_map(|path| path.legs.iter().zip([MediaSide::A, MediaSide::B])).find(|(leg, _)| {
         let dialog = &leg.dialog;
         (dialog.call_id(), dialog.local_tag(), dialog.remote_tag())
             == (replaces.call_id, replaces.to_tag, replaces.from_tag)
     });
+    // The caller transfers its other call to our callee, which is still ringing (RFC 5589 §7.6).
+    if let (Some(caller), Some(invite)) = (&core.caller, &core.invite)
+        && flow.is_between_calls()
+        && invite.has_sdp()
+        && *caller.call_id == *replaces.call_id
+        && (leg.is_some() || caller.early_tags.iter().any(|tag| **tag == *replaces.to_tag))
+    {
+        return Ok(MediaSide::A);
+    }
     match leg {
         Some((leg, _)) if leg.gone => Err(603),
         Some((leg, _)) if !leg.dialog.is_early() && replaces.early_only => Err(486),
         Some((leg, side)) if !leg.dialog.is_early() => Ok(side),
-        // An early dialog can be neither transferred nor picked up.
+        // A ringing call cannot be picked up.
         Some(_) | None => Err(481),
     }
 }
@@ -92,6 +127,32 @@ pub(crate) fn is_under_way(core: &Core, side: MediaSide) -> bool {
 fn is_replacing(server: &Server) -> bool {
     let request = server.request.as_ref();
     server.method == Method::Invite && request.is_some_and(|request| request.to_tag().is_none())
+}
+
+/// Applies the settings of the sender of `request`, an INVITE with Replaces that is about to be forwarded. Returns
+/// `false` if the call cannot meet them.
+pub(crate) fn pair(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide, request: &Message) -> bool {
+    let Some(flow) = core.tx.server(server).map(|server| server.to) else { return false };
+    let Some(mut pending) = core.replacement.take_if(|pending| pending.server == server) else { return false };
+    pending.former = Some((core.media.clone(), core.codecs_to.clone()));
+    let offer = request.sdp().and_then(|body| core.media.read(body).ok());
+    let guest = core.guest(side, pending.source.clone(), link_of(env, offer.as_deref(), &flow));
+    let (_, recording) = core.pair(env, &guest, None);
+    let requires_srtp = !guest.is_emergency && guest.source.is_some_and(|source| source.srtp() == Srtp::Required);
+    let needs_relay = requires_srtp || recording.as_ref().is_some_and(Recording::is_required);
+    pending.recording = recording.filter(|_| !core.media.bypasses());
+    core.replacement = Some(pending);
+    !(needs_relay && core.media.bypasses())
+}
+
+/// Ends an INVITE with Replaces for `side`. Returns the replaced leg, or else restores the settings of its party.
+pub(crate) fn finish(core: &mut Core, side: MediaSide) -> Option<Leg> {
+    let Replacement { former, replaced, .. } = *core.replacement.take()?;
+    if let Some((media, codecs)) = former.filter(|_| replaced.is_none()) {
+        core.media.revert(side, &media);
+        core.codecs_to = codecs;
+    }
+    replaced
 }
 
 /// Replaces the party on `side` with the sender of `request`, an INVITE with Replaces that the other party has
@@ -113,11 +174,10 @@ pub(crate) fn take_place(
     core.bye(env, side, &ByeReason::Unspecified);
     let roams = request.get(Name::Authorization).is_some();
     let leg = Leg::new(dialog, flow, roams, request, env.locals).of_attempt(GUEST);
-    let old = std::mem::replace(core.paths[0].leg_mut(side), leg);
-    core.forget_leg(env, side);
-    core.give_back(&old);
-    core.replaced = Some((side, Box::new(old)));
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    let mut pending = core.replacement.take().unwrap_or_default();
+    let leg = Leg { guest: pending.source.take().map(Box::new), ..leg };
+    pending.replaced = Some(core.join(env, side, leg, pending.recording.take()));
+    core.replacement = Some(pending);
     Some(tag)
 }
 

@@ -6,9 +6,9 @@ use crate::media::player::{Cue, MARGIN};
 use crate::media::services::{Profile, Services};
 use crate::media::{Codecs, LinkSecurity, Media, local_sdp};
 use bytes::Bytes;
-use primitives::clock::Instant;
+use primitives::clock::{Instant, Now};
 use prompts::Sound;
-use schema::{Name, Srtp};
+use schema::{Name, Srtp, Trunk};
 use sip::sdp::{Direction, Session, sending};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -77,6 +77,24 @@ impl Media {
         services.player.stop_if(out, |playing| playing.cue == Cue::Destination);
     }
 
+    /// The party that listens to an announcement, a menu or a stream.
+    pub(crate) fn listener(&self) -> Option<MediaSide> {
+        let services = self.services.as_ref()?;
+        [MediaSide::A, MediaSide::B].into_iter().find(|side| services.profile(side.other()).is_local())
+    }
+
+    /// Records that the listener was still there `at` that time.
+    pub(crate) fn note_sign(&mut self, at: Now) {
+        if let Some(services) = &mut self.services {
+            services.player.last_sign = services.player.last_sign.filter(|last| last.mono > at.mono).or(Some(at));
+        }
+    }
+
+    /// The latest time given to [`Self::note_sign`].
+    pub(crate) fn last_sign(&self) -> Option<Now> {
+        self.services.as_ref()?.player.last_sign
+    }
+
     /// Whether the local party on side `from` has a prompt that is not over.
     pub(crate) fn has_prompt(&self, from: MediaSide) -> bool {
         self.services.as_ref().is_some_and(|services| services.profile(from).announcement.is_some())
@@ -141,13 +159,10 @@ impl Media {
         }
     }
 
-    /// An offer that holds the other party in both directions, changed so that the party can receive our music.
-    pub(super) fn with_music(&self, from: MediaSide, offer: &Session) -> Option<Session> {
+    /// An offer or answer that holds the other party in both directions, changed so that it can receive our music.
+    pub(super) fn with_music(&self, from: MediaSide, sdp: &Session) -> Option<Session> {
         self.services.as_ref()?.profile(from).hold.as_ref().filter(|_| !self.bypasses())?;
-        offer
-            .live_audio()
-            .filter(|(_, audio)| audio.direction() == Direction::Inactive)
-            .and_then(|_| sending(offer).ok())
+        sdp.live_audio().filter(|(_, audio)| audio.direction() == Direction::Inactive).and_then(|_| sending(sdp).ok())
     }
 
     /// The caller's ringback, unless it already hears early media.
@@ -168,13 +183,18 @@ impl Media {
         &mut self,
         out: &mut VecDeque<Effect>,
         now: Instant,
-        (offer, codecs): (Arc<Session>, &Codecs),
+        (offer, codecs, trunk): (Arc<Session>, &Codecs, Option<&Trunk>),
         sound: Sound,
         repeats: bool,
     ) -> Option<Bytes> {
         let (mut local, mut effects) = (self.clone(), VecDeque::new());
         local.renew_callee(0);
-        local.services = Some(Box::new(Services::of([Profile::default(), Profile::local()])));
+        let services = local.services.insert(Box::new(Services::of([Profile::default(), Profile::local()])));
+        if let Some(trunk) = trunk.filter(|trunk| !trunk.licensed_codecs.is_empty()) {
+            let caller = &mut services.profiles[MediaSide::A.index()];
+            (caller.codecs, caller.licensed) = (codecs.clone(), trunk.licensed_codecs.clone());
+            services.transcodes = true;
+        }
         local.set_srtp_policy(MediaSide::B, Srtp::Off);
         local.reach(MediaSide::B, LinkSecurity::default());
         let forwarded = Session::from_bytes(local.offer_read(MediaSide::A, offer, codecs).ok()?).ok()?;

@@ -3,9 +3,10 @@
 
 use crate::context::{Env, past};
 use crate::effect::MediaSide;
+use crate::media::pause::{Pauses, StoredPauses};
 use crate::media::player::Player;
 use crate::media::recording::{Recording, StoredRecording};
-use crate::media::{Codecs, Handover, Media};
+use crate::media::{Codecs, Media};
 use primitives::clock::Instant;
 use routing::Origin;
 use schema::{Announcements, Dtmf, Name, Trunk};
@@ -141,6 +142,8 @@ pub(crate) struct Services {
     pub(crate) outgoing_digits: VecDeque<(MediaSide, Digit)>,
     pub(super) player: Player,
     pub(super) recording: Option<Box<Recording>>,
+    /// They are not part of `recording`, because a call without one passes them on between linked calls.
+    pub(super) pauses: Option<Box<Pauses>>,
 }
 
 impl Services {
@@ -162,14 +165,6 @@ impl Services {
         })
     }
 
-    /// Adds a recording to the services of an attempt.
-    pub(crate) fn recorded(services: Option<Self>, recording: Option<Recording>) -> Option<Self> {
-        match recording {
-            Some(recording) => Some(Self { recording: Some(Box::new(recording)), ..services.unwrap_or_default() }),
-            None => services,
-        }
-    }
-
     /// The services of parties with these settings, without transcoding.
     pub(crate) fn of(profiles: [Profile; 2]) -> Self {
         Self { profiles, ..Self::default() }
@@ -183,6 +178,11 @@ impl Services {
     /// Whether the call is recorded, here or by an external recorder.
     pub(super) fn is_recorded(&self) -> bool {
         self.recording.is_some()
+    }
+
+    /// During a pause, the recordings that continue.
+    pub(super) fn pause(&self) -> Option<transcoder::Unpaused> {
+        self.recording.as_ref()?.unpaused(self.pauses.as_deref()?)
     }
 
     /// Whether anything listens to the engine's tap.
@@ -228,7 +228,8 @@ impl Services {
             transcodes: self.transcodes,
             played_ms: self.player.position(now).map(|played| played.as_millis() as u64),
             has_warned: self.player.has_warned,
-            recording: self.recording.as_ref().map(|recording| recording.stored.clone()),
+            recording: self.recording.as_ref().map(|recording| recording.checkpoint(self.pause().is_some())),
+            pauses: self.pauses.as_ref().map(|pauses| pauses.stored.clone()),
         }
     }
 
@@ -253,6 +254,8 @@ impl Services {
         services.transcodes = stored.transcodes;
         services.player.resumed = stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age));
         services.player.has_warned = stored.has_warned;
+        let is_paused = stored.recording.as_ref().is_some_and(|recording| recording.is_paused);
+        services.pauses = Pauses::restored(stored.pauses.clone(), is_paused);
         services.recording = stored.recording.clone().map(|stored| Box::new(stored.into()));
         services
     }
@@ -273,6 +276,8 @@ pub(crate) struct StoredServices {
     has_warned: bool,
     #[prost(message, optional, tag = "228")]
     recording: Option<StoredRecording>,
+    #[prost(message, optional, tag = "229")]
+    pauses: Option<StoredPauses>,
 }
 
 /// A [`Profile`] in a checkpoint.
@@ -308,7 +313,7 @@ pub(super) fn replace(services: &mut Option<Box<Services>>, new: Option<Services
         Some(old) => {
             let mut new = new.unwrap_or_default();
             let recording = Recording::continued(old.recording, new.recording.take());
-            Some(Box::new(Services { player: old.player, recording, ..new }))
+            Some(Box::new(Services { player: old.player, pauses: old.pauses, recording, ..new }))
         }
         None => new.map(Box::new),
     };
@@ -327,11 +332,19 @@ impl Media {
         *self = Self { services, ..earlier };
     }
 
-    /// Sets one party's settings, when the party is replaced.
-    pub(crate) fn set_profile(&mut self, side: MediaSide, profile: impl FnOnce() -> Profile) {
-        if let Some(services) = &mut self.services {
-            services.profiles[side.index()] = profile();
+    /// Sets the services of an answered call for a new party on `side`. `is_known` says for each leg whether `new` has
+    /// its party's settings.
+    pub(crate) fn change_services(&mut self, side: MediaSide, new: Option<Services>, is_known: [bool; 2]) {
+        let Some(services) = &mut self.services else { return self.set_services(new) };
+        let (mut new, stays) = (new.unwrap_or_default(), side.other().index());
+        new.profiles[stays].sends_info = services.profiles[stays].sends_info;
+        // A local party's profile has its current prompt.
+        if !is_known[stays] || services.profiles[stays].is_local() {
+            new.profiles[stays] = services.profiles[stays].clone();
         }
+        // The parties of two linked calls may have depended on the transcoding of the transferor's trunk.
+        services.transcodes = new.transcodes || (services.transcodes && is_known.contains(&false));
+        services.profiles = new.profiles;
     }
 
     /// The services, if each leg negotiates its own formats.
@@ -352,17 +365,5 @@ impl Media {
     /// Whether the attempt could have been transcoded if the engine had CPU time left.
     pub(crate) fn lacks_budget(&self) -> bool {
         self.services.as_ref().is_some_and(|services| services.lacks_budget)
-    }
-}
-
-impl Handover {
-    /// Sets the services between the remaining party and the new one.
-    pub(crate) fn set_services(&mut self, services: Option<Services>) {
-        replace(&mut self.services, services);
-    }
-
-    /// Like [`Media::needs_clear_audio`].
-    pub(crate) fn needs_clear_audio(&self) -> bool {
-        self.services.as_deref().is_some_and(Services::needs_clear_audio)
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::attempt::LONGEST_EMERGENCY;
 use crate::core::caller::Caller;
 use crate::effect::{Effect, Reservations};
 use crate::record::CallDirection;
@@ -24,13 +25,12 @@ impl Callee {
         self.ask(core, now);
     }
 
-    /// An emergency callback to one of our customers has none: it is charged, but never ended for lack of credit.
+    /// An emergency callback to one of our customers is charged as usual, but needs only its caller's credit.
     fn new_meters(&self, env: &Env<'_>, caller: Option<&Caller>) -> Meters {
         let is_inbound = self.payer.is_none() && self.destination.direction() == CallDirection::Inbound;
-        if is_inbound && caller.is_some_and(Caller::is_callback) {
-            return Meters::default();
-        }
-        self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started)).map(Meter::new).collect()
+        let only = caller.filter(|caller| is_inbound && caller.is_callback()).map(|caller| caller.source.account());
+        let meters = self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started)).map(Meter::new);
+        meters.filter(|meter| only.as_ref().is_none_or(|account| account == meter.account())).collect()
     }
 
     /// Requests the next reservation from each account for which it is due.
@@ -75,6 +75,16 @@ impl Connected {
         })
     }
 
+    /// Postpones the limits that a call had before its transfer to an emergency number. They move by only a second at
+    /// a time, so that they apply again if the transfer fails.
+    pub(crate) fn postpone_limits(&mut self, now: Instant) {
+        let later = now + std::time::Duration::from_secs(1);
+        if now.since(self.answered) < LONGEST_EMERGENCY {
+            self.until = self.until.max(later);
+        }
+        self.callees_mut().flat_map(|callee| callee.meters.iter_mut()).for_each(|meter| meter.postpone(now, later));
+    }
+
     /// Requests more credit when due, and returns whether a leg's credit is exhausted. The call then counts as ended
     /// when the credit ran out, so the delay in noticing is not charged.
     pub(crate) fn pay(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
@@ -112,7 +122,7 @@ impl Connected {
 /// The credit reservations that an attempt needs before it starts. `payer` is the transferor; without one, the caller
 /// pays.
 pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Reservations {
-    let pays_first = |caller: &&Caller| !caller.emergency && !caller.is_callback_to(plan);
+    let pays_first = |caller: &&Caller| !caller.emergency;
     let Some(caller) = payer.or(core.caller.as_deref()).filter(pays_first) else {
         return Reservations::new();
     };
@@ -131,5 +141,6 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
         let others = deal.other_charges.iter().filter(|new| !is_charged(charged, new.role, &new.account, &new.number));
         deal.other_charges = others.cloned().collect();
     }
-    deal.iter().flat_map(|deal| Price::all(env, deal, at)).map(|price| price.wants(0)).collect()
+    let wants = deal.iter().flat_map(|deal| Price::all(env, deal, at)).map(|price| price.wants(0));
+    wants.filter(|wants| !caller.is_callback_to(plan) || wants.account == account).collect()
 }

@@ -2,11 +2,10 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
-use crate::records::credit_control;
 use crate::setup::emergency;
 use routing::Attempt;
 use sip::Message;
@@ -16,12 +15,17 @@ impl Core {
     /// Starts the next attempt, if any, by requesting its channel and credit. `payer` is the transferor; without one,
     /// the caller pays.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>, payer: Option<&Caller>) -> Option<Try> {
-        let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
+        // The emergency service may pass its caller on to an ordinary number.
+        let is_by_service = payer.is_none_or(|payer| emergency::takes_emergency_calls(env.view, &payer.source));
         if !self.has_attempt_left(env) {
             return None;
         }
         let route = self.route.as_mut()?;
         let (plan, has_others) = route.next()?;
+        let is_emergency_transfer = payer.is_some_and(|payer| payer.emergency)
+            || self.caller.as_ref().is_some_and(|caller| caller.plans_emergency_transfer(&plan));
+        let is_emergency =
+            is_emergency_transfer || self.caller.as_deref().is_some_and(|caller| caller.emergency && is_by_service);
         let is_callback = payer.or(self.caller.as_deref()).is_some_and(|caller| caller.is_callback_to(&plan));
         let flags = AttemptFlags { has_others, is_emergency, is_callback };
         route.made += 1;
@@ -29,25 +33,26 @@ impl Core {
         self.unfit = None;
         self.attempts += 1;
         let number = self.attempts;
-        let seed = self.rng.next();
+        if let Some(findings) = self.caller.as_mut().and_then(|caller| caller.findings.as_mut()) {
+            // A deferred attempt may have had this number.
+            findings.transfer_attempts.retain(|earlier| *earlier != number);
+            findings.transfer_attempts.extend(is_emergency_transfer.then_some(number));
+        }
         self.note(Note::attempt(number, &plan));
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));
-        if let Some(caller) = payer.or(self.caller.as_deref()).filter(|_| !is_emergency)
-            && let Some(leg) = env.view.fraud_leg(&plan.sale(&caller.source.account(), env.now.wall))
-        {
-            self.out.push_back(crate::effect::Effect::Watch { attempt: number, leg: Box::new(leg) });
-        }
-        let wants = credit_control::wanted(self, env, payer, &plan);
-        self.resources.acquire_egress(&mut self.out, number, plan.target.clone(), (seed, flags, wants));
-        Some(Try { flags, ..Try::new(number, plan, env.now, since) })
+        let attempt = Try { flags, ..Try::new(number, plan, env.now, since) };
+        self.reserve(env, payer, &attempt);
+        Some(attempt)
     }
 
     /// Whether [`Self::begin_attempt`] would begin one.
     pub(crate) fn has_attempt_left(&self, env: &Env<'_>) -> bool {
-        let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
-        let may_go_on = |route: &Route| is_emergency || route.made < env.settings.max_attempts;
-        self.route.as_deref().is_some_and(|route| !route.attempts.is_empty() && may_go_on(route))
+        let Some(route) = &self.route else { return false };
+        route
+            .attempts
+            .front()
+            .is_some_and(|next| route.made < env.settings.max_attempts || self.flags(next).is_emergency)
     }
 
     /// Computes the `AttemptFlags` of the current attempt: whether other attempts remain, and whether this is an
@@ -55,7 +60,10 @@ impl Core {
     pub(crate) fn flags(&self, attempt: &Attempt) -> AttemptFlags {
         AttemptFlags {
             has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
-            is_emergency: self.caller.as_ref().is_some_and(|caller| caller.emergency),
+            is_emergency: self
+                .caller
+                .as_ref()
+                .is_some_and(|caller| caller.emergency || caller.plans_emergency_transfer(attempt)),
             is_callback: self.caller.as_ref().is_some_and(|caller| caller.is_callback_to(attempt)),
         }
     }
@@ -92,24 +100,22 @@ impl Core {
     /// Returns whether the call fails over to another attempt after this failure, and drops the planned attempts that
     /// could only repeat the failure. `dialled` is the originally called number.
     pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &Try, failure: Failure) -> bool {
-        let Some(route) = &mut self.route else { return false };
         if attempt.flags.is_emergency {
-            if self.caller.as_deref_mut().is_some_and(|caller| emergency::drops_location(caller, attempt, failure)) {
-                route.attempts.push_front(attempt.plan.clone());
-            }
-            // The attempt timed out early in favour of other routes. If they fail too, retry it with the full timeout.
-            let is_silent = matches!(failure, Failure::Timeout | Failure::Absent) && !attempt.hops.is_empty();
-            if attempt.flags.has_others && is_silent {
-                route.put_off(attempt.plan.clone());
-            }
-            return !route.attempts.is_empty();
+            emergency::plan_retry(self, attempt, failure);
+            return self.has_attempt_left(env);
         }
+        let Some(route) = &mut self.route else { return false };
         let (repeats, why) = (attempt.reroutes(failure), failure.missed(attempt.rang));
         // A DID may specify a destination for this kind of failure. Otherwise the next attempt calls the same number
         // through another carrier.
         let follows = |next: &Attempt| env.view.stands_in(dialled, &attempt.plan, next, why).unwrap_or(repeats);
         let next = route.attempts.iter().position(follows);
         if let Some(at) = next {
+            let fallback = &route.attempts[at];
+            let is_same_group = attempt.plan.member.iter().zip(&fallback.member).any(|(a, b)| a.group == b.group);
+            if !is_same_group && env.view.stands_in(dialled, &attempt.plan, fallback, why).is_some() {
+                route.missed = why;
+            }
             route.attempts.drain(..at);
             route.put_off = route.put_off.min(route.attempts.len());
             // The limit on attempts applies to each member of a ring group, or the last ones would never ring.

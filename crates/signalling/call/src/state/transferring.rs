@@ -3,23 +3,24 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::{Route, trunk_of};
 use crate::core::event::Event;
+use crate::core::peer::suppresses_early_media;
 use crate::dialog::bye::ByeReason;
 use crate::effect::MediaSide;
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
-use crate::setup::dialling::{self, Dialler, Dialling, Failed, Progress};
-use crate::setup::gate;
+use crate::setup::dialling::{Dialler, Dialling, Progress};
+use crate::setup::{emergency, gate};
 use crate::state::State;
-use crate::transfer::blind::Transfer;
+use crate::transfer::blind::{Transfer, number_of};
 use crate::transfer::onward;
 use crate::transfer::refer::{self, Refused};
+use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::{Message, Method};
 use std::sync::Arc;
-use trunk::Failure;
 
 /// A call with a transfer in progress.
 #[derive(Clone, Debug)]
@@ -27,6 +28,8 @@ pub(crate) struct Transferring {
     call: Box<Connected>,
     transfer: Transfer,
     dialling: Dialling<Transfer>,
+    /// The target's SDP, while the remaining party hears its early media.
+    early: Option<Bytes>,
 }
 
 impl Transferring {
@@ -40,7 +43,7 @@ impl Transferring {
         message: &Arc<Message>,
     ) -> State {
         match accept(core, env, server, by, message) {
-            Ok((transfer, dialling)) => State::Transferring(Box::new(Self { call, transfer, dialling })),
+            Ok((transfer, dialling)) => State::Transferring(Box::new(Self { call, transfer, dialling, early: None })),
             Err(refused) => {
                 refer::refuse(core, env, server, refused);
                 State::Connected(call)
@@ -57,7 +60,7 @@ impl Transferring {
             onward::on_failure(core, env);
             return State::Connected(call);
         };
-        State::Transferring(Box::new(Self { call, transfer, dialling }))
+        State::Transferring(Box::new(Self { call, transfer, dialling, early: None }))
     }
 
     pub(crate) const fn call(&self) -> &Connected {
@@ -79,14 +82,15 @@ impl Transferring {
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
-            event if self.dialling.awaits(&event) => self.dial(core, env, &event),
+            event if self.dialling.awaits(&event) => self.dial(core, env, event),
             Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, message),
-            Event::Timer => match self.dial(core, env, &Event::Timer) {
+            Event::Timer => match self.dial(core, env, Event::Timer) {
                 // The call's limits and session refreshes keep running during a transfer.
                 State::Transferring(state) => state.pass(core, env, Event::Timer),
                 state => state,
             },
             Event::MediaSilent { .. } if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
+            event @ Event::MediaSilent { .. } if core.media.has_local_party() => self.pass(core, env, event),
             event @ (Event::Hangup { .. } | Event::MediaSilent { .. }) => self.end_with(core, env, event),
             other => self.pass(core, env, other),
         }
@@ -95,15 +99,15 @@ impl Transferring {
     /// Passes an event to the established call during a transfer. If that ends the call, the leg to the transfer target
     /// ends too.
     fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let Self { call, transfer, dialling } = self;
+        let Self { call, transfer, dialling, early } = self;
         let before = core.out.len();
         let state = call.on_event(core, env, event);
         if let State::Connected(call) = state {
-            return State::Transferring(Box::new(Self { call, transfer, dialling }));
+            return State::Transferring(Box::new(Self { call, transfer, dialling, early }));
         }
         // Write the new leg's CDR row before the final one, without reordering the SIP messages.
         let end = core.out.split_off(before);
-        dialling.close(core, env, &cancelled());
+        dialling.close(core, env, &Ending::cancelled());
         core.out.extend(end);
         give_up(core, env, &transfer, &dialling);
         state
@@ -111,7 +115,7 @@ impl Transferring {
 
     /// Ends the call with this event. The new leg ends first, so that the transferor is notified before the BYE.
     fn end_with(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        self.dialling.close(core, env, &cancelled());
+        self.dialling.close(core, env, &Ending::cancelled());
         give_up(core, env, &self.transfer, &self.dialling);
         self.call.on_event(core, env, event)
     }
@@ -143,49 +147,61 @@ impl Transferring {
             core.left(env, side);
             self.dialling.diallers().for_each(|transfer| transfer.await_keys(core));
             self.call.left = Some((side, env.now));
+            self.play_progress(core, env);
         }
         State::Transferring(Box::new(self))
     }
 
+    /// Once the transferor has hung up, lets the remaining party hear a single target's early media, or else ringback.
+    fn play_progress(&mut self, core: &mut Core, env: &Env<'_>) {
+        let rings = self.dialling.attempts().any(|attempt| attempt.ringing.is_some());
+        let Some((transfer, attempt)) = self.dialling.diallers().zip(self.dialling.attempts()).next() else { return };
+        if self.call.left.is_none() || !rings || !core.media.can_play_progress() {
+            return;
+        }
+        // The keys of a DTLS handshake before the answer would not be stored.
+        let is_audible = !attempt.is_parallel
+            && !attempt.shakes()
+            && !suppresses_early_media(&transfer.payer, trunk_of(&attempt.plan.target));
+        let paths = core.paths.iter().filter(|path| is_audible && path.invite == attempt.client);
+        let early = paths.rev().find_map(|path| path.early.clone());
+        if early != self.early {
+            let handover = transfer.offered(core, env, attempt);
+            self.early = early.filter(|sdp| core.media.relay_early(&mut core.out, &handover, sdp));
+        }
+        if self.early.is_none() {
+            core.media.ring_in_place_of(&mut core.out, transfer.by);
+        }
+    }
+
     /// Handles an event for the new leg.
-    fn dial(mut self, core: &mut Core, env: &Env<'_>, event: &Event) -> State {
-        if let Event::Anchored(Some(ports)) = event {
-            self.transfer.anchor(core, ports.clone());
-        }
-        match (self.dialling.on_event(core, env, event), event) {
-            (Progress::Answered(winner, attempt), Event::Response { message, .. }) => {
-                self.answered(core, env, winner, *attempt, message)
-            }
-            (Progress::Failed(failed), _) => self.failed(core, env, &failed),
-            (Progress::Rings(code), _) => {
+    fn dial(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        let progress = self.dialling.on_event(core, env, event);
+        self.follow(core, env, progress)
+    }
+
+    fn follow(mut self, core: &mut Core, env: &Env<'_>, progress: Progress<Transfer>) -> State {
+        match progress {
+            Progress::Pending => {}
+            Progress::Rings(code) => {
                 self.transfer.progress(core, env, code);
-                State::Transferring(Box::new(self))
+                self.play_progress(core, env);
             }
-            (Progress::Pending | Progress::Answered(..), _) => State::Transferring(Box::new(self)),
-        }
-    }
-
-    fn answered(self, core: &mut Core, env: &Env<'_>, mut winner: Transfer, attempt: Try, message: &Message) -> State {
-        winner.subscription = self.transfer.subscription;
-        match winner.join(core, env, self.call, &attempt, message) {
-            Ok(call) => State::Connected(call),
-            Err(call) => {
-                core.resources.release_egress(&mut core.out, attempt.number);
-                let failure = Failure::Response { code: 488, q850: Some(88) };
-                let failed = Failed { attempt, ending: dialling::ending(failure, "answer cannot be used"), failure };
-                Self { call, ..self }.failed(core, env, &failed)
+            Progress::Answered(answer) => {
+                let Err(error) = self.transfer.join(core, env, &mut self.call, &answer) else {
+                    return State::Connected(self.call);
+                };
+                let progress = self.dialling.reject(core, env, answer, error);
+                return self.follow(core, env, progress);
+            }
+            Progress::Failed(failed) => {
+                core.forget_paths(env);
+                core.resources.release_egress(&mut core.out, failed.attempt.number);
+                self.transfer.close_attempt(core, env, &failed.attempt, &failed.ending);
+                return self.end(core, env, failed.failure.reject().code);
             }
         }
-    }
-
-    /// Closes the failed attempt's CDR row, and calls what is left of the route or ends the transfer.
-    fn failed(self, core: &mut Core, env: &Env<'_>, Failed { attempt, ending, failure }: &Failed) -> State {
-        let goes_on = core.reroute(env, &self.transfer.payer.called, attempt, *failure);
-        self.transfer.close_attempt(core, env, attempt, ending);
-        if goes_on && let Some(dialling) = Dialling::begin(core, env, &self.transfer) {
-            return State::Transferring(Box::new(Self { dialling, ..self }));
-        }
-        self.end(core, env, failure.reject().code)
+        State::Transferring(Box::new(self))
     }
 
     /// Ends a failed transfer and notifies the transferor. The call continues unchanged unless the transferor has hung
@@ -209,13 +225,9 @@ impl Transferring {
     }
 }
 
-/// The end of the attempts to the transfer target if the call ends first.
-fn cancelled() -> Ending {
-    Ending::new(487, 16, EndedBy::Caller, "cancelled")
-}
-
 /// Abandons the new leg because the call has ended.
 fn give_up(core: &mut Core, env: &Env<'_>, transfer: &Transfer, dialling: &Dialling<Transfer>) {
+    core.paths.truncate(1);
     dialling.give_up(core, env, None);
     if let Some(subscription) = transfer.subscription {
         subscription.finish(core, env, 487);
@@ -249,6 +261,10 @@ fn plan(core: &mut Core, env: &Env<'_>, transfer: &mut Transfer) -> Result<(), R
     let plan = gate::plan(env, payer, seed).map_err(|refusal| Refused::Code(refusal.sip_code()))?;
     payer.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
     payer.emergency = plan.emergency;
+    if plan.emergency {
+        let known_as = [MediaSide::A, MediaSide::B].map(|side| number_of(core, env, side));
+        emergency::prepare_transfer(core, env, &plan, payer, transfer.by, &known_as);
+    }
     let transferor = Some(payer.source.clone());
     core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
     Ok(())

@@ -1,7 +1,7 @@
 //! Creates checkpoints of a call, for the node that may have to take it over.
 
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
@@ -9,13 +9,13 @@ use crate::effect::MediaSide;
 use crate::error::Error;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::record::{DealTerms, Destination, StirRecord, StoredCharge};
+use crate::record::{DealTerms, StoredCharge};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::Meter;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
-use crate::takeover::extension::{Extension, LegCharges, ReservedCredit};
+use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{
     AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
     TransferPart, TryPart, VERSION,
@@ -104,13 +104,9 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let caller = core.caller.as_deref()?;
     let progress = match state {
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
-        State::Admitting(_)
-        | State::Inquiring(_)
-        | State::Acquiring(_)
-        | State::Anchoring(_)
-        | State::Trying(_)
-        | State::Ringing(_)
-        | State::Announcing(_) => Progress::Setup(Box::new(setup(core, state, now)?)),
+        State::Admitting(_) | State::Inquiring(_) | State::Calling(_) | State::Announcing(_) => {
+            Progress::Setup(Box::new(setup(core, state, now)?))
+        }
         State::Answering(state) => {
             let held = held(core, &state.call, None, now)?;
             Progress::Established(Box::new(Established { answer: answer_out(core), ..held }))
@@ -129,10 +125,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let setup = if let Progress::Setup(setup) = &progress { Some(setup) } else { None };
     let (attempt_payers, attempt_members) = setup.map(|setup| (setup.payers(), setup.members())).unwrap_or_default();
     let leg_charges = leg_charges(&progress);
-    let (destination, other_destination) = destinations(&progress);
-    let callee_user = callee_user(&progress);
-    let (signed, other_signed) = signed(&progress);
-    let services = core.media.services.as_ref().map(|services| services.stored(now.mono));
+    let (callee, other) = state.answered().map_or((None, None), |call| (Some(&call.callee), call.other.as_deref()));
     Some(Snapshot {
         version: VERSION,
         id: core.id,
@@ -150,20 +143,24 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         reserved,
         extension: Extension {
             recorded: core.recorded.clone(),
-            services,
+            services: core.media.services.as_ref().map(|services| services.stored(now.mono)),
+            dropped_codecs: u16::from_le_bytes(core.media.dropped_codecs).into(),
             attempt_payers,
+            leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,
-            is_group_ringing: matches!(state, State::Ringing(_)),
+            missed: core.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
+            is_group_ringing: matches!(state, State::Calling(state) if !state.dialling.group.is_empty()),
             onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),
             leg_charges,
-            destination,
-            other_destination,
-            callee_user,
+            destination: callee.map(|callee| callee.destination),
+            other_destination: other.map(|other| other.destination),
+            callee_user: callee.and_then(|callee| callee.user.as_deref()).map(str::to_owned),
             received_stir: caller.stir.clone(),
-            signed,
-            other_signed,
+            signed: callee.and_then(|callee| callee.signed.clone()),
+            other_signed: other.and_then(|other| other.signed.clone()),
+            guests: StoredGuest::of(core),
             findings: caller.findings.clone(),
-            siprec: core.siprec.as_ref().map(|session| Box::new(StoredSiprec::of(session))),
+            siprec: StoredSiprec::of_call(core),
         },
     })
 }
@@ -197,21 +194,6 @@ fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
             std::iter::once(&held.callee).chain(held.other.as_deref()).map(|callee| callee.deal.clone()).collect()
         }
     }
-}
-
-fn destinations(progress: &Progress) -> (Option<Destination>, Option<Destination>) {
-    let Progress::Established(held) = progress else { return (None, None) };
-    (Some(held.callee.destination), held.other.as_ref().map(|other| other.destination))
-}
-
-fn signed(progress: &Progress) -> (Option<Box<StirRecord>>, Option<Box<StirRecord>>) {
-    let Progress::Established(held) = progress else { return (None, None) };
-    (held.callee.signed.clone(), held.other.as_ref().and_then(|other| other.signed.clone()))
-}
-
-fn callee_user(progress: &Progress) -> Option<String> {
-    let Progress::Established(held) = progress else { return None };
-    held.callee.user.as_deref().map(str::to_owned)
 }
 
 fn reserved(progress: &Progress) -> Vec<Money> {
@@ -327,23 +309,11 @@ fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now)
 }
 
 pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
-    let attempt = match state {
-        State::Acquiring(state) => Some(&state.attempt),
-        State::Anchoring(state) => Some(&state.attempt),
-        State::Trying(state) => Some(state.attempt()),
-        State::Arriving
-        | State::PagerMessage(_)
-        | State::Admitting(_)
-        | State::Inquiring(_)
-        | State::Ringing(_)
-        | State::Announcing(_)
-        | State::Answering(_)
-        | State::Connected(_)
-        | State::Transferring(_)
-        | State::Clearing(_)
-        | State::Over => None,
-    };
-    let ringing = if let State::Ringing(state) = state { &state.planned[..] } else { &[] };
+    let dialling = if let State::Calling(state) = state { Some(&state.dialling) } else { None };
+    let ringing = dialling.map_or(&[][..], |dialling| &dialling.group);
+    let attempt = dialling.and_then(|dialling| dialling.attempts().next()).filter(|_| ringing.is_empty());
+    let rest =
+        dialling.and_then(|dialling| dialling.outgoing()).into_iter().flat_map(|outgoing| outgoing.rest().iter());
     let reliable = core.caller.as_ref().is_some_and(|caller| caller.options.contains(&"100rel"));
     let former = core.caller.iter().flat_map(|caller| caller.early_tags.iter().cloned());
     let paths = core.paths.iter().map(|path| Box::from(path.leg(MediaSide::A).dialog.local_tag()));
@@ -351,12 +321,13 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         invite: core.invite.as_ref()?.bytes().clone(),
         anchored: core.resources.is_anchored(),
         targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
-        attempt: attempt.map(|attempt| try_part(attempt, state.rest(), now)),
+        attempt: attempt.map(|attempt| try_part(attempt, rest, now)),
         route: core.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
         early_tags: former.chain(paths).collect(),
         bound: core.paths.iter().any(|path| path.early.is_some() || reliable),
         early: core.paths.iter().map(|path| leg_part(path.leg(MediaSide::B), now)).collect(),
         signatures: Vec::new(),
+        missed: None,
         is_group_ringing: false,
     })
 }

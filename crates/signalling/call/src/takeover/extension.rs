@@ -2,6 +2,8 @@
 
 mod onward;
 
+use crate::core::Core;
+use crate::core::resources::LegPayers;
 use crate::media::StoredServices;
 use crate::record::{DealTerms, Destination, RecordedHeader, StirRecord, StoredCharge};
 use onward::StoredOnward;
@@ -18,6 +20,9 @@ pub(crate) struct Extension {
     /// listed latest first, because a node with cluster protocol version 8 reads only the first.
     #[prost(message, repeated, tag = "25")]
     pub(crate) attempt_payers: Vec<AttemptPayer>,
+    /// The accounts that hold a channel for a forwarded or transferred leg.
+    #[prost(message, repeated, tag = "26")]
+    pub(crate) leg_payers: Vec<StoredLegPayers>,
     /// The additional charges of each open CDR of an answered call: those that the checkpoint's fixed-order part has no
     /// field for. CDRs without any are left out.
     #[prost(message, repeated, tag = "40")]
@@ -34,6 +39,9 @@ pub(crate) struct Extension {
     /// The call's media services.
     #[prost(message, optional, tag = "100")]
     pub(crate) services: Option<StoredServices>,
+    /// The codecs that legs A (low byte) and B have offered, but left out of their last SDP.
+    #[prost(uint32, tag = "260")]
+    pub(crate) dropped_codecs: u32,
     /// The caller's STIR/SHAKEN signature and its verification.
     #[prost(message, optional, boxed, tag = "200")]
     pub(crate) received_stir: Option<Box<StirRecord>>,
@@ -55,6 +63,12 @@ pub(crate) struct Extension {
     /// The first attempts of the unanswered call's route, those of a ring-all group, were being called.
     #[prost(bool, tag = "222")]
     pub(crate) is_group_ringing: bool,
+    /// The Diversion reason of an unanswered call's latest fallback.
+    #[prost(string, optional, tag = "261")]
+    pub(crate) missed: Option<String>,
+    /// The parties that joined through Replaces.
+    #[prost(message, repeated, tag = "262")]
+    pub(crate) guests: Vec<StoredGuest>,
     /// The session with an external recorder.
     #[prost(message, optional, boxed, tag = "236")]
     pub(crate) siprec: Option<Box<crate::siprec::StoredSiprec>>,
@@ -130,6 +144,52 @@ impl AttemptPayer {
             let role = Role::named(&payer.role).unwrap_or(of_older_release);
             Some(Arc::new(BillTo { account, number, role, deck: payer.deck.as_deref().map(Arc::from), previous }))
         })
+    }
+}
+
+/// The trunk or SIP user of a leg that joined through Replaces.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredGuest {
+    #[prost(bool, tag = "1")]
+    pub(crate) is_leg_b: bool,
+    #[prost(string, tag = "2")]
+    pub(crate) name: String,
+    #[prost(bool, tag = "3")]
+    pub(crate) is_user: bool,
+}
+
+impl StoredGuest {
+    pub(crate) fn of(core: &Core) -> Vec<Self> {
+        let legs = core.paths.iter().flat_map(|path| &path.legs).zip([false, true]);
+        let guests = legs.filter_map(|(leg, is_leg_b)| {
+            let guest = leg.guest.as_deref()?;
+            let name = guest.user_name().map_or_else(|| guest.trunk_name().to_string(), str::to_owned);
+            Some(Self { is_leg_b, name, is_user: guest.trunk().is_none() })
+        });
+        guests.collect()
+    }
+}
+
+/// [`LegPayers`] in a checkpoint.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredLegPayers {
+    #[prost(uint32, tag = "1")]
+    attempt: u32,
+    #[prost(message, repeated, tag = "2")]
+    payers: Vec<AttemptPayer>,
+    #[prost(bool, tag = "3")]
+    is_answered: bool,
+}
+
+impl StoredLegPayers {
+    pub(crate) fn of(leg: &LegPayers) -> Self {
+        let payers = leg.bill_to.chain().map(|payer| AttemptPayer::of(0, payer)).collect();
+        Self { attempt: leg.attempt, payers, is_answered: leg.is_answered }
+    }
+
+    pub(crate) fn restore(&self) -> Option<LegPayers> {
+        let bill_to = AttemptPayer::chain(&self.payers, 0)?;
+        Some(LegPayers { attempt: self.attempt, bill_to, is_answered: self.is_answered })
     }
 }
 

@@ -2,22 +2,23 @@
 //! attempt. The caller's transaction continues on this node, and its INVITE gets one final response.
 
 use crate::context::{Env, past};
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
-use crate::core::transactions::Client;
+use crate::core::resources::GrantedHops;
+use crate::core::transactions::Purpose;
 use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::setup::{early_media, emergency, lookups};
-use crate::state::{Acquiring, Admitting, Inquiring, State};
+use crate::state::{Admitting, Calling, Inquiring, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
-use routing::{Attempt, BillTo, CallerId};
+use routing::{Attempt, AttemptDetails, BillTo, CallerId, Missed};
 use schema::Ported;
-use sip::{Flow, Message, Method, Name, Transport};
+use sip::{Flow, Message, Method, Transport};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,10 +49,12 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
         return admit(core, env, state);
     }
     let since = state.since();
-    core.route = Some(Box::new(Route { made, redirects, signatures, ..Route::new(attempts, since) }));
+    let is_stored = |missed: &Missed| setup.missed.as_deref() == Some(diversion_reason(*missed));
+    let missed = [Missed::Busy, Missed::NoAnswer, Missed::Unreachable].into_iter().find(is_stored);
+    core.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
     match setup.attempt {
-        Some(part) => Acquiring::resume(core, env, restore_try(env, part, caller, since)),
-        None => Acquiring::next(core, env).unwrap_or_else(|| admit(core, env, state)),
+        Some(part) => Calling::resume(core, env, restore_try(env, part, caller, since)),
+        None => Calling::begin(core, env).unwrap_or_else(|| admit(core, env, state)),
     }
 }
 
@@ -129,21 +132,14 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
 /// call's previous node.
 fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
     leg.take_over(env.locals, core.spare(), false);
-    let number = core.number();
-    let flow = leg.flow;
-    let mut bye = leg.dialog.request(Method::Bye, core.via(env, &flow, number), None, env.settings.max_forwards);
-    Core::sign(env, &mut bye, Name::UserAgent);
-    let bye = bye.finish();
-    let timers = &env.settings.timers;
-    let mut client = Client::other(env.now.mono, number, Method::Bye, MediaSide::B, flow, bye.clone(), timers);
-    client.credentials = core.credentials_for(&leg);
-    core.begin(client, bye);
+    let credentials = core.credentials_for(&leg);
+    core.request_detached(env, (MediaSide::B, leg), (Method::Bye, Purpose::FireAndForget), credentials);
 }
 
 fn restore_try(env: &Env<'_>, part: TryPart, caller: (CallerId, Option<Ported>), since: Instant) -> Try {
     let then = |(wall, ago): (Wall, Duration)| Now { mono: past(env.now.mono, ago), wall };
     let mut attempt = Try::new(part.number, restore_attempt(env, &part.plan, caller), then(part.started), since);
-    attempt.hops = part.hops.into();
+    attempt.hops = GrantedHops::unchecked(part.hops);
     attempt.ringing = part.ringing.map(then);
     attempt.rang = attempt.ringing.is_some();
     attempt
@@ -162,7 +158,7 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerI
             previous: None,
         }))
     };
-    Attempt {
+    Attempt::restored(AttemptDetails {
         target: restore_target(&part.target, env),
         called: part.called.clone(),
         plan: part.plan.clone(),
@@ -173,5 +169,5 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerI
         caller,
         ported,
         member: part.member.clone(),
-    }
+    })
 }

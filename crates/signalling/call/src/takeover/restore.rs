@@ -5,17 +5,17 @@ use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::core::leg::{Leg, Path};
 use crate::core::onward::Onward;
+use crate::core::pairing::codecs_between;
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::effect::MediaSide;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::{Codecs, Media, Services, codecs_of};
+use crate::media::{Media, Services};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
-use crate::setup::write_invite;
 use crate::state::{Admitting, State};
-use crate::takeover::extension::LegCharges;
+use crate::takeover::extension::{LegCharges, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
 use crate::takeover::undo::Undone;
 use ledger::credit::Money;
@@ -46,7 +46,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     core.note_age(age);
     core.attempts = snapshot.attempts;
     core.recorded = snapshot.extension.recorded;
-    core.siprec = snapshot.extension.siprec.map(|stored| Box::new(stored.restore(env)));
+    core.siprec = snapshot.extension.siprec.and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
     caller.stir = snapshot.extension.received_stir;
@@ -64,7 +64,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
                 caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
                 core.invite = Some(invite);
             }
-            setup.signatures = snapshot.signatures;
+            (setup.signatures, setup.missed) = (snapshot.signatures, snapshot.extension.missed);
             setup.set_payers(&snapshot.extension.attempt_payers);
             setup.set_members(&snapshot.extension.attempt_members);
             setup.is_group_ringing = snapshot.extension.is_group_ringing;
@@ -87,10 +87,11 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             let mut call = restore_held(&mut core, env, *held, age, admitted);
             let legs = &snapshot.extension.leg_charges;
             call.resume_paying(env, &caller, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
+            restore_guests(&mut core, env, snapshot.extension.guests);
             core.media.security = snapshot.security;
-            core.media.set_services(
-                snapshot.extension.services.as_ref().map(|stored| Services::restored(stored, env.now.mono, age)),
-            );
+            let services = snapshot.extension.services;
+            core.media.set_services(services.map(|stored| Services::restored(&stored, env.now.mono, age)));
+            core.media.dropped_codecs = (snapshot.extension.dropped_codecs as u16).to_le_bytes();
             core.media.restore_playback();
             core.media.identify(env.settings.fingerprint.clone());
             if let Some(reinvite) = &mut core.reinvite {
@@ -99,12 +100,11 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             State::Connected(Box::new(call))
         }
     };
-    let onward = snapshot.extension.onward;
-    core.onward = onward
-        .and_then(|stored| Onward::restored(*stored, |name, is_user| restore_source(env, name, is_user)))
-        .map(Box::new);
+    core.resources.restore_payers(snapshot.extension.leg_payers.iter().filter_map(StoredLegPayers::restore));
+    let find = |name: &Arc<str>, is_user| restore_source(env, name, is_user);
+    core.onward = snapshot.extension.onward.and_then(|stored| Onward::restored(*stored, find)).map(Box::new);
     core.caller = Some(Box::new(caller));
-    core.codecs_to = codecs_between(&core);
+    core.codecs_to = codecs_between([core.party(MediaSide::A).as_ref(), core.party(MediaSide::B).as_ref()]);
     let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());
     Parts { core, state, undone }
 }
@@ -158,13 +158,10 @@ fn restore_held(
     call
 }
 
-/// The codecs that the trunks of both legs of an answered call allow.
-fn codecs_between(core: &Core) -> [Codecs; 2] {
-    let [a, b] = [MediaSide::A, MediaSide::B].map(|side| {
-        let party = core.party(side);
-        codecs_of(party.as_ref().and_then(Source::trunk).map(|trunk| &**trunk))
-    });
-    [write_invite::common(&a, &b), write_invite::common(&b, &a)]
+fn restore_guests(core: &mut Core, env: &Env<'_>, guests: Vec<StoredGuest>) {
+    for StoredGuest { is_leg_b, name, is_user } in guests {
+        core.paths[0].legs[usize::from(is_leg_b)].guest = Some(Box::new(restore_source(env, &name.into(), is_user)));
+    }
 }
 
 /// The SIP user or trunk with this name.
@@ -178,7 +175,6 @@ fn restore_source(env: &Env<'_>, name: &Arc<str>, is_user: bool) -> Source {
 fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
     let source = restore_source(env, &part.name, part.is_user);
     Caller {
-        codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
         source,
         server: 0,
         flow: part.flow,
@@ -188,6 +184,7 @@ fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
         called_in: part.called_in,
         called: Box::default(),
         identity: trunk::Identity::default(),
+        is_late_offer: false,
         stir: None,
         lrn: part.lrn,
         findings: None,
@@ -215,6 +212,7 @@ pub(crate) fn restore_leg(part: LegPart, age: Duration, now: Instant) -> Leg {
         updates: part.updates,
         unanswered: 0,
         attempt: part.attempt,
+        guest: None,
         gone: part.gone,
     }
 }

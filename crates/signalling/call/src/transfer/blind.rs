@@ -13,28 +13,26 @@ use crate::core::onward::Origin;
 use crate::core::pending::{Subscription, TransferReinvite, Transferor};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{abandoned_invite, ack};
-use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point, Wanted};
+use crate::effect::{Effect, MediaSide, Point, Wanted};
 use crate::identity::asserted::{AddressRewrite, CallerDetails, at_host};
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::input::Hop;
-use crate::media::{Codecs, Handover, Ports, Recording, Services, codecs_of};
-use crate::record::{EndedBy, Record};
+use crate::media::{Handover, Ports};
 use crate::records::answered::Connected;
-use crate::records::charging::{self, Callee, Ending, Payer};
-use crate::setup::dialling::Dialler;
+use crate::records::charging::{Callee, Ending, Payer};
+use crate::setup::dialling::{Answer, Dialler};
 use crate::setup::gate;
 use crate::setup::write_invite::{self, Content};
 use crate::transfer::onward::{self, Continued};
 use crate::transfer::refer::Asked;
 use crate::transfer::reinvite;
-use schema::Srtp;
+use bytes::Bytes;
+use schema::E164;
 use sip::addr::NameAddr;
-use sip::dialog::Dialog;
-use sip::session_timer::SessionTimer;
+use sip::sdp::Error;
 use sip::{Message, Name};
-use smallvec::SmallVec;
 use std::sync::Arc;
+use transcoder::Codec;
 use trunk::Failure;
 use trunk::caller::Presented;
 
@@ -50,8 +48,6 @@ pub(crate) struct Transfer {
     pub(crate) subscription: Option<Subscription>,
     referred_by: Option<Box<str>>,
     pub(crate) handover: Handover,
-    /// The codecs allowed towards each side after the transfer.
-    codecs: [Codecs; 2],
 }
 
 impl Transfer {
@@ -75,7 +71,6 @@ impl Transfer {
             subscription,
             referred_by: asked.referred_by.clone(),
             handover,
-            codecs: [None, None],
         })
     }
 
@@ -90,7 +85,6 @@ impl Transfer {
             subscription: None,
             referred_by: None,
             handover: core.media.hand_over(by, seed)?,
-            codecs: [None, None],
         })
     }
 
@@ -114,7 +108,7 @@ impl Transfer {
 
     /// After the transferor has hung up, blocks the new party's early media if it may be encrypted.
     pub(crate) fn await_keys(&self, core: &mut Core) {
-        if !self.handover.is_plain() {
+        if !self.handover.media.offers_plain(self.by) {
             core.media.block_early_media();
         }
     }
@@ -126,82 +120,54 @@ impl Transfer {
         }
     }
 
+    /// The media state for an answer to the attempt's INVITE. Parallel phones may each have had a different offer.
+    pub(crate) fn offered(&self, core: &mut Core, env: &Env<'_>, attempt: &Try) -> Handover {
+        let mut handover = self.handover.clone();
+        attempt.secure_hop(env, &mut handover.media, self.by);
+        if let Some(offer) = core.offered(attempt.client).filter(|_| handover.media.is_secured()) {
+            handover.media.recall(self.by, &offer);
+        }
+        handover
+    }
+
     /// Replaces the transferor with the new party, which has answered. On error the call is unchanged, and the new leg
     /// gets ACK and BYE.
     pub(crate) fn join(
-        self,
-        core: &mut Core,
-        env: &Env<'_>,
-        call: Box<Connected>,
-        attempt: &Try,
-        message: &Message,
-    ) -> Result<Box<Connected>, Box<Connected>> {
-        let mut handover = self.handover.clone();
-        // With parallel forks, check this phone's answer against its own offer.
-        handover.set_srtp_policy(attempt.srtp_policy(), attempt.way(env));
-        if let Some(offer) = core.offered(attempt.client) {
-            handover.recall(&offer);
-        }
-        let stays = self.by.other();
-        let sent_sdp = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
-        let accepted = new_leg(core, env, attempt, message)
-            .and_then(|leg| Some((leg, message.sdp()?)))
-            .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover, &body).ok().map(|()| leg));
-        let Some(leg) = accepted else {
-            abandoned_invite::end_fork(core, env, attempt.client, message);
-            return Err(call);
-        };
-        core.codecs_to = self.codecs.clone();
-        let old = core.take_place(env, self.by, leg, attempt.client, self.subscription);
-        let call = self.records(core, env, call, &old, attempt);
-        if self.is_onward() || attempt.plan.target.is_local_party() {
-            let origin =
-                self.continued.map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
-            onward::begin(core, env, self.by, attempt, origin);
-        }
-        let may_be_rejected = sent_sdp.is_some_and(|sent_sdp| core.media.keeps_audio(stays, sent_sdp));
-        core.reinvite = Some(TransferReinvite { may_be_rejected, ..TransferReinvite::new(stays, env.now.mono) });
-        reinvite::on_timer(core, env);
-        Ok(call)
-    }
-
-    /// Closes the departing leg's CDR row and opens the new one. If we called the remaining leg, its row stays open
-    /// too, because its carrier keeps charging.
-    fn records(
         &self,
         core: &mut Core,
         env: &Env<'_>,
-        call: Box<Connected>,
-        old: &Leg,
-        attempt: &Try,
-    ) -> Box<Connected> {
-        let mut callee = Callee::paid_by(attempt, self.cdr_payer());
-        let then = call.end_of(self.by, env);
-        let menu = self.continued.as_ref().map(|continued| (&continued.charged, then.now.mono));
-        callee.answer(core, env, attempt, call.callee_of(self.by), menu);
-        core.count_end(&then, old, self.by, &call);
-        let (until, answered) = (call.until, call.answered);
-        let mut legs = call.into_callees();
-        if let Some(leaving) = legs[self.by.index()].take() {
-            core.close_row(&then, &leaving, &Ending::new(200, 16, EndedBy::Callee, "transferred"));
+        call: &mut Connected,
+        answer: &Answer<Self>,
+    ) -> Result<(), Error> {
+        let (attempt, message) = (&*answer.attempt, &*answer.message);
+        let handover = answer.dialler.offered(core, env, attempt);
+        let stays = self.by.other();
+        let sent_sdp = if self.is_onward() && core.reinvite.is_none() { core.media.last(stays) } else { None };
+        let former_codec = sent_sdp.as_ref().and_then(|_| core.media.codec_of(stays));
+        let path = core.paths.swap_remove(answer.path);
+        let answer = Some(path.leg(self.by).clone()).zip(message.sdp().or(path.early));
+        core.paths.truncate(1);
+        let old = core.take_place(env, &handover, (attempt.client, message), answer, self.subscription)?;
+        core.count_end(&call.end_of(self.by, env), &old, self.by, call);
+        *call = Connected::join(core, env, attempt, (&self.payer.source, self.cdr_payer()), Some((&*call, self.by)));
+        if self.is_onward() || attempt.plan.target.is_local_party() {
+            let origin =
+                self.continued.clone().map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
+            onward::begin(core, env, self.by, attempt, origin);
         }
-        if self.is_onward() {
-            callee.begin_to_pay(core, env);
+        let keeps_audio = |core: &Core| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio(stays, sdp));
+        let may_be_rejected = keeps_audio(core);
+        // Some phones accept a change from G.722 but then lose their audio, and transcoding it is cheap.
+        let is_transcoded = !may_be_rejected
+            && former_codec == Some(Codec::G722)
+            && core.media.keep_codec(&mut core.out, env, stays, Codec::G722).is_some();
+        if is_transcoded && keeps_audio(core) {
+            return Ok(());
         }
-        let stays = legs[self.by.other().index()].take();
-        if let Some(caller) = &core.caller {
-            let ending = Ending::new(200, 16, EndedBy::Switch, "");
-            let opened = stays.iter().map(|stays| charging::row(core, env, caller, stays, &ending, false));
-            let rows: SmallVec<[_; 2]> =
-                opened.chain([charging::row(core, env, caller, &callee, &ending, true)]).collect();
-            core.out.extend(rows.into_iter().map(|row| Effect::Record(Record::Open(Box::new(row)))));
-        }
-        core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
-        let trunks = [self.payer.source.trunk(), trunk_of(&attempt.plan.target)];
-        let limits = trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0);
-        let until = limits
-            .fold(until, |until, seconds| until.min(env.now.mono + std::time::Duration::from_secs(u64::from(seconds))));
-        Box::new(Connected { callee, side: self.by, other: stays, until, answered, left: None, over_since: None })
+        core.reinvite =
+            Some(TransferReinvite { may_be_rejected, former_codec, ..TransferReinvite::new(stays, env.now.mono) });
+        reinvite::on_timer(core, env);
+        Ok(())
     }
 }
 
@@ -211,49 +177,36 @@ impl Dialler for Transfer {
     }
 
     fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted> {
-        self.codecs = write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
+        write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
         let seed = core.rng.next();
         if let Some(handover) = core.media.hand_over(self.by, seed) {
             self.handover.renew(handover);
         }
         let stays = core.party(self.by.other());
-        let recording = Recording::of(
-            env,
-            stays.as_ref().map(numbers::origin),
-            &self.payer.called,
-            &attempt.plan,
-            self.payer.emergency,
-        );
-        attempt.is_recorded = recording.is_some();
-        let mut parties = [stays.as_ref().map(numbers::origin); 2];
-        parties[self.by.index()] = Some(attempt.plan.target.as_origin());
-        self.handover
-            .set_services(Services::recorded(Services::between(env, parties, self.payer.emergency), recording));
         let stays = stays.as_ref().and_then(Source::trunk);
-        attempt.srtp = write_invite::srtp_between(stays, attempt, self.payer.emergency);
-        let has_keys = attempt.srtp != Srtp::Off || core.media.is_secured() || attempt.hops.iter().any(Hop::is_web);
-        let wants_keys = has_keys || self.handover.needs_clear_audio();
-        let maker = if wants_keys { core.key_maker(env) } else { None };
-        self.handover.secure(attempt.srtp, maker);
+        let dialled = E164::dialled(&self.payer.called);
+        write_invite::prepare_media(core, env, dialled, attempt, Some(&mut self.handover));
+        if self.is_onward() && core.media.has_only_answered(self.by.other()) {
+            // Its other codecs are unknown, so the destination need not share the one that it chose for the menu.
+            self.handover.media.allow_transcoding(env);
+        }
         (write_invite::is_relayed(stays, attempt) && !core.resources.is_anchored()).then(|| self.ports(core, attempt))
     }
 
     fn anchor(&mut self, _: &mut Core, ports: Ports) {
-        self.handover.anchor(ports);
+        self.handover.media.anchor(ports);
     }
 
     fn invite(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
-        self.handover.set_srtp_policy(attempt.srtp_policy(), attempt.way(env));
-        if attempt.unfit(env, self.handover.is_secured()).is_some() {
+        attempt.secure_hop(env, &mut self.handover.media, self.by);
+        if attempt.unfit(env, self.handover.media.is_secured()).is_some() {
             return Err(Failure::Unfit);
         }
-        let codecs = &self.codecs[self.by.index()];
-        let offer = self.handover.offer(codecs).map_err(|error| write_invite::failure_of(&error))?;
+        let offer = self.handover.offer().map_err(|error| write_invite::failure_of(&error))?;
         if core.paths.first().is_some_and(|path| path.leg(self.by).gone) {
             core.media.make_way(self.by);
             self.await_keys(core);
         }
-        core.out.push_back(Effect::Checkpoint(Point::C0));
         let call = self.continued.as_ref().map(|continued| &continued.origin);
         let name = call.map_or("", |call| &call.name);
         let details = CallerDetails {
@@ -278,9 +231,8 @@ impl Dialler for Transfer {
         })
     }
 
-    fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+    fn close_row(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
         let callee = Callee::paid_by(attempt, self.cdr_payer()).unanswered(core, env, Some(attempt));
-        core.count_failed_attempt(attempt, ending.code);
         // Checkpoint first, so that this row's attempt number is never reused.
         core.out.push_back(Effect::Checkpoint(Point::C4));
         core.close_row(env, &callee, ending);
@@ -303,26 +255,20 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     identity.extension = None;
     Some(Caller {
         called: gate::target(env, &source, &asked.number).unwrap_or_default().into(),
-        codecs: codecs_of(party.as_ref().and_then(Source::trunk).map(|trunk| &**trunk)),
         source,
-        server: 0,
         flow: stays.flow,
-        roams: false,
         started: env.now.wall,
         caller_in: shown.into(),
         called_in: asked.number.as_str().into(),
         identity,
         lrn: Arc::default(),
+        is_late_offer: false,
         stir: None,
         findings: None,
         call_id: message.call_id().into(),
-        tag: Arc::default(),
-        options: SmallVec::new(),
-        required: SmallVec::new(),
-        session: None,
         emergency: false,
         hidden,
-        early_tags: Box::default(),
+        ..Caller::clone(caller)
     })
 }
 
@@ -342,50 +288,38 @@ fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
     Some(trunk::translate::sent(&number, prefix, &notation))
 }
 
-/// Creates the leg to the transfer target from its 2xx.
-fn new_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Option<Leg> {
-    let client = core.tx.client(attempt.client)?;
-    let (request, flow, roams) = (client.request.clone()?, client.to, client.roams);
-    let leg = Leg::new(Dialog::uac_of(&request, message)?, flow, roams, message, env.locals);
-    let mut leg = leg.of_attempt(attempt.number);
-    let agreed = attempt.session.answered(env.now.mono, message);
-    let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
-    leg.start_timer(env.now.mono, agreed.or(own));
-    Some(leg)
-}
-
 impl Core {
-    /// Replaces the transferor on `side` with `leg`, which the INVITE of transaction `client` created, and returns the
-    /// transferor's old leg. The transferor is notified, unless it suppressed the subscription, and its dialog is
-    /// ended.
+    /// Replaces the transferor with the leg and SDP of an `answer`, and returns the transferor's old leg. The transferor
+    /// is notified, unless it suppressed the subscription, and its dialog is ended. If the answer is unusable, the call
+    /// is unchanged and `message`, the 2xx of transaction `client`, gets ACK and BYE.
     pub(crate) fn take_place(
         &mut self,
         env: &Env<'_>,
-        side: MediaSide,
-        leg: Leg,
-        client: u32,
+        handover: &Handover,
+        (client, message): (u32, &Message),
+        answer: Option<(Leg, Bytes)>,
         subscription: Option<Subscription>,
-    ) -> Leg {
+    ) -> Result<Leg, Error> {
+        let adopted = answer
+            .ok_or(Error::NoOffer)
+            .and_then(|(leg, sdp)| self.media.adopt(&mut self.out, handover, &sdp).map(|()| leg));
+        let leg = adopted.inspect_err(|_| abandoned_invite::end_fork(self, env, client, message))?;
+        let side = handover.side;
+        (self.codecs_to, self.route) = (handover.codecs.clone(), None);
         self.drop_pending(env);
         match subscription {
             Some(subscription) => subscription.finish(self, env, 200),
             None => self.bye(env, side, &ByeReason::Unspecified),
         }
-        let won = leg.dialog.remote_tag().into();
-        let old = std::mem::replace(self.paths[0].leg_mut(side), leg);
         if let Some(client) = self.tx.client(client) {
-            client.won = Some(won);
+            client.won = Some(leg.dialog.remote_tag().into());
         }
+        let credentials = self.credentials_for(self.paths[0].leg(side));
+        let old = self.join(env, side, leg, None);
         ack::acknowledge(self, env, client, 0, "", b"");
-        self.forget_leg(env, side);
         if subscription.is_some() && !old.gone {
-            let credentials = self.credentials_for(&old);
             self.transferor = Some(Box::new(Transferor { side, leg: old.clone(), credentials }));
         }
-        self.give_back(&old);
-        self.route = None;
-        // Checkpoint, so that after a takeover the parties match the CDR rows.
-        self.out.push_back(Effect::Checkpoint(Point::C4));
-        old
+        Ok(old)
     }
 }

@@ -4,6 +4,7 @@
 use call::record::EndedBy;
 use sip::{Method, Name};
 use std::time::Duration;
+use testkit::agent::Answer;
 use testkit::tables::transfers;
 use testkit::{Faults, Script, World};
 
@@ -15,9 +16,13 @@ const LINE_TWO: usize = 3;
 
 /// Alice talks to Bob, who holds her and talks to Carol on his second line.
 fn consulting() -> World {
+    consulting_with(transfers())
+}
+
+fn consulting_with(view: routing::View) -> World {
     let [alice, others @ ..]: [Script; 4] = std::array::from_fn(|_| Script::default());
     let mut world = World::new(5, Faults::default(), alice, others.into());
-    world.node.view = transfers();
+    world.node.view = view;
     world.call("442071230000");
     world.run_for(SECOND * 2);
     hold(&mut world, BOB);
@@ -216,4 +221,88 @@ fn two_joined_calls_go_on_when_their_node_is_gone() {
         assert_eq!(world.agents[CAROL].seen.requests.last(), Some(&Method::Info), "{}", world.trace());
         end(world, CAROL);
     }
+}
+
+#[test]
+fn pause_applies_to_both_linked_calls_until_its_own_call_resumes() {
+    let paused = |world: &mut World| {
+        world.run_for(SECOND * 10);
+        let states = [0, 1].map(|at| world.node.calls[at].summary(world.now).recording.expect("recorded"));
+        assert!(states.iter().all(|state| !state.is_pending), "{}", world.trace());
+        states.map(|state| state.is_paused)
+    };
+    let request = |world: &mut World, at, is_paused| {
+        world.node.input(world.now, &mut world.net, at, call::Input::PauseRecording(is_paused));
+    };
+    for at in [0, 1] {
+        let mut world = consulting_with(testkit::tables::transfers_with("record = true"));
+        request(&mut world, at, true);
+        refer(&mut world, BOB, LINE_TWO);
+        assert_eq!(paused(&mut world), [true; 2], "a pause from before the transfer");
+        request(&mut world, 1 - at, false);
+        world.fail_over(SECOND);
+        assert_eq!(paused(&mut world), [true; 2]);
+        request(&mut world, at, false);
+        assert_eq!(paused(&mut world), [false; 2]);
+        world.net.set_faults(Faults { loss: 1000, ..Faults::default() });
+        request(&mut world, at, true);
+        assert!(world.node.calls[at].summary(world.now).recording.is_some_and(|state| state.is_pending));
+        world.net.set_faults(Faults::default());
+        assert_eq!(paused(&mut world), [true; 2]);
+        assert!(world.agents.iter().all(|agent| !agent.seen.requests.contains(&Method::Options)));
+        end(world, ALICE);
+    }
+}
+
+/// Bob has transferred Alice to Carol, who responds with `code` after ringing for 50 seconds. If he `leaves`, he has
+/// also hung up both lines.
+fn transferred_while_ringing(code: u16, leaves: bool) -> World {
+    let carol = Script { answers: vec![Answer { after: SECOND * 50, code, fork: 0 }], ..Script::default() };
+    let line_two = Script { cancel: leaves.then_some(SECOND * 2), ..Script::default() };
+    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default(), carol, line_two]);
+    world.node.view = transfers();
+    world.call("442071230000");
+    world.run_for(SECOND);
+    world.act(LINE_TWO, |agent, now| agent.call(now, "4930123456"));
+    world.run_for(SECOND);
+    refer(&mut world, BOB, LINE_TWO);
+    world.run_for(SECOND * 2);
+    assert_eq!(world.agents[BOB].seen.notified, [(100, false), (180, false)], "{}", world.trace());
+    if leaves {
+        world.act(BOB, testkit::Agent::hang_up);
+    }
+    world
+}
+
+#[test]
+fn party_that_is_still_ringing_gets_the_transferred_call() {
+    for leaves in [false, true] {
+        let mut world = transferred_while_ringing(200, leaves);
+        world.run_for(SECOND * 55);
+        let talking = [ALICE, BOB, CAROL, LINE_TWO].map(|who| world.agents[who].is_talking());
+        assert_eq!(talking, [true, false, true, false], "{}", world.trace());
+        assert!(world.agents[CAROL].seen.cancel.is_none(), "her phone rings only once");
+        world.act(ALICE, testkit::Agent::hang_up);
+        world.run_for(SECOND * 150);
+        world.assert_settled();
+    }
+}
+
+#[test]
+fn ringing_party_is_cancelled_once_nobody_waits_for_it() {
+    for leaves in [false, true] {
+        let mut world = transferred_while_ringing(486, leaves);
+        world.act(ALICE, testkit::Agent::hang_up);
+        world.run_for(SECOND * 200);
+        assert_eq!(world.agents[CAROL].seen.cancel.is_some(), leaves, "{}", world.trace());
+        world.assert_settled();
+    }
+}
+
+#[test]
+fn transferor_keeps_its_call_if_the_ringing_party_does_not_answer() {
+    let mut world = transferred_while_ringing(486, false);
+    world.run_for(SECOND * 55);
+    assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(487, true)), "{}", world.trace());
+    assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
 }

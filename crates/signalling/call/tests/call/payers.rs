@@ -272,13 +272,13 @@ fn an_early_refer_is_gated_too() {
 }
 
 #[track_caller]
-fn assert_one_late_answer(rows: &[Row]) {
+fn assert_one_late_answer(rows: &[Row], forwarder: Option<&str>) {
     let late: Vec<_> = rows.iter().filter(|row| &*row.reason == "answered too late").collect();
     let [row] = late[..] else { panic!("{rows:#?}") };
     let (bill, payer) = (row.bill(), &*row.deal.as_deref().expect("a cost").payer);
-    assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, ""));
-    assert_eq!((bill.sell_amount, bill.buy_billed_seconds), (None, Some(60)));
-    assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), 0);
+    assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, forwarder.unwrap_or("")));
+    assert_eq!((bill.sell_amount.is_some(), bill.buy_billed_seconds), (forwarder.is_some(), Some(60)));
+    assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), usize::from(forwarder.is_some()));
 }
 
 #[test]
@@ -291,11 +291,11 @@ fn an_answer_that_crosses_the_cancel_is_recorded_with_its_cost() {
     world.run_for(SECOND * 60);
     world.assert_settled();
     assert_eq!(world.agents[0].seen.finals, [487]);
-    assert_one_late_answer(&world.node.rows);
+    assert_one_late_answer(&world.node.rows, None);
 }
 
 #[test]
-fn an_answer_that_crosses_the_ring_timeout_is_recorded_with_its_cost() {
+fn an_answer_that_crosses_the_ring_timeout_is_charged_to_the_forwarder() {
     let more = "[[number]]\nnumber = \"+13125550102\"\naccount = \"bravo\"\nto = \"number:+14155550123\"\n\
                 ring_seconds = 5\non_no_answer = \"trunk:bravo\"\n";
     let mut world = world(&tables("", more));
@@ -306,7 +306,7 @@ fn an_answer_that_crosses_the_ring_timeout_is_recorded_with_its_cost() {
     world.act(0, Agent::hang_up);
     world.run_for(SECOND * 60);
     world.assert_settled();
-    assert_one_late_answer(&world.node.rows);
+    assert_one_late_answer(&world.node.rows, Some("bravo"));
 }
 
 /// Tables in which calls to Mexico cost less for French callers.
@@ -346,4 +346,165 @@ fn a_redirected_leg_keeps_the_origin_of_the_caller_through_takeovers() {
     world.run_for(SECOND * 60);
     let sold = world.node.rows.last().and_then(|row| row.deal.as_ref()?.sold).expect("a sell rate");
     assert_eq!(sold.origin_class.map(|class| class.as_str()), Some("fr"));
+}
+
+/// The accounts in which the call holds a channel.
+fn counted(world: &World) -> Vec<&str> {
+    let accounts = world.node.calls.iter().flat_map(Call::accounts).map(|account| &**account);
+    accounts.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+}
+
+#[test]
+fn every_forwarder_needs_a_channel_and_keeps_it_through_takeovers() {
+    for full in ["account:bravo", "account:carol"] {
+        let mut world = round_trip("");
+        world.node.policy.full = vec![full];
+        let world = call(world, "3125550101");
+        assert_eq!((&world.agents[0].seen.finals[..], counted(&world)), (&[503][..], vec![]), "{full}");
+        assert_eq!(world.node.rows.last().map(|row| &*row.reason), Some("account limit reached"));
+    }
+    let mut world = round_trip("");
+    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    let mut world = call(world, "3125550101");
+    for _ in ["ringing", "answered"] {
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 10);
+        assert_eq!(counted(&world), ["acme", "bravo", "carol"]);
+    }
+}
+
+/// A call from acme to bravo, in which every customer's REFER is followed.
+fn transferable(acme: &str) -> World {
+    call(world(&tables(acme, "").replace("\ningress =", "\nrefer = 'follow'\ningress =")), "3125550100")
+}
+
+fn transfer(world: &mut World, by: usize, number: &str) {
+    world.act(by, |agent, now| agent.refer(now, &format!("<sip:{number}@pbx.example>")));
+    world.run_for(SECOND * 5);
+}
+
+#[test]
+fn transferors_keep_their_channel_until_the_call_ends() {
+    let mut world = transferable("");
+    transfer(&mut world, BRAVO, "+19005550100");
+    transfer(&mut world, 0, "+14155550123");
+    assert_eq!(world.node.calls[0].summary(world.now).transferred_to.as_deref(), Some("+14155550123"));
+    assert!(world.agents[CAROL].is_talking() && world.agents[CARRIER].is_talking(), "{}", world.trace());
+    assert_eq!(counted(&world), ["acme", "bravo", "carol"]);
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 5);
+    assert_eq!(counted(&world), ["acme", "bravo", "carol"]);
+    world.act(CAROL, Agent::hang_up);
+    world.run_for(SECOND);
+    assert_eq!(counted(&world), [""; 0]);
+}
+
+#[test]
+fn charges_continue_through_transfers_and_takeovers() {
+    let mut world = transferable("credit_limit = '10'");
+    for (by, number) in [(BRAVO, "+19005550100"), (CAROL, "+14155550123")] {
+        transfer(&mut world, by, number);
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 40);
+    }
+    assert_eq!(charged(&world), "acme 0.01, bravo 3, carol 0.01");
+    world.node.policy.credit = Some(Money::ZERO);
+    world.run_for(SECOND * 200);
+    let rows = &world.node.rows;
+    assert_eq!(
+        rows.iter().map(|row| &*row.reason).collect::<Vec<_>>(),
+        ["transferred", "transferred", "no credit left"]
+    );
+    let deal = |row: &Row| row.deal.clone().expect("charges");
+    let last = deal(&rows[2]);
+    let numbers: Vec<_> = last.other_charges.iter().map(|charge| (charge.role.name(), &*charge.number)).collect();
+    assert_eq!(numbers, [("caller", "+13125550100"), ("forwarder", "+19005550100")]);
+    for (account, rows) in [("acme", &rows[..]), ("bravo", &rows[1..])] {
+        let tariff = |row| *deal(row).tariffs_of(account).next().expect("a charge");
+        let paid: Money = rows.iter().map(|row| Money::of_charge(tariff(row).charge(row.duration_ms).amount)).sum();
+        let whole = tariff(&rows[0]).charge(rows.iter().map(|row| row.duration_ms).sum());
+        assert_eq!(paid, Money::of_charge(whole.amount), "{account}");
+    }
+}
+
+#[test]
+fn expected_emergency_callback_does_not_lift_the_credit_limit_of_a_caller() {
+    for (credit, code) in [(0, 402), (3_000_000, 200)] {
+        let mut world = world(&tables("credit_limit = '10'", ""));
+        world.node.settings.callbacks.expect(world.now.mono, [("+19005550100".parse().unwrap(), SECOND * 3_600)]);
+        world.node.policy.credit = Some(Money(credit));
+        let mut world = call(world, "9005550100");
+        world.run_for(SECOND * 70);
+        assert_eq!(world.agents[0].seen.finals, [code]);
+        assert_eq!(world.node.rows.last().map(|row| &*row.reason), Some("no credit left"));
+    }
+}
+
+#[test]
+fn forwarded_call_ends_at_the_duration_limit_of_the_forwarders_trunk() {
+    let tables = tables("", &did("+13125550101", "account = 'bravo'", "+14155550123"));
+    let tables = tables.replace("\"bravo\"\ningress", "'bravo'\nmax_call_seconds = 10\ningress");
+    for number in ["3125550101", "3125550100"] {
+        let mut world = world(&tables);
+        world.agents[BRAVO].script = redirect("4155550123");
+        let mut world = call(world, number);
+        world.run_for(SECOND * 20);
+        let row = world.node.rows.last().expect("a row");
+        assert_eq!((&*row.egress_trunk, &*row.reason, row.duration_ms), ("first", "duration limit", 10_000));
+    }
+}
+
+#[test]
+fn deny_does_not_stop_forwarding_to_another_did_of_the_account() {
+    let tables = tables("", &did("+13125550101", "account = 'carol'", "+19005550100"));
+    let world = call(world(&tables.replace("caller_policy", "deny = ['1900'], caller_policy")), "3125550101");
+    assert!(world.agents[CAROL].is_talking(), "{}", world.trace());
+}
+
+#[test]
+fn cancelled_forwarded_leg_keeps_its_credit_until_its_invite_is_over() {
+    for (number, kept) in [("3125550101", vec![1]), ("4155550123", vec![])] {
+        let mut world = world(&tables("", &did("+13125550101", "account = 'bravo'", "+14155550123")));
+        world.agents[0].script.cancel = Some(SECOND);
+        world.agents[CARRIER].script = Script::unresponsive();
+        let mut world = call(world, number);
+        let pending = |world: &World| world.node.calls.iter().flat_map(Call::chargeable_abandoned).collect::<Vec<_>>();
+        assert_eq!((world.node.rows.len(), pending(&world)), (1, kept));
+        world.run_for(SECOND * 35);
+        assert!(pending(&world).is_empty());
+    }
+}
+
+#[test]
+fn caller_pays_while_it_waits_for_the_target_of_a_transferor_that_has_hung_up() {
+    for code in [200, 486] {
+        let mut world = transferable("");
+        world.agents[CAROL].script.answers = vec![Answer { after: SECOND * 20, code, fork: 0 }];
+        transfer(&mut world, BRAVO, "+19005550100");
+        world.act(BRAVO, Agent::hang_up);
+        world.run_for(SECOND * 30);
+        let row = world.node.rows.iter().find(|row| row.attempt == 1).expect("the caller's row");
+        assert!((20_000..23_000).contains(&row.duration_ms), "{row:?}");
+    }
+}
+
+#[test]
+fn blocking_lookup_of_an_account_screens_what_it_forwards_redirects_and_transfers() {
+    let lookup = "[[lookup]]\nname = 'l'\nurl = 'sip:192.0.2.9'\nprovides = ['block']\naccounts = ['bravo']\n";
+    let tables = tables("", &(did("+13125550101", "account = 'bravo'", "+14155550123") + lookup));
+    for (way, is_blocked) in ["forward", "redirect", "transfer"].into_iter().flat_map(|way| [(way, false), (way, true)])
+    {
+        let mut world = world(&tables.replace("\ningress =", "\nrefer = 'follow'\ningress ="));
+        let outcome = lookup::Outcome::Answered(lookup::Answer { is_blocked, ..Default::default() });
+        world.node.policy.replies = [Some(call::inquiry::Reply::Lookup(outcome))].into();
+        if way == "redirect" {
+            world.agents[BRAVO].script = redirect("4155550123");
+        }
+        let mut world = call(world, if way == "forward" { "3125550101" } else { "3125550100" });
+        if way == "transfer" {
+            transfer(&mut world, BRAVO, "+14155550123");
+        }
+        assert_eq!((world.node.policy.inquiries.len(), world.agents[CARRIER].is_talking()), (1, !is_blocked), "{way}");
+        assert_eq!(world.node.rows.iter().any(|row| &*row.reason == "blocked by a lookup"), is_blocked, "{way}");
+    }
 }
