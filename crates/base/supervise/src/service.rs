@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The delay before the first restart. It doubles with each further panic.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
@@ -160,6 +160,8 @@ pub(crate) struct Supervised {
 struct Run {
     task: Task,
     signal: Option<oneshot::Sender<InjectedPanic>>,
+    /// Closed without a value if the body panics.
+    returned: oneshot::Receiver<()>,
     began: Instant,
 }
 
@@ -167,18 +169,21 @@ impl Run {
     fn start(service: &Service, actor: ActorRef<Message>) -> Self {
         let (signal, shutdown) = oneshot::channel();
         let body = (service.body)(Shutdown(shutdown));
+        let (done, returned) = oneshot::channel();
         let body = async move {
             body.await;
+            let _ = done.send(());
             String::new()
         };
         // A task also ends when the runtime shuts down, which is no failure.
         let ended = move |_| drop(actor.cast(Message::Ended { has_panicked: std::thread::panicking() }));
-        Self { task: Task::spawn(body, ended), signal: Some(signal), began: Instant::now() }
+        Self { task: Task::spawn(body, ended), signal: Some(signal), returned, began: Instant::now() }
     }
 }
 
 impl Supervised {
-    fn schedule_restart(&mut self, myself: &ActorRef<Message>) {
+    /// Counts a panic, and returns the delay before the next run.
+    fn count_panic(&mut self) -> Duration {
         if self.run.began.elapsed() >= STABLE {
             self.backoff.reset();
         }
@@ -187,7 +192,26 @@ impl Supervised {
         let actor = self.service.name.as_str();
         tracing::error!(actor, ?delay, "supervisor: a service panicked; restarting it");
         crate::restarts(actor).increment(1);
-        myself.send_after(delay, || Message::Restart);
+        delay
+    }
+
+    fn restart(&mut self, myself: ActorRef<Message>) {
+        (self.run, self.activity) = (Run::start(&self.service, myself), Activity::Running);
+    }
+
+    /// Requests the shutdown, and waits until a run has returned: one that panicked may have left work to deliver.
+    async fn finish(&mut self, myself: ActorRef<Message>) {
+        self.backoff.reset();
+        loop {
+            if self.activity == Activity::Restarting {
+                self.restart(myself.clone());
+            }
+            self.run.signal = None;
+            if (&mut self.run.returned).await.is_ok() {
+                return;
+            }
+            sleep(self.count_panic()).await;
+        }
     }
 
     fn status(&self) -> Status {
@@ -221,9 +245,9 @@ impl Actor for ServiceActor {
         state: &mut Supervised,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            Message::Ended { has_panicked: true } => state.schedule_restart(&myself),
+            Message::Ended { has_panicked: true } => drop(myself.send_after(state.count_panic(), || Message::Restart)),
             Message::Ended { has_panicked: false } => state.activity = Activity::Finished,
-            Message::Restart => (state.run, state.activity) = (Run::start(&state.service, myself), Activity::Running),
+            Message::Restart => state.restart(myself),
             Message::InjectPanic => _ = state.run.signal.take().map(|signal| signal.send(InjectedPanic)),
             Message::Inspect(inspect) => inspect.reply(state.status()),
         }
@@ -233,12 +257,7 @@ impl Actor for ServiceActor {
     async fn post_stop(&self, myself: ActorRef<Message>, state: &mut Supervised) -> Result<(), ActorProcessingErr> {
         let grace = state.service.grace;
         if !grace.is_zero() {
-            // A service that waits for its restart may still have work to deliver.
-            if state.activity == Activity::Restarting {
-                state.run = Run::start(&state.service, myself);
-            }
-            state.run.signal = None;
-            let _ = timeout(grace, state.run.task.ended()).await;
+            let _ = timeout(grace, state.finish(myself)).await;
         }
         state.run.signal = None;
         state.run.task.stop().await;

@@ -25,7 +25,7 @@ pub(crate) fn failures(kind: &str) -> u64 {
 }
 
 /// Runs a worker's task. If it panics, this counts the failure, pauses and returns `None`; the caller then repeats the
-/// task, or lets its actor start the next one.
+/// task, lets its actor start the next one, or fails the request that it served.
 pub async fn catch_panic<T>(kind: &'static str, task: impl Future<Output = T>) -> Option<T> {
     let mut task = Box::pin(task);
     let result = poll_fn(move |context| {
@@ -34,7 +34,7 @@ pub async fn catch_panic<T>(kind: &'static str, task: impl Future<Output = T>) -
     })
     .await;
     if result.is_none() {
-        tracing::error!(actor = kind, "supervisor: a background task panicked; restarting it");
+        tracing::error!(actor = kind, "supervisor: a task panicked; its actor keeps running");
         worker_failed(kind);
         tokio::time::sleep(PAUSE).await;
     }

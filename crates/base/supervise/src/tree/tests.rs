@@ -66,3 +66,16 @@ async fn services_finish_their_work_in_reverse_order_even_during_backoff() {
     group.stop().await;
     assert_eq!([flushed.try_recv(), flushed.try_recv()], [Ok("second"), Ok("first")]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn service_that_panics_during_its_shutdown_runs_again() {
+    let (report, mut flushed) = mpsc::channel(1);
+    let flushing = Service::graceful("flushing", HOUR, (report, 0), |mut state, shutdown| async move {
+        shutdown.requested().await;
+        state.1 += 1;
+        assert!(state.1 > 2, "a bug");
+        state.0.try_send(state.1).unwrap();
+    });
+    Tree::default().start(vec![flushing]).await.stop().await;
+    assert_eq!(flushed.try_recv(), Ok(3));
+}
