@@ -29,7 +29,7 @@ const TAKEN: Duration = Duration::from_secs(1);
 /// A connection that sends nothing valid is closed within this time.
 const CLOSED: Duration = Duration::from_secs(8);
 /// More than a node takes at once.
-const CONNECTIONS: usize = 700;
+const CONNECTIONS: usize = 900;
 const STREAMS: usize = 400;
 /// More than a message of gRPC may have.
 const TOO_LARGE: usize = 5 << 20;

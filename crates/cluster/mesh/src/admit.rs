@@ -70,7 +70,7 @@ pub(crate) fn admit(
 }
 
 /// Checks the request of a client that is not a node, such as `grpcurl`. It may only read, and its certificate must be
-/// a current member's, because that of a removed node is still valid.
+/// a current member's, because that of a removed node is still valid. Without TLS, the node listens only on loopback.
 pub(crate) fn admit_tool(cluster: &Cluster, certificate: Option<&str>, method: Method) -> Result<(), Status> {
     if let Some(name) = certificate
         && !cluster.members().values().any(|member| *member.name == *name)

@@ -63,7 +63,7 @@ pub(crate) type Client = MeshClient<Channel>;
 pub(crate) enum Traffic {
     /// Everything that calls or failure detection wait for.
     Urgent,
-    /// Stored data: Raft snapshots, recordings, the CDR history and events.
+    /// Stored data: Raft snapshots, imports, recordings, the CDR history and events.
     Bulk,
 }
 
@@ -82,6 +82,15 @@ pub(crate) struct Connections {
     /// The nodes whose link is up, and has a protocol version with `raft.proto`.
     protobuf_readers: Mutex<BTreeSet<NodeId>>,
     runtime: Option<tokio::runtime::Handle>,
+}
+
+/// Lasts for one session of a link, because the node may come back with an older release.
+pub(crate) struct ProtobufReader<'a>(&'a Connections, NodeId);
+
+impl Drop for ProtobufReader<'_> {
+    fn drop(&mut self) {
+        self.0.protobuf_readers.lock().remove(&self.1);
+    }
 }
 
 /// One connection. Cheap to clone, and closed when the last clone is dropped.
@@ -221,13 +230,10 @@ impl Connections {
         self.known.store(Arc::new(members.into_iter().map(|member| (member.node, member)).collect()));
     }
 
-    /// Records whether a node is known to read Raft messages in protobuf.
-    pub(crate) fn set_reads_protobuf(&self, node: NodeId, reads: bool) {
-        if reads {
-            self.protobuf_readers.lock().insert(node);
-        } else {
-            self.protobuf_readers.lock().remove(&node);
-        }
+    /// Sends Raft messages to a node in protobuf until the result is dropped.
+    pub(crate) fn protobuf_reader(&self, node: NodeId) -> ProtobufReader<'_> {
+        self.protobuf_readers.lock().insert(node);
+        ProtobufReader(self, node)
     }
 
     /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
@@ -365,8 +371,9 @@ impl Transport for Carrier {
     }
 
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
-        let traffic = if call == RaftCall::Snapshot { Traffic::Bulk } else { Traffic::Urgent };
-        let connection = self.0.to(to, address, traffic);
+        // A message of more than one frame is a chunk of an import, or the backlog of a node that is catching up.
+        let is_bulk = call == RaftCall::Snapshot || body.len() > FRAME as usize;
+        let connection = self.0.to(to, address, if is_bulk { Traffic::Bulk } else { Traffic::Urgent });
         let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body };
         Box::pin(async move {
             let mut connection = connection.map_err(|error| Unreachable(error.to_string()))?;

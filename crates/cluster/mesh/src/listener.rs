@@ -21,7 +21,8 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
 /// How many connections may be open, handshakes included. A member has two, and more while it replaces broken ones.
-const CONNECTIONS: usize = 512;
+const CONNECTIONS: usize = 768;
+const _: () = assert!(CONNECTIONS >= 3 * placement::MAX_MEMBERS);
 /// The most streams per connection: control, messages, Raft and other RPCs.
 const STREAMS: u32 = 256;
 /// The timeout for the TLS handshake, and then for the HTTP/2 preface.

@@ -38,8 +38,6 @@ pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
             // A new incarnation reopens all streams.
             _ = me.changed() => "a new life".to_owned(),
         };
-        // The node may come back with an older release.
-        core.connections.set_reads_protobuf(link.node, false);
         if link.close() {
             backoff.reset();
         }
@@ -61,7 +59,7 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
     // The failure that ended the previous session may have left the bulk connection stalled.
     core.connections.reset_bulk(link.node);
     link.open(Arc::clone(&session));
-    core.connections.set_reads_protobuf(link.node, link.protocol() >= crate::rpc::SINCE);
+    let _reader = (link.protocol() >= crate::rpc::SINCE).then(|| core.connections.protobuf_reader(link.node));
     tokio::select! {
         ended = read_control(core, link.node, peer, control) => explain(ended),
         ended = read_messages(&session, messages) => explain(ended),

@@ -24,6 +24,10 @@ use tonic::codegen::{BoxFuture, http};
 use tonic::server::{Grpc, UnaryService};
 use tonic::{Request, Response, Status};
 
+/// The longest reason for a rejection. It travels in a header, percent-encoded with up to 12 bytes per character, and a
+/// client accepts 16 kB of headers.
+const REASON_CHARS: usize = 1_000;
+
 /// All gRPC services of a node.
 #[derive(Clone)]
 pub(crate) struct Router {
@@ -80,7 +84,7 @@ async fn serve(core: Arc<Core>, method: Method, request: Request<Bytes>) -> Resu
             pending.await.map_err(|error| Status::unavailable(error.to_string()))?
         }
     };
-    result.map(Response::new).map_err(|why| Status::new(REJECTED, why))
+    result.map(Response::new).map_err(|why| Status::new(REJECTED, why.chars().take(REASON_CHARS).collect::<String>()))
 }
 
 /// Checks a node's request like a message on its stream. Returns the route if the request is for another node.

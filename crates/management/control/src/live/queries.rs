@@ -16,6 +16,7 @@ const ANSWERING: usize = 32;
 /// The most JSON queries that wait to be decoded, which reveals their method.
 const DECODING: usize = 128;
 const BUSY: &str = "has too many pending queries";
+const PANICKED: &str = "failed to answer because of an internal error; see its log";
 
 /// Answers other nodes' queries about this node's live state.
 pub(super) trait QueryResponder: Send + Sync + 'static {
@@ -50,7 +51,7 @@ impl<R: QueryResponder> Answering<R> {
             let method = question.clone().into_message().map_or(Method::AccessHistory, |request| request.method());
             drop(decoding);
             let Some(_permit) = acquire(&permits[&method]) else { return send(Answer::refused(BUSY)) };
-            send(responder.answer(question).await);
+            send(answer_or_refuse(&*responder, question).await);
         });
     }
 }
@@ -61,7 +62,7 @@ impl<R: QueryResponder> QueryHandler for Answering<R> {
         let responder = Arc::clone(&self.responder);
         supervise::spawn(async move {
             let Some(question) = Question::decode(method, request) else { return respond(reply, unsupported()) };
-            respond(reply, responder.answer(with_default_limit(question)).await);
+            respond(reply, answer_or_refuse(&*responder, with_default_limit(question)).await);
             drop(permit);
         });
     }
@@ -73,6 +74,10 @@ impl<R: QueryResponder> QueryHandler for Answering<R> {
             }
         });
     }
+}
+
+async fn answer_or_refuse(responder: &impl QueryResponder, question: Question) -> Answer {
+    supervise::catch_panic("query", responder.answer(question)).await.unwrap_or_else(|| Answer::refused(PANICKED))
 }
 
 fn acquire(permits: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
@@ -119,7 +124,7 @@ mod tests {
             if let Question::Hangup { .. } = question {
                 return Answer::Hangup { found: true };
             }
-            self.0.acquire().await.expect("never closed").forget();
+            self.0.acquire().await.expect("the disk exists").forget();
             Answer::ReadRecording { content: "audio".into() }
         }
     }
@@ -153,6 +158,17 @@ mod tests {
             let audio = Answer::ReadRecording { content: "audio".into() };
             assert!(join_all(stalled).await.iter().all(|answer| *answer == audio));
             assert_eq!(read().await, audio);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_panic_fails_only_its_query() {
+        let node = Answering::new(Arc::new(StalledDisk(Semaphore::new(0))));
+        node.responder.0.close();
+        for is_legacy in [false, true] {
+            assert_eq!(ask(&node, Question::Node, is_legacy).await, Answer::refused(PANICKED));
+            let hangup = Question::Hangup { id: "1.2.3".into() };
+            assert_eq!(ask(&node, hangup, is_legacy).await, Answer::Hangup { found: true });
         }
     }
 
