@@ -77,10 +77,10 @@ impl Client {
     }
 
     fn reach(base: &str, authorities: Option<&Authorities>, timeout: Duration) -> Self {
-        let config = net::http::client(base, authorities, timeout)
+        // A reverse proxy may redirect, also from HTTP to HTTPS. The token is not sent to the new location.
+        let config = net::http::client("https:", authorities, timeout)
             .user_agent(api::CLI_USER_AGENT)
             .timeout_connect(Some(timeout.min(Duration::from_secs(5))))
-            // A reverse proxy may redirect. The token is not sent to the new location.
             .max_redirects(10)
             .build();
         let base = base.trim_end_matches('/').to_owned();
@@ -127,7 +127,7 @@ impl Client {
         }
     }
 
-    /// Sends `body` with PUT or POST.
+    /// Sends `body` with PUT or POST, and prints the warnings in the response's headers.
     ///
     /// # Errors
     /// Fails if the node is unreachable or rejects the request.
@@ -145,7 +145,11 @@ impl Client {
             // For a large body, do not time out before the node does.
             request = request.config().timeout_global(Some(UPLOAD)).build();
         }
-        self.read(request.send(text))
+        let response = request.send(text);
+        for warning in response.iter().flat_map(|response| response.headers().get_all("x-tandem-warning")) {
+            crate::output::remark(&format!("warning: {}", warning.to_str().unwrap_or_default()));
+        }
+        self.read(response)
     }
 
     /// Ends or removes a resource.
