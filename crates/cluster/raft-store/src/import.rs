@@ -14,6 +14,8 @@ use std::sync::Arc;
 pub struct Import {
     /// Decks and plans to replace entirely with the imported rows. All other existing rows are kept.
     pub replace: Vec<RowKey>,
+    /// Single rows to delete before the imported ones are written.
+    pub delete: Vec<RowKey>,
     /// Author and comment.
     pub by: Signature,
     /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision at commit time.
@@ -44,11 +46,11 @@ impl Handle {
         mut progress: impl FnMut(Progress) + Send,
     ) -> Result<Revision, Error> {
         let id = self.shared.next_id();
-        let staged = self.stage(id, batches, &mut progress).await;
+        let Import { replace, delete, by, expect, rebase } = import;
+        let staged = self.stage(id, batches, delete, &mut progress).await;
         let committed = match staged {
             Ok((pieces, rows)) => {
                 progress(Progress { staged: rows, committing: true });
-                let Import { replace, by, expect, rebase } = import;
                 let commit = Ask::Commit { import: id, pieces, replace, by, expect, rebase };
                 let done = client::ask(&self.shared, commit, None).await;
                 done.and_then(Outcome::applied).map(|applied| applied.revision)
@@ -65,9 +67,10 @@ impl Handle {
         &self,
         import: RequestId,
         batches: impl Iterator<Item = Vec<Row>> + Send + 'static,
+        delete: Vec<RowKey>,
         progress: &mut (impl FnMut(Progress) + Send),
     ) -> Result<(u32, u64), Error> {
-        let pieces = Pieces::new(batches.flatten(), Vec::new(), &self.cluster());
+        let pieces = Pieces::new(batches.flatten(), delete, &self.cluster());
         let asks = sent(pieces, self.shared.core.replica.engine.blocks()).map(|piece| async move {
             let Staged { number: piece, body, rows } = piece?;
             client::ask(&self.shared, Ask::Stage { import, piece, body }, None).await?;

@@ -7,12 +7,12 @@ use crate::delta::owner;
 use crate::priority::give_way;
 use crate::replica::Replica;
 use crate::{Error, Revision, store};
-use schema::resource::Permits;
+use schema::resource::{Code, Permits, Refusal};
 use schema::{RowKey, Tables};
 use serde::{Deserialize, Serialize};
 
 /// The conditions for committing an import on a later revision than the expected one. It never overwrites a row that
-/// has changed since.
+/// has changed since, and is refused with [`Code::Stale`] instead.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Rebase {
     /// Further rows that must not have changed, such as the deck that gives imported rates their currency.
@@ -36,20 +36,22 @@ impl Rebase {
         if expected == found {
             return Ok(());
         }
-        let moved = || Error::Moved { expected, found };
         // Changes that have left the history cannot be examined.
-        replica.known(expected, found).map_err(|_| moved())?;
+        replica.known(expected, found).map_err(|_| Error::Moved { expected, found })?;
         let is_source = |key: &RowKey| self.sources.contains(owner(key).as_ref().unwrap_or(key));
         let conflicts =
             |key: &RowKey| is_source(key) || self.depends_on.contains(key) || now.get(key) != after.get(key);
         for revision in expected + 1..=found {
-            let mut has_conflict = false;
+            let mut conflict = None;
             store::keys(&replica.engine, revision, |put, deleted| {
                 give_way();
-                has_conflict = has_conflict || put.iter().chain(deleted).any(conflicts);
+                if conflict.is_none() {
+                    conflict = put.iter().chain(deleted).find(|key| conflicts(key)).cloned();
+                }
             })?;
-            if has_conflict {
-                return Err(moved());
+            if let Some(key) = conflict {
+                let what = format!("{key} was changed meanwhile, by revision {revision}");
+                return Err(Error::Edit(vec![Refusal::new(Code::Stale, what, "check that revision, and try again")]));
             }
         }
         self.permits.map_or(Ok(()), |permits| now.check_ownership(after, permits, false)).map_err(Error::Edit)

@@ -197,19 +197,9 @@ impl RateList {
         self
     }
 
-    /// Converts the change to a list that only adds rates or [replaces](Self::replaces) the deck, which are the only
-    /// operations that a staged import supports.
-    #[must_use]
-    pub fn into_staged(mut self, tables: &Tables) -> Self {
-        if let Some(deck) = tables.decks().get(&self.deck).filter(|_| !self.superseded.is_empty()) {
-            let mut rates = deck.body().clone();
-            std::mem::take(&mut self.superseded)
-                .iter()
-                .for_each(|was| rates.delete(was.prefix, was.from, was.qualifier));
-            self.prices().for_each(|price| rates.put(&price));
-            (self.rates, self.replace) = (rates, true);
-        }
-        self
+    /// The existing rates to delete before these are written.
+    pub fn superseded(&self) -> impl Iterator<Item = RowKey> + '_ {
+        self.superseded.iter().map(|was| Row::Rate(was.of_deck(&self.deck).into()).key())
     }
 
     /// The error and its fix, if a rate refers to a zone or band that does not exist.
@@ -340,9 +330,7 @@ impl List for RateList {
         if self.replace {
             tables.clear_rates(&self.deck);
         }
-        for was in self.superseded.iter() {
-            tables.delete(&Row::Rate(was.of_deck(&self.deck).into()).key());
-        }
+        self.superseded().for_each(|key| tables.delete(&key));
         self.zones.values().for_each(|zone| tables.put(Row::Zone(zone.clone())));
         tables.put_rates(&self.deck, self.prices());
     }

@@ -60,6 +60,9 @@ pub struct DerivedDeck {
     /// The first 20 of those prefixes.
     #[serde(default)]
     pub omitted_prefixes: Vec<String>,
+    /// Calls that would have no price or lose money.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// The deck's changes from now on, including those scheduled earlier. Lists the first 20 and counts all.
     pub notice: RateNotice,
 }

@@ -147,7 +147,7 @@ impl Change {
         Self { review: self.review.effect(effect), ..self }
     }
 
-    fn edits(&self, cx: &Cx) -> Edits {
+    pub(crate) fn edits(&self, cx: &Cx) -> Edits {
         let mut edits = Edits { edits: self.edits.clone(), audience: cx.audience(), permits: self.permits };
         control::rows::add_defaults(&mut edits, cx.tables());
         edits

@@ -1,21 +1,29 @@
-//! The warnings about a change of the tables. Documents, edits of rows, imports and rollbacks all get them here, so the
-//! commands, the API and the console agree.
+//! The warnings about a change of the tables. Documents, edits of rows, schedules, imports, derived decks, restores and
+//! rollbacks all get them here, so the commands, the API and the console agree.
 //!
-//! They are computed on the node that takes the request, and never delay the leader's queue.
+//! They are computed on the node that takes the request, and never delay the leader's queue. Only a document has all
+//! customers examined. For other changes, the work depends on the changed rows.
 
-use crate::forecast::Forecast;
+use crate::forecast::{self, Forecast, QUICK_LOOKUPS};
+use crate::operations::{dead_routes, failing_diversion};
 use api::Problem;
 use ledger::BadPayment;
 use primitives::clock::Wall;
-use raft_store::{Handle, LowPriority, give_way};
+use raft_store::{EditReply, EditRequest, Handle, IdempotencyKey, LowPriority, give_way};
+use routing::plan::{Affected, Warning, repriced};
 use routing::{Touched, View};
 use schema::resource::{Audience, Edits, Permits};
-use schema::{Account, Document, Kind, Name, Row, RowDiff, RowKey, Scope, Tables};
+use schema::tables::Term;
+use schema::{Account, Document, Kind, Name, Row, RowDiff, RowKey, Scope, Tables, Trunk};
 use sell_decks::Decimal;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The most changed rows per table that are examined one by one, unless they come from a document.
 const EXAMINED: usize = 10_000;
+/// The most new schedules whose changes are examined.
+const SCHEDULES: usize = 10;
 
 /// What the operator should know about a valid change.
 #[derive(Default)]
@@ -29,7 +37,7 @@ pub struct Advice {
     /// The first amount that may contain a thousands separator. It is also among the warnings.
     pub ambiguous: Option<Problem>,
     /// The tables with a document applied.
-    pub after: Option<View>,
+    pub after: Option<Arc<View>>,
 }
 
 impl Advice {
@@ -46,9 +54,9 @@ impl Advice {
         let mut after = view.tables().clone();
         after.apply_unchecked(&view.tables().plan_change(document, if prune { Scope::Declare } else { Scope::Merge })?);
         let difference = Difference::between(view, &after);
-        let advice = difference.advice(handle, document, difference.below_cost());
+        let advice = difference.advice(handle, Some(document), None);
         let losses = [view.tables().losses(&after), advice.losses, revoked_tokens(handle, &after)].concat();
-        Ok(Self { notes: document.not_in_force(), losses, after: Some(difference.after), ..advice })
+        Ok(Self { notes: document.not_in_force(), losses, after: Some(Arc::clone(difference.view())), ..advice })
     }
 
     /// The advice on edits that are not yet made. It is empty if they are invalid, which the leader reports, and for a
@@ -74,29 +82,61 @@ impl Advice {
         let job = move || {
             let (_low, view) = (LowPriority::begin(), handle.view());
             let Some(after) = result(&handle, &view) else { return Self::default() };
-            let difference = Difference::between(&view, &after);
-            let mut advice = difference.advice(&handle, &difference.rows, difference.below_cost());
-            advice.warnings.extend(revoked_tokens(&handle, &after));
-            advice
+            Difference::between(&view, &after).advice(&handle, None, None)
         };
         supervise::blocking(job).await
     }
 }
 
+/// Submits edits, and returns the leader's reply with the warnings. A customer gets none, and nor does a repetition.
+///
+/// # Errors
+/// As [`Handle::edit`].
+pub async fn edit(
+    handle: &Handle,
+    request: EditRequest,
+    key: Option<IdempotencyKey>,
+) -> Result<(EditReply, Vec<String>), raft_store::Error> {
+    let (before, edits, dry_run) = (handle.view(), request.edits.clone(), request.dry_run);
+    let reply = handle.edit(request, key).await?;
+    if reply.is_replayed || reply.lines.is_empty() || matches!(edits.audience, Audience::Customer(_)) {
+        return Ok((reply, Vec::new()));
+    }
+    let (latest, handle) = (handle.view(), handle.clone());
+    // Unless other changes were made at the same time, the node has just built the resulting view.
+    let is_built = !dry_run && latest.revision == reply.revision && reply.revision == before.revision + 1;
+    let job = move || {
+        let _low = LowPriority::begin();
+        // Edits fail here if the node had not yet received a change that they depend on.
+        let applied = if is_built { None } else { edits.apply(before.tables()).ok() };
+        let difference = match &applied {
+            Some(edited) => Difference::between(&before, &edited.after),
+            None => Difference { view: Arc::clone(&latest).into(), ..Difference::between(&before, latest.tables()) },
+        };
+        difference.advice(&handle, None, None).warnings
+    };
+    Ok((reply, supervise::blocking(job).await))
+}
+
 /// The tables before and after a change.
 pub(crate) struct Difference<'v> {
     before: &'v View,
-    pub(crate) after: View,
+    after: &'v Tables,
+    /// The view of `after`. Most edits of DIDs and users do not need it.
+    view: OnceCell<Arc<View>>,
+    touched: Touched,
     /// The first rows that are added or changed.
     rows: Document,
+    /// The first changed or deleted rows of the tables that concern money.
+    commercial: Vec<RowKey>,
     /// The decks with changed rates, and when all of those are in effect.
     repriced: BTreeMap<Name, Wall>,
 }
 
 impl<'v> Difference<'v> {
-    pub(crate) fn between(before: &'v View, after: &Tables) -> Self {
+    pub(crate) fn between(before: &'v View, after: &'v Tables) -> Self {
         let (mut touched, mut counts, now) = (Touched::default(), BTreeMap::<Kind, usize>::new(), api::now());
-        let (mut rows, mut repriced) = (Vec::<Row>::new(), BTreeMap::<Name, Wall>::new());
+        let (mut rows, mut commercial, mut repriced) = (Vec::<Row>::new(), Vec::new(), BTreeMap::<Name, Wall>::new());
         before.tables().steps(after, |step| {
             give_way();
             let (key, row) = match step {
@@ -106,57 +146,123 @@ impl<'v> Difference<'v> {
             touched.add(&key);
             let count = counts.entry(key.kind()).or_default();
             *count += 1;
-            rows.extend(row.filter(|_| *count <= EXAMINED));
+            if *count <= EXAMINED {
+                rows.extend(row);
+                let table = key.kind().parent().unwrap_or(key.kind());
+                commercial.extend(Affected::TABLES.contains(&table).then(|| key.clone()));
+            }
             if let RowKey::Rate { deck, from, .. } = key {
                 let then = repriced.entry(deck).or_insert(now);
                 *then = from.unwrap_or_default().max(*then);
             }
         });
-        let kinds: BTreeSet<Kind> = counts.into_keys().map(|kind| kind.parent().unwrap_or(kind)).collect();
-        let after = View::rebuild(before, after, &touched, before.revision);
-        Self { before, after, rows: Document::of_rows(rows, kinds), repriced }
+        let rows = Document::of_rows(rows, BTreeSet::new());
+        Self { before, after, view: OnceCell::new(), touched, rows, commercial, repriced }
     }
 
-    /// The warnings of an import, which reports the losses `below_cost` separately.
-    pub(crate) fn import_warnings(&self, handle: &Handle, below_cost: &[String]) -> Vec<String> {
-        let mut warnings = self.advice(handle, &self.rows, Vec::new()).warnings;
-        warnings.retain(|warning| !repeats(warning, below_cost));
-        warnings
+    /// The view after the change. It shares the indexes of untouched tables with the one before.
+    pub(crate) fn view(&self) -> &Arc<View> {
+        self.view.get_or_init(|| View::rebuild(self.before, self.after, &self.touched, self.before.revision).into())
     }
 
-    fn below_cost(&self) -> Vec<String> {
-        let existing = self.repriced.iter().filter(|(deck, _)| self.before.deck(deck).is_some());
-        existing.flat_map(|(deck, then)| Forecast::new(self.before, &self.after, deck, *then).quick_losses()).collect()
-    }
-
-    /// Examines the rows that the request lists, in the changed tables.
-    fn advice(&self, handle: &Handle, listed: &Document, below_cost: Vec<String>) -> Advice {
-        let (before, after, now) = (self.before.tables(), self.after.tables(), api::now());
-        let money = crate::accounts::Advice::on(before, after, &handle.ledger(), now);
+    /// Examines the rows of the `document`, or else the changed ones. `reported` are the losses by changed rates, if the
+    /// caller has forecast and reports them itself. Blocks.
+    pub(crate) fn advice(&self, handle: &Handle, document: Option<&Document>, reported: Option<&[Warning]>) -> Advice {
+        let (before, after, listed) = (self.before.tables(), self.after, document.unwrap_or(&self.rows));
+        let money = crate::accounts::Advice::on(before, after, &handle.ledger(), api::now());
         let ambiguous = ambiguous_amount(before, after);
         let mut warnings = Vec::from_iter(ambiguous.as_ref().map(|problem| problem.error.clone()));
         warnings.extend(after.doubts(listed));
+        // An account is often created before its first trunk or user, and has no risk until then.
+        let customers: BTreeSet<Name> = self.rows.rows().filter_map(|row| self.new_customer(row)).cloned().collect();
+        let unlisted = customers.iter().cloned().map(RowKey::Account).filter(|key| !listed.lists(key));
+        let owners = Document::of_rows(unlisted.filter_map(|key| after.get(&key)).collect(), BTreeSet::new());
+        warnings.extend(after.doubts(&owners));
         if self.rows.rows().any(|row| row.account().is_some() || matches!(row, Row::User(_) | Row::Trunk(_))) {
             // Rows may move between accounts, but a mistyped name or number does so too.
             let moves = before.check_ownership(after, Permits { foreign: true, ..Permits::default() }, false).err();
             warnings
                 .extend(moves.into_iter().flatten().map(|moved| format!("{}, and moves to another one", moved.what)));
         }
-        warnings.extend(routing::plan::advice(&self.after, listed, now));
-        for line in below_cost {
-            if !repeats(&line, &warnings) {
-                warnings.push(line);
-            }
+        if document.is_some() || !customers.is_empty() || !self.commercial.is_empty() {
+            warnings.extend(self.prices(customers, document, reported));
         }
         warnings.extend(money.warnings);
+        warnings.extend(self.outages());
+        warnings.extend(self.scheduled(handle));
+        if document.is_none()
+            && self.commercial.iter().any(|key| key.kind() == Kind::Account && after.get(key).is_none())
+        {
+            warnings.extend(revoked_tokens(handle, after));
+        }
         Advice { warnings, losses: money.losses, ambiguous, ..Advice::default() }
     }
-}
 
-/// Whether a line names the same customers and prefix as a known one. Their counts of further prefixes may differ.
-fn repeats(line: &str, known: &[String]) -> bool {
-    let subject = line.split_inclusive(" always lose money").next().unwrap_or(line);
-    known.iter().any(|known| known.starts_with(subject))
+    /// The account of a trunk or user, if that gives it a further plan or deck to call by.
+    fn new_customer<'r>(&self, row: &'r Row) -> Option<&'r Name> {
+        let terms =
+            |it: &Arc<Trunk>| Some((it.account.clone(), it.ingress.as_ref()?.plan.clone(), it.sell_deck().cloned()));
+        let is_new = matches!(row, Row::User(user) if !self.before.has_user_like(user))
+            || matches!(row, Row::Trunk(trunk) if terms(trunk) != self.before.trunk(&trunk.name).and_then(terms));
+        row.account().filter(|_| is_new)
+    }
+
+    /// Missing prices and exchange rates, and calls that lose money.
+    fn prices(
+        &self,
+        customers: BTreeSet<Name>,
+        document: Option<&Document>,
+        reported: Option<&[Warning]>,
+    ) -> Vec<String> {
+        let (before, after, now) = (self.before, &**self.view(), api::now());
+        let changed = Affected::by_rows(before, after, &self.commercial, now);
+        let mut losses = Vec::new();
+        for (deck, then) in self.repriced.iter().filter(|_| reported.is_none()) {
+            let repricing = repriced(before, after, deck, *then, QUICK_LOOKUPS);
+            losses.extend(Forecast::new(before, after, deck, *then).losses(&repricing, false));
+        }
+        losses.extend(forecast::rerouted(before, after, &changed.buyers, now));
+        let mut affected = document.and_then(|document| Affected::by_document(after, document)).unwrap_or(changed);
+        affected.accounts.extend(customers);
+        let mut warnings = Vec::<Warning>::new();
+        for warning in routing::plan::advice(after, &affected, now).into_iter().chain(losses) {
+            if !warnings.iter().chain(reported.unwrap_or_default()).any(|known| known.repeats(&warning)) {
+                warnings.push(warning);
+            }
+        }
+        warnings.into_iter().map(|warning| warning.text).collect()
+    }
+
+    /// The calls that fail because a carrier is newly disabled or suspended, or an account diverted.
+    fn outages(&self) -> Vec<String> {
+        let (mut warnings, mut has_outage, now) = (Vec::new(), false, api::now());
+        self.before.tables().trunks().differences(self.after.trunks(), |_, was, is| {
+            has_outage |= was.zip(is).is_some_and(|(was, is)| !was.is_disabled(now) && is.is_disabled(now));
+        });
+        self.before.tables().accounts().differences(self.after.accounts(), |name, was, is| {
+            let Some((was, is)) = was.zip(is) else { return };
+            let is_carrier = || self.after.trunks().find(Term::Account(name)).any(|trunk| trunk.egress.is_some());
+            has_outage |= !was.suspended && is.suspended && is_carrier();
+            if was.divert != is.divert {
+                warnings.extend(failing_diversion(self.view(), name));
+            }
+        });
+        if has_outage {
+            warnings.extend(dead_routes(self.view()));
+        }
+        warnings
+    }
+
+    /// The warnings that the changes of new schedules would get now. Nobody would read them when they are due.
+    fn scheduled(&self, handle: &Handle) -> Vec<String> {
+        let of_row = |row: &Row| {
+            let Row::Schedule(schedule) = row else { return None };
+            let then = self.after.edits_of(schedule).ok()?.apply(self.after).ok()?.after;
+            let warnings = Difference::between(self.view(), &then).advice(handle, None, None).warnings;
+            Some(warnings.iter().map(|warning| format!("schedule {}: {warning}", schedule.name)).collect::<Vec<_>>())
+        };
+        self.rows.rows().filter_map(of_row).take(SCHEDULES).flatten().collect()
+    }
 }
 
 /// The first new limit, balance or fee such as `1.000`, which a payment would reject because it may mean a thousand.

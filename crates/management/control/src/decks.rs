@@ -5,6 +5,8 @@ mod sheet;
 
 pub use sheet::Download;
 
+use crate::advice::Difference;
+use crate::imports::failure;
 use api::{Principal, Problem, SheetFormat, show_time};
 use primitives::clock::Wall;
 use raft_store::{Handle, give_way};
@@ -88,6 +90,8 @@ pub async fn derive(
         return Err(raft_store::Error::Moved { expected, found: revision }.into());
     }
     let has_names = !Withheld::from(&tables.cluster()).has("destination");
+    let handle = tables.clone();
+    let sources = sources(view.tables(), request.vendors.iter().map(String::as_str));
     let (rates, mut answer) = run(principal, move || {
         // Whole seconds, because customers read these times.
         let now = Wall(api::now().0 / 1000 * 1000);
@@ -96,7 +100,7 @@ pub async fn derive(
         if !has_names {
             rates.iter_mut().for_each(|rate| rate.destination = Breakout::NONE);
         }
-        let answer = preview(view.tables(), &deck, &rates, now)?;
+        let answer = preview(&handle, &view, &deck, &rates, now)?;
         let omitted_prefixes = omitted.iter().take(PREVIEW).map(ToString::to_string).collect();
         let (notice_ends, omitted) = (show_time(recipe.notice_end(now)), omitted.len() as u64);
         Ok((rates, api::DerivedDeck { notice_ends, omitted, omitted_prefixes, ..answer }))
@@ -106,16 +110,22 @@ pub async fn derive(
     if answer.changed && !request.dry_run {
         let (name, by) = (Name::from(name), principal.sign(request.who, request.comment));
         let replace = vec![RowKey::Deck(name.clone())];
-        let sources = request.vendors.iter().map(|vendor| RowKey::Deck(vendor.as_str().into())).collect();
         let rebase = request.expect.is_none().then(|| raft_store::Rebase {
             depends_on: replace.clone(),
             sources,
             permits: None,
         });
-        let import = raft_store::Import { replace, by, expect: Some(revision), rebase };
-        answer.revision = tables.import(batches(rates, name), import, |_| {}).await?;
+        let import = raft_store::Import { replace, delete: Vec::new(), by, expect: Some(revision), rebase };
+        answer.revision =
+            tables.import(batches(rates, name), import, |_| {}).await.map_err(|error| failure(tables, error))?;
     }
     Ok(answer)
+}
+
+/// These decks and their bases, which must not change while another deck is computed from them.
+pub fn sources<'d>(tables: &Tables, decks: impl IntoIterator<Item = &'d str>) -> Vec<RowKey> {
+    let chains = decks.into_iter().filter_map(|deck| tables.deck_chain(deck));
+    chains.flat_map(|chain| chain.decks().to_vec()).map(|deck| RowKey::Deck(deck.head.name.clone())).collect()
 }
 
 fn batches(rates: Vec<Price>, deck: Name) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
@@ -139,12 +149,19 @@ pub async fn copy(
     let (view, period) = (tables.view(), sell_decks::Period::From(api::now()));
     let export = move |from: Name| sell_decks::export(view.tables(), &from, period, give_way).map_err(refused);
     let rates = run(principal, move || from.map_or(Ok(Vec::new()), export)).await?;
-    Ok(tables.import(std::iter::once(rows).chain(batches(rates, to)), import, |_| {}).await?)
+    let rows = std::iter::once(rows).chain(batches(rates, to));
+    tables.import(rows, import, |_| {}).await.map_err(|error| failure(tables, error))
 }
 
 /// Describes the effect of replacing the rates of `deck`.
-fn preview(tables: &Tables, deck: &DeckRows, rates: &[Price], now: Wall) -> Result<api::DerivedDeck, Problem> {
-    let (mut after, name) = (tables.clone(), &deck.head.name);
+fn preview(
+    handle: &Handle,
+    view: &View,
+    deck: &DeckRows,
+    rates: &[Price],
+    now: Wall,
+) -> Result<api::DerivedDeck, Problem> {
+    let (mut after, name) = (view.tables().clone(), &deck.head.name);
     after.clear_rates(name);
     after.put_rates(name, rates.iter().copied());
     let derived = after.decks().get(name).ok_or_else(|| Problem::new(500, "internal error: the deck is gone"))?;
@@ -152,6 +169,7 @@ fn preview(tables: &Tables, deck: &DeckRows, rates: &[Price], now: Wall) -> Resu
         changed: **derived != *deck,
         rates: rates.iter().filter(|rate| rate.to.is_none_or(|to| to > now)).count() as u64,
         notice: rate_notice(&after, derived, now, PREVIEW)?,
+        warnings: Difference::between(view, &after).advice(handle, None, None).warnings,
         ..api::DerivedDeck::default()
     })
 }

@@ -102,6 +102,15 @@ pub struct Import {
     pub progress: Arc<Progress>,
 }
 
+/// Converts the error of an import. A conflict with another change has the status and code of an unexpected revision.
+pub(crate) fn failure(tables: &raft_store::Handle, error: raft_store::Error) -> Problem {
+    let problem = Problem::from(error);
+    if problem.code != api::Code::PreconditionFailed {
+        return problem;
+    }
+    Problem { status: 409, revision: Some(tables.revision()), ..problem }.code(api::Code::RevisionMismatch)
+}
+
 /// A file's contents as they arrive. Read it on a blocking thread, never in the request's task, which also feeds the
 /// chunks.
 pub struct Upload {

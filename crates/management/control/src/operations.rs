@@ -35,7 +35,7 @@ pub async fn suspend(
     let mut operation = patch(tables, by, RowKey::Account(account.into()), json!({ "suspended": true })).await?;
     let view = tables.view();
     if view.tables().trunks().find(Term::Account(account)).any(|trunk| trunk.egress.is_some()) {
-        operation.warnings = dead_routes(view).await;
+        operation.warnings = supervise::blocking(move || dead_routes(&view)).await;
     }
     if hangup {
         // A node that lacks the revision could still admit a call after its calls were listed.
@@ -64,7 +64,8 @@ pub async fn disable(tables: &Handle, by: Signature, trunk: &str, until: Option<
     }
     let fields = json!({ "disabled": until.is_none(), "disabled_until": until.map(show_time) });
     let operation = patch(tables, by, RowKey::Trunk(trunk.into()), fields).await?;
-    Ok(Operation { warnings: dead_routes(tables.view()).await, ..operation })
+    let view = tables.view();
+    Ok(Operation { warnings: supervise::blocking(move || dead_routes(&view)).await, ..operation })
 }
 
 /// Returns a disabled trunk to service.
@@ -116,27 +117,24 @@ async fn spread(plane: &dyn ControlPlane, revision: u64) {
     }
 }
 
-/// A warning for each plan with routes whose trunks are all out of service.
-pub async fn dead_routes(view: Arc<View>) -> Vec<String> {
+/// A warning for each plan with routes whose trunks are all out of service. Blocks, because a plan may have a million
+/// routes.
+pub(crate) fn dead_routes(view: &View) -> Vec<String> {
     let now = supervise::now().wall;
-    // A plan may have a million routes.
-    let search = move || {
-        let is_out = |trunk: &Arc<Trunk>| trunk.is_disabled(now) || view.is_suspended(trunk.account.as_ref());
-        let of_plan = |(name, plan): (&schema::Name, &Arc<schema::tables::PlanRows>)| {
-            let mut dead = plan.routes().iter().filter(|(_, openings)| {
-                openings.iter().any(|route| route.trunks.iter().all(|item| view.trunk(&item.trunk).is_some_and(is_out)))
-            });
-            let (first, _) = dead.next()?;
-            let more = Some(dead.count()).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
-            Some(format!("plan {name} has no trunk in service for prefix {first:?}{}", more.unwrap_or_default()))
-        };
-        view.tables().plans().iter().filter_map(of_plan).collect()
+    let is_out = |trunk: &Arc<Trunk>| trunk.is_disabled(now) || view.is_suspended(trunk.account.as_ref());
+    let of_plan = |(name, plan): (&schema::Name, &Arc<schema::tables::PlanRows>)| {
+        let mut dead = plan.routes().iter().filter(|(_, openings)| {
+            openings.iter().any(|route| route.trunks.iter().all(|item| view.trunk(&item.trunk).is_some_and(is_out)))
+        });
+        let (first, _) = dead.next()?;
+        let more = Some(dead.count()).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+        Some(format!("plan {name} has no trunk in service for prefix {first:?}{}", more.unwrap_or_default()))
     };
-    tokio::task::spawn_blocking(search).await.unwrap_or_default()
+    view.tables().plans().iter().filter_map(of_plan).collect()
 }
 
 /// A warning if a carrier's call to one of the account's DIDs would be rejected.
-fn failing_diversion(view: &View, account: &str) -> Option<String> {
+pub(crate) fn failing_diversion(view: &View, account: &str) -> Option<String> {
     let (carrier, target) = (Trunk::named(""), view.account(account)?.divert.clone()?);
     let mut numbers = view.tables().numbers().find(Term::Account(account)).map(|row| row.number);
     let Some(number) = numbers.find(|number| schema::Destination::Number(*number) != target) else {

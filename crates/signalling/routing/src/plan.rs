@@ -11,7 +11,7 @@ mod replay;
 mod repriced;
 mod trade;
 
-pub use advice::advice;
+pub use advice::{Affected, Buyers, Warning, advice};
 pub use fallback::Missed;
 pub(crate) use fallback::stands_in;
 pub use forwarders::Forwarder;
@@ -19,7 +19,7 @@ pub(crate) use forwarders::forwarders;
 pub use gate::{is_domestic_lrn, is_well_known_emergency};
 pub(crate) use planner::{onward, plan};
 pub use replay::{Made, Tried, replay};
-pub use repriced::repriced;
+pub use repriced::{Repricing, repriced};
 
 use crate::CallerId;
 use crate::quality::Quality;

@@ -3,6 +3,7 @@
 use crate::fixture::{account, document};
 use crate::fleet::{Fleet, size_of, until};
 use raft_store::{Apply, Error, Import, PACKED, Progress, Proposal, RaftCall, Rebase, Signature};
+use schema::resource::Code;
 use schema::{Row, RowKey};
 use std::time::{Duration, Instant};
 
@@ -58,7 +59,7 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
     assert_eq!(count(&fleet), 6_000);
 
     // The deck becomes what is imported; its head stays.
-    let import = Import { replace: vec![RowKey::Deck("buy".into())], by: by(), expect: Some(1), rebase: None };
+    let import = Import { replace: vec![RowKey::Deck("buy".into())], by: by(), expect: Some(1), ..Import::default() };
     let revision = fleet.node(2).handle.import(rates(4_000, "0.0200"), import.clone(), |_| ()).await.unwrap();
     assert_eq!(revision, 2);
     fleet.agree().await;
@@ -213,11 +214,12 @@ async fn import_conflicts_only_with_changes_to_its_own_rows() {
     let key = || vec![RowKey::Deck("buy".into())];
     let rebase = || Some(Rebase { depends_on: key(), ..Rebase::default() });
     let import = async |seen, replace| {
-        let import = Import { replace, by: by(), expect: Some(seen), rebase: rebase() };
+        let import = Import { replace, by: by(), expect: Some(seen), rebase: rebase(), ..Import::default() };
         tables.import(rates(3, "0.01"), import, |_| ()).await
     };
     let rate = |prefix: &str| format!("{DECK}rate = [{{ prefix = \"{prefix}\", rate = \"0.5\" }}]\n");
-    let is_conflict = |result: Result<u64, Error>| matches!(result, Err(Error::Moved { .. }));
+    let is_conflict =
+        |result: Result<u64, Error>| matches!(result, Err(Error::Edit(why)) if why[0].code == Code::Stale);
 
     let seen = apply(DECK).await;
     apply(&(account("other") + &rate("49"))).await;
@@ -251,6 +253,30 @@ async fn import_conflicts_only_with_changes_to_its_own_rows() {
     let owned = Rebase { permits: Some(schema::resource::Permits::default()), ..Rebase::default() };
     let options = Import { expect: Some(seen), rebase: Some(owned), ..Import::default() };
     let refused = tables.import(std::iter::once(did.rows().cloned().collect()), options, |_| ()).await;
-    assert!(matches!(refused, Err(Error::Edit(_))), "the DID would ring another account's user: {refused:?}");
+    assert!(
+        matches!(&refused, Err(Error::Edit(why)) if why[0].code == Code::Foreign),
+        "the DID would ring another account's user: {refused:?}"
+    );
     fleet.agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn import_deletes_single_rows_and_is_validated_against_the_latest_tables() {
+    let fleet = Fleet::new(3, true).await;
+    let tables = &fleet.follower().await.handle;
+    let apply = async |text: &str| tables.apply(document(text), Apply::default()).await.unwrap().revision;
+    let since = |seen| Import { expect: Some(seen), rebase: Some(Rebase::default()), ..Import::default() };
+    let owner = "[[account]]\nname = 'a'\ncurrency = 'EUR'\ndomain = 'a.example'\n";
+    apply(&format!("{DECK}{owner}")).await;
+    let seen = tables.import(rates(2, "0.01"), Import::default(), |_| ()).await.unwrap();
+    tables.import(rates(3, "0.01"), Import::default(), |_| ()).await.unwrap();
+    let delete = rates(2, "0.01").flatten().skip(1).map(|row| row.key()).collect();
+    let seen = tables.import(rates(1, "0.02"), Import { delete, ..since(seen) }, |_| ()).await.unwrap();
+    let left: Vec<_> = fleet.agree().await.decks()["buy"].prices().map(|price| price.rate.to_string()).collect();
+    assert_eq!(left, ["0.02", "0.01"], "the rate that was added meanwhile stays");
+
+    let user = document("[[user]]\nname = 'u@a.example'\npassword = 'p'\naccount = 'a'\n");
+    apply(&format!("{owner}realm = 'other'\n")).await;
+    let refused = tables.import(std::iter::once(user.rows().cloned().collect()), since(seen), |_| ()).await;
+    assert!(refused.unwrap_err().to_string().contains("hashed for realm `a.example`"));
 }

@@ -440,7 +440,10 @@ fn in_turn(sheets: &[(&str, Options<'_>)]) -> (Tables, String) {
         );
         tables.apply(&change).expect("it applies");
         let mut staged = before.clone();
-        list.into_staged(&before).put_into(&mut staged);
+        if list.replaces() {
+            staged.clear_rates(list.deck());
+        }
+        staged.apply_unchecked(&schema::Change { put: list.rows().collect(), delete: list.superseded().collect() });
         assert!(staged.rows().eq(tables.rows()), "a node commits what the dry run showed");
     }
     (tables, warnings)

@@ -248,7 +248,7 @@ fn derive(client: &Client, arguments: Derive) -> anyhow::Result<()> {
         print_line(&answer.to_string());
         return Ok(());
     }
-    let DerivedDeck { revision, changed, rates, notice, omitted, omitted_prefixes, .. } =
+    let DerivedDeck { revision, changed, rates, notice, omitted, omitted_prefixes, warnings, .. } =
         serde_json::from_value(answer).context(INCOMPATIBLE)?;
     if omitted > 0 {
         let more = if omitted > omitted_prefixes.len() as u64 { ", …" } else { "" };
@@ -268,6 +268,7 @@ fn derive(client: &Client, arguments: Derive) -> anyhow::Result<()> {
     if total > notice.changes.len() as u64 {
         print_line(&format!("and {} more", grouped(total - notice.changes.len() as u64)));
     }
+    warnings.iter().for_each(|warning| print_line(&format!("warning: {warning}")));
     print_line(&match dry_run {
         true => format!("dry run at revision {revision}: nothing has changed"),
         false => format!("revision {revision}; `tandem decks notice {name}` writes the rate notice"),

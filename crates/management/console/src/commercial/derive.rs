@@ -59,18 +59,20 @@ pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     let (title, keys) =
         (format!("Give {name} its own deck"), [RowKey::Deck(deck.into()), RowKey::Account(name.into())]);
     let change = Change::new(&title).create(Kind::Deck, None, row);
-    let after = change.patch(keys[1].clone(), json!({ "sell_deck": deck }), cx.value("etag")).view_after(&cx)?;
+    let change = change.patch(keys[1].clone(), json!({ "sell_deck": deck }), cx.value("etag"));
+    let (after, edits) = (change.view_after(&cx)?, change.edits(&cx));
+    let warnings = control::advice::Advice::on_edits(cx.tables(), &edits).await.warnings;
     let rates = old.map_or("no rates".to_owned(), |old| format!("the current and future rates of {old}"));
     let lines = vec![
         format!("+ deck {deck}: {rates}"),
         format!("~ account {name}: sell_deck {} -> {deck}", old.map_or("none", |old| old)),
     ];
-    let by = Review::new(title).lines(lines).confirm(&cx)?;
+    let by = Review::new(title).lines(lines).warnings(warnings).confirm(&cx)?;
     // A deck may be too large for an edit, so both rows are committed with an import of its rates.
     let rows = keys.iter().filter_map(|key| after.tables().get(key)).collect();
-    let sources = old.cloned().map(RowKey::Deck).into_iter().collect();
+    let sources = control::decks::sources(view.tables(), account.sell_deck.as_deref());
     let rebase = Some(raft_store::Rebase { sources, ..raft_store::Rebase::default() });
-    let import = raft_store::Import { replace: Vec::new(), by, expect: Some(after.revision), rebase };
+    let import = raft_store::Import { by, expect: Some(after.revision), rebase, ..raft_store::Import::default() };
     control::decks::copy(cx.tables(), cx.principal(), (old.cloned(), deck.into()), rows, import).await?;
     cx.redirect(derive_url(&cx, deck), &format!("{name} now pays by the deck {deck}."))
 }
@@ -150,7 +152,7 @@ pub(super) async fn derive(cx: Cx) -> Reply {
     );
     let by = Review::new(format!("Derive {name}"))
         .lines(vec![format!("~ deck {name}: {} rates from {}", ui::count(draft.rates), request.vendors.join(", "))])
-        .warnings(Vec::from_iter((draft.omitted > 0).then_some(omitted)))
+        .warnings((draft.omitted > 0).then_some(omitted).into_iter().chain(draft.warnings).collect())
         .effect(html! { (rates::change_stats(&draft.notice)) (rates::first_changes(&cx, &draft.notice.changes)) })
         .button("Apply prices")
         .confirm(&cx)?;

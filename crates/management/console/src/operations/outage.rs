@@ -9,7 +9,7 @@ use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{Problem, show_time};
 use cdr::{Cdr, Filter, Search};
-use control::{Past, cdr_search, operations};
+use control::{Past, cdr_search};
 use maud::{Markup, html};
 use primitives::clock::Wall;
 use routing::View;
@@ -17,7 +17,6 @@ use schema::RowKey;
 use serde_json::json;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The most attempts that are routed again.
 const REPLAYED: usize = 1_000;
@@ -48,12 +47,7 @@ pub(super) async fn disable(cx: Cx) -> Reply {
     let effect = if cx.is_confirmed() {
         html! {}
     } else {
-        let after = Arc::new(change.view_after(&cx)?);
-        let dead_routes = operations::dead_routes(Arc::clone(&after)).await;
-        html! {
-            @for warning in &dead_routes { (ui::notice(Tone::Warn, ui::sentence(warning))) }
-            (ui::card("Effect on the last hour's calls", effect(&cx, &name, &after)))
-        }
+        ui::card("Effect on the last hour's calls", effect(&cx, &name, &change.view_after(&cx)?))
     };
     change.effect(effect).commit(&cx).await?;
     cx.redirect(trunk_url(&name), &format!("{name} is out of service until {period}."))

@@ -4,7 +4,7 @@ mod rates;
 
 use super::restore;
 use crate::advice::Difference;
-use crate::forecast::Forecast;
+use crate::forecast::{Forecast, LOOKUPS};
 use crate::{Import, ImportOf, Past, Progress, Upload};
 use api::Problem;
 use importer::{
@@ -52,7 +52,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
         sources: Vec::new(),
         permits: what.permits(),
     });
-    let commit = raft_store::Import { replace: Vec::new(), by, expect: expect.or(Some(seen)), rebase };
+    let commit = raft_store::Import { by, expect: expect.or(Some(seen)), rebase, ..raft_store::Import::default() };
     let reading = Arc::clone(&progress);
     let withheld = Withheld::from(&tables.cluster());
     let handle = tables.clone();
@@ -100,11 +100,11 @@ fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + S
 /// Commits the rows as one revision and returns its number.
 async fn put(tables: &Handle, rows: Rows, mut import: raft_store::Import, progress: &Progress) -> Result<u64, Problem> {
     let report = |state: raft_store::Progress| progress.written(state.staged);
-    let is_rebased = import.rebase.is_some();
     let revision = match rows {
         Rows::Nothing => return Ok(tables.revision()),
         Rows::Rates(list, deck) => {
             import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
+            import.delete.extend(list.superseded());
             let deck = deck.map(|deck| vec![Row::Deck(deck)]);
             tables.import(deck.into_iter().chain(apart(*list)), import, report).await
         }
@@ -117,11 +117,7 @@ async fn put(tables: &Handle, rows: Rows, mut import: raft_store::Import, progre
             tables.propose_rebased(Proposal { change, by: import.by, expect: import.expect }, import.rebase).await
         }
     };
-    revision.map_err(|error| match is_rebased && matches!(error, raft_store::Error::Moved { .. }) {
-        true => Problem { error: "the import conflicts with a change that was made meanwhile".into(), ..error.into() }
-            .hint("check the latest revisions in the history, and import the file again"),
-        false => error.into(),
-    })
+    revision.map_err(|error| crate::imports::failure(tables, error))
 }
 
 fn read(
@@ -223,16 +219,7 @@ impl ImpactEstimator<'_> {
             let hint = "check the file; to delete all rows, apply tables without them";
             return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").hint(hint));
         }
-        let foreseen = if let Some(permits) = self.permits {
-            let mut after = tables.clone();
-            list.put_into(&mut after);
-            // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
-            tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
-            let warnings = Difference::between(self.view, &after).import_warnings(self.handle, &[]);
-            api::Imported { warnings, ..api::Imported::default() }
-        } else {
-            self.foresee(&list, &summary)
-        };
+        let foreseen = self.foresee(&list, &summary)?;
         let count = |rows: usize| rows as u64;
         self.progress.checking(count(summary.rows));
         let Report { columns, notes, warnings } = list.report().clone();
@@ -269,25 +256,36 @@ impl ImpactEstimator<'_> {
         Ok((rows, answer))
     }
 
-    /// Forecasts the effect once all new rates are in effect: prefixes with price increases, customers sold below cost,
-    /// and the simulated effect on past calls.
-    fn foresee(&self, list: &impl List, summary: &Summary) -> api::Imported {
+    /// Checks ownership, and collects the warnings. For rates, forecasts the effect once all are in effect: prefixes
+    /// with price increases, customers sold below cost, and the simulated effect on past calls.
+    fn foresee(&self, list: &impl List, summary: &Summary) -> Result<api::Imported, Problem> {
         let is_new = summary.added + summary.changed + summary.removed > 0;
-        let Some(deck) = list.prices_of().filter(|_| is_new || self.past.is_some()) else {
-            return api::Imported::default();
-        };
-        let mut after = self.view.tables().clone();
+        // No warning concerns these lists, which may have many millions of rows.
+        let is_plain = matches!(list.rows().next(), Some(Row::Ported(_) | Row::Dno(_)));
+        if is_plain || (!is_new && self.past.is_none()) {
+            return Ok(api::Imported::default());
+        }
+        let (tables, mut answer) = (self.view.tables(), api::Imported::default());
+        let mut after = tables.clone();
         list.put_into(&mut after);
-        let difference = Difference::between(self.view, &after);
-        let view = &difference.after;
-        let begun = summary.begins.map(|(_, latest)| latest).unwrap_or_default();
-        let simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, view, begun));
-        let then = begun.max(supervise::now().wall);
-        let notes = routing::plan::repriced(self.view, view, deck, then);
-        let forecast = Forecast::new(self.view, view, deck, then);
-        let below_cost = forecast.losses(&notes, self.dry_run);
-        let price_changes = if self.dry_run { forecast.price_changes() } else { Vec::new() };
-        let warnings = difference.import_warnings(self.handle, &below_cost);
-        api::Imported { notes, warnings, below_cost, price_changes, simulated, ..api::Imported::default() }
+        if let Some(permits) = self.permits {
+            // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
+            tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
+        }
+        let (difference, mut losses) = (Difference::between(self.view, &after), Vec::new());
+        if let Some(deck) = list.prices_of() {
+            let (view, begun) = (difference.view(), summary.begins.map(|(_, latest)| latest).unwrap_or_default());
+            answer.simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, view, begun));
+            let then = begun.max(supervise::now().wall);
+            let repricing = routing::plan::repriced(self.view, view, deck, then, LOOKUPS);
+            let forecast = Forecast::new(self.view, view, deck, then);
+            losses = forecast.losses(&repricing, self.dry_run);
+            answer.below_cost = losses.iter().map(|loss| loss.text.clone()).chain(repricing.coverage.clone()).collect();
+            answer.price_changes = if self.dry_run { forecast.price_changes() } else { Vec::new() };
+            let always = repricing.losses.into_iter().map(|loss| loss.text);
+            answer.notes = repricing.summary.into_iter().chain(always).chain(repricing.coverage).collect();
+        }
+        answer.warnings = difference.advice(self.handle, None, Some(&losses)).warnings;
+        Ok(answer)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::imports::feed;
 use crate::Import;
+use crate::advice::Difference;
 use api::Problem;
 use ledger::credit::{Book, Money};
 use raft_store::backup::{Backup, Head, Reader, Statement};
@@ -26,10 +27,10 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let view = tables.view();
     // The diff is computed against the current tables, so the restore must be repeated if they change meanwhile.
     let expect = expect.unwrap_or(view.revision);
-    let (reading, keys) = (Arc::clone(&progress), tables.keys().clone());
+    let (reading, handle) = (Arc::clone(&progress), tables.clone());
     let job = move || {
         let _low = raft_store::LowPriority::begin();
-        let mut reader = Reader::with_keys(keys);
+        let mut reader = Reader::with_keys(handle.keys().clone());
         let (mut size, most) = (0, crate::upload_memory() / MEMORY_PER_BYTE);
         feed(upload, |bytes| {
             reader.feed(bytes);
@@ -44,7 +45,8 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
         let backup = reader.finish().map_err(|why| damaged(&file, &why))?;
         reading.checking(backup.rows);
         backup.tables.validate().map_err(|errors| Problem::of_tables(&errors))?;
-        let (change, answer) = weighed(view.tables(), &backup);
+        let (change, mut answer) = weighed(view.tables(), &backup);
+        answer.warnings = Difference::between(&view, &backup.tables).advice(&handle, None, None).warnings;
         Ok::<_, Problem>((change, answer, backup.head))
     };
     let (change, mut answer, head) = match tokio::task::spawn_blocking(job).await {
@@ -65,7 +67,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let report = |state: raft_store::Progress| progress.written(state.staged);
     // Pure upserts are staged in chunks, however many. A change with deletions is one proposal.
     answer.revision = if change.delete.is_empty() {
-        let import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect), rebase: None };
+        let import = raft_store::Import { by, expect: Some(expect), ..raft_store::Import::default() };
         tables.import(batches(change.put), import, report).await?
     } else {
         tables.propose(Proposal { change, by, expect: Some(expect) }).await?

@@ -3,15 +3,15 @@
 //!
 //! These never reject a change. Large decks are sampled, so that the change is not delayed.
 
-use super::openings;
 use super::trade::{Buyer, Trade, WhyNot};
+use super::{Origin, openings};
 use crate::CallerId;
 use crate::view::{PlanIndex, SampleCall, View};
 use primitives::clock::Wall;
 use rating::exchange;
 use rust_decimal::Decimal;
 use schema::tables::DeckRows;
-use schema::{Currency, Document, Kind, Name, Prefix, Qualifier, RowKey, country};
+use schema::{CowMap, Currency, Document, Kind, Name, Prefix, Qualifier, Row, RowKey, country};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -19,25 +19,130 @@ use std::rc::Rc;
 const SAMPLE: usize = 2_000;
 /// The most prefixes checked for losses, for all customers together. Each prefix is rated for every trunk of its route.
 const LOOKS: usize = 20_000;
+/// The most changed routes per plan that are checked in addition to the sample.
+const ROUTES: usize = 100;
 /// Rates that expire within this time cause a warning.
 const SOON_MS: u64 = 7 * 24 * 3_600_000;
 /// Maximum customers named per group with the same rates.
 const NAMED: usize = 10;
 
-/// Returns the warnings for a document. `view` must already include the document.
+/// A warning for the operator.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Warning {
+    /// One line.
+    pub text: String,
+    /// The plan, sell deck and prefix, if it reports calls that lose money on every trunk.
+    loss: Option<(Name, Name, Prefix)>,
+}
+
+impl Warning {
+    /// Whether both report the same thing. Their counts of further prefixes may differ.
+    #[must_use]
+    pub fn repeats(&self, other: &Self) -> bool {
+        self.text == other.text || (self.loss.is_some() && self.loss == other.loss)
+    }
+}
+
+impl From<String> for Warning {
+    fn from(text: String) -> Self {
+        Self { text, loss: None }
+    }
+}
+
+/// What [`advice`] examines.
+#[derive(Debug, Default)]
+pub struct Affected {
+    /// The accounts that may lack a sell deck.
+    pub accounts: BTreeSet<Name>,
+    /// The customers whose routes and prices are compared.
+    pub buyers: Vec<Buyers>,
+    /// The decks whose rates may expire.
+    decks: BTreeSet<Name>,
+}
+
+impl Affected {
+    /// The tables that concern money.
+    pub const TABLES: [Kind; 7] =
+        [Kind::Account, Kind::Deck, Kind::Plan, Kind::Trunk, Kind::Exchange, Kind::Zone, Kind::Band];
+
+    /// The accounts of a document that `view` includes, with all customers and all decks in use. `None` if the document
+    /// has no table that concerns money.
+    #[must_use]
+    pub fn by_document(view: &View, document: &Document) -> Option<Self> {
+        let accounts = document.rows().filter(|row| matches!(row, Row::Account(_))).filter_map(Row::account);
+        Self::TABLES.into_iter().any(|kind| document.names(kind)).then(|| Self {
+            accounts: accounts.cloned().collect(),
+            buyers: all_buyers(view),
+            decks: decks_in_use(view),
+        })
+    }
+
+    /// What a change of the rows with these `keys` affects. It visits no other account or user. Changed prices of a
+    /// deck are left to [`repriced`](super::repriced()).
+    #[must_use]
+    pub fn by_rows(before: &View, after: &View, keys: &[RowKey], now: Wall) -> Self {
+        let (mut affected, mut carriers) = (Self::default(), BTreeSet::<&Name>::new());
+        let mut plans = BTreeMap::<&Name, Vec<Prefix>>::new();
+        for key in keys {
+            if let RowKey::Account(name) = key {
+                affected.accounts.insert(name.clone());
+            } else if let RowKey::Deck(deck) | RowKey::Rate { deck, .. } = key {
+                affected.decks.insert(deck.clone());
+            } else if let RowKey::Plan(plan) = key {
+                plans.entry(plan).or_default();
+            } else if let RowKey::Route { plan, prefix, .. } = key {
+                plans.entry(plan).or_default().push(*prefix);
+            } else if let RowKey::Trunk(name) = key {
+                carriers.extend((buy_deck(before, name) != buy_deck(after, name)).then_some(name));
+            }
+        }
+        let terms = |view: &View, name: &Name| {
+            let deck = view.deck(name)?;
+            let countries: Vec<bool> = country::codes().iter().map(|code| sells(deck, *code, now)).collect();
+            Some((deck.head.currency, deck.head.base.clone(), deck.head.rounding, countries))
+        };
+        let decks: BTreeSet<Name> =
+            affected.decks.iter().filter(|name| terms(before, name) != terms(after, name)).cloned().collect();
+        let has_new_terms = |name: &Name| {
+            let chain = after.tables().deck_chain(name);
+            chain.is_some_and(|chain| chain.decks().iter().any(|deck| decks.contains(&deck.head.name)))
+        };
+        let trunks = after.tables().trunks().keys().take_while(|_| !decks.is_empty());
+        carriers.extend(trunks.filter(|name| buy_deck(after, name).is_some_and(has_new_terms)));
+        for name in after.tables().plans().keys().take_while(|_| !carriers.is_empty()) {
+            if after.plan_index(name).is_some_and(|plan| plan.trunks().any(|trunk| carriers.contains(trunk))) {
+                plans.entry(name).or_default();
+            }
+        }
+        let is_global = keys.iter().any(|key| matches!(key.kind(), Kind::Exchange | Kind::Zone | Kind::Band));
+        affected.buyers = all_buyers(after);
+        affected.buyers.retain_mut(|buyers| {
+            if let Some(routes) = plans.get(&buyers.plan) {
+                buyers.routes = routes.iter().take(ROUTES).copied().collect();
+            } else if !is_global && !has_new_terms(&buyers.deck) {
+                buyers.keep_new_since(before);
+            }
+            !buyers.accounts.is_empty()
+        });
+        affected.decks.retain(|name| after.deck(name).is_some_and(|deck| deck.head.base.is_none()));
+        affected
+    }
+}
+
+fn buy_deck<'v>(view: &'v View, trunk: &str) -> Option<&'v Name> {
+    view.trunk(trunk)?.egress.as_ref()?.buy_deck.as_ref()
+}
+
+/// Returns the warnings for a change, one per kind. `view` must already include the change.
 #[must_use]
-pub fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
-    let is_of_money = [Kind::Account, Kind::Deck, Kind::Plan, Kind::Trunk, Kind::Exchange, Kind::Zone, Kind::Band];
-    if view.tables().decks().is_empty() || !is_of_money.into_iter().any(|kind| document.names(kind)) {
+pub fn advice(view: &View, affected: &Affected, now: Wall) -> Vec<Warning> {
+    if view.tables().decks().is_empty() {
         return Vec::new();
     }
-    let customers = customers(view);
-    let free = customers.iter().filter(|(_, _, deck)| deck.is_none()).map(|(account, ..)| account);
-    let free = free.collect::<BTreeSet<_>>();
-    let free = free.into_iter().filter(|account| document.lists(&RowKey::Account((*account).clone())));
+    let Affected { accounts, buyers, decks } = affected;
+    let free = accounts.iter().filter(|account| view.callers(account).any(|(_, _, deck)| deck.is_none()));
     let free =
         free.map(|account| format!("account {account}: its calls are not priced, because it has no `sell_deck`"));
-    let buyers = buyers(view, &customers);
     let share = (LOOKS / buyers.len().max(1)).clamp(1, SAMPLE);
     let paid = buyers.iter().map(|buyers| &buyers.plan).collect::<BTreeSet<_>>();
     let paid: BTreeMap<&Name, BTreeSet<Currency>> = paid.into_iter().map(|plan| (plan, paid_in(view, plan))).collect();
@@ -45,83 +150,101 @@ pub fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
     let unsold = buyers.iter().filter(|buyers| !paid[&buyers.plan].is_empty());
     let unsold = unsold.filter_map(|buyers| buyers.unsold(view, now));
     let losing = buyers.iter().filter_map(|buyers| buyers.losing(view, now, share));
-    let messages =
-        [first_of(free), first_of(apart), first_of(unsold), first_of(losing), first_of(ending(view, now).into_iter())];
+    let expiring = decks.iter().filter_map(|deck| ending(view, deck, now));
+    let messages = [first_of(free), first_of(apart), first_of(unsold), first_of(losing), first_of(expiring)];
     messages.into_iter().flatten().collect()
 }
 
 /// The first line, with a count of the remaining ones.
-fn first_of(mut lines: impl Iterator<Item = String>) -> Option<String> {
-    let first = lines.next()?;
+fn first_of(mut lines: impl Iterator<Item = impl Into<Warning>>) -> Option<Warning> {
+    let first: Warning = lines.next()?.into();
     Some(match lines.count() {
         0 => first,
-        more => format!("{first} (and {more} more)"),
+        more => Warning { text: format!("{} (and {more} more)", first.text), ..first },
     })
 }
 
-/// Accounts whose trunks or SIP users place calls, with each routing plan and sell deck that they use.
-fn customers(view: &View) -> BTreeSet<(Name, Name, Option<Name>)> {
-    let trunks = view.trunks().filter_map(|trunk| {
-        let (account, plan) = (trunk.account.clone()?, trunk.ingress.as_ref()?.plan.clone()?);
-        let deck = view.sell_deck(&account, trunk.sell_deck()).cloned();
-        Some((account, plan, deck))
-    });
-    let tables = view.tables();
-    let lines = tables.users().values().filter_map(|user| {
-        let account = user.account.clone()?;
-        let plan = user.plan.clone().or_else(|| view.account(&account)?.plan.clone())?;
-        let deck = view.sell_deck(&account, None).cloned();
-        Some((account, plan, deck))
-    });
-    trunks.chain(lines).collect()
-}
-
 /// Customers with the same sell deck and routing plan, who all lose money on the same destinations.
-pub(super) struct Buyers {
-    pub(super) plan: Name,
+#[derive(Debug)]
+pub struct Buyers {
+    /// The customers' routing plan.
+    pub plan: Name,
     /// The customers' sell deck.
-    pub(super) deck: Name,
-    pub(super) accounts: Vec<Name>,
+    pub deck: Name,
+    pub(super) accounts: CowMap<Name, ()>,
+    /// The prefixes of the plan's changed routes.
+    routes: Vec<Prefix>,
     /// The kinds of calls to examine.
     calls: Rc<[SampleCall]>,
 }
 
 /// All customers with a sell deck.
 pub(super) fn all_buyers(view: &View) -> Vec<Buyers> {
-    buyers(view, &customers(view))
-}
-
-fn buyers(view: &View, customers: &BTreeSet<(Name, Name, Option<Name>)>) -> Vec<Buyers> {
-    let mut alike: BTreeMap<(Name, Name), Vec<Name>> = BTreeMap::new();
-    for (account, plan, deck) in customers {
-        if let Some(deck) = deck.clone().filter(|deck| view.deck(deck).is_some() && view.plan_index(plan).is_some()) {
-            alike.entry((plan.clone(), deck)).or_default().push(account.clone());
-        }
-    }
     let calls: Rc<[SampleCall]> = view.sample_calls().into();
-    alike.into_iter().map(|((plan, deck), accounts)| Buyers { plan, deck, accounts, calls: calls.clone() }).collect()
+    let groups = view.buyers().iter().map(|((plan, deck), accounts)| Buyers {
+        plan: plan.clone(),
+        deck: deck.clone(),
+        accounts: accounts.clone(),
+        routes: Vec::new(),
+        calls: calls.clone(),
+    });
+    groups.collect()
 }
 
 /// The currencies of a plan's buy decks; empty if its trunks have none.
 fn paid_in(view: &View, plan: &str) -> BTreeSet<Currency> {
     let trunks: BTreeSet<&Name> = view.plan_index(plan).into_iter().flat_map(|plan| plan.trunks()).collect();
-    let decks =
-        trunks.into_iter().filter_map(|trunk| view.deck(view.trunk(trunk)?.egress.as_ref()?.buy_deck.as_deref()?));
+    let decks = trunks.into_iter().filter_map(|trunk| view.deck(buy_deck(view, trunk)?));
     decks.map(|deck| deck.head.currency).collect()
 }
 
 impl Buyers {
     /// Formats account names: `account acme`, or `accounts acme, beta and 3 more`.
-    fn who(&self) -> String {
-        match &self.accounts[..] {
-            [one] => format!("account {one}"),
-            several => {
-                let named = several.iter().take(NAMED).map(|account| &**account).collect::<Vec<_>>().join(", ");
-                let more = several.len().saturating_sub(NAMED);
-                let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-                format!("accounts {named}{more}")
-            }
+    #[must_use]
+    pub fn who(&self) -> String {
+        let named = self.accounts.keys().take(NAMED).map(|account| &**account).collect::<Vec<_>>().join(", ");
+        match self.accounts.len() {
+            1 => format!("account {named}"),
+            count if count > NAMED => format!("accounts {named} and {} more", count - NAMED),
+            _ => format!("accounts {named}"),
         }
+    }
+
+    /// A trunk or SIP user whose calls stand for those of all these customers. `None` if they are suspended, or if the
+    /// first of them does not call by this plan and deck in `view`.
+    #[must_use]
+    pub fn caller<'v>(&'v self, view: &'v View) -> Option<Origin<'v>> {
+        let account = self.accounts.keys().find(|account| !view.is_suspended(Some(account)))?;
+        let mut callers = view.callers(account);
+        callers.find(|(_, plan, deck)| **plan == self.plan && *deck == Some(&self.deck)).map(|(origin, ..)| origin)
+    }
+
+    /// About `most` prefixes spread over the sell deck, and up to as many of the changed routes and their rates.
+    #[must_use]
+    pub fn sample(&self, view: &View, most: usize) -> BTreeSet<Prefix> {
+        let Some(chain) = view.tables().deck_chain(&self.deck) else { return BTreeSet::new() };
+        let (decks, every) = (chain.decks(), self.rates(view) / most.max(1) + 1);
+        let spread = decks.iter().flat_map(|deck| deck.sample(every)).map(|price| price.prefix);
+        let routes = self.routes.iter().copied().filter(|route| !route.is_empty());
+        let below = routes.clone().flat_map(|route| decks.iter().flat_map(move |deck| deck.codes_below(route)));
+        spread.chain(routes.chain(below).take(most)).collect()
+    }
+
+    /// The number of rates in the sell deck and its bases.
+    fn rates(&self, view: &View) -> usize {
+        view.tables().deck_chain(&self.deck).map_or(0, |chain| chain.decks().iter().map(|deck| deck.len()).sum())
+    }
+
+    /// Leaves out the accounts that already had this plan and deck.
+    fn keep_new_since(&mut self, before: &View) {
+        let Some(old) = before.buyers().get(&(self.plan.clone(), self.deck.clone())) else { return };
+        let mut new = CowMap::default();
+        old.differences(&self.accounts, |account, was, _| {
+            if was.is_none() {
+                new.insert(account.clone(), ());
+            }
+        });
+        self.accounts = new;
     }
 
     /// Warns if there is no exchange rate from a buy currency to these customers' sell currency.
@@ -143,14 +266,14 @@ impl Buyers {
         if plan.margin.is_some() || deck.is_empty() {
             return None;
         }
-        // Accounts with a spending limit are refused such calls.
-        if self.accounts.iter().all(|name| view.account(name).is_some_and(|account| account.is_limited())) {
-            return None;
-        }
         let mut countries = country::codes()
             .iter()
             .filter(|code| leads_to(view, plan, **code) && !deck.decks().iter().any(|deck| sells(deck, **code, now)));
         let first = countries.next()?;
+        // Accounts with a spending limit are refused such calls.
+        if self.accounts.keys().all(|name| view.account(name).is_some_and(|account| account.is_limited())) {
+            return None;
+        }
         let more = match countries.count() {
             0 => String::new(),
             more => format!(" and {more} other countries"),
@@ -163,16 +286,13 @@ impl Buyers {
     }
 
     /// Warns about the first prefix of these customers' sell deck that loses money on every trunk.
-    fn losing(&self, view: &View, now: Wall, share: usize) -> Option<String> {
-        let chain = view.tables().deck_chain(&self.deck)?;
-        let every = chain.decks().iter().map(|deck| deck.len()).sum::<usize>() * self.calls.len() / share + 1;
-        let codes: BTreeSet<Prefix> =
-            chain.decks().iter().flat_map(|deck| deck.sample(every)).map(|price| price.prefix).collect();
-        let mut losses = codes.into_iter().filter_map(|code| self.loss(view, code, now, &mut 0));
+    fn losing(&self, view: &View, now: Wall, share: usize) -> Option<Warning> {
+        let most = share / self.calls.len();
+        let mut losses = self.sample(view, most).into_iter().filter_map(|code| self.loss(view, code, now, &mut 0));
         let first = losses.next()?;
         let more = match losses.count() {
             0 => String::new(),
-            more if every == 1 => format!(", and {more} more prefixes"),
+            more if self.rates(view) < most => format!(", and {more} more prefixes"),
             more => format!(", and at least {more} more prefixes"),
         };
         Some(self.describe(&first, &more))
@@ -187,7 +307,7 @@ impl Buyers {
         let class = call.class(code);
         let mut routes = view.plan_index(&self.plan)?.matches(code);
         let route = routes.find_map(|(_, routes)| openings::closest(routes.iter().rev(), class.origins))?;
-        let (account, deck) = (self.accounts.first(), Some(&self.deck));
+        let (account, deck) = (self.accounts.keys().next(), Some(&self.deck));
         let buyer =
             Buyer { account, deck, number: code, is_short: false, sold_as: None, caller: CallerId::default(), at: now };
         *asked += 1;
@@ -209,16 +329,17 @@ impl Buyers {
     }
 
     /// Formats a loss warning; `more` describes the other affected prefixes.
-    pub(super) fn describe(&self, loss: &Loss, more: &str) -> String {
+    pub(super) fn describe(&self, loss: &Loss, more: &str) -> Warning {
         let Loss { code, qualifier, sold, cost, currency } = loss;
         let conditions = qualifier.as_str().trim_end_matches(",surcharge");
         let code = if qualifier.is_none() { code.to_string() } else { format!("{code} with {conditions}") };
         let (sold, cost) = (sold.normalize(), cost.normalize());
-        format!(
+        let text = format!(
             "{}: with plan {}, calls to {code} always lose money{more}: three minutes are sold for {sold} {currency} and cost at least {cost}",
             self.who(),
             self.plan
-        )
+        );
+        Warning { text, loss: Some((self.plan.clone(), self.deck.clone(), loss.code)) }
     }
 }
 
@@ -251,8 +372,8 @@ fn sells(deck: &DeckRows, country: Prefix, now: Wall) -> bool {
         || deck.codes_below(country).next().is_some()
 }
 
-/// Warns about decks in use with rates that expire soon and have no successor.
-fn ending(view: &View, now: Wall) -> Vec<String> {
+/// The last bases of the decks that accounts and trunks use.
+fn decks_in_use(view: &View) -> BTreeSet<Name> {
     let tables = view.tables();
     let sold = tables.accounts().values().flat_map(|account| [&account.sell_deck, &account.inbound_deck]).flatten();
     let ingress = tables.trunks().values().filter_map(|trunk| trunk.ingress.as_ref());
@@ -261,27 +382,27 @@ fn ending(view: &View, now: Wall) -> Vec<String> {
     let used: BTreeSet<&Name> = sold.chain(of_ingress).chain(bought).collect();
     // An exception may expire, because its base then applies.
     let last_base = |name: &Name| view.tables().deck_chain(name)?.decks().last().copied().map(|deck| &deck.head.name);
-    let used: BTreeSet<&Name> = used.into_iter().filter_map(last_base).collect();
+    used.into_iter().filter_map(last_base).cloned().collect()
+}
+
+/// Warns about a deck with rates that expire soon and have no successor.
+fn ending(view: &View, name: &str, now: Wall) -> Option<String> {
     let soon = Wall(now.0 + SOON_MS);
-    let ends = |name: &&Name| {
-        let deck = view.deck(name)?;
-        let every = deck.len() / SAMPLE + 1;
-        let is_open = |price: &schema::Price| {
-            price.from.is_none_or(|from| from <= now) && price.to.is_some_and(|to| to > now && to <= soon)
-        };
-        let follows = |price: &schema::Price| {
-            let mut rates = deck.prices_around(price.prefix).take_while(|next| next.prefix.len() <= price.prefix.len());
-            rates
-                .any(|next| (next.prefix, next.qualifier) == (price.prefix, price.qualifier) && next.is_in_effect(soon))
-        };
-        let ending = deck.sample(every).filter(|price| is_open(price) && !follows(price));
-        let first = ending.min_by_key(|price| price.to)?;
-        let hours = first.to?.0.saturating_sub(now.0) / 3_600_000;
-        let time = if hours < 48 { format!("{hours} hours") } else { format!("{} days", hours / 24) };
-        Some(format!(
-            "deck {name}: its rate for {} expires in {time} with no successor; import the next rate sheet",
-            first.prefix
-        ))
+    let deck = view.deck(name)?;
+    let every = deck.len() / SAMPLE + 1;
+    let is_open = |price: &schema::Price| {
+        price.from.is_none_or(|from| from <= now) && price.to.is_some_and(|to| to > now && to <= soon)
     };
-    used.iter().filter_map(ends).collect()
+    let follows = |price: &schema::Price| {
+        let mut rates = deck.prices_around(price.prefix).take_while(|next| next.prefix.len() <= price.prefix.len());
+        rates.any(|next| (next.prefix, next.qualifier) == (price.prefix, price.qualifier) && next.is_in_effect(soon))
+    };
+    let ending = deck.sample(every).filter(|price| is_open(price) && !follows(price));
+    let first = ending.min_by_key(|price| price.to)?;
+    let hours = first.to?.0.saturating_sub(now.0) / 3_600_000;
+    let time = if hours < 48 { format!("{hours} hours") } else { format!("{} days", hours / 24) };
+    Some(format!(
+        "deck {name}: its rate for {} expires in {time} with no successor; import the next rate sheet",
+        first.prefix
+    ))
 }

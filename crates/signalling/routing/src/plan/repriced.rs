@@ -6,7 +6,7 @@
 //! `447` unprofitable. A deck with a million prefixes may exceed the time budget. It is then sampled evenly, and the
 //! result states the coverage.
 
-use super::advice::{Buyers, Loss, all_buyers};
+use super::advice::{Buyers, Loss, Warning, all_buyers};
 use crate::view::View;
 use primitives::clock::Wall;
 use rating::{Quote, Tariff, USUAL_MS};
@@ -16,8 +16,6 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The budget of rate lookups for all customers together, which takes a few seconds.
-const LOOKS: usize = 5_000_000;
 /// The number of prefixes checked for losses in one pass, spread over the whole deck. Later passes check those in
 /// between.
 const ROUND: usize = 1_000;
@@ -37,15 +35,26 @@ enum RateChange {
     Ends,
 }
 
-/// Describes how `after` changes a deck's rates, as of when all its new rates are in effect.
+/// The effect of a deck's changed rates.
+#[derive(Debug, Default)]
+pub struct Repricing {
+    /// A line that counts the prefixes that rise, fall, open and close.
+    pub summary: Option<String>,
+    /// The customers who are sold below cost on every trunk.
+    pub losses: Vec<Warning>,
+    /// A line that says how many prefixes were checked, unless all were.
+    pub coverage: Option<String>,
+    /// The customers who pay by the deck, or whose plan has a trunk that is paid by it.
+    pub buyers: Vec<Buyers>,
+}
+
+/// Describes how `after` changes a deck's rates, as of when all its new rates are in effect. `looks` is the budget of
+/// rate lookups for all customers together; a million take about a second.
 #[must_use]
-pub fn repriced(before: &View, after: &View, deck: &str, then: Wall) -> Vec<String> {
-    let Some((was, is)) = before.deck(deck).zip(after.deck(deck)) else { return Vec::new() };
-    let change = Repriced { before, view: after, was, is, then, looks: LOOKS };
-    let ways = change.ways();
-    let mut lines = Vec::from_iter(describe(&ways));
-    lines.extend(change.sold_below_cost(&ways));
-    lines
+pub fn repriced(before: &View, after: &View, deck: &str, then: Wall, looks: usize) -> Repricing {
+    let Some((was, is)) = before.deck(deck).zip(after.deck(deck)) else { return Repricing::default() };
+    let change = Repriced { before, view: after, was, is, then, looks };
+    change.sold_below_cost(&change.ways())
 }
 
 /// Formats the changes, as in `codes that rise: 3 (44, 447, 49), that open: 1 (233)`.
@@ -107,7 +116,7 @@ impl Repriced<'_> {
     }
 
     /// Lists customers who would pay less than the cheapest trunk charges, on prefixes whose margin got worse.
-    fn sold_below_cost(&self, ways: &[(Prefix, RateChange)]) -> Vec<String> {
+    fn sold_below_cost(&self, ways: &[(Prefix, RateChange)]) -> Repricing {
         let is_paid_by = |trunk: &&Arc<Trunk>| {
             trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref()).is_some_and(|bought| self.affects(bought))
         };
@@ -138,12 +147,11 @@ impl Repriced<'_> {
         }
 
         let more: usize = losses.iter().skip(MOST).map(|(_, customers)| customers).sum();
-        let mut lines: Vec<String> = losses.into_iter().take(MOST).map(|(line, _)| line).collect();
-        lines.extend((more > 0).then(|| format!("and {more} more customers are sold below cost")));
+        let mut lines: Vec<Warning> = losses.into_iter().take(MOST).map(|(line, _)| line).collect();
+        lines.extend((more > 0).then(|| format!("and {more} more customers are sold below cost").into()));
         let left_out =
             || format!("checked {least} of {} prefixes per customer: more may be sold below cost", codes.len());
-        lines.extend((least < codes.len()).then(left_out));
-        lines
+        Repricing { summary: describe(ways), losses: lines, coverage: (least < codes.len()).then(left_out), buyers }
     }
 }
 
@@ -232,7 +240,7 @@ impl Survey<'_> {
         codes
     }
 
-    fn describe(&self) -> Option<String> {
+    fn describe(&self) -> Option<Warning> {
         let more = match self.losing.saturating_sub(1) {
             0 => String::new(),
             more => format!(", and {more} more prefixes"),
@@ -246,6 +254,7 @@ mod tests {
     use super::*;
     use schema::{Document, Scope, Tables};
 
+    const LOOKS: usize = 10_000;
     const HEAD: &str = r#"
 [[account]]
 name = "acme"
@@ -303,18 +312,18 @@ trunks = ["carrier"]
         let was = view("1 1", "33 0.05, 44 0.01, 447 0.02, 49 0.01, 4930 closed, 7 0.01");
         let is = "33 0.04, 44 0.01 60, 447 0.02, 4470 closed, 4477 0.01, 49 0.01, 4930 0.01, 7 0.01, 77 0.01";
         assert_eq!(
-            repriced(&was, &view("1 1", is), "buy", Wall(0)),
+            repriced(&was, &view("1 1", is), "buy", Wall(0), LOOKS).summary.as_slice(),
             ["codes that rise: 1 (44), that fall: 2 (33, 4477), that open: 1 (4930), that close: 1 (4470)"],
             "longer steps are a rise, and a new code is held against the one whose price it had"
         );
-        assert_eq!(repriced(&was, &was, "buy", Wall(0)), [""; 0]);
+        assert_eq!(repriced(&was, &was, "buy", Wall(0), LOOKS).summary, None);
     }
 
     #[test]
     fn a_code_that_rises_is_held_against_the_longer_ones_of_customers() {
         let describe = |deck: &str, was: [&str; 2], is: [&str; 2]| {
             let [was, is] = [was, is].map(|[sell, buy]| view(sell, buy));
-            repriced(&was, &is, deck, Wall(0)).split_off(1)
+            repriced(&was, &is, deck, Wall(0), LOOKS).losses.into_iter().map(|loss| loss.text).collect::<Vec<_>>()
         };
         let sell = "44 0.10, 447 0.02, 4479 0.30";
         assert_eq!(
@@ -333,14 +342,9 @@ trunks = ["carrier"]
     fn what_there_was_no_time_for_is_reported() {
         let prices = |rate: &str| (10..60).map(|code| format!("{code} {rate}")).collect::<Vec<_>>().join(", ");
         let (was, is) = (view(&prices("1"), &prices("0.1")), view(&prices("1"), &prices("0.2")));
-        let before = &was;
-        let describe = |looks: usize| {
-            let [was, now] = [&was, &is].map(|view| view.deck("buy").expect("a deck"));
-            let change = Repriced { before, view: &is, was, is: now, then: Wall(0), looks };
-            change.sold_below_cost(&change.ways())
-        };
-        assert_eq!(describe(LOOKS), [""; 0]);
-        let [left_out] = &describe(100)[..] else { panic!("one line") };
+        let coverage = |looks: usize| repriced(&was, &is, "buy", Wall(0), looks).coverage;
+        assert_eq!(coverage(LOOKS), None);
+        let left_out = coverage(100).expect("one line");
         assert!(left_out.starts_with("checked ") && left_out.contains(" of 50 prefixes"), "{left_out}");
     }
 }

@@ -1,6 +1,7 @@
 //! Each account's SIP users, extensions and limits. A change rebuilds only the entries of the accounts it affects.
 
-use super::pool_name;
+use super::{View, pool_name};
+use crate::plan::Origin;
 use rustc_hash::FxHashMap;
 use schema::tables::{Tables, Term};
 use schema::{CowMap, Extension, Name, Trunk, User};
@@ -16,6 +17,12 @@ pub enum ExtensionOwner<'a> {
     Trunk(&'a Name),
 }
 
+/// A routing plan and a sell deck.
+pub(crate) type Product = (Name, Name);
+
+/// A trunk or SIP user that places calls, with its plan and sell deck.
+type Caller<'t> = (Origin<'t>, &'t Name, Option<&'t Name>);
+
 /// The per-account indexes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accounts {
@@ -24,6 +31,8 @@ pub(super) struct Accounts {
     pub(super) pools: CowMap<Name, Arc<Trunk>>,
     /// The number of accounts with a SIP domain.
     pub(super) domains: usize,
+    /// The accounts that call by each plan and sell deck.
+    buyers: CowMap<Product, CowMap<Name, ()>>,
 }
 
 /// One account's SIP users and extensions.
@@ -31,6 +40,8 @@ pub(super) struct Accounts {
 pub(super) struct Members {
     /// The account's SIP users, ordered by name.
     pub(super) users: Vec<Arc<User>>,
+    /// The positions of the users with whom a further `plan` first appears. Usually all have that of the first user.
+    other_plans: Box<[usize]>,
     lines: FxHashMap<Box<str>, Name>,
     ranges: Vec<(Extension, Name)>,
 }
@@ -42,7 +53,9 @@ impl Accounts {
         before.users().differences(after.users(), |_, was, now| {
             stale.extend(was.into_iter().chain(now).filter_map(|user| user.account.as_ref()));
         });
+        let mut customers = stale.clone();
         before.trunks().differences(after.trunks(), |_, was, now| {
+            customers.extend(was.into_iter().chain(now).filter_map(|trunk| trunk.account.as_ref()));
             let with_extensions = was.into_iter().chain(now).filter(|trunk| !trunk.extensions.is_empty());
             stale.extend(with_extensions.filter_map(|trunk| trunk.account.as_ref()));
         });
@@ -53,6 +66,7 @@ impl Accounts {
             };
         }
         before.accounts().differences(after.accounts(), |name, was, now| {
+            customers.insert(name);
             next.domains += usize::from(now.is_some_and(|account| account.domain.is_some()));
             next.domains -= usize::from(was.is_some_and(|account| account.domain.is_some()));
             match now.filter(|account| account.channels > 0 || account.cps > 0) {
@@ -64,19 +78,72 @@ impl Accounts {
                 None => next.pools.remove(name),
             };
         });
+        for account in customers {
+            let (old, new) = (self.products(before, account), next.products(after, account));
+            for product in old.symmetric_difference(&new) {
+                let mut accounts = next.buyers.remove(product).unwrap_or_default();
+                if new.contains(product) {
+                    accounts.insert(account.clone(), ());
+                } else {
+                    accounts.remove(account);
+                }
+                if !accounts.is_empty() {
+                    next.buyers.insert(product.clone(), accounts);
+                }
+            }
+        }
         next
+    }
+
+    fn products(&self, tables: &Tables, account: &str) -> BTreeSet<Product> {
+        self.callers(tables, account).filter_map(|(_, plan, deck)| Some((plan.clone(), deck?.clone()))).collect()
+    }
+
+    fn callers<'t>(&'t self, tables: &'t Tables, account: &'t str) -> impl Iterator<Item = Caller<'t>> {
+        let row = tables.accounts().get(account);
+        let (plan, deck) = (row.and_then(|row| row.plan.as_ref()), row.and_then(|row| row.sell_deck.as_ref()));
+        let trunks = tables.trunks().find(Term::Account(account)).filter_map(move |trunk| {
+            Some((Origin::Trunk(trunk), trunk.ingress.as_ref()?.plan.as_ref()?, trunk.sell_deck().or(deck)))
+        });
+        let users = self.members.get(account).into_iter().flat_map(|members| members.one_per_plan());
+        trunks.chain(users.filter_map(move |user| Some((Origin::User(user), user.plan.as_ref().or(plan)?, deck))))
+    }
+}
+
+impl View {
+    /// The accounts that call by each plan and sell deck.
+    pub(crate) const fn buyers(&self) -> &CowMap<Product, CowMap<Name, ()>> {
+        &self.accounts.buyers
+    }
+
+    /// An account's trunks that have a plan, and one of its SIP users per plan.
+    pub(crate) fn callers<'v>(&'v self, account: &'v str) -> impl Iterator<Item = Caller<'v>> {
+        self.accounts.callers(&self.tables, account)
+    }
+
+    /// Whether the account of `user` has a SIP user with the same `plan` in this view.
+    #[must_use]
+    pub fn has_user_like(&self, user: &User) -> bool {
+        let members = user.account.as_ref().and_then(|account| self.accounts.members.get(account));
+        members.is_some_and(|members| members.one_per_plan().any(|known| known.plan == user.plan))
     }
 }
 
 impl Members {
     fn of(tables: &Tables, account: &str) -> Option<Self> {
-        let users: Vec<_> = tables.users().find(Term::Account(account)).cloned().collect();
+        let users: Vec<Arc<User>> = tables.users().find(Term::Account(account)).cloned().collect();
         let line = |user: &Arc<User>| Some((user.extension.as_ref()?.as_str().into(), user.name.clone()));
         let ranges = tables.trunks().find(Term::Account(account));
         let ranges: Vec<_> =
             ranges.flat_map(|trunk| trunk.extensions.iter().map(|range| (range.clone(), trunk.name.clone()))).collect();
         let lines = users.iter().filter_map(line).collect();
-        (!users.is_empty() || !ranges.is_empty()).then_some(Self { users, lines, ranges })
+        let mut plans = BTreeSet::new();
+        let other_plans = (0..users.len()).filter(|at| plans.insert(users[*at].plan.clone())).skip(1).collect();
+        (!users.is_empty() || !ranges.is_empty()).then_some(Self { users, other_plans, lines, ranges })
+    }
+
+    fn one_per_plan(&self) -> impl Iterator<Item = &Arc<User>> {
+        self.users.first().into_iter().chain(self.other_plans.iter().map(|at| &self.users[*at]))
     }
 
     /// The owner of an extension. A SIP user's extension takes precedence over ranges.

@@ -1,5 +1,6 @@
 //! The tables from TOML to a planned call, through the public interface only.
 
+mod affected;
 mod gate;
 mod index;
 mod interventions;

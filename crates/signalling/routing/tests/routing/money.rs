@@ -1,8 +1,9 @@
 //! Least-cost routing and margins, one rule per test.
 
+use crate::affected::advice;
 use crate::{read, view_of};
 use primitives::clock::Wall;
-use routing::plan::{Made, Tried, advice, replay};
+use routing::plan::{Made, Tried, replay};
 use routing::quality::Finished;
 use routing::{Candidate, Origin, Quality, Query, Refusal, View};
 

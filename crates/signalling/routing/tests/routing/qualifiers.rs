@@ -1,8 +1,9 @@
 //! Rates and routes by origin, jurisdiction and time band, and decks with a base.
 
+use crate::affected::advice;
 use crate::{complaints, read, tables_of, view_of};
 use importer::date;
-use routing::plan::{Made, Tried, advice, replay};
+use routing::plan::{Made, Tried, replay};
 use routing::{CallerId, Origin, Plan, Quality, Query, Refusal, Touched, View};
 use schema::{Change, Kind, RowKey, Scope, Tables};
 
@@ -252,7 +253,9 @@ fn warnings_and_replay_see_a_loss_on_one_origin() {
     let (before, after, at) = (view_of(TABLES), view_of(&text), date(MONDAY).expect("a time"));
     let warnings = advice(&after, &read(&text).expect("it reads"), at).join("\n");
     assert!(warnings.contains("calls to 43 with origin=eea always lose money"), "{warnings}");
-    let changes = routing::plan::repriced(&before, &after, "list", at).join("\n");
+    let changes = routing::plan::repriced(&before, &after, "list", at, 10_000);
+    let lines = changes.summary.into_iter().chain(changes.losses.into_iter().map(|loss| loss.text));
+    let changes = lines.collect::<Vec<_>>().join("\n");
     assert!(changes.contains("that fall: 1 (43)") && changes.contains("account acme"), "{changes}");
     let quality = Quality::default();
     let made =

@@ -28,7 +28,7 @@ pub(super) fn read(
     let (list, preview) = reader.finish_with_preview();
     let list = list.map(|list| if weigher.withheld.has("destination") { list.without_names() } else { list });
     // The deck's other rates are deleted without being listed.
-    let staged = |list: RateList| Rows::Rates(list.into_staged(tables).into(), None);
+    let staged = |list: RateList| Rows::Rates(list.into(), None);
     let (rows, mut answer, refusal) = match weigher.weigh(list, staged, true) {
         Ok((rows, answer)) => (rows, answer, None),
         Err(problem) if is_preview => (Rows::Nothing, Imported::default(), Some(problem)),

@@ -11,7 +11,6 @@ use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, LOCATION};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use control::advice::Advice;
 use raft_store::{EditReply, EditRequest, IdempotencyKey};
 use schema::Kind;
 use schema::resource::{Action, Edit, Edits, Permits, Shown};
@@ -110,9 +109,7 @@ impl Writer {
         let key = idempotency_key(&self.headers, &self.principal, &edits)?;
         control::rows::add_defaults(&mut edits, &state.tables);
         let by = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
-        let warnings = Advice::on_edits(&state.tables, &edits).await.warnings;
-        let reply = state.tables.edit(EditRequest { edits, dry_run, by }, key).await;
-        Ok(reply.map(|reply| if reply.is_replayed { (reply, Vec::new()) } else { (reply, warnings) }))
+        Ok(control::advice::edit(&state.tables, EditRequest { edits, dry_run, by }, key).await)
     }
 
     /// Submits one action, and answers with its row unless `status` is 204.
