@@ -8,11 +8,10 @@ use std::path::PathBuf;
 
 /// Relative to the crate, because an absolute path could point into another clone that shares the target directory.
 const ROOT: &str = "../../../proto";
-const FILES: [&str; 11] =
-    ["calls", "cdrs", "events", "fraud", "history", "mesh", "queries", "raft", "recordings", "registrations", "trunks"];
+const FILES: &str = "calls cdrs events fraud history mesh queries raft recordings registrations sip takeover trunks";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let names = FILES.map(|name| format!("tandem/v1/{name}.proto"));
+    let names: Vec<String> = FILES.split(' ').map(|name| format!("tandem/v1/{name}.proto")).collect();
     names.iter().for_each(|name| println!("cargo:rerun-if-changed={ROOT}/{name}"));
     let mut files = protox::compile(names, [ROOT])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);

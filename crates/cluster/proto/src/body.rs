@@ -53,3 +53,13 @@ macro_rules! bodies {
 
 bodies!(TrunkMessage, RegistrarMessage, AorCopies, CdrLogMessage, ReplicaPosition, RecalledRows, TakeoverClaims);
 bodies!(AppendRequest, AppendReply, VoteRequest, VoteReply, SnapshotRequest, SnapshotReply);
+bodies!(ForwardedSip, AuthEvents, ReachMessage, TakeoverMessage, CallIds, KnownCalls, CallHoldings);
+bodies!(
+    FindDeliveredCall,
+    DeliveredCall,
+    WatchedUsers,
+    BusyUsers,
+    CountDependentCalls,
+    DependentCalls,
+    EmergencyCallbacks
+);

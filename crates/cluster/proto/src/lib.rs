@@ -5,7 +5,7 @@ mod body;
 mod conversion;
 mod method;
 #[cfg(test)]
-mod tests;
+mod released;
 
 #[allow(missing_docs, clippy::all, clippy::wildcard_enum_match_arm, reason = "generated")]
 mod messages {

@@ -16,6 +16,7 @@ mod minting;
 pub(crate) mod reach;
 mod sip_probe;
 
+pub(crate) use body::Wire;
 pub(crate) use carried::Carried;
 pub(crate) use follower::spawn as spawn_follower;
 pub(crate) use message_receiver::MessageReceiver;
@@ -347,7 +348,8 @@ impl Cluster {
     }
 
     /// Sends a message to node `to` without waiting; returns `false` if it could not be queued.
-    pub(crate) fn cast(&self, to: NodeId, kind: Kind, body: Bytes) -> bool {
+    pub(crate) fn cast(&self, to: NodeId, kind: Kind, message: impl Wire) -> bool {
+        let body = message.encode(self.encoding(to));
         self.mesh.as_ref().is_some_and(|mesh| mesh.cast(to, NodeMessage { kind, body }).is_ok())
     }
 
@@ -357,7 +359,12 @@ impl Cluster {
     }
 
     /// Sends a query to another node and waits for the response.
-    pub(crate) async fn ask(&self, to: NodeId, kind: Kind, body: Bytes, timeout: Duration) -> Option<Bytes> {
+    pub(crate) async fn ask(&self, to: NodeId, kind: Kind, query: impl Wire, timeout: Duration) -> Option<Bytes> {
+        self.ask_encoded(to, kind, query.encode(self.encoding(to)), timeout).await
+    }
+
+    /// Like [`Self::ask`], for a query that already has the node's [`Self::encoding`].
+    pub(crate) async fn ask_encoded(&self, to: NodeId, kind: Kind, body: Bytes, timeout: Duration) -> Option<Bytes> {
         self.mesh.as_ref()?.ask(to, NodeMessage { kind, body }, timeout).await.ok()
     }
 
@@ -368,7 +375,7 @@ impl Cluster {
         let tried: Vec<NodeId> = tried.iter().copied().chain([self.me()]).collect();
         let again = tried.len() <= Carried::MAX_TRIED;
         let carried = Carried { bytes: Bytes::copy_from_slice(bytes), flow: Flow { edge, ..flow }, tried };
-        again && self.cast(to, Kind::Sip, carried.encode())
+        again && self.cast(to, Kind::Sip, carried)
     }
 
     /// Whether a flow uses another node's socket.
@@ -380,7 +387,7 @@ impl Cluster {
     /// Sends a message through another node's socket. Returns `false` if that node is unreachable or has no uplink.
     pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
         !self.reach.is_unreachable(flow.edge)
-            && self.cast(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())
+            && self.cast(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() })
     }
 
     /// The remaining lease time; `None` for a standalone node, which needs no lease.

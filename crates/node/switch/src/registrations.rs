@@ -21,7 +21,7 @@ mod tests;
 mod wire;
 mod work;
 
-use crate::cluster::{Carried, Cluster, ShardOwner};
+use crate::cluster::{Carried, Cluster, ShardOwner, Wire as _};
 use crate::contexts::Contexts;
 use crate::error::Error;
 use crate::outlet::Outlet;
@@ -125,11 +125,7 @@ impl Registrations {
                 ShardOwner::Of(owner)
                     if cluster.replicated().member(owner).is_some_and(|owner| owner.protocol >= 8) =>
                 {
-                    cluster.cast(
-                        owner,
-                        Kind::Registration,
-                        wire::Message::Closed((&*aor).into(), flow.connection).encode(cluster.encoding(owner)),
-                    );
+                    cluster.cast(owner, Kind::Registration, wire::Message::Closed((&*aor).into(), flow.connection));
                 }
                 ShardOwner::Of(_) | ShardOwner::Unavailable => {}
             }
@@ -162,8 +158,7 @@ impl Registrations {
             ShardOwner::Of(owner) => {
                 let flow = placed::absolute(cluster, pending.flow);
                 let carried = Carried { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
-                let body = wire::Message::Register(carried).encode(cluster.encoding(owner));
-                let is_sent = cluster.cast(owner, Kind::Registration, body);
+                let is_sent = cluster.cast(owner, Kind::Registration, wire::Message::Register(carried));
                 self.keep(Pending { with: is_sent.then_some(owner), flow, ..pending });
             }
             ShardOwner::Unavailable => self.keep(Pending { with: None, ..pending }),

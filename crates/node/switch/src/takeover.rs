@@ -14,6 +14,7 @@ mod successors;
 use crate::calls::Calls;
 use crate::calls::call_ref::DirectoryEntry;
 use crate::calls::slot::CallSlot;
+use crate::cluster::Wire as _;
 use crate::credit::settling;
 use crate::replication::store::Entry;
 use crate::replication::wire::{Kept, Known, Located, Message, NodeIncarnation, Piece};
@@ -59,7 +60,7 @@ impl Takeover {
     pub(crate) fn announce_hangup(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            let message = Message::Over { calls: vec![id] }.encode();
+            let message = Message::Over { calls: vec![id] };
             let (me, mut reported) = (here.cluster.me(), BTreeSet::new());
             for _ in 0..OVER_TRIES {
                 let not = if has_left { here.takeover.claims.end(&here, &[id]) } else { Vec::new() };
@@ -121,37 +122,39 @@ impl Takeover {
     /// Handles a replication or takeover message from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         let Some(message) = Message::decode(body) else { return false };
+        let encoding = proto::Encoding::of(body);
         let is_over = |incarnation: NodeIncarnation| incarnation.is_over(&here.cluster.replicated());
         let answer = match message {
             Message::Keep { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
-                Kept { not: here.replication.kept.take(supervise::now().mono, incarnation, pieces) }.encode()
+                Kept { not: here.replication.kept.take(supervise::now().mono, incarnation, pieces) }.encode(encoding)
             }
             Message::Inherit { incarnation, pieces } if is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, false).encode()
+                self.inherit(here, incarnation, pieces, false).encode(encoding)
             }
             Message::Hand { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, false).encode()
+                self.inherit(here, incarnation, pieces, false).encode(encoding)
             }
             Message::Substitute { incarnation, pieces } if (incarnation.node == from) != is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, true).encode()
+                self.inherit(here, incarnation, pieces, true).encode(encoding)
             }
             Message::Keep { pieces, .. }
             | Message::Inherit { pieces, .. }
             | Message::Hand { pieces, .. }
             | Message::Substitute { pieces, .. } => {
-                Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode()
+                Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode(encoding)
             }
-            Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(),
+            Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(encoding),
             Message::Ask { incarnation, calls } => {
                 let (mut known, replicated) = (self.known(here, incarnation, &calls), here.cluster.replicated());
                 known
                     .undecided
                     .extend(calls.iter().copied().filter(|call| here.effects.records.is_undecided(&replicated, *call)));
                 known.owes = calls.is_empty() && settling::owes(here);
-                known.encode()
+                known.encode(encoding)
             }
             Message::Locate { incarnation, calls } => {
-                Located(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect()).encode()
+                Located(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect())
+                    .encode(encoding)
             }
         };
         if let Some(reply) = reply {

@@ -18,6 +18,8 @@ pub struct CallId {
     pub call: u64,
 }
 
+proto::convert!(CallId, CallId);
+
 impl CallId {
     /// Packs the ID into one integer, as an opaque token for code that does not depend on calls.
     #[must_use]

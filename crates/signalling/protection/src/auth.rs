@@ -12,13 +12,14 @@ mod tests;
 
 pub use bans::{Ban, Reason, Subject};
 pub use exchange::Exchange;
+pub use replay::Use;
 
 use crate::network;
 use crate::rejections::Rejections;
 use bans::Bans;
 use generations::Generations;
 use primitives::clock::{Instant, Now};
-use replay::{Replay, Use};
+use replay::Replay;
 use serde::{Deserialize, Serialize};
 use sip::digest::{Credentials, Verdict};
 use siphasher::sip::SipHasher13;

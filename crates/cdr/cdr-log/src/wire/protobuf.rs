@@ -4,7 +4,6 @@ use super::{Mark, Message, Page, Part, Wire};
 use crate::cluster::TakeoverClaims;
 use crate::op::Op;
 use bytes::Bytes;
-use call::CallId;
 use proto::cdr_log_message::Content;
 use proto::{Body as _, CallIds, CdrLogChange, CdrLogMessage, Convert, RecallRows, RecalledRows, ReplicaPosition};
 
@@ -38,7 +37,7 @@ impl Wire for Message {
             Self::LetGo(mark) => Content::Release(mark.into_wire()),
             Self::ReplicaPosition { node } => Content::Position(node),
             Self::FormerReplicaPosition { node } => Content::FormerPosition(node),
-            Self::Where { calls } => Content::Claims(CallIds { calls: write_ids(&calls) }),
+            Self::Where { calls } => Content::Claims(CallIds { calls: calls.into_wire() }),
             Self::Mine { incarnation, after, from } => {
                 Content::Recall(RecallRows { incarnation, after, from: from.into() })
             }
@@ -52,7 +51,7 @@ impl Wire for Message {
             Content::Release(mark) => Self::LetGo(Convert::from_wire(mark)?),
             Content::Position(node) => Self::ReplicaPosition { node },
             Content::FormerPosition(node) => Self::FormerReplicaPosition { node },
-            Content::Claims(CallIds { calls }) => Self::Where { calls: read_ids(&calls)? },
+            Content::Claims(CallIds { calls }) => Self::Where { calls: Convert::from_wire(calls)? },
             Content::Recall(RecallRows { incarnation, after, from }) => {
                 Self::Mine { incarnation, after, from: from.into() }
             }
@@ -82,21 +81,13 @@ impl Wire for Option<Page> {
 
 impl Wire for TakeoverClaims {
     fn into_protobuf(self) -> Bytes {
-        proto::TakeoverClaims { taken: write_ids(&self.taken), undecided: write_ids(&self.undecided) }.to_body()
+        proto::TakeoverClaims { taken: self.taken.into_wire(), undecided: self.undecided.into_wire() }.to_body()
     }
 
     fn from_protobuf(body: &[u8]) -> Option<Self> {
         let claims = proto::TakeoverClaims::from_body(body)?;
-        Some(Self { taken: read_ids(&claims.taken)?, undecided: read_ids(&claims.undecided)? })
+        Some(Self { taken: Convert::from_wire(claims.taken)?, undecided: Convert::from_wire(claims.undecided)? })
     }
-}
-
-fn write_ids(ids: &[CallId]) -> Vec<proto::CallId> {
-    ids.iter().map(|id| proto::CallId { shard: id.shard.into(), epoch: id.epoch, call: id.call }).collect()
-}
-
-fn read_ids(ids: &[proto::CallId]) -> Option<Vec<CallId>> {
-    ids.iter().map(|id| Some(CallId { shard: id.shard.try_into().ok()?, epoch: id.epoch, call: id.call })).collect()
 }
 
 #[cfg(test)]

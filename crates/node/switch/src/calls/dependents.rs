@@ -1,11 +1,11 @@
 //! Counts other nodes' calls that signal through this node's sockets. A node queries this before it drains or stops.
 
 use super::Calls;
-use crate::cluster::body;
+use crate::cluster::Wire;
 use ::call::Dependence;
-use bytes::Bytes;
 use mesh::{Kind, Reply};
 use placement::NodeId;
+use proto::Encoding;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,34 @@ pub(crate) struct Dependents {
     pub(crate) in_progress: u64,
 }
 
+impl Wire for Dependents {
+    type Protobuf = proto::DependentCalls;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::DependentCalls { calls: self.calls, in_progress: self.in_progress }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(Self { calls: message.calls, in_progress: message.in_progress })
+    }
+}
+
+/// Asks for [`Dependents`]. Older nodes send an empty body, and ignore the one that they receive.
+#[derive(Serialize, Deserialize)]
+struct Query;
+
+impl Wire for Query {
+    type Protobuf = proto::CountDependentCalls;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::CountDependentCalls {}
+    }
+
+    fn from_protobuf(_: Self::Protobuf) -> Option<Self> {
+        Some(Self)
+    }
+}
+
 /// Asks every node that is up how many of its calls signal through this node's sockets. Returns the sum, and whether
 /// all have responded.
 pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
@@ -35,13 +63,13 @@ pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
     for peer in peers.iter().flatten().filter(has_calls) {
         let (cluster, node) = (Arc::clone(&here.cluster), peer.id);
         if replicated.member(node).is_some_and(|member| member.protocol >= PROTOCOL) {
-            asked.spawn(async move { cluster.ask(node, Kind::Dependents, Bytes::new(), TIMEOUT).await });
+            asked.spawn(async move { cluster.ask(node, Kind::Dependents, Query, TIMEOUT).await });
         } else {
             is_complete = false;
         }
     }
     while let Some(answer) = asked.join_next().await {
-        match answer.ok().flatten().and_then(|answer| body::decode::<Dependents>(&answer)) {
+        match answer.ok().flatten().and_then(|answer| Dependents::decode(&answer)) {
             Some(theirs) => {
                 sum.calls += theirs.calls;
                 sum.in_progress += theirs.in_progress;
@@ -53,7 +81,7 @@ pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
 }
 
 /// Counts the calls of this node that depend on `node`, and replies.
-pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, reply: Reply) {
+pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, encoding: Encoding, reply: Reply) {
     let here = Arc::clone(here);
     supervise::spawn(async move {
         // Calls queued for takeover may all have come from that node.
@@ -67,6 +95,17 @@ pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, reply: Reply) {
             }
             tokio::task::yield_now().await;
         }
-        reply.send(body::encode(&sum));
+        reply.send(sum.encode(encoding));
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::body::assert_compatible;
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        assert_compatible::<Dependents>(&[&[1, 7, 3]]);
+    }
 }

@@ -1,11 +1,13 @@
 //! Exchanges the authentication monitor's events with the other nodes, and counts and logs what it reports.
 
-use super::{Cluster, body};
-use bytes::Bytes;
+mod wire;
+
+use super::{Cluster, Wire as _};
 use mesh::Kind;
 use placement::NodeId;
 use protection::auth::{Event, Monitor, Notice, Output, Reason, Subject};
 use std::collections::{BTreeMap, VecDeque};
+use wire::Batch;
 
 /// The first inter-node protocol version that supports the exchange of authentication events.
 const PROTOCOL: u32 = 9;
@@ -20,7 +22,7 @@ const SNAPSHOT_BATCHES: usize = 16;
 pub(super) struct Sender {
     /// The reachable nodes with their incarnations (membership periods), and the part of the authentication state's
     /// snapshot that each still needs.
-    peers: BTreeMap<(NodeId, u64), VecDeque<Bytes>>,
+    peers: BTreeMap<(NodeId, u64), VecDeque<Batch>>,
 }
 
 impl Sender {
@@ -35,7 +37,7 @@ impl Sender {
         for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
             let key = (peer.id, peer.incarnation);
             let mut snapshot = former.remove(&key).unwrap_or_else(|| batches(&monitor.snapshot(supervise::now().mono)));
-            let send = |batch: &Bytes| cluster.cast(peer.id, Kind::Auth, batch.clone());
+            let send = |batch: &Batch| cluster.cast(peer.id, Kind::Auth, batch.clone());
             let sent = snapshot.iter().take(SNAPSHOT_BATCHES).take_while(|batch| send(batch)).count();
             snapshot.drain(..sent);
             news.iter().for_each(|batch| _ = send(batch));
@@ -46,11 +48,11 @@ impl Sender {
 
 /// Applies another node's authentication events; `false` if they cannot be decoded.
 pub(super) fn receive(monitor: &Monitor, message: &[u8]) -> bool {
-    body::decode(message).map(|events| monitor.apply(supervise::now().mono, events)).is_some()
+    Batch::decode(message).map(|Batch(events)| monitor.apply(supervise::now().mono, events)).is_some()
 }
 
-fn batches(events: &[Event]) -> VecDeque<Bytes> {
-    events.chunks(BATCH).map(|batch| body::encode(&batch)).collect()
+fn batches(events: &[Event]) -> VecDeque<Batch> {
+    events.chunks(BATCH).map(|batch| Batch(batch.to_vec())).collect()
 }
 
 fn report(output: &Output) {

@@ -1,8 +1,8 @@
-//! The encoding of inter-node message bodies: a version byte, then postcard or protobuf. Unknown versions are
-//! rejected.
+//! The encoding of inter-node message bodies: a version byte, then protobuf, or postcard for a node before protocol 14.
+//! Unknown versions are rejected.
 
 use bytes::Bytes;
-use proto::{Body, Convert, Encoding};
+use proto::{Body, Encoding};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
@@ -18,7 +18,7 @@ thread_local! {
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Encodes `value` as the body of an inter-node message.
+/// Encodes a body in postcard.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
     let mut out = SCRATCH.take();
     out.clear();
@@ -32,7 +32,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
     body
 }
 
-/// Decodes the body of an inter-node message; `None` if it is corrupt or has another version.
+/// Decodes a body in postcard; `None` if it is corrupt or has another version.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (version, rest) = bytes.split_first()?;
     if *version != VERSION {
@@ -41,18 +41,43 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(rest).ok()
 }
 
-/// Encodes a value that also has the protobuf form `W`.
-pub(crate) fn encode_as<W: Body, T: Convert<W> + Serialize>(value: T, encoding: Encoding) -> Bytes {
-    match encoding {
-        Encoding::Legacy => encode(&value),
-        Encoding::Protobuf => T::into_wire(value).to_body(),
+/// A message or an answer. Its serde form is what older nodes read, and must not change.
+pub(crate) trait Wire: Serialize + DeserializeOwned {
+    /// Its definition in `proto/`.
+    type Protobuf: Body;
+
+    fn into_protobuf(self) -> Self::Protobuf;
+
+    /// `None` if a part of the message is out of range or unknown to this release.
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self>;
+
+    /// Completes a value that was read from postcard.
+    fn after_postcard(self) -> Self {
+        self
+    }
+
+    fn encode(self, encoding: Encoding) -> Bytes {
+        match encoding {
+            Encoding::Legacy => encode(&self),
+            Encoding::Protobuf => self.into_protobuf().to_body(),
+        }
+    }
+
+    /// Decodes either encoding; `None` if the body is corrupt or has an unknown version.
+    fn decode(body: &[u8]) -> Option<Self> {
+        match Encoding::of(body) {
+            Encoding::Legacy => decode(body).map(Self::after_postcard),
+            Encoding::Protobuf => Self::from_protobuf(Body::from_body(body)?),
+        }
     }
 }
 
-/// Decodes a body from [`encode_as`].
-pub(crate) fn decode_either<W: Body, T: Convert<W> + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    match Encoding::of(bytes) {
-        Encoding::Legacy => decode(bytes),
-        Encoding::Protobuf => T::from_wire(W::from_body(bytes)?),
+/// Asserts that bodies of older nodes are still read and written, and lose nothing in protobuf.
+#[cfg(test)]
+pub(crate) fn assert_compatible<T: Wire>(released: &[&[u8]]) {
+    for body in released {
+        let protobuf = T::decode(body).unwrap_or_else(|| panic!("{body:?} is unreadable")).encode(Encoding::Protobuf);
+        assert_eq!(Encoding::of(&protobuf), Encoding::Protobuf);
+        assert_eq!(T::decode(&protobuf).expect("it is readable").encode(Encoding::Legacy), *body);
     }
 }

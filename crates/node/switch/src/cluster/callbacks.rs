@@ -3,11 +3,13 @@
 //! Emergency calls are rare, so every node regularly sends its whole list to all others. The list thereby survives the
 //! loss of any node, and reaches a node that has restarted.
 
-use super::{Cluster, body};
+use super::{Cluster, Wire};
 use ::call::Callbacks;
 use mesh::Kind;
 use primitives::clock::Instant;
+use proto::EmergencyCallback;
 use schema::E164;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +17,28 @@ use std::time::Duration;
 const PROTOCOL: u32 = 12;
 /// The interval at which a list that is not empty is sent.
 const INTERVAL: Duration = Duration::from_secs(5);
+
+/// DIDs, each with the seconds that are left.
+#[derive(Clone, Serialize, Deserialize)]
+struct Message(Vec<(E164, u32)>);
+
+impl Wire for Message {
+    type Protobuf = proto::EmergencyCallbacks;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        let callbacks = self
+            .0
+            .into_iter()
+            .map(|(number, remaining_seconds)| EmergencyCallback { number: number.to_string(), remaining_seconds });
+        proto::EmergencyCallbacks { callbacks: callbacks.collect() }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        let list =
+            message.callbacks.into_iter().map(|it| Some((it.number.parse::<E164>().ok()?, it.remaining_seconds)));
+        list.collect::<Option<_>>().map(Self)
+    }
+}
 
 /// This node's list.
 #[derive(Default)]
@@ -41,7 +65,7 @@ impl SharedCallbacks {
 
     /// Merges another node's list; `false` if it cannot be decoded.
     pub(super) fn receive(&self, message: &[u8]) -> bool {
-        let Some(list) = body::decode::<Vec<(E164, u32)>>(message) else { return false };
+        let Some(Message(list)) = Message::decode(message) else { return false };
         let list = list.into_iter().map(|(number, seconds)| (number, Duration::from_secs(seconds.into())));
         count(self.list.expect(supervise::now().mono, list));
         true
@@ -54,7 +78,7 @@ fn send(cluster: &Cluster, list: &[(E164, Duration)]) {
     }
     // One second less makes up for the time in transit, so that nodes do not keep extending each other's periods.
     let seconds = |left: &Duration| u32::try_from(left.as_secs().saturating_sub(1)).unwrap_or(u32::MAX);
-    let message = body::encode(&list.iter().map(|(number, left)| (*number, seconds(left))).collect::<Vec<_>>());
+    let message = Message(list.iter().map(|(number, left)| (*number, seconds(left))).collect());
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
         cluster.cast(peer.id, Kind::Callbacks, message.clone());
@@ -64,5 +88,16 @@ fn send(cluster: &Cluster, list: &[(E164, Duration)]) {
 fn count(dropped: u64) {
     if dropped > 0 {
         metrics::counter!("tandem_queue_full_total", "queue" => "callbacks").increment(dropped);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::body::assert_compatible;
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        assert_compatible::<Message>(&[b"\x01\x01\x0c+14155550100\x09"]);
     }
 }

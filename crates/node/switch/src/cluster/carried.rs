@@ -1,14 +1,15 @@
 //! SIP messages forwarded between nodes, because they arrived at a node without their call or must be sent through
 //! another node's socket.
 
-use super::body;
+use super::Wire;
 use bytes::Bytes;
 use placement::{NodeId, PAST};
+use proto::{ForwardedSip, SipTransport};
 use serde::{Deserialize, Serialize};
-use sip::Flow;
+use sip::{Flow, Transport};
 
 /// A SIP message for another node's call, registration or socket.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Carried {
     /// The complete SIP message.
     pub(crate) bytes: Bytes,
@@ -22,32 +23,56 @@ impl Carried {
     /// The most nodes that may forward one SIP message: every remembered owner of its call's shard, plus the current
     /// owner again for the final response.
     pub(crate) const MAX_TRIED: usize = PAST + 2;
+}
 
-    pub(crate) fn encode(&self) -> Bytes {
-        body::encode(self)
+impl Wire for Carried {
+    type Protobuf = ForwardedSip;
+
+    fn into_protobuf(self) -> ForwardedSip {
+        let Self { bytes: text, flow: Flow { transport, local, remote, connection, edge }, tried } = self;
+        let transport = match transport {
+            Transport::Udp => SipTransport::Udp,
+            Transport::Tcp => SipTransport::Tcp,
+            Transport::Tls => SipTransport::Tls,
+            Transport::Ws => SipTransport::Ws,
+            Transport::Wss => SipTransport::Wss,
+        };
+        let (local, remote) = (local.to_string(), remote.to_string());
+        ForwardedSip { text, transport: transport.into(), local, remote, connection, edge, tried }
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        body::decode(bytes)
+    fn from_protobuf(wire: ForwardedSip) -> Option<Self> {
+        let ForwardedSip { text, transport, local, remote, connection, edge, tried } = wire;
+        let transport = match SipTransport::try_from(transport).ok()? {
+            SipTransport::Udp => Transport::Udp,
+            SipTransport::Tcp => Transport::Tcp,
+            SipTransport::Tls => Transport::Tls,
+            SipTransport::Ws => Transport::Ws,
+            SipTransport::Wss => Transport::Wss,
+        };
+        let flow = Flow { transport, local: local.parse().ok()?, remote: remote.parse().ok()?, connection, edge };
+        Some(Self { bytes: text, flow, tried })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sip::Transport;
+    use proto::Encoding;
 
     #[test]
     fn a_carried_message_reads_back_and_rubbish_does_not() {
-        let at = ([127, 0, 0, 1], 5060).into();
-        let flow = Flow { edge: 7, ..Flow::new(Transport::Udp, at, at) };
+        let (local, remote) = (([127, 0, 0, 1], 5060).into(), "[2001:db8::1]:5062".parse().unwrap());
+        let flow = Flow { edge: 7, ..Flow::new(Transport::Udp, local, remote) };
         let carried = Carried { bytes: Bytes::from_static(b"BYE sip:x SIP/2.0\r\n\r\n"), flow, tried: vec![1] };
-        let encoded = carried.encode();
-        assert_eq!(Carried::decode(&encoded), Some(carried));
-        assert_eq!(Carried::decode(&encoded[..5]), None);
-        assert_eq!(Carried::decode(b""), None);
-        let mut foreign = encoded.to_vec();
-        foreign[0] = 200;
-        assert_eq!(Carried::decode(&foreign), None, "a version that nobody knows is refused");
+        for encoding in [Encoding::Legacy, Encoding::Protobuf] {
+            let encoded = carried.clone().encode(encoding);
+            assert_eq!(Carried::decode(&encoded), Some(carried.clone()));
+            assert_eq!(Carried::decode(&encoded[..5]), None);
+            assert_eq!(Carried::decode(b""), None);
+            let mut foreign = encoded.to_vec();
+            foreign[0] = 200;
+            assert_eq!(Carried::decode(&foreign), None, "a version that nobody knows is refused");
+        }
     }
 }

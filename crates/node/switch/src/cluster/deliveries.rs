@@ -3,11 +3,13 @@
 //!
 //! Each node remembers its own deliveries. A PBX may forward through any node, which then queries the others.
 
-use crate::cluster::{Cluster, body};
+use crate::cluster::{Cluster, Wire};
 use ::call::effect::Delivery;
 use mesh::{Kind, Reply};
 use parking_lot::Mutex;
 use primitives::clock::Instant;
+use proto::Encoding;
+use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,31 +73,66 @@ impl Deliveries {
     /// Answers another node's query whether this node recently delivered a caller to an account; `false` if the query
     /// cannot be decoded.
     pub(crate) fn answer(&self, query: &[u8], reply: Option<Reply>) -> bool {
-        let (Some(delivery), Some(reply)) = (body::decode(query), reply) else { return false };
-        reply.send(body::encode(&self.contains(supervise::now().mono, &delivery)));
+        let (Some(delivery), Some(reply)) = (Delivery::decode(query), reply) else { return false };
+        reply.send(Found(self.contains(supervise::now().mono, &delivery)).encode(Encoding::of(query)));
         true
     }
 }
 
 /// Whether any other node recently delivered a call from this caller to this account.
 pub(crate) async fn query_peers(cluster: Arc<Cluster>, delivery: &Delivery) -> bool {
-    let (peers, query) = (cluster.mesh().map(mesh::Handle::peers).unwrap_or_default(), body::encode(delivery));
+    let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     let mut queries = JoinSet::new();
     for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
-        let (cluster, query, node) = (Arc::clone(&cluster), query.clone(), peer.id);
+        let (cluster, query, node) = (Arc::clone(&cluster), delivery.clone(), peer.id);
         queries.spawn(async move { cluster.ask(node, Kind::Call, query, TIMEOUT).await });
     }
     while let Some(answer) = queries.join_next().await {
-        if answer.ok().flatten().and_then(|answer| body::decode(&answer)) == Some(true) {
+        if let Some(Found(true)) = answer.ok().flatten().and_then(|answer| Found::decode(&answer)) {
             return true;
         }
     }
     false
 }
 
+impl Wire for Delivery {
+    type Protobuf = proto::FindDeliveredCall;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::FindDeliveredCall { account: self.account.to_string(), caller: self.caller.to_string() }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(Self { account: message.account.into(), caller: message.caller.parse().ok()? })
+    }
+}
+
+/// The answer to a query.
+#[derive(Serialize, Deserialize)]
+struct Found(bool);
+
+impl Wire for Found {
+    type Protobuf = proto::DeliveredCall;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::DeliveredCall { found: self.0 }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(Self(message.found))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::body::assert_compatible;
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        assert_compatible::<Delivery>(&[b"\x01\x04acme\x0c+14155550100"]);
+        assert_compatible::<Found>(&[&[1, 0], &[1, 1]]);
+    }
 
     #[test]
     fn delivery_is_remembered_for_its_account_for_one_to_two_windows() {

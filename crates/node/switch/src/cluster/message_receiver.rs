@@ -1,15 +1,15 @@
 //! Decodes messages from other nodes and dispatches them to this node's components. Undecodable messages are counted
 //! and dropped.
 
-use super::auth_events;
 use super::carried::Carried;
+use super::{Wire as _, auth_events};
 use crate::calls::{Calls, dependents};
 use crate::dispatch::Dispatcher;
 use crate::registrations::Registrations;
 use bytes::Bytes;
 use mesh::{Kind, NodeMessage, Receiver, Reply, RpcReply};
 use placement::NodeId;
-use proto::Method;
+use proto::{Encoding, Method};
 use sip::Flow;
 use std::sync::{Arc, OnceLock};
 
@@ -72,7 +72,9 @@ impl Receiver for MessageReceiver {
             Kind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
             Kind::Lines => inside.dispatcher.events.answer(&message.body, reply),
             Kind::Call => inside.calls.effects.deliveries.answer(&message.body, reply),
-            Kind::Dependents => reply.map(|reply| dependents::answer(&inside.calls, from, reply)).is_some(),
+            Kind::Dependents => {
+                reply.map(|reply| dependents::answer(&inside.calls, from, Encoding::of(&message.body), reply)).is_some()
+            }
         };
         if !read {
             metrics::counter!("tandem_parcels_refused_total").increment(1);

@@ -2,6 +2,7 @@
 //! nodes that took over its calls. Otherwise that credit would be allocated twice.
 
 use crate::calls::Calls;
+use crate::cluster::Wire as _;
 use crate::replication::wire::{Known, Message, NodeIncarnation};
 use mesh::Kind;
 use placement::NodeId;
@@ -38,7 +39,7 @@ pub(crate) async fn is_reported(here: &Calls, due: &[(NodeId, u64)]) -> bool {
     if !others.iter().all(|node| here.cluster.is_up(*node)) {
         return false;
     }
-    let question = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: Vec::new() }.encode();
+    let question = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: Vec::new() };
     for _ in 0..2 {
         if owes(here) {
             return false;

@@ -1,7 +1,7 @@
 //! Polls the calls of all nodes for the state of the watched users, which is stored nowhere else.
 
 use super::DialogEvents;
-use crate::cluster::body;
+use crate::cluster::Wire;
 use ::call::Engaged;
 use mesh::{Kind, Reply};
 use placement::NodeId;
@@ -24,6 +24,8 @@ const KEPT: Duration = Duration::from_secs(3);
 
 /// The names of the SIP users that are in calls, each with its busy lamp field (BLF) state.
 pub(super) type BlfStates = FxHashMap<Box<str>, Engaged>;
+/// The names of the watched SIP users.
+type Users = FxHashSet<Box<str>>;
 /// Each node's last report of the watched users' call state, with its time. The key `None` is the local node.
 type Heard = FxHashMap<Option<NodeId>, (Instant, BlfStates)>;
 
@@ -52,18 +54,18 @@ impl DialogEvents {
     }
 
     async fn look(&self, heard: &mut Heard) {
-        let lines: FxHashSet<Box<str>> = self.open.lock().values().map(|(watch, _)| watch.line().into()).collect();
-        let (cluster, question) = (&self.calls.cluster, body::encode(&lines));
+        let lines: Users = self.open.lock().values().map(|(watch, _)| watch.line().into()).collect();
+        let cluster = &self.calls.cluster;
         let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
         let mut asked = JoinSet::new();
         for peer in peers.iter().filter(|peer| peer.is_up() && peer.linked && peer.protocol >= PROTOCOL) {
-            let (cluster, question, node) = (Arc::clone(cluster), question.clone(), peer.id);
+            let (cluster, question, node) = (Arc::clone(cluster), lines.clone(), peer.id);
             asked.spawn(async move { (node, cluster.ask(node, Kind::Lines, question, TIMEOUT).await) });
         }
         let here = self.of_calls(lines).await;
         heard.extend(here.map(|blf_states| (None, (supervise::now().mono, blf_states))));
         while let Some(answered) = asked.join_next().await {
-            let reply = answered.ok().and_then(|(node, answer)| Some((node, body::decode::<BlfStates>(&answer?)?)));
+            let reply = answered.ok().and_then(|(node, answer)| Some((node, BlfStates::decode(&answer?)?)));
             heard.extend(reply.map(|(node, reply)| (Some(node), (supervise::now().mono, reply))));
         }
         let now = supervise::now().mono;
@@ -82,19 +84,19 @@ impl DialogEvents {
 
     /// Answers another node's query for these users' state; returns `false` if it cannot be decoded.
     pub(crate) fn answer(self: &Arc<Self>, question: &[u8], reply: Option<Reply>) -> bool {
-        let (Some(lines), Some(reply)) = (body::decode(question), reply) else { return false };
-        let events = Arc::clone(self);
+        let (Some(lines), Some(reply)) = (Users::decode(question), reply) else { return false };
+        let (events, encoding) = (Arc::clone(self), proto::Encoding::of(question));
         supervise::spawn(async move {
             // Without a response, the other node keeps using the last one for a while.
             if let Some(blf_states) = events.of_calls(lines).await {
-                reply.send(body::encode(&blf_states));
+                reply.send(blf_states.encode(encoding));
             }
         });
         true
     }
 
     /// The state of these SIP users in this node's calls; `None` on timeout.
-    async fn of_calls(&self, lines: FxHashSet<Box<str>>) -> Option<BlfStates> {
+    async fn of_calls(&self, lines: Users) -> Option<BlfStates> {
         let calls = Arc::clone(&self.calls);
         let look = move || {
             let mut blf_states = BlfStates::default();
@@ -112,4 +114,52 @@ impl DialogEvents {
 fn note(blf_states: &mut BlfStates, line: &str, engaged: Engaged) {
     let known = blf_states.entry(line.into()).or_insert(engaged);
     *known = engaged.max(*known);
+}
+
+impl Wire for Users {
+    type Protobuf = proto::WatchedUsers;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::WatchedUsers { users: self.into_iter().map(String::from).collect() }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(message.users.into_iter().map(String::into_boxed_str).collect())
+    }
+}
+
+impl Wire for BlfStates {
+    type Protobuf = proto::BusyUsers;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        let mut busy = proto::BusyUsers::default();
+        for (user, state) in self {
+            match state {
+                Engaged::Calls => busy.calling.push(user.into()),
+                Engaged::Rings => busy.ringing.push(user.into()),
+                Engaged::Talks => busy.talking.push(user.into()),
+            }
+        }
+        busy
+    }
+
+    fn from_protobuf(busy: Self::Protobuf) -> Option<Self> {
+        let lists = [(busy.calling, Engaged::Calls), (busy.ringing, Engaged::Rings), (busy.talking, Engaged::Talks)];
+        let states = lists
+            .into_iter()
+            .flat_map(|(users, state)| users.into_iter().map(move |user| (user.into_boxed_str(), state)));
+        Some(states.collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::body::assert_compatible;
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        assert_compatible::<Users>(&[&[1, 1, 1, b'a']]);
+        assert_compatible::<BlfStates>(&[&[1, 1, 1, b'a', 0], &[1, 1, 1, b'a', 1], &[1, 1, 1, b'a', 2]]);
+    }
 }

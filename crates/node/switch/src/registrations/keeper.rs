@@ -6,6 +6,7 @@ use super::Registrar;
 use super::contacts::{PendingUpdate, is_over};
 use super::wire::{Copies, Message};
 use super::work::{Todo, Work};
+use crate::cluster::Wire as _;
 use mesh::Kind;
 use parking_lot::Mutex;
 use placement::{Liveness, NodeId, shard_of};
@@ -205,5 +206,5 @@ async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
 }
 
 async fn ask(registrar: &Registrar, node: NodeId, question: Message) -> Option<bytes::Bytes> {
-    registrar.cluster.ask(node, Kind::Registration, question.encode(registrar.cluster.encoding(node)), PAGE).await
+    registrar.cluster.ask(node, Kind::Registration, question, PAGE).await
 }

@@ -5,7 +5,7 @@
 use super::contacts::{Turn, aor_in, hops_of};
 use super::wire::{Copies, Message};
 use super::{Registrar, grant};
-use crate::cluster::{Cluster, ShardOwner};
+use crate::cluster::{Cluster, ShardOwner, Wire as _};
 use crate::hops::Hops;
 use ::registrar::{Aor, Binding};
 use mesh::Kind;
@@ -64,7 +64,7 @@ async fn look_up(registrar: &Arc<Registrar>, aor: &str) -> Option<Aor> {
         if node == cluster.me() {
             return registrar.contacts.find(aor, supervise::now());
         }
-        let question = Message::Lookup(aor.into()).encode(cluster.encoding(node));
+        let question = Message::Lookup(aor.into());
         let answer = cluster.ask(node, Kind::Registration, question, LOOKUP).await;
         if let Some(copies) = answer.and_then(|answer| Copies::decode(&answer)) {
             return aor_in(&copies, supervise::now());
@@ -90,7 +90,7 @@ pub(super) async fn gather(registrar: &Arc<Registrar>, aor: &str) {
     let (me, replicated, mut asked) = (registrar.cluster.me(), registrar.cluster.replicated(), JoinSet::new());
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     for node in others.map(|member| member.id).filter(|node| registrar.cluster.is_up(*node)) {
-        let question = Message::Held(aor.into()).encode(registrar.cluster.encoding(node));
+        let question = Message::Held(aor.into());
         let registrar = Arc::clone(registrar);
         asked.spawn(async move { registrar.cluster.ask(node, Kind::Registration, question, HELD).await });
     }
@@ -159,7 +159,6 @@ pub(super) async fn protect(registrar: &Registrar, aor: &str) {
     }
     let Some(backup) = backup_of(&registrar.cluster, aor) else { return };
     let copies = Message::Copy(registrar.contacts.copies([aor], supervise::now()));
-    let copies = copies.encode(registrar.cluster.encoding(backup));
     if registrar.cluster.ask(backup, Kind::Registration, copies, COPY).await.is_none() {
         tracing::debug!(backup, "registrar: a registration is not replicated to a standby node");
         metrics::counter!("tandem_registrations_unprotected_total").increment(1);

@@ -4,6 +4,7 @@ use super::aor_actor::Act;
 use super::contacts::Turn;
 use super::wire::Copies;
 use super::*;
+use crate::cluster::Wire as _;
 use crate::node::{Node, Options};
 use crate::transport;
 use ::registrar::Aor;

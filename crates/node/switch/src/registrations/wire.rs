@@ -2,11 +2,9 @@
 
 mod protobuf;
 
-use crate::cluster::{Carried, body};
+use crate::cluster::Carried;
 use ::registrar::{Row, Stamp};
-use bytes::Bytes;
 use primitives::clock::Wall;
-use proto::{AorCopies, Encoding, RegistrarMessage};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// The most AoRs in one response to [`Message::Fetch`]. Its size in bytes is limited too, because an inter-node message
@@ -62,21 +60,6 @@ fn or_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Ve
     Ok(Vec::deserialize(from).unwrap_or_default())
 }
 
-impl Message {
-    pub(super) fn encode(self, encoding: Encoding) -> Bytes {
-        body::encode_as::<RegistrarMessage, _>(self, encoding)
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        match body::decode_either::<RegistrarMessage, Self>(bytes)? {
-            Self::Copy(copies) => Some(Self::Copy(copies.complete())),
-            message @ (Self::Register(_) | Self::Fetch { .. } | Self::Lookup(_) | Self::Held(_) | Self::Closed(..)) => {
-                Some(message)
-            }
-        }
-    }
-}
-
 impl Copies {
     /// Appends a row.
     pub(super) fn push(&mut self, name: &str, row: Option<Row>, stamp: Stamp) {
@@ -89,14 +72,6 @@ impl Copies {
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, Option<&Row>, Stamp)> {
         let stamps = self.stamps.iter().copied().chain(std::iter::repeat(UNSTAMPED));
         self.rows.iter().zip(stamps).map(|((name, row), stamp)| (&**name, row.as_ref(), stamp))
-    }
-
-    pub(super) fn encode(self, encoding: Encoding) -> Bytes {
-        body::encode_as::<AorCopies, _>(self, encoding)
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        body::decode_either::<AorCopies, _>(bytes).map(Self::complete)
     }
 
     /// Copies the credential hashes, which are sent separately in `grants`, into their rows.

@@ -10,6 +10,7 @@ use super::wire::{Kept, Message, NodeIncarnation, Piece, UpdateKind};
 use crate::calls::Calls;
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
+use crate::cluster::Wire as _;
 use crate::transport::Handling;
 use ::call::CallId;
 use ::call::effect::Point;
@@ -289,7 +290,7 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
         return;
     }
     let message = Message::Keep { incarnation: NodeIncarnation::of(&here.cluster), pieces };
-    let answer = here.cluster.ask(stream.node, Kind::Checkpoint, message.encode(), TIMEOUT).await;
+    let answer = here.cluster.ask(stream.node, Kind::Checkpoint, message, TIMEOUT).await;
     let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else {
         return lose(&here, &stream, batch).await;
     };

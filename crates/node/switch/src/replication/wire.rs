@@ -1,6 +1,8 @@
 //! Inter-node messages for call replication and takeover.
 
-use crate::cluster::{Cluster, body};
+mod protobuf;
+
+use crate::cluster::Cluster;
 use ::call::CallId;
 use bytes::Bytes;
 use placement::{Cluster as Replicated, Liveness, NodeId};
@@ -31,7 +33,7 @@ impl NodeIncarnation {
 }
 
 /// A replication or takeover request. Each expects a reply.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Message {
     /// From the node that serves the calls to their standby. The reply is [`Kept`].
     Keep {
@@ -186,25 +188,10 @@ fn or_no<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
     Ok(bool::deserialize(from).unwrap_or(false))
 }
 
-macro_rules! body {
-    ($($what:ty),*) => {$(
-        impl $what {
-            pub(crate) fn encode(&self) -> Bytes {
-                body::encode(self)
-            }
-
-            pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-                body::decode(bytes)
-            }
-        }
-    )*};
-}
-
-body!(Message, Kept, Known, Located);
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::{Wire as _, body};
 
     #[test]
     fn messages_round_trip_and_garbage_is_rejected() {
@@ -216,7 +203,7 @@ mod tests {
             .map(|what| Piece { call, what })
             .to_vec();
         let message = Message::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces };
-        let encoded = message.encode();
+        let encoded = message.clone().encode(proto::Encoding::Protobuf);
         assert_eq!(Message::decode(&encoded), Some(message));
         assert_eq!(Message::decode(&encoded[..9]), None);
         assert_eq!(Message::decode(b""), None);
@@ -226,7 +213,7 @@ mod tests {
     fn older_nodes_report_calls_but_no_credit() {
         let calls = |call| vec![CallId { shard: 1, epoch: 2, call }];
         let known = Known { taken: calls(3), undecided: calls(4), owes: true };
-        assert_eq!(body::decode(&known.encode()), Some((calls(3), calls(4))), "they read what they know");
+        assert_eq!(body::decode(&body::encode(&known)), Some((calls(3), calls(4))), "they read what they know");
         let message = body::encode(&(calls(3), calls(4)));
         assert_eq!(Known::decode(&message), Some(Known { owes: false, ..known }));
     }

@@ -11,6 +11,7 @@ use super::successors::{Choices, Chooser, Successor};
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
+use crate::cluster::Wire as _;
 use crate::replication::store::Entry;
 use crate::replication::wire::{Kept, Known, Message, NodeIncarnation, Piece};
 use crate::transport::Handling;
@@ -392,7 +393,7 @@ async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: 
     for (node, calls) in questions {
         for calls in calls.chunks(ASKED) {
             let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-            let answer = here.cluster.ask(node, Kind::Checkpoint, message.encode(), TIMEOUT).await;
+            let answer = here.cluster.ask(node, Kind::Checkpoint, message, TIMEOUT).await;
             let Some(Known { taken, .. }) = answer.as_deref().and_then(Known::decode) else {
                 stay.extend(calls.iter().copied());
                 continue;
@@ -430,7 +431,7 @@ async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Suc
         } else {
             Message::Inherit { incarnation, pieces }
         };
-        let answer = here.cluster.ask(successor.node, Kind::Checkpoint, response.encode(), TIMEOUT).await;
+        let answer = here.cluster.ask(successor.node, Kind::Checkpoint, response, TIMEOUT).await;
         let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else { return };
         for call in sent.into_iter().filter(|call| !not.contains(call)) {
             here.replication.kept.remove(incarnation, call);

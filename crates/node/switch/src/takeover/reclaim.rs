@@ -9,6 +9,7 @@ use super::TIMEOUT;
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
+use crate::cluster::Wire as _;
 use crate::replication::wire::{Holding, Known, LOCATES, Located, Message, NodeIncarnation};
 use ::call::CallId;
 use bytes::Bytes;
@@ -389,11 +390,11 @@ async fn ask(
 ) -> Option<Vec<Holding>> {
     let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
     if peer.protocol >= LOCATES {
-        let question = Message::Locate { incarnation, calls: calls.to_vec() }.encode();
+        let question = Message::Locate { incarnation, calls: calls.to_vec() };
         let answer = here.cluster.ask(node, Kind::Checkpoint, question, TIMEOUT).await?;
         return Located::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
     }
-    let question = Message::Ask { incarnation, calls: calls.iter().map(|(call, _)| *call).collect() }.encode();
+    let question = Message::Ask { incarnation, calls: calls.iter().map(|(call, _)| *call).collect() };
     let known = Known::decode(&here.cluster.ask(node, Kind::Checkpoint, question, TIMEOUT).await?)?;
     let holding = |(call, _): &(CallId, u32)| match call {
         _ if known.taken.contains(call) => Holding::Taken,

@@ -3,6 +3,7 @@
 
 use super::reclaim::{self, TakeoverStatus};
 use crate::calls::Calls;
+use crate::cluster::Wire as _;
 use crate::replication::wire::{Known, Message, NodeIncarnation};
 use ::call::CallId;
 use bytes::Bytes;
@@ -152,7 +153,7 @@ impl Cluster for Calls {
     }
 
     fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_> {
-        Box::pin(self.cluster.ask(node, Kind::Records, question, timeout))
+        Box::pin(self.cluster.ask_encoded(node, Kind::Records, question, timeout))
     }
 
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims {
@@ -188,7 +189,7 @@ async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<Call
     let replicated = here.cluster.replicated();
     for member in others(here, &replicated) {
         let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-        let Some(known) = here.cluster.ask(member.id, Kind::Checkpoint, message.encode(), TIMEOUT).await else {
+        let Some(known) = here.cluster.ask(member.id, Kind::Checkpoint, message, TIMEOUT).await else {
             if here.takeover.records.may_complain() {
                 tracing::warn!(
                     node = %member.name, calls = calls.len(),

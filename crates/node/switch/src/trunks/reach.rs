@@ -2,7 +2,7 @@
 
 use super::Trunks;
 use super::probe::Prober;
-use crate::cluster::body;
+use crate::cluster::Wire;
 use ::trunk::gateway::Outcome;
 use ::trunk::reach::Report;
 use ::trunk::uplink::CHECK_TIMEOUT;
@@ -10,6 +10,8 @@ use bytes::Bytes;
 use mesh::{Kind, Reply};
 use placement::NodeId;
 use primitives::clock::Instant;
+use proto::reach_message::Content;
+use proto::{Convert, KeepDrained, ProbePeers, ProbedPeer, ReachReport, SipTransport};
 use schema::{Gateway, Name, Transport};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -42,10 +44,70 @@ enum Message {
     KeepDrained,
 }
 
+impl Wire for Message {
+    type Protobuf = proto::ReachMessage;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        let content = match self {
+            Self::Report(report) => {
+                let Report { is_lost, is_unreachable, quiet_ms, has_calls, has_guests, unreachable, partners } = report;
+                let unreachable = unreachable.iter().map(ToString::to_string).collect();
+                let partners = partners.iter().map(ToString::to_string).collect();
+                Content::Report(ReachReport {
+                    is_lost,
+                    is_unreachable,
+                    quiet_ms,
+                    has_calls,
+                    has_guests,
+                    unreachable,
+                    partners,
+                })
+            }
+            Self::Probe(targets) => Content::Probe(ProbePeers { peers: targets.into_wire() }),
+            Self::KeepDrained => Content::KeepDrained(KeepDrained {}),
+        };
+        proto::ReachMessage { content: Some(content) }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(match message.content? {
+            Content::Report(report) => {
+                let ReachReport { is_lost, is_unreachable, quiet_ms, has_calls, has_guests, .. } = report;
+                let unreachable = report.unreachable.into_iter().map(Name::from).collect();
+                let partners = report.partners.iter().filter_map(|address| address.parse().ok()).collect();
+                Self::Report(Report { is_lost, is_unreachable, quiet_ms, has_calls, has_guests, unreachable, partners })
+            }
+            Content::Probe(ProbePeers { peers }) => Self::Probe(Convert::from_wire(peers)?),
+            Content::KeepDrained(_) => Self::KeepDrained,
+        })
+    }
+}
+
+impl Convert<ProbedPeer> for Target {
+    fn into_wire(self) -> ProbedPeer {
+        let transport = match self.transport {
+            Transport::Udp => SipTransport::Udp,
+            Transport::Tcp => SipTransport::Tcp,
+            Transport::Tls => SipTransport::Tls,
+        };
+        ProbedPeer { address: self.address.to_string(), transport: transport.into() }
+    }
+
+    fn from_wire(peer: ProbedPeer) -> Option<Self> {
+        let transport = match SipTransport::try_from(peer.transport).ok()? {
+            SipTransport::Udp => Transport::Udp,
+            SipTransport::Tcp => Transport::Tcp,
+            SipTransport::Tls => Transport::Tls,
+            SipTransport::Ws | SipTransport::Wss => return None,
+        };
+        Some(Self { address: peer.address.into(), transport })
+    }
+}
+
 impl Trunks {
     /// Handles a [`Kind::Reach`] message; `false` if it cannot be decoded.
     pub(crate) fn receive_reach(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
-        match (body::decode(body), reply) {
+        match (Message::decode(body), reply) {
             (Some(Message::Report(report)), _) => {
                 self.cluster.reach.store(supervise::now().mono, from, Arc::new(report))
             }
@@ -66,16 +128,16 @@ impl Trunks {
     /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
     pub fn keep_drained(&self, node: NodeId) {
         if self.speaks_reach(node) {
-            self.cluster.cast(node, Kind::Reach, body::encode(&Message::KeepDrained));
+            self.cluster.cast(node, Kind::Reach, Message::KeepDrained);
         }
     }
 
     /// Sends this node's reachability report to all other nodes.
     pub(crate) fn send_report(&self, report: &Report) {
-        let (body, replicated) = (body::encode(&Message::Report(report.clone())), self.cluster.replicated());
+        let replicated = self.cluster.replicated();
         for node in replicated.members().keys().filter(|node| **node != self.cluster.me() && self.speaks_reach(**node))
         {
-            self.cluster.cast(*node, Kind::Reach, body.clone());
+            self.cluster.cast(*node, Kind::Reach, Message::Report(report.clone()));
         }
     }
 
@@ -97,10 +159,10 @@ impl Trunks {
 
     /// Whether any of these peers responds to any of these other nodes.
     pub(crate) async fn probe_from(&self, nodes: &[NodeId], targets: Vec<Target>) -> bool {
-        let (body, mut asked) = (body::encode(&Message::Probe(targets)), JoinSet::new());
+        let mut asked = JoinSet::new();
         for &node in nodes {
-            let (cluster, body) = (Arc::clone(&self.cluster), body.clone());
-            asked.spawn(async move { cluster.ask(node, Kind::Reach, body, CHECK_TIMEOUT).await.is_some() });
+            let (cluster, probe) = (Arc::clone(&self.cluster), Message::Probe(targets.clone()));
+            asked.spawn(async move { cluster.ask(node, Kind::Reach, probe, CHECK_TIMEOUT).await.is_some() });
         }
         any(asked).await
     }
@@ -130,6 +192,7 @@ async fn any(mut tasks: JoinSet<bool>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::body;
 
     #[test]
     fn messages_read_back() {
@@ -137,6 +200,7 @@ mod tests {
         let partners = vec![([192, 0, 2, 7], 5060).into()];
         let report = Report { is_lost: true, unreachable: ["north".into()].into(), partners, ..Report::default() };
         for message in [Message::Probe(vec![target]), Message::Report(report), Message::KeepDrained] {
+            body::assert_compatible::<Message>(&[&body::encode(&message)]);
             assert_eq!(body::decode(&body::encode(&message)), Some(message));
         }
     }

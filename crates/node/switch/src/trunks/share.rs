@@ -4,7 +4,7 @@
 use super::trunk_actor::Ask;
 use super::wire::Message;
 use super::{Gate, Trunks};
-use crate::cluster::{Cluster, Lease};
+use crate::cluster::{Cluster, Lease, Wire as _};
 use ::call::input::Refused;
 use ::trunk::quota::{self, Acquire, Limits, MAX_WAIT, MAX_WAITING, Member, Refusal, Reply, Term, Ticket};
 use placement::shard_of;

@@ -1,6 +1,6 @@
 //! Inter-node messages about a trunk's limits.
 
-use crate::cluster::{Cluster, body};
+use crate::cluster::{Cluster, Wire};
 use ::trunk::quota::{Reply, Request};
 use mesh::Kind;
 use placement::NodeId;
@@ -48,16 +48,14 @@ pub(super) enum Message {
 impl Message {
     /// Sends the message at most once.
     pub(super) fn send(self, cluster: &Cluster, to: NodeId) {
-        cluster.cast(to, Kind::Trunk, body::encode_as::<TrunkMessage, _>(self, cluster.encoding(to)));
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        body::decode_either::<TrunkMessage, _>(bytes)
+        cluster.cast(to, Kind::Trunk, self);
     }
 }
 
-impl Convert<TrunkMessage> for Message {
-    fn into_wire(self) -> TrunkMessage {
+impl Wire for Message {
+    type Protobuf = TrunkMessage;
+
+    fn into_protobuf(self) -> TrunkMessage {
         let message =
             |trunk: &str, content| TrunkMessage { trunk: trunk.to_owned(), content: Some(content), version: 0 };
         match self {
@@ -74,7 +72,7 @@ impl Convert<TrunkMessage> for Message {
         }
     }
 
-    fn from_wire(TrunkMessage { trunk, content, version }: TrunkMessage) -> Option<Self> {
+    fn from_protobuf(TrunkMessage { trunk, content, version }: TrunkMessage) -> Option<Self> {
         let trunk = Name::from(trunk);
         Some(match content? {
             Content::Request(request) => Self::Request { trunk, request: Convert::from_wire(request)? },
@@ -90,21 +88,17 @@ impl Convert<TrunkMessage> for Message {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::Encoding;
+    use crate::cluster::body::assert_compatible;
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        let released: [&[u8]; 6] = [
+        assert_compatible::<Message>(&[
             &[1, 0, 1, b't', 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 1, 11, 12, 13, 14, 15, 16],
             &[1, 1, 1, b't', 9, 1, 2, 3, 4, 0, 5, 6, 7, 1, 0, 8, 1, 0],
             &[1, 1, 1, b't', 9, 1, 2, 3, 4, 1, 0],
             &[1, 1, 1, b't', 9, 1, 2, 3, 4, 2, 5, 1, 0],
             &[1, 2, 1, b't', 1, 1, b'r'],
             &[1, 3, 2, 1, 1, b't', 2, b'4', b'4', 9, 1, 2, 3, 4, 5, 6, 7, 8],
-        ];
-        for bytes in released {
-            let protobuf = body::encode_as::<TrunkMessage, _>(Message::decode(bytes).unwrap(), Encoding::Protobuf);
-            assert_eq!(body::encode(&Message::decode(&protobuf).unwrap()), bytes);
-        }
+        ]);
     }
 }

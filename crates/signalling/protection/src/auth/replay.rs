@@ -20,11 +20,11 @@ const RETRANSMISSIONS: Duration = Duration::from_secs(40);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Use {
     /// A hash of the response.
-    response: u64,
+    pub response: u64,
     /// A hash of the request and its source address.
-    request: u64,
+    pub request: u64,
     /// When the nonce was issued, in seconds since 1970.
-    issued: u64,
+    pub issued: u64,
 }
 
 #[derive(Debug, Default)]

@@ -1,24 +1,22 @@
-//! The released protocol never changes: every field, number and type of `proto/tandem/v1` that `released.txt` lists
-//! must still exist.
-//!
-//! A node of another release speaks them. Something new is added to `released.txt` by hand, at the end of its block.
+//! Checks that released definitions never change, because nodes of other releases use them. The `call` crate includes
+//! this file too.
 
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use std::collections::BTreeSet;
-
-const RELEASED: &str = include_str!("../../../../proto/tandem/v1/released.txt");
 
 #[test]
 fn nothing_that_was_released_has_changed() {
     let files = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
     let files: prost_types::FileDescriptorSet = prost::Message::decode(&files[..]).expect("valid descriptors");
     let now: BTreeSet<String> = files.file.iter().flat_map(lines).collect();
-    let released: BTreeSet<String> = RELEASED.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
+    let path = format!("proto/{}/released.txt", files.file[0].package().replace('.', "/"));
+    let released = std::fs::read_to_string(format!("../../../{path}")).expect("the package has a list");
+    let released: BTreeSet<String> = released.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
     let lost: Vec<_> = released.difference(&now).collect();
     assert!(lost.is_empty(), "these are released and may not change or go; a change is v2:\n{lost:#?}");
     let new: Vec<_> = now.difference(&released).cloned().collect();
-    assert!(new.is_empty(), "add these to proto/tandem/v1/released.txt:\n{}", new.join("\n"));
+    assert!(new.is_empty(), "add these to {path}:\n{}", new.join("\n"));
 }
 
 fn lines(file: &FileDescriptorProto) -> Vec<String> {

@@ -1,0 +1,85 @@
+//! Authentication events as the messages of `sip.proto`.
+
+use crate::cluster::Wire;
+use protection::auth::{Ban, Event, Reason, Subject, Use};
+use proto::auth_event::Content;
+use proto::{AuthBan, AuthEvent, AuthFailure, BanReason, Convert as _, DigestUse};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The events of one message.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Batch(pub(super) Vec<Event>);
+
+impl Wire for Batch {
+    type Protobuf = proto::AuthEvents;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::AuthEvents { events: self.0.into_iter().map(write).collect() }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(Self(message.events.into_iter().filter_map(read).collect()))
+    }
+}
+
+fn write(event: Event) -> AuthEvent {
+    let content = match event {
+        Event::Failed { source, user } => {
+            Content::Failed(AuthFailure { source: source.to_string(), user: user.map(String::from) })
+        }
+        Event::Banned(Ban { subject, reason, remaining }) => {
+            let reason = match reason {
+                Reason::Guessing => BanReason::Guessing,
+                Reason::Scanning => BanReason::Scanning,
+            };
+            Content::Banned(AuthBan {
+                subject: subject.to_string(),
+                reason: reason.into(),
+                remaining_ns: remaining.into_wire(),
+            })
+        }
+        Event::Lifted(subject) => Content::Lifted(subject.to_string()),
+        Event::Trusted(hash) => Content::Trusted(hash),
+        Event::Used(Use { response, request, issued }) => Content::Used(DigestUse { response, request, issued }),
+    };
+    AuthEvent { content: Some(content) }
+}
+
+fn read(event: AuthEvent) -> Option<Event> {
+    Some(match event.content? {
+        Content::Failed(AuthFailure { source, user }) => {
+            Event::Failed { source: source.parse().ok()?, user: user.map(Box::from) }
+        }
+        Content::Banned(AuthBan { subject, reason, remaining_ns }) => {
+            let reason = match BanReason::try_from(reason).ok()? {
+                BanReason::Guessing => Reason::Guessing,
+                BanReason::Scanning => Reason::Scanning,
+            };
+            Event::Banned(Ban {
+                subject: Subject::parse(&subject)?,
+                reason,
+                remaining: Duration::from_nanos(remaining_ns),
+            })
+        }
+        Content::Lifted(subject) => Event::Lifted(Subject::parse(&subject)?),
+        Content::Trusted(hash) => Event::Trusted(hash),
+        Content::Used(DigestUse { response, request, issued }) => Event::Used(Use { response, request, issued }),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::body::assert_compatible;
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        assert_compatible::<Batch>(&[
+            &[1, 1, 0, 0, 192, 0, 2, 1, 1, 1, b'a'],
+            &[1, 2, 1, 0, 0, 192, 0, 2, 1, 1, 9, 8, 1, 1, 1, b'a', 0, 7, 0],
+            &[1, 1, 2, 0, 1, 32, 1, 13, 184, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0],
+            &[1, 2, 3, 9, 4, 5, 6, 7],
+        ]);
+    }
+}

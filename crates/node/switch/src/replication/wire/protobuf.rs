@@ -1,0 +1,177 @@
+//! The messages of replication and takeover as those of `takeover.proto`.
+
+use super::{Holding, Kept, Known, Located, Message, NodeIncarnation, Piece, UpdateKind};
+use crate::cluster::Wire;
+use proto::call_update::Content as Update;
+use proto::takeover_message::Content;
+use proto::{
+    CallCheckpoint, CallHolding, CallIds, CallUpdate, CallUpdates, Convert, FencedCall, FindCalls, HoldingState,
+    LocateCalls, SecondaryCheckpoint,
+};
+
+proto::convert!(Known, KnownCalls);
+proto::convert!(NodeIncarnation, NodeIncarnation);
+
+impl Wire for Message {
+    type Protobuf = proto::TakeoverMessage;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        let updates = |owner: NodeIncarnation, pieces: Vec<Piece>| CallUpdates {
+            owner: owner.into_wire(),
+            updates: pieces.into_wire(),
+        };
+        let content = match self {
+            Self::Keep { incarnation, pieces } => Content::Keep(updates(incarnation, pieces)),
+            Self::Inherit { incarnation, pieces } => Content::Inherit(updates(incarnation, pieces)),
+            Self::Hand { incarnation, pieces } => Content::HandOver(updates(incarnation, pieces)),
+            Self::Substitute { incarnation, pieces } => Content::Substitute(updates(incarnation, pieces)),
+            Self::Over { calls } => Content::Ended(CallIds { calls: calls.into_wire() }),
+            Self::Ask { incarnation, calls } => {
+                Content::Find(FindCalls { sender: incarnation.into_wire(), calls: calls.into_wire() })
+            }
+            Self::Locate { incarnation, calls } => {
+                let calls = calls.into_iter().map(|(call, takeovers)| FencedCall { call: call.into_wire(), takeovers });
+                Content::Locate(LocateCalls { sender: incarnation.into_wire(), calls: calls.collect() })
+            }
+        };
+        proto::TakeoverMessage { content: Some(content) }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        let read = |CallUpdates { owner, updates }, variant: fn(NodeIncarnation, Vec<Piece>) -> Self| {
+            Some(variant(Convert::from_wire(owner)?, Convert::from_wire(updates)?))
+        };
+        Some(match message.content? {
+            Content::Keep(updates) => read(updates, |incarnation, pieces| Self::Keep { incarnation, pieces })?,
+            Content::Inherit(updates) => read(updates, |incarnation, pieces| Self::Inherit { incarnation, pieces })?,
+            Content::HandOver(updates) => read(updates, |incarnation, pieces| Self::Hand { incarnation, pieces })?,
+            Content::Substitute(updates) => {
+                read(updates, |incarnation, pieces| Self::Substitute { incarnation, pieces })?
+            }
+            Content::Ended(CallIds { calls }) => Self::Over { calls: Convert::from_wire(calls)? },
+            Content::Find(FindCalls { sender, calls }) => {
+                Self::Ask { incarnation: Convert::from_wire(sender)?, calls: Convert::from_wire(calls)? }
+            }
+            Content::Locate(LocateCalls { sender, calls }) => {
+                let calls = calls.into_iter().map(|it| Some((::call::CallId::from_wire(it.call)?, it.takeovers)));
+                Self::Locate { incarnation: Convert::from_wire(sender)?, calls: calls.collect::<Option<_>>()? }
+            }
+        })
+    }
+}
+
+impl Convert<CallUpdate> for Piece {
+    fn into_wire(self) -> CallUpdate {
+        let content = match self.what {
+            UpdateKind::State { number, age_ms, silent_ms, bytes: state } => {
+                Update::Checkpoint(CallCheckpoint { number, age_ms, silent_ms, state })
+            }
+            UpdateKind::Alive => Update::Alive(true),
+            UpdateKind::Forget => Update::Alive(false),
+            UpdateKind::Second { first: standby, number, age_ms, bytes: state } => {
+                Update::Secondary(SecondaryCheckpoint { standby, number, age_ms, state })
+            }
+            UpdateKind::Acknowledged { number } => Update::Acknowledged(number),
+        };
+        CallUpdate { call: self.call.into_wire(), content: Some(content) }
+    }
+
+    fn from_wire(update: CallUpdate) -> Option<Self> {
+        let what = match update.content? {
+            Update::Checkpoint(CallCheckpoint { number, age_ms, silent_ms, state }) => {
+                UpdateKind::State { number, age_ms, silent_ms, bytes: state }
+            }
+            Update::Alive(true) => UpdateKind::Alive,
+            Update::Alive(false) => UpdateKind::Forget,
+            Update::Secondary(SecondaryCheckpoint { standby, number, age_ms, state }) => {
+                UpdateKind::Second { first: standby, number, age_ms, bytes: state }
+            }
+            Update::Acknowledged(number) => UpdateKind::Acknowledged { number },
+        };
+        Some(Self { call: Convert::from_wire(update.call)?, what })
+    }
+}
+
+impl Wire for Kept {
+    type Protobuf = CallIds;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        CallIds { calls: self.not.into_wire() }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(Self { not: Convert::from_wire(message.calls)? })
+    }
+}
+
+impl Wire for Known {
+    type Protobuf = proto::KnownCalls;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        self.into_wire()
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Self::from_wire(message)
+    }
+}
+
+impl Wire for Located {
+    type Protobuf = proto::CallHoldings;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::CallHoldings { calls: self.0.into_wire() }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(Self(Convert::from_wire(message.calls)?))
+    }
+}
+
+impl Convert<CallHolding> for Holding {
+    fn into_wire(self) -> CallHolding {
+        let state = match self {
+            Self::Nothing => HoldingState::Nothing,
+            Self::Checkpoint => HoldingState::Checkpoint,
+            Self::Unsettled => HoldingState::Unsettled,
+            Self::Connected(_) => HoldingState::Connected,
+            Self::Ended => HoldingState::Ended,
+            Self::Taken => HoldingState::Taken,
+        };
+        let legs = if let Self::Connected(legs) = self { legs.to_vec() } else { Vec::new() };
+        CallHolding { state: state.into(), legs }
+    }
+
+    fn from_wire(CallHolding { state, legs }: CallHolding) -> Option<Self> {
+        Some(match HoldingState::try_from(state).ok()? {
+            HoldingState::Nothing => Self::Nothing,
+            HoldingState::Checkpoint => Self::Checkpoint,
+            HoldingState::Unsettled => Self::Unsettled,
+            HoldingState::Connected => Self::Connected(legs.try_into().ok()?),
+            HoldingState::Ended => Self::Ended,
+            HoldingState::Taken => Self::Taken,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::body::assert_compatible;
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        assert_compatible::<Message>(&[
+            &[1, 0, 4, 5, 2, 1, 2, 3, 0, 7, 8, 9, 1, 99, 1, 2, 3, 3, 6, 7, 8, 1, 99],
+            &[1, 1, 4, 5, 1, 1, 2, 3, 1],
+            &[1, 2, 4, 5, 1, 1, 2, 3, 2],
+            &[1, 3, 1, 1, 2, 3],
+            &[1, 4, 4, 5, 1, 1, 2, 3],
+            &[1, 5, 4, 5, 1, 1, 2, 3, 4, 10],
+            &[1, 6, 4, 5, 1, 1, 2, 3, 7],
+        ]);
+        assert_compatible::<Kept>(&[&[1, 0], &[1, 1, 1, 2, 3]]);
+        assert_compatible::<Known>(&[&[1, 1, 1, 2, 3, 1, 4, 5, 6, 1]]);
+        assert_compatible::<Located>(&[&[1, 6, 0, 1, 2, 3, 7, 8, 4, 5]]);
+    }
+}
