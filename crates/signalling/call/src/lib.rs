@@ -39,6 +39,7 @@ mod settings;
 mod setup;
 mod siprec;
 mod state;
+mod stored;
 mod summary;
 mod takeover;
 mod test_calls;

@@ -32,7 +32,7 @@ pub(crate) use player::MARGIN;
 pub(crate) use port_needs::place;
 pub use recording::RecordingState;
 pub(crate) use recording::{NOT_RECORDED, Recording};
-pub(crate) use services::{Profile, Services, StoredServices, codecs_of};
+pub(crate) use services::{Profile, Services, codecs_of};
 
 use crate::effect::{Effect, MediaSide, MediaUpdate};
 use crate::media::keying::Keyed;

@@ -3,13 +3,12 @@
 mod destination;
 mod extension;
 mod findings;
-mod stir;
 mod stored_charge;
 
+pub use crate::stored::StirRecord;
 pub use destination::{CallDirection, Destination};
 pub use extension::{Extension, RecordedHeader};
 pub use findings::{EmergencyRole, Findings};
-pub use stir::StirRecord;
 pub use stored_charge::{DealTerms, StoredCharge};
 
 use crate::id::CallId;

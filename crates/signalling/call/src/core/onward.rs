@@ -4,6 +4,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::effect::{Effect, MediaSide, Point};
 use crate::identity::source::Source;
+pub(crate) use crate::stored::MenuPhase as Phase;
 use primitives::clock::Instant;
 use routing::Answered;
 use schema::{Destination, Name};
@@ -52,22 +53,6 @@ pub(crate) struct Position {
     pub(crate) errors: u32,
     /// When the wait for a digit ends. It is not replicated: a caller gets the full time again after a takeover.
     pub(crate) until: Option<Instant>,
-}
-
-/// What a menu is doing. Checkpoints store the numbers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
-#[repr(i32)]
-pub(crate) enum Phase {
-    /// `prompt` is playing.
-    Prompt = 0,
-    /// `invalid_prompt` is playing.
-    InvalidPrompt = 1,
-    /// Waiting for a digit.
-    Waiting = 2,
-    /// An option's destination is being called.
-    Chosen = 3,
-    /// `on_failure` is being called, or the call is ending.
-    Failed = 4,
 }
 
 impl Onward {

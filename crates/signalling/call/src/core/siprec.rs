@@ -2,6 +2,7 @@
 
 use crate::core::leg::Leg;
 use crate::input::Hop;
+pub(crate) use crate::stored::{Participant, Participants};
 use primitives::clock::Instant;
 use schema::Trunk;
 use sip::transaction::AnswerRetransmit;
@@ -72,33 +73,4 @@ pub(crate) struct Streams {
     pub(crate) keys: Option<[Keys; 2]>,
     pub(crate) requires_srtp: bool,
     pub(crate) codecs: Vec<Codec>,
-}
-
-/// The parties of a call. It is stored in checkpoints as it is.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Participants {
-    /// When the recording began, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "1")]
-    pub(crate) started_ms: u64,
-    /// The present party of each side, and at most one that it has replaced.
-    #[prost(message, repeated, tag = "2")]
-    pub(crate) all: Vec<Participant>,
-}
-
-/// A party in the SIPREC metadata.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Participant {
-    /// Our tag in the party's dialog.
-    #[prost(string, tag = "1")]
-    pub(crate) tag: String,
-    #[prost(uint32, tag = "2")]
-    pub(crate) side: u32,
-    #[prost(string, tag = "3")]
-    pub(crate) aor: String,
-    #[prost(string, tag = "4")]
-    pub(crate) name: String,
-    #[prost(uint64, tag = "5")]
-    pub(crate) joined_ms: u64,
-    #[prost(uint64, optional, tag = "6")]
-    pub(crate) left_ms: Option<u64>,
 }

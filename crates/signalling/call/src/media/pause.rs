@@ -2,24 +2,12 @@
 
 use crate::effect::{Effect, MediaSide, Point};
 use crate::media::Media;
+use crate::stored::StoredPauses;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 
 /// Stands for every account, in a pause by the operator.
 const ALL: &str = "*";
-
-/// The accounts that have paused.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct StoredPauses {
-    /// By requests to this call.
-    #[prost(string, repeated, tag = "1")]
-    own: Vec<String>,
-    /// In the calls behind leg A.
-    #[prost(string, repeated, tag = "2")]
-    behind_a: Vec<String>,
-    #[prost(string, repeated, tag = "3")]
-    behind_b: Vec<String>,
-}
 
 /// The progress of reporting the pauses to a linked call. A node that takes over reports them again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -8,6 +8,7 @@ use crate::effect::{Effect, EngineRequest, MediaSide, Playback, Point};
 use crate::media::Media;
 use crate::media::pause::Pauses;
 use crate::media::player::MARGIN;
+use crate::stored::{RecordingDestination as Destination, StoredRecording};
 use primitives::clock::Instant;
 use routing::Origin;
 use schema::{Name, Number};
@@ -18,46 +19,6 @@ use transcoder::Unpaused;
 
 /// The CDR reason of a call that was ended because its required recording failed.
 pub(crate) const NOT_RECORDED: &str = "recording failed";
-
-/// What a checkpoint keeps of a call's recording.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct StoredRecording {
-    /// Tandem stores the audio itself.
-    #[prost(bool, tag = "1")]
-    is_stored: bool,
-    /// The trunk of the first external recorder, for older nodes.
-    #[prost(string, optional, tag = "2")]
-    recorder: Option<String>,
-    #[prost(bool, tag = "3")]
-    is_required: bool,
-    #[prost(string, optional, tag = "4")]
-    notice: Option<String>,
-    /// The accounts whose rows asked for the recording.
-    #[prost(string, repeated, tag = "5")]
-    accounts: Vec<String>,
-    #[prost(bool, tag = "6")]
-    has_started: bool,
-    /// Only in checkpoints: some account has paused, so that an older node pauses all.
-    #[prost(bool, tag = "7")]
-    pub(super) is_paused: bool,
-    /// The parties that have heard the whole notice, with bit 0 for leg A.
-    #[prost(uint32, tag = "8")]
-    notified: u32,
-    #[prost(message, repeated, tag = "21")]
-    destinations: Vec<Destination>,
-}
-
-/// Where one trunk, user or DID has the audio sent.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Destination {
-    /// The trunk of an external recorder; `None` for Tandem's own storage.
-    #[prost(string, optional, tag = "1")]
-    recorder: Option<String>,
-    #[prost(string, optional, tag = "2")]
-    account: Option<String>,
-    #[prost(bool, tag = "3")]
-    is_required: bool,
-}
 
 /// The recording of a call.
 #[derive(Clone, Debug, Default)]

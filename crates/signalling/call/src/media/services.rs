@@ -3,10 +3,11 @@
 
 use crate::context::{Env, past};
 use crate::effect::MediaSide;
-use crate::media::pause::{Pauses, StoredPauses};
+use crate::media::pause::Pauses;
 use crate::media::player::Player;
-use crate::media::recording::{Recording, StoredRecording};
+use crate::media::recording::Recording;
 use crate::media::{Codecs, Media};
+use crate::stored::{StoredProfile, StoredServices};
 use primitives::clock::Instant;
 use routing::Origin;
 use schema::{Announcements, Dtmf, Name, Trunk};
@@ -259,51 +260,6 @@ impl Services {
         services.recording = stored.recording.clone().map(|stored| Box::new(stored.into()));
         services
     }
-}
-
-/// [`Services`] in a checkpoint. The negotiated formats are in the SDP of each leg, and codec state is not replicated.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct StoredServices {
-    /// The settings of legs A and B.
-    #[prost(message, repeated, tag = "1")]
-    profiles: Vec<StoredProfile>,
-    #[prost(bool, tag = "2")]
-    transcodes: bool,
-    /// The position in the announcement or the music on hold.
-    #[prost(uint64, optional, tag = "3")]
-    played_ms: Option<u64>,
-    #[prost(bool, tag = "4")]
-    has_warned: bool,
-    #[prost(message, optional, tag = "228")]
-    recording: Option<StoredRecording>,
-    #[prost(message, optional, tag = "229")]
-    pauses: Option<StoredPauses>,
-}
-
-/// A [`Profile`] in a checkpoint.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct StoredProfile {
-    /// The allowed codecs; empty allows all.
-    #[prost(string, repeated, tag = "1")]
-    codecs: Vec<String>,
-    #[prost(string, optional, tag = "2")]
-    dtmf: Option<String>,
-    #[prost(bool, tag = "3")]
-    sends_info: bool,
-    #[prost(string, optional, tag = "4")]
-    announcement: Option<String>,
-    #[prost(string, optional, tag = "5")]
-    hold: Option<String>,
-    #[prost(string, optional, tag = "6")]
-    low_balance: Option<String>,
-    #[prost(string, repeated, tag = "250")]
-    licensed: Vec<String>,
-    #[prost(bool, tag = "220")]
-    repeats: bool,
-    #[prost(bool, tag = "221")]
-    is_menu: bool,
-    #[prost(bool, tag = "244")]
-    is_stream: bool,
 }
 
 /// Replaces a call's services. A call that had any keeps its playback and at least an empty set, so that its engine is

@@ -1,23 +1,8 @@
 //! Where a call leg went, independent of the number formats of its trunks.
 
+pub use crate::stored::{CallDirection, Destination};
 use routing::Attempt;
 use schema::E164;
-
-/// The direction of a call leg, as in the CDR column `direction`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
-#[repr(i32)]
-pub enum CallDirection {
-    /// The number is invalid, or an older release handled the call.
-    Unknown = 0,
-    /// To an outside number.
-    Outbound = 1,
-    /// To one of our DIDs, from outside the DID's account.
-    Inbound = 2,
-    /// To one of our DIDs, and from there to an outside number.
-    Forwarded = 3,
-    /// Within one account.
-    Internal = 4,
-}
 
 impl CallDirection {
     /// The value in CDRs. Released values never change.
@@ -31,17 +16,6 @@ impl CallDirection {
             Self::Internal => "internal",
         }
     }
-}
-
-/// The called number and the direction of a leg, as stored in the extension blocks of CDRs and checkpoints.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
-pub struct Destination {
-    /// The called number's packed digits ([`schema::Prefix::word`]); 0 if it is not an E.164 number.
-    #[prost(fixed64, tag = "1")]
-    packed_number: u64,
-    /// The leg's [`CallDirection`].
-    #[prost(enumeration = "CallDirection", tag = "2")]
-    pub direction: i32,
 }
 
 impl Destination {

@@ -1,27 +1,11 @@
 //! Charges and tariffs as stored in the extension blocks of CDRs and checkpoints.
 
 use crate::error::Error;
+use crate::stored::Terms;
+pub use crate::stored::{DealTerms, StoredCharge};
 use rating::{Charge, Deal, Role, Tariff};
 use schema::qualifier::Label;
 use schema::{Round, Rounding};
-
-/// The stored form of a [`Charge`].
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct StoredCharge {
-    #[prost(string, tag = "1")]
-    role: String,
-    #[prost(string, tag = "2")]
-    account: String,
-    #[prost(string, tag = "3")]
-    number: String,
-    #[prost(string, tag = "4")]
-    deck: String,
-    /// The charge's tariff, encoded with postcard like the tariffs of a [`Deal`].
-    #[prost(bytes = "vec", tag = "5")]
-    tariff: Vec<u8>,
-    #[prost(message, optional, tag = "6")]
-    terms: Option<Terms>,
-}
 
 impl StoredCharge {
     /// Converts for storage the charges of a `Deal` that its fixed-order (postcard) encoding leaves out.
@@ -57,23 +41,6 @@ impl StoredCharge {
     }
 }
 
-/// The fields of a [`Tariff`] that its fixed-order (postcard) encoding leaves out.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Terms {
-    #[prost(string, optional, tag = "1")]
-    first_rate: Option<String>,
-    #[prost(string, tag = "2")]
-    round_seconds: String,
-    #[prost(string, tag = "3")]
-    round_amount: String,
-    #[prost(uint32, tag = "4")]
-    decimals: u32,
-    #[prost(string, optional, tag = "65")]
-    origin_class: Option<String>,
-    #[prost(uint32, tag = "220")]
-    earlier_ms: u32,
-}
-
 impl Terms {
     /// `None` if all these fields have their defaults.
     fn of(tariff: &Tariff) -> Option<Self> {
@@ -103,15 +70,6 @@ impl Terms {
         };
         complete().ok_or(postcard::Error::DeserializeBadEncoding)
     }
-}
-
-/// The fields of a deal's sell and buy tariffs that their fixed-order (postcard) encoding leaves out.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct DealTerms {
-    #[prost(message, optional, tag = "1")]
-    sold: Option<Terms>,
-    #[prost(message, optional, tag = "2")]
-    bought: Option<Terms>,
 }
 
 impl DealTerms {

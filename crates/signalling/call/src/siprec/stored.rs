@@ -4,28 +4,9 @@ use super::each_session;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::leg::Leg;
-use crate::core::siprec::{Origin, Participants, Session, Sessions};
+use crate::core::siprec::{Origin, Session, Sessions};
+pub(crate) use crate::stored::StoredSiprec;
 use sip::dialog::TAKEOVER_GAP;
-
-/// The replicated part of a [`Session`]. Ports and keys belong to one node, which sends its own in a re-INVITE.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct StoredSiprec {
-    /// The name of the recorder's trunk.
-    #[prost(string, tag = "1")]
-    recorder: String,
-    #[prost(message, required, tag = "2")]
-    participants: Participants,
-    /// The established dialog, its flow and whether that is pinned, in postcard.
-    #[prost(bytes = "vec", optional, tag = "3")]
-    leg: Option<Vec<u8>>,
-    #[prost(uint32, tag = "4")]
-    sdp_id: u32,
-    #[prost(uint32, tag = "5")]
-    sdp_version: u32,
-    /// The sessions with the call's other recorders, which an older node does not continue.
-    #[prost(message, repeated, tag = "6")]
-    others: Vec<StoredSiprec>,
-}
 
 impl StoredSiprec {
     pub(crate) fn of_call(core: &Core) -> Option<Box<Self>> {
@@ -42,7 +23,7 @@ impl StoredSiprec {
         let encoded = |leg: &Leg| postcard::to_allocvec(&(&leg.dialog, leg.flow, leg.pinned)).ok();
         Self {
             recorder: session.trunk.name.to_string(),
-            participants: session.participants.clone(),
+            participants: Some(session.participants.clone()),
             leg: session.leg.as_ref().and_then(encoded),
             sdp_id: session.origin.id,
             sdp_version: session.origin.version,
@@ -66,7 +47,7 @@ impl StoredSiprec {
         Session {
             leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(leg),
             origin: Origin { id: self.sdp_id, version: self.sdp_version },
-            ..Session::new(env, &self.recorder, self.participants)
+            ..Session::new(env, &self.recorder, self.participants.unwrap_or_default())
         }
     }
 }
