@@ -34,6 +34,8 @@ pub(crate) fn compare(rows: &[Cdr], parties: &Parties) -> (usize, Vec<String>) {
         let least = heard.saturating_sub(answer + unseen + SIGNALLING);
         let billed = Duration::from_millis(row.duration_ms.unwrap_or_default());
         compared += 1;
+        let (audio, connected) = (heard.saturating_sub(answer), hangup.saturating_sub(answer));
+        tracing::debug!(call = %row.ingress_call_id, ?billed, ?audio, ?connected, reason = %row.reason, "duration");
         if !(least..=most).contains(&billed) {
             faults.push(format!(
                 "{} is billed for {billed:?} instead of {least:?} to {most:?} by {} ({:?}): caller {:?}, callee {:?}",

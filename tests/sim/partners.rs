@@ -126,6 +126,8 @@ pub(crate) struct Load {
     pub(crate) answered: Cell<u64>,
     /// Their Call-IDs.
     pub(crate) connected: RefCell<BTreeSet<String>>,
+    /// When each call's caller first heard ringing, by Call-ID.
+    pub(crate) rang: RefCell<BTreeMap<String, Duration>>,
     /// Calls by their final code.
     pub(crate) refused: RefCell<BTreeMap<u16, u64>>,
     /// The violations that peers observed.
@@ -144,6 +146,7 @@ impl Load {
             offered: Cell::new(0),
             answered: Cell::new(0),
             connected: RefCell::default(),
+            rang: RefCell::default(),
             refused: RefCell::default(),
             faults: RefCell::default(),
         }
@@ -280,6 +283,9 @@ impl Callers {
             // Invariant 1, as far as a caller sees it: the codes of final responses that are no retransmissions.
             if seen.setup_finals > 1 {
                 load.faults.borrow_mut().push(format!("{call} got {:?} for one INVITE", seen.finals));
+            }
+            if seen.finals.is_empty() && seen.provisionals.contains(&180) {
+                load.rang.borrow_mut().entry(call.clone()).or_insert_with(crate::event_log::now);
             }
             let Some(code) = seen.finals.first() else { continue };
             if !self.counted.insert(call.clone()) {

@@ -16,11 +16,11 @@ pub(crate) fn backwards(rows: &[Cdr]) -> Vec<String> {
     rows.iter().filter(is_wrong).take(3).map(|row| format!("a call ended before it was answered: {row:?}")).collect()
 }
 
-/// Answered calls that would never be charged.
-pub(crate) fn missing(rows: &[Cdr], answered: &BTreeSet<String>) -> Vec<String> {
+/// Those of `calls` that have no final CDR.
+pub(crate) fn missing(rows: &[Cdr], calls: &BTreeSet<String>) -> Vec<String> {
     let known: BTreeSet<&str> = rows.iter().filter(|row| row.last).map(|row| &*row.ingress_call_id).collect();
-    let missing = answered.iter().filter(|call| !known.contains(call.as_str()));
-    missing.take(3).map(|call| format!("{call} was answered, and has no final record")).collect()
+    let missing = calls.iter().filter(|call| !known.contains(call.as_str()));
+    missing.take(3).map(|call| format!("{call} rang or was answered, and has no final record")).collect()
 }
 
 /// Calls with two final records, and rows that share an `id`. Unless `disks_kept`, rows with one `id` count as one: a

@@ -25,6 +25,7 @@ use local_cluster::{Topology, bundled};
 use mesh::times::Waits;
 use placement::shard_of;
 use raft_rand::SeedableRng;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +44,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const SILENCE: Duration = Duration::from_secs(40);
 /// The timeout for CDRs to reach a file. Those that wait for a failed node are excluded.
 const WRITTEN: Duration = Duration::from_secs(15);
+/// This long after a failure, new calls are replicated again.
+const REPLICATED: Duration = Duration::from_secs(3);
 /// The interval for checking shard owners. Two nodes that serve one shard would do so for longer.
 const GLANCE: Duration = Duration::from_millis(10);
 /// The interval for the more expensive checks.
@@ -229,7 +232,7 @@ impl Run<'_> {
             self.all(&script);
         }
         // No new calls are placed, but messages that had not reached that node arrive now.
-        let answered = self.load.connected.borrow().clone();
+        let expected = self.calls_with_cdr(scenario);
         if finds_all {
             self.restart();
         }
@@ -240,7 +243,7 @@ impl Run<'_> {
             let rows = records::rows(&folder);
             self.faults.extend(rows.is_empty().then(|| "there are no records".to_owned()));
             if finds_all {
-                self.faults.extend(records::missing(&rows, &answered));
+                self.faults.extend(records::missing(&rows, &expected));
                 self.check_services(&rows, calls_without_events);
             }
         }
@@ -255,6 +258,17 @@ impl Run<'_> {
             faults: std::mem::take(&mut self.faults),
             figures: format!("{}; {compared} durations compared", self.figures()),
         }
+    }
+
+    /// The calls that need a final CDR: all answered ones and, in scenarios, those that rang while they could be
+    /// replicated. Random faults may also destroy the replica.
+    fn calls_with_cdr(&self, scenario: Option<Scenario>) -> BTreeSet<String> {
+        let mut calls = self.load.connected.borrow().clone();
+        if scenario.is_some() {
+            let is_calm = |at: Duration| self.parties.trouble_within(at.saturating_sub(REPLICATED)..at).is_zero();
+            calls.extend(self.load.rang.borrow().iter().filter(|(_, at)| is_calm(**at)).map(|(call, _)| call.clone()));
+        }
+        calls
     }
 
     fn figures(&self) -> String {

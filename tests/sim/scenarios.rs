@@ -23,16 +23,19 @@ pub(crate) enum Scenario {
     Successive,
     /// One or two machines are drained, removed and replaced in turn.
     Replacement,
+    /// A node crashes, and the others have no quorum until its ringing calls are too old to be routed again.
+    Outage,
 }
 
 impl Scenario {
     /// With the name that `--plan` takes.
-    pub(crate) const ALL: [(&str, Self); 5] = [
+    pub(crate) const ALL: [(&str, Self); 6] = [
         ("partitions", Self::Partitions),
         ("drain", Self::Drain),
         ("uplink", Self::Uplink),
         ("successive", Self::Successive),
         ("replacement", Self::Replacement),
+        ("outage", Self::Outage),
     ];
 
     /// That of a plan, or else of a seed; most have none.
@@ -44,6 +47,7 @@ impl Scenario {
             (None, 12) => Some(Self::Uplink),
             (None, 5) => Some(Self::Successive),
             (None, 13) => Some(Self::Replacement),
+            (None, 7) if seed % 32 == 23 => Some(Self::Outage),
             (None, _) => None,
         }
     }
@@ -56,6 +60,7 @@ impl Scenario {
             Self::Drain => drain(&mut rng, sites),
             Self::Uplink => uplink(&mut rng, sites),
             Self::Successive => successive(&mut rng, sites.len()),
+            Self::Outage => outage(&mut rng, sites.len()),
             Self::Replacement => replacement(&mut rng, sites.len()),
         };
         actions.splice(0..0, [(0, FaultAction::PlaceLongCalls), (BEGINS / 2, FaultAction::RingLong)]).for_each(drop);
@@ -148,4 +153,15 @@ fn replacement(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
     }
     actions.push((at, FaultAction::ExpectAudio(Kind::LongCaller)));
     actions
+}
+
+fn outage(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
+    let (node, at) = (rng.random_range(0..nodes), BEGINS + rng.random_range(1000..3000));
+    let over = at + rng.random_range(7000..9000);
+    let isolated = (0..nodes).map(|node| (at, FaultAction::Isolate(node)));
+    // In between, the node answers calls of which its standbys know only that they ring.
+    let crash = (at + rng.random_range(0..1000), FaultAction::Crash(node));
+    isolated
+        .chain([crash, (over, FaultAction::Heal), (over + rng.random_range(0..4000), FaultAction::Restart)])
+        .collect()
 }

@@ -6,6 +6,7 @@
 
 mod claim;
 mod drain;
+mod overdue;
 pub(crate) mod reclaim;
 mod records;
 mod secondary_replicas;
@@ -23,6 +24,7 @@ use ::call::effect::Moved;
 use claim::Claims;
 use drain::Drain;
 use mesh::{Kind, Reply};
+use overdue::Overdue;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -45,6 +47,7 @@ const UNHEARD: Duration = Duration::from_millis(600);
 #[derive(Default)]
 pub(crate) struct Takeover {
     claims: Claims,
+    overdue: Overdue,
     records: Records,
     drain: Drain,
     pub(crate) reclaim: Reclaim,
@@ -145,12 +148,8 @@ impl Takeover {
             }
             Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(encoding),
             Message::Ask { incarnation, calls } => {
-                let (mut known, replicated) = (self.known(here, incarnation, &calls), here.cluster.replicated());
-                known
-                    .undecided
-                    .extend(calls.iter().copied().filter(|call| here.effects.records.is_undecided(&replicated, *call)));
-                known.owes = calls.is_empty() && settling::owes(here);
-                known.encode(encoding)
+                self.overdue.leave(&calls);
+                self.reply_to_ask(here, incarnation, &calls).encode(encoding)
             }
             Message::Locate { incarnation, calls } => {
                 Located(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect())
@@ -161,6 +160,13 @@ impl Takeover {
             reply.send(answer);
         }
         true
+    }
+
+    fn reply_to_ask(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> Known {
+        let (mut known, replicated) = (self.known(here, asker, calls), here.cluster.replicated());
+        known.undecided.extend(calls.iter().filter(|call| here.effects.records.is_undecided(&replicated, **call)));
+        known.owes = if calls.is_empty() { settling::owes(here) } else { overdue::may_have_rows(here, calls) };
+        known
     }
 
     fn inherit(
@@ -217,7 +223,13 @@ impl Takeover {
                 peers.iter().filter(|peer| peer.is_heard() && peer.silent < UNHEARD).map(|peer| (peer.id, now)),
             );
             drop(heard);
-            self.claims.follow(here);
+            // A fenced node may have missed the end of the calls whose checkpoints it holds.
+            if NodeIncarnation::of(&here.cluster).is_over(&here.cluster.replicated()) {
+                self.overdue.clear();
+            } else {
+                self.claims.follow(here);
+                self.overdue.follow(here);
+            }
             self.reclaim.follow(here, now);
             self.drain.follow(here);
         }

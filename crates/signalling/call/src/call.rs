@@ -225,6 +225,11 @@ impl Call {
         core.has_run_dry
     }
 
+    /// Makes [`Self::take_over`] reject an unanswered call and cancel its INVITEs, instead of routing it again.
+    pub fn mark_overdue(&mut self) {
+        self.undone.iter_mut().for_each(|undone| undone.is_overdue = true);
+    }
+
     /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels
     /// in [`Self::channels`] must already be acquired here. `silent_for` is the time since the previous owner was last
     /// known to relay the call's media.

@@ -179,7 +179,7 @@ pub(crate) struct Known {
     /// Calls that the node stores and may still take over.
     pub(crate) undecided: Vec<CallId>,
     /// Some calls on the node hold credit reservations not yet reported to the ledger. Older versions neither send nor
-    /// read this field.
+    /// read this field. If the query lists calls, from protocol 14: the node may have a pending CDR row of one of them.
     #[serde(deserialize_with = "or_no")]
     pub(crate) owes: bool,
 }

@@ -44,8 +44,8 @@ const PACE: Duration = Duration::from_millis(10);
 /// message. The call has then presumably ended, and the request to delete its checkpoint was lost. In doubtful cases
 /// the parties' responses decide.
 const STALE: Duration = Duration::from_secs(15);
-/// A failed node's unanswered call is not taken over if it has had no update for this long. It may have continued
-/// elsewhere or ended meanwhile, and a takeover would make the callee ring again.
+/// A failed node's unanswered call is not routed again if it has had no update for this long, because it may have been
+/// answered or cancelled meanwhile. [`super::overdue`] ends it.
 const STALE_SETUP: Duration = Duration::from_secs(6);
 
 /// The result of trying to take over a call.
@@ -67,6 +67,8 @@ struct Orphan {
     call: Box<Call>,
     slot: Arc<CallSlot>,
     alive: Instant,
+    /// The call is unanswered, and will be routed again.
+    is_ringing: bool,
 }
 
 /// A failed node's call whose replica on this node may be redundant, and the nodes to ask whether they have
@@ -264,7 +266,7 @@ impl Claims {
         if self.has(id) || records.is_deferred(id) || records.has_retaken(id) {
             return ClaimOutcome::Before;
         }
-        let mut call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
+        let call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
             Ok(call) => Box::new(call),
             Err(error) => {
                 tracing::error!(call = %id, %error, "takeover: a checkpoint from a failed node is unreadable; the call is lost");
@@ -276,8 +278,35 @@ impl Claims {
         if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
+            if !call.is_answered() {
+                here.takeover.overdue.insert(id, incarnation, entry);
+            }
             return ClaimOutcome::Never;
         }
+        let is_ringing = !call.is_answered();
+        self.enqueue(here, incarnation, call, entry, is_ringing);
+        ClaimOutcome::Now
+    }
+
+    /// Takes over an unanswered call only to reject it and write its CDR.
+    pub(super) fn end_overdue(&self, here: &Arc<Calls>, incarnation: NodeIncarnation, entry: &Entry) {
+        let now = supervise::now();
+        // The checkpoint was readable when it became overdue.
+        let Ok(mut call) = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) else { return };
+        call.mark_overdue();
+        self.enqueue(here, incarnation, Box::new(call), entry, false);
+    }
+
+    /// Counts a restored call's channels, replicates it, and queues it for the pacer.
+    fn enqueue(
+        &self,
+        here: &Arc<Calls>,
+        incarnation: NodeIncarnation,
+        mut call: Box<Call>,
+        entry: &Entry,
+        is_ringing: bool,
+    ) {
+        let (id, now) = (call.id(), supervise::now());
         let key = call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek));
         let slot = Arc::new(CallSlot::new(key));
         for trunk in call.channels() {
@@ -301,9 +330,8 @@ impl Claims {
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
         let (peers, is_emergency) = (call.peers(), call.is_emergency());
         self.names.lock().insert(id);
-        self.waiting.lock().push(Orphan { id, call, slot, alive }, peers, is_emergency, not_before);
+        self.waiting.lock().push(Orphan { id, call, slot, alive, is_ringing }, peers, is_emergency, not_before);
         self.pace(here);
-        ClaimOutcome::Now
     }
 
     /// Handles calls that the parties have ended on the former owner: drops their replicas and hangs up those already
@@ -333,8 +361,7 @@ impl Claims {
                 let now = supervise::now().mono;
                 let due = claims.waiting.lock().due(now);
                 for orphan in due {
-                    let Orphan { id, call, slot, alive } = orphan;
-                    let is_ringing = !call.is_answered();
+                    let Orphan { id, call, slot, alive, is_ringing } = orphan;
                     let adopt = async { here.adopt(id, Arc::clone(&slot), call, alive).is_ok() };
                     if supervise::catch_panic("takeover", adopt).await != Some(true) {
                         metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);

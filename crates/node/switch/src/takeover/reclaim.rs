@@ -308,6 +308,7 @@ fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
 /// Builds this node's response to the query of node `asker` about one call. `takeovers` is how many times the call had
 /// been taken over when the asker had it.
 pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (CallId, u32)) -> Holding {
+    here.takeover.overdue.leave(&[call]);
     // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
     let records = &here.effects.records;

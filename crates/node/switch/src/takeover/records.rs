@@ -86,6 +86,7 @@ async fn decide(here: &Arc<Calls>) -> Result<(), crate::Error> {
         if !here.effects.records.knows_its_past(others(here, &replicated).map(|member| member.id)) {
             return Ok(());
         }
+        here.takeover.overdue.leave(calls);
         // This node may have taken over calls from its own previous incarnation.
         taken.extend(calls.iter().filter(|call| here.takeover.has_again(here, **call)));
         for call in decided(calls, &taken, &undecided) {
@@ -157,6 +158,7 @@ impl Cluster for Calls {
     }
 
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims {
+        self.takeover.overdue.leave(calls);
         let Known { taken, mut undecided, .. } = self.takeover.known(self, NodeIncarnation::of(&self.cluster), calls);
         undecided.extend(calls.iter().copied().filter(|call| self.effects.records.has_just_passed_on(*call)));
         TakeoverClaims { taken, undecided }
@@ -164,7 +166,10 @@ impl Cluster for Calls {
 }
 
 /// The nodes that may have taken over this node's calls. Empty on a standalone node.
-fn others<'r>(here: &Calls, replicated: &'r placement::Cluster) -> impl Iterator<Item = &'r Member> + use<'r> {
+pub(super) fn others<'r>(
+    here: &Calls,
+    replicated: &'r placement::Cluster,
+) -> impl Iterator<Item = &'r Member> + use<'r> {
     let (me, has_others) = (here.cluster.me(), here.cluster.mesh().is_some());
     replicated.members().values().filter(move |member| has_others && member.id != me && !member.witness)
 }

@@ -31,7 +31,7 @@ const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
 const GRACE: Duration = Duration::from_millis(500);
 
 /// The CDR reason for a call that ended while its node was down.
-const ENDED_WHILE_DOWN: &str = "ended_while_down";
+pub(super) const ENDED_WHILE_DOWN: &str = "ended_while_down";
 
 /// The progress of moving both legs to this node.
 #[derive(Clone, Debug)]

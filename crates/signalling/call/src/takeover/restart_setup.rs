@@ -4,6 +4,7 @@
 use crate::context::{Env, past};
 use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
+use crate::core::event::Event;
 use crate::core::leg::Leg;
 use crate::core::resources::GrantedHops;
 use crate::core::transactions::Purpose;
@@ -12,6 +13,7 @@ use crate::effect::{Effect, MediaSide, Point};
 use crate::setup::{early_media, emergency, lookups};
 use crate::state::{Admitting, Calling, Inquiring, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
+use crate::takeover::moving::ENDED_WHILE_DOWN;
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
@@ -30,7 +32,9 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     core.resources.forget_ports();
     core.out.push_back(Effect::Checkpoint(Point::C1));
     adopt_caller(core, env, &setup);
-    repeat_provisional(core, env, &setup);
+    if !undone.is_overdue {
+        repeat_provisional(core, env, &setup);
+    }
     let current = setup.attempt().unwrap_or(0);
     // The members of a group are called again at once, and need their channels for that.
     release_spare_egress(core, if setup.is_group_ringing { &[] } else { &undone.invites }, Some(current));
@@ -41,6 +45,10 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     }
     for part in setup.early {
         end_early(core, env, restore_leg(part, Duration::ZERO, env.now.mono));
+    }
+    if undone.is_overdue {
+        core.events.push_back(Event::Hangup { reason: ENDED_WHILE_DOWN });
+        return State::Admitting(state);
     }
     let caller = (core.caller_id(), core.caller.as_deref().and_then(Caller::ported));
     let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part, caller)).collect();

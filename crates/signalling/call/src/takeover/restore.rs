@@ -52,7 +52,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     caller.stir = snapshot.extension.received_stir;
     caller.findings = snapshot.extension.findings;
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
-    let mut undone = Undone { invites: snapshot.invites, transfer: None, setup: None, answer: None };
+    let mut undone = Undone { invites: snapshot.invites, transfer: None, setup: None, answer: None, is_overdue: false };
     let state = match snapshot.progress {
         Progress::Setup(mut setup) => {
             setup.grow_older(age);

@@ -18,6 +18,8 @@ pub(crate) struct Undone {
     pub(crate) setup: Option<Box<Setup>>,
     /// A 2xx to the caller that waits for its ACK.
     pub(crate) answer: Option<AnswerPart>,
+    /// The setup is too old to restart.
+    pub(crate) is_overdue: bool,
 }
 
 impl Undone {
