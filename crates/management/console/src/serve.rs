@@ -162,7 +162,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 /// Runs the handler on a blocking thread.
 async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
     let (permit, runtime) = (RENDERING.acquire().await, Handle::current());
-    let job = tokio::task::spawn_blocking(move || {
+    let job = supervise::blocking(move || {
         let _permit = permit;
         // This thread continues if the client disconnects, so no action escapes the audit log.
         runtime.block_on(async {
@@ -179,7 +179,7 @@ async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
             reply
         })
     });
-    job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
+    job.await
 }
 
 async fn handle(mut cx: Cx, endpoint: &Endpoint, is_post: bool) -> Reply {

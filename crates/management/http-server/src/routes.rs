@@ -107,8 +107,5 @@ pub(crate) fn router(state: AppState) -> Router {
 pub(crate) async fn blocking<T: Send + 'static>(
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    match tokio::task::spawn_blocking(job).await {
-        Ok(result) => result,
-        Err(error) => Err(Problem::new(500, format!("internal error: {error}"))),
-    }
+    supervise::blocking(job).await
 }

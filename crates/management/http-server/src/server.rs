@@ -318,7 +318,10 @@ impl Front {
         let (address, is_trusted) = (guest.address(), self.guard.trusts(request.headers()));
         request.extensions_mut().insert(Peer { address, is_https: self.https.is_some(), is_trusted });
         let response = match router.map(|Routers { api, pages }| pages.filter(|_| !is_api).unwrap_or(api)) {
-            Some(router) => router.oneshot(request).await.unwrap_or_else(|never| match never {}),
+            Some(router) => match supervise::catch_panic("http", router.oneshot(request)).await {
+                Some(Ok(response)) => response,
+                None => Problem::new(500, "internal error").hint("see the node's log").into_response(),
+            },
             None => Problem::new(503, "the node is starting").into_response(),
         };
         if let Some(held) = held.as_mut().filter(|_| response.extensions().get::<LongLived>().is_some()) {

@@ -73,8 +73,9 @@ fn a_panic_in_one_answer_leaves_the_others_alone() {
     stream.write_all(b"DELETE /api/v1/calls/panics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
     let mut text = String::new();
     let _ = stream.read_to_string(&mut text);
-    assert!(!text.starts_with("HTTP/1.1 2"), "{text}");
-    assert_eq!(server.get("/healthz").0, 200);
+    assert!(text.starts_with("HTTP/1.1 500"), "{text}");
+    let metrics = server.get("/metrics").1;
+    assert!(metrics.lines().any(|line| line.contains("actor=\"http\"") && line.ends_with(" 1")), "{metrics}");
 }
 
 #[test]

@@ -80,7 +80,7 @@ pub(super) fn plan(
     });
     let children = [
         Some(tables.with_workers(&["raft_status"]).with_queue(queue(parts, |parts| parts.tables.queued() as u64))),
-        mesh.map(|mesh| mesh.with_workers(&["link"])),
+        mesh.map(|mesh| mesh.with_workers(&["link", "query"])),
         Some(follower.with_workers(&["takeover", "checkpoints", "cdr_takeover"])),
         Some(relay.with_workers(&["relay_worker"])),
         Some(registrations_child.with_workers(&["registration"])),
