@@ -53,6 +53,8 @@ mod strangers;
 mod streams;
 mod tables;
 mod traces;
+mod trust;
 mod uplink;
 mod uploads;
 mod views;
+mod warnings;

@@ -9,6 +9,7 @@ use tests::{Node, node};
 
 pub(crate) const TASKS: &[Task] = &[
     ("12 edit and undo", edit_and_undo),
+    ("warnings", preview_warns_and_ambiguous_amount_is_refused),
     ("conflict", second_editor_sees_conflict),
     ("rows", rows_are_added_listed_exported_and_deleted),
     ("search box", search_finds_rows_and_calls),
@@ -63,6 +64,18 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.click("Audit log");
     browser.expect("Payment from initech: the payment refund 7 of 5 EUR");
     assert!(!demo.cli(&["export"]).contains("channels = 77"));
+}
+
+fn preview_warns_and_ambiguous_amount_is_refused(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/config/account/acme?edit=true");
+    browser.fill("Daily spend limit", "1.000");
+    browser.fill("Currency", "SEK");
+    browser.click("Preview change");
+    browser.expect("1.000 is ambiguous");
+    browser.fill("Daily spend limit", "1000");
+    browser.click("Preview change");
+    browser.expect("rate to SEK, so amounts are charged 1:1");
 }
 
 fn second_editor_sees_conflict(demo: &Demo<'_>) {

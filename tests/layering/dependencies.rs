@@ -143,10 +143,10 @@ fn pure_crates_reach_no_io() {
 }
 
 #[test]
-fn only_sip_names_rsip() {
+fn only_sip_and_test_agents_depend_on_rsip() {
     for (name, dependencies) in graph() {
         let may = RSIP_USERS.contains(&name.as_str());
-        assert!(may || !dependencies.contains("rsip"), "{name} depends on rsip; only `sip` may, behind its own types");
+        assert!(may || !dependencies.contains("rsip"), "{name} depends on rsip; only {RSIP_USERS:?} may");
     }
 }
 

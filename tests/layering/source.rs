@@ -143,11 +143,11 @@ fn http_clients_are_configured_in_one_place() {
 }
 
 #[test]
-fn only_sip_uses_rsip() {
+fn only_sip_and_test_agents_use_rsip() {
     let found: Vec<String> = all_crates()
         .iter()
         .filter(|name| !RSIP_USERS.contains(&name.as_str()))
-        .flat_map(|name| breaches(name, &[("rsip::", "only `sip` may, behind its own types")]))
+        .flat_map(|name| breaches(name, &[("rsip::", "use the types of `sip`")]))
         .collect();
     assert!(found.is_empty(), "\n{}", found.join("\n"));
 }

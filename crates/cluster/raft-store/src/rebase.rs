@@ -57,3 +57,17 @@ impl Rebase {
         self.permits.map_or(Ok(()), |permits| now.check_ownership(after, permits, false)).map_err(Error::Edit)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ask::Ask;
+
+    #[test]
+    fn leader_that_ignores_the_field_still_gets_the_expected_revision() {
+        let (change, by) = (schema::Change::default(), crate::Signature::default());
+        let ask = Ask::Propose { change, by, expect: Some(7), rebase: Some(Rebase::default()) };
+        let unknown = serde_json::to_string(&ask).expect("JSON").replace("rebase", "unknown");
+        assert!(matches!(serde_json::from_str(&unknown), Ok(Ask::Propose { expect: Some(7), rebase: None, .. })));
+    }
+}

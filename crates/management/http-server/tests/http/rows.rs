@@ -395,11 +395,16 @@ fn every_way_of_making_a_change_gives_the_same_warnings() {
 #[test]
 fn customer_gets_no_warnings_about_the_providers_business() {
     let mut server = two_customers();
-    let from = |block: &str| json!({ "ingress": { "from": [block] } });
-    assert_ne!(send(&server, "PATCH trunks/pbx-a", from("10.0.1.1")).is(200).header("x-tandem-warning"), "");
+    let number = json!({ "number": "+4402071230009", "account": "a", "to": "user:user-a" });
+    send(&server, "POST numbers", number).is(201);
+    let warning = |server: &TestServer, seconds: u32| {
+        let reply = send(server, "PATCH numbers/+4402071230009", json!({ "ring_seconds": seconds })).is(200);
+        reply.header("x-tandem-warning").to_owned()
+    };
+    assert!(warning(&server, 20).contains("too long for its country"));
     let created = send(&server, "POST tokens", json!({ "name": "portal-a", "role": "customer", "account": "a" }));
     server.token = Some(created.is(201).body["token"].as_str().unwrap().to_owned().leak());
-    assert_eq!(send(&server, "PATCH trunks/pbx-a", from("10.0.1.2")).is(200).header("x-tandem-warning"), "");
+    assert_eq!(warning(&server, 30), "");
 }
 
 #[test]
@@ -423,4 +428,27 @@ fn rate_increase_is_judged_on_the_routes_that_calls_will_take() {
     let routes = json!([cheap_first, { "prefix": "447", "trunks": ["carrier", "backup"] }]);
     assert!(warns_after("plans/p", json!({ "order": "priority", "route": routes })), "on a longer prefix");
     assert!(warns_after("trunks/carrier", json!({ "disabled_until": "2099-01-01" })), "once the carrier is back");
+
+    send(&server, "PATCH decks/buy/rates/44", json!({ "rate": "0.25" })).is(200);
+    let route = json!({ "prefix": "4420", "trunks": ["carrier", "backup"] });
+    let rerouted = format!("{:?}", send(&server, "POST plans/p/routes", route).is(201).headers);
+    assert!(rerouted.contains("accounts a, b: calls to 4420 go to"), "{rerouted}");
+}
+
+#[test]
+fn edit_warns_of_its_own_consequences_only() {
+    let server = two_customers();
+    let warnings = |request: &str, body: Value| {
+        let reply = send(&server, request, body);
+        assert!(reply.status < 300, "{}", reply.body);
+        reply.headers.get_all("x-tandem-warning").iter().map(|line| line.to_str().unwrap()).collect::<String>()
+    };
+    assert_eq!(warnings("POST accounts", json!({ "name": "c", "currency": "EUR", "plan": "p" })), "");
+    let user = |name: &str| json!({ "name": name, "account": "c", "password": PASSWORD });
+    assert!(warnings("POST users", user("c1")).contains("account c: its calls are not priced"));
+    assert_eq!(warnings("POST users", user("c2")), "");
+    assert!(warnings("PATCH accounts/c", json!({ "sell_deck": "sell" })).contains("no price for account c (+1"));
+    assert_eq!(warnings("PATCH trunks/carrier", json!({ "channels": 30 })), "");
+    assert!(warnings("PATCH trunks/carrier", json!({ "disabled": true })).contains("plan p has no trunk in service"));
+    assert!(warnings("PATCH accounts/c", json!({ "divert": "user:c1" })).contains("no DID has"));
 }
