@@ -80,12 +80,6 @@ async fn answer_or_refuse(responder: &impl QueryResponder, question: Question) -
     supervise::catch_panic("query", responder.answer(question)).await.unwrap_or_else(|| Answer::refused(PANICKED))
 }
 
-/// Answers a query. A panic is counted, and refuses only this query.
-async fn answer(responder: &impl QueryResponder, question: Question) -> Answer {
-    let answered = supervise::catch_panic("query", responder.answer(question)).await;
-    answered.unwrap_or_else(|| Answer::refused("had an internal error; see its log"))
-}
-
 fn acquire(permits: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
     let permit = Arc::clone(permits).try_acquire_owned();
     permit.inspect_err(|_| metrics::counter!("tandem_queue_full_total", "queue" => "questions").increment(1)).ok()
