@@ -22,11 +22,11 @@ pub struct Section {
     pub heading: &'static str,
     /// The description, in Markdown.
     pub about: String,
-    /// The columns, in the order of exports.
+    /// The columns, in the order of the manual, forms and CSV downloads.
     pub columns: Vec<Column>,
     /// The first inter-node protocol version that stores the table.
     pub since: u32,
-    order: &'static [&'static str],
+    export_order: &'static [&'static str],
 }
 
 /// One key of a table.

@@ -109,7 +109,7 @@ impl Section {
         let mut columns = fields.concat();
         // Adjacent fields may share a key. The first describes it.
         columns.dedup_by_key(|column| column.key);
-        Self { heading: "", about: about.trim().replace("\n ", "\n"), columns, since: 1, order: &[] }
+        Self { heading: "", about: about.trim().replace("\n ", "\n"), columns, since: 1, export_order: &[] }
     }
 
     pub(crate) fn heading(self, heading: &'static str) -> Self {
@@ -121,10 +121,15 @@ impl Section {
         Self { since, ..self }
     }
 
-    /// Puts these keys first in exports, forms and the manual.
-    pub(crate) fn order(mut self, order: &'static [&'static str]) -> Self {
+    /// Puts these keys first in the manual, forms and CSV downloads.
+    pub(crate) fn order(mut self, order: &[&str]) -> Self {
         self.columns.sort_by_key(|column| rank(order, column.key));
-        Self { order, ..self }
+        self
+    }
+
+    /// Puts these keys first in exported TOML.
+    pub(crate) fn export_order(self, export_order: &'static [&'static str]) -> Self {
+        Self { export_order, ..self }
     }
 
     /// Adds the key below which the rows of another table are written.
@@ -133,9 +138,9 @@ impl Section {
         self
     }
 
-    /// Sorts the keys of a row like the columns.
+    /// Sorts the keys of a row for an export.
     pub(crate) fn sort(&self, output: &mut Output) {
-        output.entries.sort_by_key(|entry| rank(self.order, entry.key));
+        output.entries.sort_by_key(|entry| rank(self.export_order, entry.key));
     }
 
     fn link(&'static self, noun: &str) -> Column {

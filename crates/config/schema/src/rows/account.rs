@@ -77,6 +77,10 @@ serde_by_text!(Currency, "a currency of three letters");
 table! {
     /// An account represents a customer, a vendor, or a company that is both.
     #[section(heading = "`[[account]]`", order = &[
+        "name", "external_id", "currency", "billing", "suspended", "divert", "balance", "credit_limit",
+        "daily_spend_limit", "sell_deck", "inbound_deck", "vendor_credit_limit", "plan", "channels", "fee", "bundle",
+        "cps", "domain", "realm", "numbering", "invoice", "announcements",
+    ], export_order = &[
         "name", "external_id", "currency", "billing", "suspended", "divert", "domain", "realm", "balance",
         "credit_limit", "daily_spend_limit", "sell_deck", "inbound_deck", "vendor_credit_limit", "plan", "channels",
         "cps",
@@ -132,8 +136,9 @@ table! {
         vendor_credit_limit: Option<Decimal> = AMOUNT.optional().since(10).provider_only(),
         /// Routing plan for the account's SIP users and for calls forwarded by its DIDs.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
-        /// Maximum concurrent calls across all the account's trunks and users, cluster-wide. 0 means unlimited.
-        /// `tandem trunks` shows the usage as `account:NAME`.
+        /// Maximum concurrent calls across all the account's trunks and users, cluster-wide. A call that the account
+        /// has forwarded or transferred counts until it ends. A call counts once, however many legs it has. 0 means
+        /// unlimited. `tandem trunks` shows the usage as `account:NAME`.
         #[serde(default)]
         channels: u32 = COUNT.or(0).since(4),
         /// Maximum calls per second (CPS) across all the account's trunks and users. 0 means unlimited.

@@ -52,7 +52,9 @@ table! {
 table! {
     /// A rate is identified by its prefix, its effective date (`from`) and its [qualifiers](#rate-qualifiers):
     /// `origin`, `jurisdiction`, `band` and `surcharge`.
-    #[section(heading = "`[[deck.rate]]`")]
+    #[section(heading = "`[[deck.rate]]`", order = &[
+        "prefix", "rate", "first_rate", "connect_fee", "initial", "next", "from", "to", "closed", "destination",
+    ])]
     #[check(check_rate)]
     #[derive(Clone, PartialEq, Debug, Deserialize)]
     pub struct Rate {

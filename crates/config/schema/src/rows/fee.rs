@@ -53,7 +53,7 @@ impl Coverage {
 table! {
     /// A monthly fee, [charged in advance and pro rata](../operate/fees.md#monthly-fees). Each fee is counted on its
     /// own, so a DID that two fees cover is charged by both.
-    #[section(heading = "`[[account.fee]]`")]
+    #[section(heading = "`[[account.fee]]`", order = &["name", "amount"])]
     #[check(check_fee)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Fee {

@@ -84,7 +84,7 @@ serde_by_text!(Destination, "a destination");
 
 table! {
     /// A DID: a phone number hosted on this switch.
-    #[section(heading = "`[[number]]`")]
+    #[section(heading = "`[[number]]`", order = &["number", "external_id", "to"])]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Number {
         /// The DID. Must be unique.

@@ -98,8 +98,9 @@ table! {
         priority: Option<u16> = range(0..=65_535).optional().unset("position in the list, starting at 1"),
         /// Relative share of calls among trunks of equal priority.
         weight: u16 = range(0..=65_535).or(100),
-        /// Allow a call to be routed back to its ingress trunk. If the ingress account has a `sell_deck`, this also
-        /// allows that account's other trunks that have a `buy_deck`.
+        /// Allow a call to be routed back to its ingress trunk. A call that a DID forwards to another number does not
+        /// need it. If the ingress account has a `sell_deck`, this also allows that account's other trunks that have a
+        /// `buy_deck`.
         hairpin: bool = FLAG.or(false),
     }
 }

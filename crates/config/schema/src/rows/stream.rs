@@ -28,7 +28,7 @@ table! {
             Syntax::new("text", parameter, |(name, value)| format!("{name}={value}")).free_text().list(),
         /// How long an answered call waits for a lost connection before it goes to `on_disconnect`.
         reconnect_seconds: u32 = seconds(1..=300).or(10),
-        /// Where such a call goes. Without it, Tandem keeps reconnecting until the caller hangs up.
+        /// Where such a call goes. Without it, the call ends.
         on_disconnect: Option<Destination> = DESTINATION.optional(),
     }
 }

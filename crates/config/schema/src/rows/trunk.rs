@@ -112,7 +112,9 @@ table! {
         /// limits.
         #[serde(default)]
         without_leader: WithoutLeader = keyword().or(WithoutLeader::Spend).always_exported(),
-        /// Maximum call duration. 0 means the built-in maximum of four hours.
+        /// Maximum call duration, also of calls
+        /// [forwarded on this trunk's terms](#forwarded-redirected-and-transferred-calls). 0 means the built-in maximum
+        /// of four hours. Emergency calls are exempt.
         max_call_seconds: u32 = SECONDS.or(0),
         /// `relay` sends media through the node. Media flows directly between the endpoints only if both trunks of a
         /// call have `bypass`.

@@ -15,6 +15,8 @@ table! {
     /// A SIP user: the credentials with which a phone registers and places calls. Deleting the user or changing its
     /// password ends its registrations.
     #[section(heading = "`[[user]]`", order = &[
+        "name", "external_id", "account", "password", "ha1",
+    ], export_order = &[
         "name", "external_id", "account", "realm", "password", "ha1", "ha1_sha256", "digest", "caller", "plan",
         "extension",
     ])]

@@ -62,6 +62,19 @@ fn released_columns_are_unchanged_and_new_ones_have_a_later_version() {
     assert!(differences.is_empty(), "{differences:#?}");
 }
 
+/// Programs read the console's CSV downloads by position. A download leaves out the rows of a child table.
+#[test]
+fn released_columns_keep_their_positions() {
+    for table in COLUMNS.split("\n\n") {
+        let (heading, columns) = table.split_once('\n').unwrap();
+        let Some(kind) = Kind::all().find(|kind| kind.section().heading == heading) else { continue };
+        let is_own = |key: &&str| kind.child().is_none_or(|child| child.as_str() != *key);
+        let was: Vec<&str> = columns.lines().filter_map(|line| line.split(';').next()).filter(is_own).collect();
+        let now: Vec<&str> = kind.section().columns.iter().map(|column| column.key).filter(is_own).collect();
+        assert_eq!(now[..was.len()], was, "{heading}");
+    }
+}
+
 #[test]
 fn stored_rows_and_their_export_mean_the_same() {
     let mut tables = Tables::default();
