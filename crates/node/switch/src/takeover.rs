@@ -17,7 +17,7 @@ use crate::calls::call_ref::DirectoryEntry;
 use crate::calls::slot::CallSlot;
 use crate::cluster::Wire as _;
 use crate::credit::settling;
-use crate::replication::store::Entry;
+use crate::replication::store::{Entry, before, millis};
 use crate::replication::wire::{Kept, Known, Located, Message, NodeIncarnation, Piece};
 use ::call::CallId;
 use ::call::effect::Moved;
@@ -39,9 +39,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The most attempts to notify the other nodes that a party has hung up a call on this node.
 const OVER_TRIES: usize = 15;
-/// How long after its last message a node stops counting as up. Used to estimate when a failed node last served its
-/// calls.
-const UNHEARD: Duration = Duration::from_millis(600);
+/// How old the mesh's report on its peers may be.
+const REPORT_AGE: Duration = Duration::from_millis(100);
 
 /// This node's takeover and drain state.
 #[derive(Default)]
@@ -51,8 +50,8 @@ pub(crate) struct Takeover {
     records: Records,
     drain: Drain,
     pub(crate) reclaim: Reclaim,
-    /// When each peer was last up.
-    heard: Mutex<BTreeMap<NodeId, Instant>>,
+    /// When the last heartbeat of each peer's current and previous incarnation arrived.
+    heard: Mutex<BTreeMap<NodeIncarnation, Instant>>,
 }
 
 impl Takeover {
@@ -217,12 +216,7 @@ impl Takeover {
     pub(crate) fn follow(&self, here: &Arc<Calls>) {
         let now = supervise::now().mono;
         if let Some(mesh) = here.cluster.mesh() {
-            let (peers, mut heard) = (mesh.peers(), self.heard.lock());
-            heard.retain(|node, _| peers.iter().any(|peer| peer.id == *node));
-            heard.extend(
-                peers.iter().filter(|peer| peer.is_heard() && peer.silent < UNHEARD).map(|peer| (peer.id, now)),
-            );
-            drop(heard);
+            self.note_heartbeats(&mesh.peers(), now);
             // A fenced node may have missed the end of the calls whose checkpoints it holds.
             if NodeIncarnation::of(&here.cluster).is_over(&here.cluster.replicated()) {
                 self.overdue.clear();
@@ -239,10 +233,19 @@ impl Takeover {
         metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
     }
 
-    /// Estimates when the last message from a failed node arrived.
-    fn last_heard(&self, node: NodeId) -> Instant {
-        let heard = self.heard.lock().get(&node).copied().unwrap_or(Instant::ORIGIN);
-        Instant::from_micros(heard.as_micros().saturating_sub(u64::try_from(UNHEARD.as_micros()).unwrap_or(0)))
+    fn note_heartbeats(&self, peers: &[mesh::Peer], now: Instant) {
+        let mut heard = self.heard.lock();
+        heard.retain(|of, _| peers.iter().any(|peer| peer.id == of.node && peer.incarnation <= of.incarnation + 1));
+        for peer in peers.iter().filter(|peer| peer.is_heard()) {
+            let at = before(now, millis(peer.silent + REPORT_AGE));
+            let last = heard.entry(NodeIncarnation { node: peer.id, incarnation: peer.incarnation }).or_insert(at);
+            *last = at.max(*last);
+        }
+    }
+
+    /// When the last heartbeat of the selected incarnations arrived, at the earliest.
+    fn last_heard(&self, is_selected: impl Fn(NodeIncarnation) -> bool) -> Instant {
+        self.heard.lock().iter().filter(|(of, _)| is_selected(**of)).map(|(_, at)| *at).max().unwrap_or(Instant::ORIGIN)
     }
 }
 

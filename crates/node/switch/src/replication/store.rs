@@ -265,7 +265,8 @@ pub(crate) fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
-fn before(now: Instant, ms: u32) -> Instant {
+/// The time `ms` milliseconds before `now`.
+pub(crate) fn before(now: Instant, ms: u32) -> Instant {
     Instant::from_micros(now.as_micros().saturating_sub(u64::from(ms) * 1_000))
 }
 

@@ -48,6 +48,9 @@ const STALE: Duration = Duration::from_secs(15);
 /// answered or cancelled meanwhile. [`super::overdue`] ends it.
 const STALE_SETUP: Duration = Duration::from_secs(6);
 
+/// The interval of a call's keepalives to its standby.
+const KEEPALIVE: Duration = Duration::from_secs(2);
+
 /// The result of trying to take over a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ClaimOutcome {
@@ -274,7 +277,7 @@ impl Claims {
                 return ClaimOutcome::Never;
             }
         };
-        let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
+        let silent = here.takeover.last_heard(|of| of.node == incarnation.node).since(entry.alive);
         if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
@@ -323,7 +326,9 @@ impl Claims {
         here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (incarnation.node, why));
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &slot, entry);
-        let alive = entry.alive.max(here.takeover.last_heard(incarnation.node)).min(now.mono);
+        // A node that has restarted, or has stopped sending the call's keepalives, no longer carries the call.
+        let heard = here.takeover.last_heard(|of| of == incarnation);
+        let alive = heard.clamp(entry.alive, entry.alive + KEEPALIVE).min(now.mono);
         // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
         let alive = here.cluster.reach.unreachable_since(incarnation.node).map_or(alive, |since| since.min(alive));
         slot.replica(|replica| replica.came(alive));
