@@ -58,7 +58,7 @@ impl Core {
         *codecs = if is_emergency { [None, None] } else { codecs_between(by_side(side, parties)) };
 
         let origins = parties.map(|party| party.map(origin));
-        let recording = Recording::of(env, origins, new.dids, is_emergency);
+        let recording = Recording::of(origins, new.dids, is_emergency);
         let is_relayed = new.needs_relay || recording.is_some() || !media.bypasses();
         let services = Services::between(env, by_side(side, origins), is_emergency).filter(|_| is_relayed);
         if unanswered.is_some() {

@@ -94,7 +94,6 @@ pub struct RecordingState {
 impl Recording {
     /// The recording that two parties and the DIDs between them ask for.
     pub(crate) fn of(
-        env: &Env<'_>,
         parties: [Option<Origin<'_>>; 2],
         dids: [Option<&Arc<Number>>; 2],
         is_emergency: bool,

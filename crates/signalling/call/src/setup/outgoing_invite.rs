@@ -192,7 +192,7 @@ impl Try {
     }
 
     /// Whether the attempt goes to registered contacts.
-    const fn is_registered(&self) -> bool {
+    fn is_registered(&self) -> bool {
         !matches!(self.plan.target, Target::Trunk(_))
     }
 

@@ -61,6 +61,7 @@ impl StoredSiprec {
             updates: false,
             unanswered: 0,
             attempt: 0,
+            guest: None,
             gone: false,
         };
         Session {
