@@ -67,6 +67,15 @@ impl Handle {
     pub fn close_fork(&self, id: SessionId, recorder: &str) {
         self.listen(id, Purpose::Siprec(recorder.to_owned()), None);
     }
+
+    /// Ends the streams to all recorders of a session.
+    pub fn close_forks(&self, id: SessionId) {
+        // Collected first, because a fork that is dropped takes the lock.
+        let forks: Vec<_> = self.shared.forks.lock().keys().filter(|(session, _)| *session == id).cloned().collect();
+        for (_, recorder) in forks {
+            self.close_fork(id, &recorder);
+        }
+    }
 }
 
 impl Forked {

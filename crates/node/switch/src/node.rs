@@ -207,7 +207,7 @@ impl Node {
 
     /// The root supervisor.
     #[cfg(test)]
-    pub(crate) fn root(&self) -> ActorCell {
+    pub(crate) fn root(&self) -> ractor::ActorCell {
         self.root.get_cell()
     }
 

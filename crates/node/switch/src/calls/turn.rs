@@ -415,7 +415,7 @@ impl Turn<'_> {
                 self.slot.set_stage(Stage::Left);
                 // A recorder must not get this node's streams besides those of the new owner.
                 if let Some(session) = self.slot.media() {
-                    self.here.effects.media.relay.close_fork(session);
+                    self.here.effects.media.relay.close_forks(session);
                 }
                 self.here.effects.records.abandon(self.id);
                 let owner = self.here.cluster.replicated().shard(self.id.shard).owner;

@@ -123,6 +123,7 @@ fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() 
         emergency: false,
         caller: "442071230001".into(),
         called: "447700900001".into(),
+        transferred_to: None,
         ingress_trunk: trunk("in"),
         egress_trunk: trunk("beta"),
         started: Some(Wall(50_000)),
