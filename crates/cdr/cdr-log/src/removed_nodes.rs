@@ -78,8 +78,9 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     supervise::spawn(async move {
         for (node, copy) in left {
             let name = copy.origin.node.clone();
-            let booked = booked_of(&*cluster, node);
-            if let Err(error) = inherit(&records.outbox, &*cluster, (node, booked), copy).await {
+            let take_over =
+                async { inherit(&records.outbox, &*cluster, (node, booked_of(&*cluster, node)), copy).await };
+            if let Some(Err(error)) = supervise::catch_panic("cdr_takeover", take_over).await {
                 tracing::error!(%error, node = &*name, "cdr: failed to take over the CDRs of a removed node; retrying");
             }
         }
@@ -156,9 +157,9 @@ async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> O
     if !cluster.replicated().members().values().all(|member| member.witness || knows(member)) {
         return None;
     }
-    let query = if is_former { Message::FormerReplicaPosition { node } } else { Message::ReplicaPosition { node } };
     for member in others(cluster) {
-        let answer = cluster.ask(member, query.encode(), TIMEOUT).await?;
+        let query = if is_former { Message::FormerReplicaPosition { node } } else { Message::ReplicaPosition { node } };
+        let answer = cluster.ask(member, query.encode(cluster.encoding(member)), TIMEOUT).await?;
         let other = wire::decode::<Option<Mark>>(&answer)?;
         is_last &= other.is_none_or(|other| (other.worth(), member) < (mark.worth(), cluster.me()));
     }
@@ -190,7 +191,7 @@ async fn ask_all(cluster: &dyn Cluster, calls: &[CallId]) -> Option<FxHashMap<Ca
     let mut all = vec![cluster.takeover_claims(calls)];
     for member in others(cluster) {
         let message = Message::Where { calls: calls.to_vec() };
-        let answer = cluster.ask(member, message.encode(), TIMEOUT).await?;
+        let answer = cluster.ask(member, message.encode(cluster.encoding(member)), TIMEOUT).await?;
         all.push(wire::decode::<TakeoverClaims>(&answer)?);
     }
     let mut known = FxHashMap::default();

@@ -39,6 +39,7 @@ mod options;
 mod proto;
 mod queue;
 mod routes;
+mod rpc;
 mod server;
 #[cfg(test)]
 mod simulation;
@@ -51,7 +52,7 @@ mod tls;
 pub use departure::NoRescue;
 pub use error::Error;
 pub use handle::Handle;
-pub use message::{Kind, LARGEST, NodeMessage, Receiver, Reply};
+pub use message::{Kind, LARGEST, NodeMessage, Receiver, Reply, RpcReply, RpcResult};
 pub use options::{Clock, NullProbe, Options, SipProbe, runtime_clock};
 pub use status::Peer;
 pub use tls::{Certificates, Files};
@@ -61,7 +62,7 @@ use crate::core::Core;
 use ractor::{Actor, ActorCell, ActorRef};
 use raft_store::Transport;
 use std::sync::Arc;
-use supervise::{Child, Never, Plan, Strategy, Supervisor, tasked};
+use supervise::{Child, Inspect, Plan, Strategy, Supervisor, tasked};
 
 /// The mesh before it runs. The tables are opened with its transport, and it is then spawned with the tables.
 pub struct Mesh {
@@ -137,7 +138,7 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::spawn`].
-    pub async fn spawn_alone(&self) -> Result<ActorRef<Never>, ractor::SpawnErr> {
+    pub async fn spawn_alone(&self) -> Result<ActorRef<Inspect>, ractor::SpawnErr> {
         Actor::spawn(None, Supervisor, self.plan()).await.map(|(actor, _)| actor)
     }
 

@@ -12,6 +12,9 @@ pub struct Imported {
     pub revision: u64,
     /// Whether this was a dry run.
     pub dry_run: bool,
+    /// In a dry run: the revision that the file was compared with. Pass it as `since` to import what was previewed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
     /// Rows in the file.
     pub rows: u64,
     /// Rows that were new.
@@ -33,7 +36,7 @@ pub struct Imported {
     /// What was skipped or counted, and how prices change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// In a dry run of rates: the customers who would be sold below cost, on every trunk or on the one tried first.
+    /// For rates: the customers who are then sold below cost, on every trunk or on the one tried first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub below_cost: Vec<String>,
     /// In a dry run of rates: the first 20 prefixes whose price without qualifiers changes.

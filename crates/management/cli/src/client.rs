@@ -1,6 +1,7 @@
 //! The client commands, which use a running node's HTTP API.
 
 pub(crate) mod accounts;
+pub(crate) mod actors;
 mod arguments;
 pub(crate) mod backup;
 pub(crate) mod bans;
@@ -39,7 +40,7 @@ pub(crate) mod tokens;
 
 use anyhow::{Context as _, bail};
 pub(crate) use arguments::ClientArgs;
-use net::certificates::trust::{self, Authorities};
+use net::certificates::trust::Authorities;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -76,16 +77,12 @@ impl Client {
     }
 
     fn reach(base: &str, authorities: Option<&Authorities>, timeout: Duration) -> Self {
-        let config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
+        // A reverse proxy may redirect, also from HTTP to HTTPS. The token is not sent to the new location.
+        let config = net::http::client("https:", authorities, timeout)
             .user_agent(api::CLI_USER_AGENT)
             .timeout_connect(Some(timeout.min(Duration::from_secs(5))))
-            .timeout_global(Some(timeout))
-            // Ignore proxies from the environment, which would see the token and the tables.
-            .proxy(None);
-        let config =
-            if base.starts_with("https:") { config.tls_config(trust::client_config(authorities)) } else { config }
-                .build();
+            .max_redirects(10)
+            .build();
         let base = base.trim_end_matches('/').to_owned();
         Self { agent: config.into(), base, token: None, json: false }
     }
@@ -130,7 +127,7 @@ impl Client {
         }
     }
 
-    /// Sends `body` with PUT or POST.
+    /// Sends `body` with PUT or POST, and prints the warnings in the response's headers.
     ///
     /// # Errors
     /// Fails if the node is unreachable or rejects the request.
@@ -148,7 +145,11 @@ impl Client {
             // For a large body, do not time out before the node does.
             request = request.config().timeout_global(Some(UPLOAD)).build();
         }
-        self.read(request.send(text))
+        let response = request.send(text);
+        for warning in response.iter().flat_map(|response| response.headers().get_all("x-tandem-warning")) {
+            crate::output::remark(&format!("warning: {}", warning.to_str().unwrap_or_default()));
+        }
+        self.read(response)
     }
 
     /// Ends or removes a resource.

@@ -92,12 +92,23 @@ pub struct Import {
     pub dry_run: bool,
     /// Refuse unless the tables are at this revision.
     pub expect: Option<u64>,
+    /// Refuse to overwrite rows that have changed since this revision. By default, since the import began.
+    pub since: Option<u64>,
     /// The author and comment of the revision.
     pub by: Signature,
     /// The file's contents.
     pub upload: Upload,
     /// Where the importer reports its progress.
     pub progress: Arc<Progress>,
+}
+
+/// Converts the error of an import. A conflict with another change has the status and code of an unexpected revision.
+pub(crate) fn failure(tables: &raft_store::Handle, error: raft_store::Error) -> Problem {
+    let problem = Problem::from(error);
+    if problem.code != api::Code::PreconditionFailed {
+        return problem;
+    }
+    Problem { status: 409, revision: Some(tables.revision()), ..problem }.code(api::Code::RevisionMismatch)
 }
 
 /// A file's contents as they arrive. Read it on a blocking thread, never in the request's task, which also feeds the

@@ -1,5 +1,6 @@
 //! The API's backend for live state, aggregated from this node and all others that respond. It makes no call decisions.
 
+mod actors;
 mod aors;
 mod bans;
 mod cluster;
@@ -20,6 +21,7 @@ mod registered;
 mod rejections;
 mod restore;
 mod samples;
+mod services;
 mod spending;
 mod test_call;
 mod traces;
@@ -42,7 +44,7 @@ use switch::Node;
 use switch::Parts;
 use tokio::time::Instant;
 
-pub use traces::TraceWriter;
+pub use services::{ServiceOptions, Services};
 
 /// The cluster's live state, as seen from this node.
 pub struct Control {
@@ -59,17 +61,18 @@ impl Control {
     ///
     /// # Errors
     /// The event log cannot be opened.
-    pub fn new(node: &Node, machine: Arc<Machine>, options: cdr_store::Options) -> Result<Self, ::events::Error> {
+    pub fn new(
+        node: &Node,
+        machine: Arc<Machine>,
+        options: cdr_store::Options,
+        event_storage: ::events::Storage,
+    ) -> Result<Self, ::events::Error> {
         let parts = Arc::clone(node.parts());
         let history = history::open(Arc::clone(&parts), node.options().site.clone(), options);
-        let local = Arc::new(Local::new(node, events::open(node)?, history));
+        let local = Arc::new(Local::new(node, events::open(node, event_storage)?, history));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
-        Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine, external_store: OnceLock::new() })
-    }
-
-    /// Answers CDR searches and reports from `store` instead of the embedded store. Only the first call has an effect.
-    pub fn use_cdr_store(&self, store: Arc<dyn cdr::Store>) {
-        self.external_store.get_or_init(|| store);
+        let peers = Peers::new(Arc::clone(&parts));
+        Ok(Self { peers, parts, local, machine, external_store: OnceLock::new() })
     }
 
     /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
@@ -209,6 +212,10 @@ impl ControlPlane for Control {
             return Ok(());
         }
         Err("the node is joining the cluster".to_owned())
+    }
+
+    fn actors(&self, node: Option<String>) -> Answer<'_, api::Actors> {
+        Box::pin(self.actors_of(node))
     }
 
     fn rejections(&self) -> Answer<'_, api::Rejections> {
@@ -413,7 +420,7 @@ impl ControlPlane for Control {
 }
 
 /// Updates, once per second, the gauges that are not updated on change.
-pub async fn publish(parts: Arc<Parts>) {
+async fn publish(parts: &Parts) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {
         ticks.tick().await;

@@ -6,6 +6,7 @@
 //! recorded while there is no subscriber.
 
 mod cursor;
+mod engine;
 mod event;
 mod log;
 mod replication;
@@ -15,22 +16,24 @@ mod tests;
 mod webhook;
 
 pub use cursor::Cursor;
+pub use engine::{Memory, Storage};
 pub use event::{Event, Filter, Message};
 pub use replication::{Reply, Request};
 pub use stream::Subscription;
 pub use webhook::attempts::Attempt;
-pub use webhook::post::{Client, basic_credentials, signed_headers};
+pub use webhook::post::{Client, signed_headers};
 
 use futures_util::future::BoxFuture;
 use log::Log;
 use parking_lot::Mutex;
 use schema::Webhook;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+use supervise::Service;
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// How long events are kept, and so how long a webhook delivery is retried.
@@ -47,6 +50,8 @@ const STARTUP: Duration = Duration::from_secs(10);
 const SWEEP: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for another to copy its last events.
 const LAST_COPY: Duration = Duration::from_secs(1);
+/// The name of the service in the supervision tree.
+const SERVICE: &str = "events";
 
 /// A failure of the event log.
 #[derive(Debug, thiserror::Error)]
@@ -60,9 +65,9 @@ pub enum Error {
     /// A stored value cannot be decoded.
     #[error("the event log is damaged: {0}; stop the node and delete data_dir/events")]
     Format(#[from] serde_json::Error),
-    /// A blocking task panicked, or the process is exiting.
-    #[error("the event log has stopped: {0}")]
-    Stopped(#[from] tokio::task::JoinError),
+    /// A blocking task panicked.
+    #[error("the event log had an internal error; see the node's log")]
+    Panicked,
 }
 
 /// What the event log needs from the cluster.
@@ -98,13 +103,16 @@ pub struct Events {
 }
 
 impl Events {
-    /// Opens the log in `folder`, which is created with the first event. Keeps `is_recording` up to date for code that
-    /// reports events. Blocks.
+    /// Opens the log. Keeps `is_recording` up to date for code that reports events. Blocks.
     ///
     /// # Errors
     /// The directory exists but cannot be used.
-    pub fn open(folder: PathBuf, is_recording: Arc<AtomicBool>, cluster: Box<dyn Cluster>) -> Result<Arc<Self>, Error> {
-        let log = Log::open(folder)?;
+    pub fn open(
+        storage: Storage,
+        is_recording: Arc<AtomicBool>,
+        cluster: Box<dyn Cluster>,
+    ) -> Result<Arc<Self>, Error> {
+        let log = Log::open(storage)?;
         is_recording.store(log.subscriptions().is_recording, Ordering::Relaxed);
         Ok(Arc::new(Self {
             log,
@@ -122,8 +130,12 @@ impl Events {
         }))
     }
 
-    /// Replicates, delivers and deletes events until [`Events::stop`].
-    pub async fn run(self: Arc<Self>) {
+    /// The service that replicates, delivers and deletes events until [`Events::stop`].
+    pub fn service(self: &Arc<Self>) -> Service {
+        Service::new(SERVICE, Arc::clone(self), |events| Arc::clone(&events).run())
+    }
+
+    async fn run(self: Arc<Self>) {
         let mut stopping = self.stopping.subscribe();
         tokio::select! {
             () = replication::follow(&self) => {}
@@ -252,13 +264,13 @@ impl Events {
     /// Runs `work` on a blocking thread.
     ///
     /// # Errors
-    /// Returns the error of `work`, or [`Error::Stopped`].
+    /// Returns the error of `work`, or [`Error::Panicked`].
     pub async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let events = Arc::clone(self);
-        tokio::task::spawn_blocking(move || work(&events)).await?
+        supervise::catch_panic(SERVICE, supervise::blocking(move || work(&events))).await.ok_or(Error::Panicked)?
     }
 
     /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`LINGER`] from now.
@@ -282,6 +294,16 @@ impl Events {
             }
             metrics::gauge!("tandem_event_log_bytes").set(self.log.bytes() as f64);
             metrics::gauge!("tandem_event_streams").set(self.streams.load(Ordering::Relaxed) as f64);
+        }
+    }
+}
+
+/// Removes the tasks that have ended, and counts those that panicked. The caller restarts each on its own, so that one
+/// webhook or peer does not interrupt the others.
+fn reap(tasks: &mut JoinSet<()>) {
+    while let Some(ended) = tasks.try_join_next() {
+        if ended.is_err_and(|error| error.is_panic()) {
+            supervise::worker_failed(SERVICE);
         }
     }
 }

@@ -93,7 +93,7 @@ impl Store {
             let (store, on_loss) = (Arc::clone(&self), Arc::clone(&on_loss));
             let place = Arc::clone(&self.waiting).try_acquire_owned();
             runtime.spawn(async move {
-                let ms = if let Name::Audio(_, ms) = object.name { ms } else { 0 };
+                let ms = object.name.audio_ms();
                 if place.is_err() || !store.put(object).await {
                     metrics::counter!("tandem_recording_lost_seconds_total").increment(ms.div_ceil(1000).into());
                     on_loss();
@@ -237,7 +237,8 @@ impl Store {
         job: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let (_thread, store) = (self.threads.acquire().await, Arc::clone(self));
-        tokio::task::spawn_blocking(move || job(&store)).await?
+        let done = supervise::catch_panic("recordings", supervise::blocking(move || job(&store))).await;
+        done.ok_or_else(|| io::Error::other("internal error"))?
     }
 
     fn note_failure(&self, storage: &'static str, error: &io::Error) {

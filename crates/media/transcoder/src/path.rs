@@ -104,7 +104,6 @@ impl Path {
     ) {
         if order == Order::First {
             self.sender.start_at(packet.sequence);
-            self.digits.restart_stream();
             if let Feed::Forwarded { .. } = self.feed {
                 self.feed = Feed::Idle;
             }
@@ -185,6 +184,11 @@ impl Path {
     /// Whether Tandem's own audio replaces the other party's.
     pub(crate) fn is_playing(&self) -> bool {
         self.player.is_some() || self.live.is_some()
+    }
+
+    /// Whether music or ringback is playing, so that the other party does not expect to be heard.
+    pub(crate) fn is_repeating(&self) -> bool {
+        self.player.as_ref().is_some_and(Player::repeats)
     }
 
     /// Whether a digit replaces the audio. The pause after a tone must be silent, but not that after an event.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use supervise::Service;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The marker file for a node that is draining only to shut down.
@@ -28,15 +29,13 @@ const AGAIN: Duration = Duration::from_secs(1);
 const SURE: u32 = 10;
 
 /// Drains the node for shutdown, for at most `timeout`: hands its calls over, then waits for other nodes' calls that
-/// are moving or being set up through its sockets. Returns the number of calls left on this node.
+/// are moving or being set up through its sockets. Only an emergency call extends the wait. Returns the number of
+/// calls left on this node.
 pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration) -> usize {
     here.stopping.store(true, Ordering::Relaxed);
-    if timeout.is_zero() {
-        return here.carried();
-    }
     let began = Instant::now();
     let deadline = began + timeout;
-    if here.carried() > 0 {
+    if !timeout.is_zero() && here.carried() > 0 {
         hand_over(&here, &data_dir, deadline).await;
     }
     let mut unanswered = 0;
@@ -49,6 +48,12 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration
         // On a busy node some call is always ringing. Refusing new ones lets the last of them finish in time.
         here.closing.store(began.elapsed() >= timeout / 2, Ordering::Relaxed);
         sleep(ASK).await;
+    }
+    if here.has_emergency_call() {
+        tracing::warn!("shutdown: waiting for an emergency call to end; a second signal hangs it up");
+        while here.has_emergency_call() {
+            sleep(ASK).await;
+        }
     }
     here.carried()
 }
@@ -95,26 +100,39 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     }
 }
 
+/// The services that undrain the node after a restart, and drain it while it cannot store CDRs.
+pub(crate) fn services(here: &Arc<Calls>, data_dir: &Path) -> Vec<Service> {
+    let undrain = Service::new("undrain", (Arc::clone(here), data_dir.to_owned()), |state| async move {
+        let (here, data_dir) = &*state;
+        take_part(here, data_dir).await;
+    });
+    let storage = Service::new("cdr_storage", (Arc::clone(here), data_dir.to_owned(), false), |mut state| async move {
+        let (here, data_dir, has_yielded) = &mut *state;
+        yield_unrecorded(here, data_dir, has_yielded).await;
+    });
+    vec![undrain, storage]
+}
+
 /// Runs for the node's lifetime. Drains the node whenever it cannot store CDRs, and returns it to service when storage
 /// recovers.
-pub(crate) async fn yield_unrecorded(here: Arc<Calls>, data_dir: PathBuf) {
-    let (mut has_yielded, mut seconds) = (false, 0);
+async fn yield_unrecorded(here: &Calls, data_dir: &Path, has_yielded: &mut bool) {
+    let mut seconds = 0;
     loop {
         sleep(AGAIN).await;
-        let is_due = here.effects.records.stores() == has_yielded;
+        let is_due = here.effects.records.stores() == *has_yielded;
         seconds = if is_due { seconds + 1 } else { 0 };
         if seconds < SURE || here.stopping.load(Ordering::Relaxed) {
             continue;
         }
         seconds = 0;
-        if has_yielded {
-            undrain(&here, &data_dir.join(MARK)).await;
-            has_yielded = false;
-        } else if !is_draining(&here) && begin(&here, &data_dir).await {
+        if *has_yielded {
+            undrain(here, &data_dir.join(MARK)).await;
+            *has_yielded = false;
+        } else if !is_draining(here) && begin(here, data_dir).await {
             tracing::error!(
                 "drain: CDRs cannot be stored; moving this node's calls to other nodes until storage recovers"
             );
-            has_yielded = true;
+            *has_yielded = true;
         }
     }
 }
@@ -125,10 +143,10 @@ pub(crate) fn is_draining(here: &Calls) -> bool {
 }
 
 /// Undrains the node at startup if it was drained for shutdown.
-pub(crate) async fn take_part(here: Arc<Calls>, data_dir: PathBuf) {
+async fn take_part(here: &Calls, data_dir: &Path) {
     let mark = data_dir.join(MARK);
     if mark.exists() {
-        undrain(&here, &mark).await;
+        undrain(here, &mark).await;
     }
 }
 

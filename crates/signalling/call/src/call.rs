@@ -4,7 +4,7 @@ use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
-use crate::dialog::{digits, streaming};
+use crate::dialog::{digits, linked_pause, streaming};
 use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::error::Error;
 use crate::id::CallId;
@@ -84,8 +84,8 @@ impl Call {
             Input::DeliveryChecked(original) => self.on_delivery_checked(original),
             Input::Replied { id, reply } => self.on_reply(id, *reply),
             Input::EgressAcquired { attempt, result } => {
-                core.resources.on_acquired(&mut core.out, attempt, result.is_ok());
-                Some(Event::EgressAcquired { attempt, result })
+                let result = core.resources.on_acquired(&mut core.out, attempt, result);
+                result.map(|result| Event::EgressAcquired { attempt, result })
             }
             Input::Reserved { attempt, account, total } => {
                 self.on_reserved(&env, attempt, &account, total);
@@ -119,10 +119,10 @@ impl Call {
                 None
             }
             Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),
-            Input::PauseRecording(is_paused) => self.pause_recording(is_paused),
-            Input::RecordingLost => {
-                core.media.is_recording_required().then_some(Event::Hangup { reason: NOT_RECORDED })
-            }
+            Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
+            Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
+            Input::RecordingLost if core.media.is_recording_required() => self.on_hangup(NOT_RECORDED),
+            Input::RecordingLost => None,
             Input::Siprec(reply) => {
                 siprec::on_reply(core, &env, *reply);
                 None
@@ -136,7 +136,7 @@ impl Call {
                 core.on_return(mark, flow);
                 None
             }
-            Input::Hangup { reason } => Some(Event::Hangup { reason }),
+            Input::Hangup { reason } => self.on_hangup(reason),
         };
         self.run(&env, event);
     }
@@ -164,9 +164,9 @@ impl Call {
         }
     }
 
-    fn pause_recording(&mut self, is_paused: bool) -> Option<Event> {
+    fn pause_recording(&mut self, account: Option<&str>, is_paused: bool) -> Option<Event> {
         if self.state.connected().is_some() {
-            self.core.media.pause_recording(&mut self.core.out, is_paused);
+            self.core.media.pause_recording(&mut self.core.out, account, is_paused);
         }
         None
     }
@@ -186,11 +186,16 @@ impl Call {
         Some(Event::Timer)
     }
 
+    /// A leg that fraud control counts, or that must be recorded, may since have been transferred to an emergency number.
+    fn on_hangup(&self, reason: &'static str) -> Option<Event> {
+        (![crate::record::FRAUD, NOT_RECORDED].contains(&reason) || !self.core.has_emergency_service())
+            .then_some(Event::Hangup { reason })
+    }
+
     fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
         self.count_unheard(Some(side.other()));
         // For an emergency call one-way audio is better than none.
-        let is_emergency = self.core.caller.as_ref().is_some_and(|caller| caller.emergency);
-        (!is_emergency).then_some(Event::Hangup { reason: UNREADABLE })
+        (!self.core.is_emergency()).then_some(Event::Hangup { reason: UNREADABLE })
     }
 
     /// Processes expired timers. Does nothing if none is due.
@@ -208,6 +213,9 @@ impl Call {
     fn pay(&mut self, env: &Env<'_>) -> bool {
         let (core, state) = (&mut self.core, &mut self.state);
         let Some(call) = state.answered_mut().filter(|_| !core.has_run_dry) else { return false };
+        if core.has_emergency_service() {
+            call.postpone_limits(env.now.mono);
+        }
         core.has_run_dry = call.pay(core, env);
         if core.has_run_dry {
             let ending = Ending::new(200, 16, EndedBy::Switch, NO_CREDIT);
@@ -215,6 +223,11 @@ impl Call {
             core.resources.free_media(&mut core.out);
         }
         core.has_run_dry
+    }
+
+    /// Makes [`Self::take_over`] reject an unanswered call and cancel its INVITEs, instead of routing it again.
+    pub fn mark_overdue(&mut self) {
+        self.undone.iter_mut().for_each(|undone| undone.is_overdue = true);
     }
 
     /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels
@@ -323,11 +336,12 @@ impl Call {
         let is_connected = call.is_some();
         if core.events.is_empty() && self.state.answered().is_some() {
             siprec::update(core, env);
+            linked_pause::update(core, env);
         }
         let event = core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
             digits::send_next(core, env);
             local_party::respond(core, env).or_else(|| {
-                if core.media.update_recording(&mut core.out, env, is_connected) {
+                if core.media.update_recording(&mut core.out, env, is_connected) && !core.has_emergency_service() {
                     return Some(Event::Hangup { reason: NOT_RECORDED });
                 }
                 streaming::update(core, call);
@@ -391,6 +405,7 @@ impl Call {
             .chain(pays)
             .chain(self.onward_timeout())
             .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
+            .chain(self.state.answered().and_then(|_| linked_pause::poll_timeout(&self.core)))
             .chain(self.core.media.playback_timeout())
             .chain(self.core.media.recording_timeout())
             .min()
@@ -446,13 +461,7 @@ impl Call {
     /// configuration tables have then been made.
     #[must_use]
     pub const fn is_set_up(&self) -> bool {
-        match self.state {
-            State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Acquiring(_) => false,
-            State::Inquiring(_) | State::Anchoring(_) | State::Trying(_) | State::Announcing(_) => false,
-            State::Ringing(_) => false,
-            State::Answering(_) | State::Connected(_) | State::Transferring(_) => true,
-            State::Clearing(_) | State::Over => true,
-        }
+        self.is_answered() || self.has_ended()
     }
 
     /// Whether [`Effect::Ended`] has been or is about to be polled.

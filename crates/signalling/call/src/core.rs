@@ -3,33 +3,37 @@
 pub(crate) mod attempt;
 pub(crate) mod caller;
 pub(crate) mod credentials;
+pub(crate) mod emergency;
 pub(crate) mod encryption;
 pub(crate) mod event;
 pub(crate) mod forwarded;
 pub(crate) mod leg;
 pub(crate) mod onward;
+pub(crate) mod pairing;
 pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod recovery;
+mod request;
 pub(crate) mod resources;
 pub(crate) mod rng;
 pub(crate) mod siprec;
 pub(crate) mod transactions;
 pub(crate) mod trunk_rules;
 
+pub(crate) use request::Request;
+
 use crate::context::Env;
-use crate::core::attempt::{Route, trunk_of};
+use crate::core::attempt::Route;
 use crate::core::caller::Caller;
-use crate::core::credentials::Credentials;
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
-use crate::core::leg::{Leg, Path};
+use crate::core::leg::Path;
 use crate::core::onward::Onward;
-use crate::core::pending::{AttendedTransfer, TransferReinvite, Transferor};
+use crate::core::pending::{AttendedTransfer, Replacement, TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::core::rng::CallRng;
-use crate::core::transactions::{Client, Purpose, Server, Transactions};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::core::transactions::{Client, Server, Transactions};
+use crate::effect::{Effect, MediaSide};
 use crate::id::{CallId, hex};
 use crate::identity::source::Source;
 use crate::media::{Codecs, Media};
@@ -40,7 +44,7 @@ use schema::Trunk;
 use sip::sdp::Session;
 use sip::transaction::Action;
 use sip::via::MAGIC_COOKIE;
-use sip::{Builder, Flow, Message, Method, Name, Outline};
+use sip::{Builder, Flow, Message, Name, Outline};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -89,7 +93,8 @@ pub(crate) struct Core {
     pub(crate) route: Option<Box<Route>>,
     /// The number of attempts so far. Numbering is continuous and includes transfers.
     pub(crate) attempts: u32,
-    /// The pairs of caller and callee legs: one per early dialog, and exactly one after the answer.
+    /// The pairs of caller and callee legs: one per early dialog. After the answer the first is the call, and any
+    /// others are the early dialogs of a transfer.
     pub(crate) paths: SmallVec<[Box<Path>; 1]>,
     pub(crate) media: Media,
     /// The codecs that may be offered to each side.
@@ -111,9 +116,9 @@ pub(crate) struct Core {
     /// What is needed to send the call onward, while one party is a menu or a stream.
     pub(crate) onward: Option<Box<Onward>>,
     /// The session with an external recorder.
-    pub(crate) siprec: Option<Box<siprec::Session>>,
-    /// The leg that was replaced while processing the current input, and its side.
-    pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
+    pub(crate) siprec: siprec::Sessions,
+    /// The INVITE with Replaces in progress.
+    pub(crate) replacement: Option<Box<Replacement>>,
     /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
     pub(crate) delayed: Option<Box<Event>>,
     /// A party's request, deferred until the pending ACK of our 2xx has arrived.
@@ -163,7 +168,7 @@ impl Core {
             attended: None,
             onward: None,
             siprec: None,
-            replaced: None,
+            replacement: None,
             delayed: None,
             held: None,
             rests: false,
@@ -272,6 +277,9 @@ impl Core {
         if flow.transport != sip::Transport::Udp && !(is_sips && flow.transport == sip::Transport::Tls) {
             contact.push_str(";transport=");
             contact.push_str(flow.transport.param());
+        }
+        if flow.is_between_calls() && self.calls_emergency_service() {
+            contact.push_str(emergency::LINK_PARAMETER);
         }
         contact.push('>');
         contact
@@ -390,6 +398,23 @@ impl Core {
         Some(Builder::response(request, code, phrase, tag))
     }
 
+    /// Starts building a response to the caller's INVITE that creates a dialog with our `tag`. Also returns its
+    /// transaction.
+    pub(crate) fn reply_to_caller(
+        &mut self,
+        env: &Env<'_>,
+        (code, phrase): (u16, &[u8]),
+        tag: &str,
+    ) -> Option<(u32, Builder)> {
+        let (server, flow) = self.caller.as_ref().map(|caller| (caller.server, caller.flow))?;
+        let mut reply = self.reply_as(server, code, phrase, tag)?;
+        reply.copy_ref(self.invite.as_ref()?, &[Name::RecordRoute]);
+        reply.add(Name::Contact, self.contact(env, &flow, MediaSide::A));
+        reply.add(Name::Allow, self.allow(MediaSide::A));
+        Self::sign(env, &mut reply, Name::Server);
+        Some((server, reply))
+    }
+
     /// Sends a serialised response, after applying the rules of the caller's trunk.
     pub(crate) fn respond(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
         let (code, bytes) = trunk_rules::sent_response(self, server, code, bytes);
@@ -411,67 +436,10 @@ impl Core {
         self.respond(env, server, code, reply.finish());
     }
 
-    /// Builds and sends an in-dialog request on the leg of `side`, and returns its client transaction's ID. `fill` adds
-    /// extra headers; the body may be empty.
-    pub(crate) fn request(
-        &mut self,
-        env: &Env<'_>,
-        side: MediaSide,
-        request: Request<'_>,
-        fill: impl FnOnce(&mut Builder),
-    ) -> Option<u32> {
-        let number = self.number();
-        let path = self.paths.get(request.path)?;
-        let flow = path.leg(side).flow;
-        let via = self.via(env, &flow, number);
-        let targets = matches!(request.method, "INVITE" | "UPDATE" | "REFER" | "SUBSCRIBE" | "NOTIFY");
-        let contact = targets.then(|| self.contact(env, &flow, side));
-        let attempt = self.paths[request.path].attempt;
-        let credentials = self.credentials_for(self.paths[request.path].leg(side));
-        let is_away = self.paths[request.path].leg(side).is_away() && !self.is_certified(side);
-        let offers = matches!(request.method, "INVITE" | "UPDATE");
-        let body = if offers { self.offer_to(side, request.body) } else { Cow::Borrowed(request.body) };
-        let dialog = &mut self.paths[request.path].leg_mut(side).dialog;
-        let reserved = dialog.ceiling();
-        let mut builder = dialog.request_as(request.method, via, contact.as_deref(), request.max_forwards);
-        fill(&mut builder);
-        let bytes = builder.finish_with(request.content_type, &body);
-        let method = Method::of(request.method.as_bytes());
-        let timers = &env.settings.timers;
-        let mut client = if method == Method::Invite {
-            Client::invite(env.now.mono, number, side, flow, bytes.clone(), timers)
-        } else {
-            Client::other(env.now.mono, number, method, side, flow, bytes.clone(), timers)
-        };
-        if let Purpose::Bridge { .. } = request.purpose {
-            client.hurry(timers);
-        }
-        client.purpose = request.purpose;
-        client.attempt = attempt;
-        client.credentials = credentials;
-        self.prepare_recovery(env, request.path, &mut client);
-        client.outline = client.outline.within();
-        let outline = client.outline;
-        self.tx.clients.push(Box::new(client));
-        // A node that takes over must use higher CSeq numbers than this one.
-        if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::FireAndForget
-        {
-            self.out.push_back(Effect::Checkpoint(Point::C4));
-        }
-        // Connecting anyway would take seconds and report a misleading handshake failure.
-        if !is_away || !self.seek(env.now.mono, number) {
-            self.send(outline, bytes, flow, number);
-        }
-        Some(number)
-    }
-
     /// The party on one side of an answered call.
     pub(crate) fn party(&self, side: MediaSide) -> Option<Source> {
-        let attempt = self.paths.first()?.leg(side).attempt;
-        if attempt == 0 {
-            return self.caller.as_ref().map(|caller| caller.source.clone());
-        }
-        self.resources.acquired_target(attempt).map(Source::at)
+        let leg = self.paths.first()?.leg(side);
+        self.sender_of(leg).cloned().or_else(|| self.resources.acquired_target(leg.attempt).map(Source::at))
     }
 
     /// Adds the `User-Agent` or `Server` header.
@@ -480,16 +448,6 @@ impl Core {
             builder.add(name, &env.settings.user_agent);
         }
     }
-}
-
-/// An outgoing in-dialog request.
-pub(crate) struct Request<'a> {
-    pub(crate) path: usize,
-    pub(crate) method: &'a str,
-    pub(crate) purpose: Purpose,
-    pub(crate) max_forwards: u8,
-    pub(crate) content_type: &'a str,
-    pub(crate) body: &'a [u8],
 }
 
 /// Whether a URI has the `sips:` scheme, which requires TLS.
@@ -517,14 +475,4 @@ pub(crate) fn response_flow(flow: &Flow, request: &Message) -> Flow {
         to.remote.set_port(via.port.unwrap_or(5060));
     }
     to
-}
-
-impl Core {
-    /// The credentials for answering digest challenges from a leg's peer.
-    pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<Credentials>> {
-        match leg.attempt {
-            0 => Credentials::of(self.caller.as_ref().and_then(|caller| caller.source.trunk())),
-            attempt => Credentials::of(self.resources.acquired_target(attempt).and_then(trunk_of)),
-        }
-    }
 }

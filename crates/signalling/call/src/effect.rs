@@ -69,9 +69,14 @@ pub enum Effect {
         seed: u64,
         /// Whether other attempts remain, and whether this is an emergency call.
         flags: AttemptFlags,
+        /// The accounts that must have a channel for the call, besides that of `target`. The call keeps it while
+        /// [`crate::Call::accounts`] lists them.
+        payers: Box<[schema::Name]>,
         /// The credit that each paying account must have. Otherwise the result is
         /// [`crate::input::Refused::Credit`].
         wants: Reservations,
+        /// The lookups that must allow the leg once it has its channels and credit.
+        lookups: Box<[lookup::Request]>,
     },
     /// Count an attempt for fraud control. Its answer and its end follow from its CDR. Ordinary legs are not counted.
     Watch {
@@ -125,8 +130,8 @@ pub enum Effect {
         /// The accounts that may listen to the recording.
         accounts: Vec<String>,
     },
-    /// Act for the session with an external recorder. May be answered by [`crate::Input::Siprec`].
-    Siprec(Box<siprec::Request>),
+    /// Act for the session with the external recorder of this name. May be answered by [`crate::Input::Siprec`].
+    Siprec(Box<(schema::Name, siprec::Request)>),
     /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
     Stream(Box<StreamRequest>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].

@@ -3,6 +3,7 @@
 use crate::effect::MediaSide;
 use crate::record::UNREADABLE;
 use ledger::credit::Money;
+use lookup::Outcome;
 use serde::{Deserialize, Serialize};
 use sip::{Flow, Message, Transport};
 use smallvec::SmallVec;
@@ -117,10 +118,17 @@ pub enum Input {
     },
     /// Pauses (`true`) or resumes the call's recording, including that by an external recorder.
     PauseRecording(bool),
+    /// Like [`Self::PauseRecording`], but the recordings of other accounts do not change.
+    PauseAccountRecording {
+        /// The account's name.
+        account: String,
+        /// `false` resumes.
+        is_paused: bool,
+    },
     /// A part of the recording could not be stored.
     RecordingLost,
     /// Answers [`crate::Effect::Siprec`].
-    Siprec(Box<SiprecReply>),
+    Siprec(Box<(schema::Name, SiprecReply)>),
     /// The service of a stream ([`crate::Effect::Stream`]) no longer takes part in the call.
     Stream {
         /// The number of the attempt that led to the stream.
@@ -154,8 +162,10 @@ pub enum Input {
 pub enum StreamEnd {
     /// The service has closed the connection normally.
     Finished,
-    /// The service has been unreachable for `reconnect_seconds`. This is the stream's `on_disconnect`.
+    /// The connection to the service cannot be restored. This is the stream's `on_disconnect`.
     Unreachable(schema::Destination),
+    /// The same for a stream without `on_disconnect`.
+    Lost,
     /// The stream is no longer in the tables.
     Deleted,
 }
@@ -196,6 +206,24 @@ pub enum Refused {
     NoBooks,
     /// The stream's service accepts no connection.
     NoService,
+    /// An account that pays for the leg or receives it has reached its channel or CPS limit.
+    AccountLimit,
+    /// A lookup has blocked the leg.
+    Blocked,
+    /// A lookup has failed, and is configured to reject calls then.
+    LookupFailed,
+}
+
+/// Judges the outcome of one of the lookups in an attempt's channel request.
+///
+/// # Errors
+/// Fails if the lookup blocks the leg, or has failed and is configured to reject calls then.
+pub fn lookup_verdict(request: &lookup::Request, outcome: &Outcome) -> Result<(), Refused> {
+    match outcome {
+        Outcome::Answered(answer) | Outcome::Cached(answer) if answer.is_blocked => Err(Refused::Blocked),
+        Outcome::Failed(_) if request.lookup.on_failure == schema::LookupFallback::Reject => Err(Refused::LookupFailed),
+        Outcome::Answered(_) | Outcome::Cached(_) | Outcome::Failed(_) => Ok(()),
+    }
 }
 
 /// One next hop to which an attempt can be sent.

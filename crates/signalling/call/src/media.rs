@@ -4,8 +4,10 @@
 //! or unchanged if the media bypasses the relay.
 
 mod agreement;
+mod dropped_codecs;
 mod early;
 mod engine_plan;
+mod handover;
 mod handshake;
 mod key_lines;
 mod key_maker;
@@ -13,6 +15,7 @@ mod keying;
 mod layout;
 pub(crate) mod local_sdp;
 mod moving;
+mod pause;
 mod playback;
 mod player;
 mod port_needs;
@@ -21,25 +24,27 @@ mod recording;
 mod relay_config;
 mod services;
 
+pub(crate) use handover::Handover;
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
+pub(crate) use pause::PauseReport;
 pub(crate) use player::MARGIN;
 pub(crate) use port_needs::place;
 pub use recording::RecordingState;
 pub(crate) use recording::{NOT_RECORDED, Recording};
-pub(crate) use services::{Profile, Services, StoredServices, codecs_of};
+pub(crate) use services::{Profile, Services, codecs_of};
 
-use crate::effect::{Effect, MediaSide, MediaUpdate, Wanted};
+use crate::effect::{Effect, MediaSide, MediaUpdate};
 use crate::media::keying::Keyed;
 use crate::media::recoding::History;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{
-    DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following, media_count, resumed,
+    DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following, media_count,
 };
 use smallvec::SmallVec;
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The codecs that a trunk allows, in order. `None` allows all.
@@ -101,58 +106,15 @@ pub(crate) struct Media {
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,
+    /// For each side, the bits of [`dropped_codecs`]. A checkpoint stores them in its extension block.
+    #[serde(skip)]
+    pub(crate) dropped_codecs: [u8; 2],
     /// The SRTP state; `None` if keys pass end to end. A checkpoint stores it after the other fields.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
     /// The media services, if the call has any. A checkpoint stores them in its extension block.
     #[serde(skip)]
     pub(crate) services: Option<Box<Services>>,
-}
-
-/// The media state of a new leg that may replace one party of the call, as in a transfer. Kept separate from the call's
-/// media until the new leg answers.
-#[derive(Clone, Debug)]
-pub(crate) struct Handover {
-    side: MediaSide,
-    ports: Ports,
-    local: LocalDescription,
-    /// The remaining party's last SDP, taken off hold.
-    offered: Session,
-    /// The party to be replaced is the switch itself, such as a menu.
-    replaces_local: bool,
-    security: Option<Box<Security>>,
-    services: Option<Box<Services>>,
-}
-
-impl Handover {
-    /// Sets the relay ports, for a call that had none.
-    pub(crate) fn anchor(&mut self, ports: Ports) {
-        self.ports = ports;
-    }
-
-    /// Replaces the new leg's media state with that of the next attempt, keeping the ports already allocated.
-    pub(crate) fn renew(&mut self, mut next: Self) {
-        if next.ports.is_empty() {
-            next.ports = std::mem::take(&mut self.ports);
-        }
-        *self = next;
-    }
-
-    /// The relay ports needed for parties at these addresses.
-    pub(crate) fn wanted(&self, peers: [IpAddr; 2]) -> Wanted {
-        port_needs::wanted(&self.ports, self.offered.media_count(), peers)
-    }
-
-    /// Builds the SDP offer for the leg that is to replace a party.
-    pub(crate) fn offer(&mut self, codecs: &Codecs) -> Result<Bytes, Error> {
-        let services = self.services.as_deref().filter(|services| services.recodes() && !self.ports.is_empty());
-        let history = History { sent: None, received: None };
-        let recoded = services.and_then(|services| services.offer(self.side, &self.offered, codecs, &history));
-        let widened = recoded.as_ref().map(|offer| recoding::widened(codecs, offer));
-        let plan = Rewrite { codecs: widened.as_ref().unwrap_or(codecs).as_deref(), ..Rewrite::default() };
-        let keyed = self.key_offer()?;
-        write(&mut self.local, &self.ports, self.side, recoded.as_ref().unwrap_or(&self.offered), &plan, &keyed)
-    }
 }
 
 /// Copies a body, so that it does not keep its datagram's buffer alive.
@@ -172,6 +134,7 @@ impl Media {
             read: None,
             early: Vec::new(),
             resumes: false,
+            dropped_codecs: [0; 2],
             security: None,
             services: None,
         }
@@ -205,47 +168,13 @@ impl Media {
     pub(crate) fn renew_callee(&mut self, seed: u64) {
         self.local[MediaSide::B.index()] = LocalDescription::new(seed);
         self.remote[MediaSide::B.index()] = None;
+        self.dropped_codecs[MediaSide::B.index()] = 0;
         if let Some(offer) = &mut self.offer {
             (offer.settled, offer.former) = (false, None);
             if offer.from == MediaSide::B {
                 self.offer = None;
             }
         }
-    }
-
-    /// Creates the media state for a new leg that is to replace the party on `side`. `None` if the remaining party has
-    /// never sent SDP.
-    pub(crate) fn hand_over(&self, side: MediaSide, seed: u64) -> Option<Handover> {
-        let offered = resumed(self.received(side.other())?);
-        let (ports, security) = (self.ports.clone(), self.security.clone());
-        let mut services = self.services.clone();
-        let replaces_local = services.as_ref().is_some_and(|services| services.profile(side).is_local());
-        services.iter_mut().for_each(|services| services.profiles[side.index()] = Profile::default());
-        Some(Handover { side, ports, local: LocalDescription::new(seed), offered, replaces_local, security, services })
-    }
-
-    /// Applies the new leg's answer, so that the relay connects it to the remaining party. Changes nothing on error.
-    pub(crate) fn adopt(
-        &mut self,
-        out: &mut VecDeque<Effect>,
-        handover: Handover,
-        answer: &Bytes,
-    ) -> Result<(), Error> {
-        let mut next = self.clone();
-        let index = handover.side.index();
-        next.ports = handover.ports;
-        next.local[index] = handover.local;
-        next.security = handover.security;
-        services::replace(&mut next.services, handover.services.map(|services| *services));
-        if let (Some(next), Some(former)) = (&mut next.security, &self.security) {
-            next.inherit(former, handover.side.other());
-        }
-        next.repeat_notice(handover.side);
-        next.remote[index] = None;
-        next.offer = Some(Offer::new(handover.side.other(), Arc::new(handover.offered), None));
-        next.answer(out, handover.side, answer, true, true)?;
-        *self = next;
-        Ok(())
     }
 
     /// Makes a new offer from the last SDP received from side `from`, and returns it rewritten for the other side.
@@ -349,11 +278,8 @@ impl Media {
         self.check_keys(offerer.other(), &answer)?;
         let description = self.write_answer(offerer, offer, &answer)?;
         self.update_media(out, offerer, (offer, &answer));
-        let offered = &mut self.remote[offerer.index()];
-        if offered.as_ref() != Some(offer.body()) {
-            *offered = Some(compact(offer.body()));
-        }
-        self.remote[offerer.other().index()] = Some(answer.body().clone());
+        self.set_received(offerer, offer, false);
+        self.set_received(offerer.other(), &answer, true);
         self.offerer = offerer;
         Ok(description)
     }
@@ -399,6 +325,7 @@ impl Media {
             peer.layout = Some(received.clone());
         }
         let recoded = self.recoding().and_then(|services| services.answer(to, offer, answer, &self.history(to)));
+        let recoded = self.with_music(to.other(), recoded.as_ref().unwrap_or(answer)).or(recoded);
         write(&mut self.local[to.index()], &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 
@@ -408,7 +335,10 @@ impl Media {
 
     /// Rewrites one side's offer for the other side, with the formats that the call's services can convert.
     fn write_offer(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
-        match self.recoding().and_then(|services| services.offer(to, session, codecs, &self.history(to))) {
+        match self
+            .recoding()
+            .and_then(|services| services.offer(to, session, codecs, &[to, to.other()].map(|side| self.history(side))))
+        {
             Some(recoded) => self.write_formats(to, &recoded, &recoding::widened(codecs, &recoded)),
             None => self.write_formats(to, session, codecs),
         }
@@ -417,6 +347,8 @@ impl Media {
     /// Writes an offer with those of its formats that are in `codecs`, keeping all of the receiver's existing m= lines
     /// (RFC 3264 §8).
     fn write_formats(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
+        let reordered = self.decodable_first(session);
+        let session = reordered.as_ref().unwrap_or(session);
         let with_music = self.with_music(to.other(), session);
         let session = with_music.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;

@@ -3,13 +3,12 @@
 mod destination;
 mod extension;
 mod findings;
-mod stir;
 mod stored_charge;
 
+pub use crate::stored::StirRecord;
 pub use destination::{CallDirection, Destination};
 pub use extension::{Extension, RecordedHeader};
 pub use findings::{EmergencyRole, Findings};
-pub use stir::StirRecord;
 pub use stored_charge::{DealTerms, StoredCharge};
 
 use crate::id::CallId;
@@ -22,6 +21,8 @@ use std::sync::Arc;
 
 /// The CDR reason for a call that was rejected or ended because credit ran out.
 pub const NO_CREDIT: &str = "no credit left";
+/// The CDR reason of a call that a fraud incident ends.
+pub const FRAUD: &str = "ended by fraud control";
 
 /// The CDR reason for a call that ended because none of a party's media could be decrypted.
 pub const UNREADABLE: &str = "media cannot be decrypted";

@@ -3,6 +3,7 @@
 use crate::call::Call;
 use crate::context::{Context, Env};
 use crate::core::attempt::{Try, account_of, trunk_of, user_of};
+use crate::dialog::linked_pause;
 use crate::id::CallId;
 use crate::identity::source::Source;
 use crate::record::{EndedBy, Row};
@@ -27,6 +28,8 @@ pub struct Summary {
     pub caller: Arc<str>,
     /// The called number as received.
     pub called: Arc<str>,
+    /// The target of the last blind transfer, as received.
+    pub transferred_to: Option<Arc<str>>,
     /// The ingress trunk; empty for a SIP user.
     pub ingress_trunk: Arc<str>,
     /// The egress trunk; empty for a SIP user, or before the first attempt.
@@ -83,6 +86,7 @@ impl Call {
                 Source::User(user) => Some(user.name.clone()),
                 Source::Trunk(_) => None,
             }),
+            transferred_to: None,
             egress_user: None,
             caller_out: Arc::default(),
             called_out: Arc::default(),
@@ -93,9 +97,12 @@ impl Call {
             attempts: core.attempts,
             destination: None,
             payers: Vec::new(),
-            recording: core.media.recording_state(),
+            recording: core
+                .media
+                .recording_state()
+                .map(|state| crate::RecordingState { is_pending: !linked_pause::is_confirmed(&self.core), ..state }),
             emergency: caller.is_some_and(|caller| {
-                caller.emergency || caller.is_callback() || is_well_known_emergency(&caller.called_in)
+                core.is_emergency() || caller.is_callback() || is_well_known_emergency(&caller.called_in)
             }),
         };
         match &self.state {
@@ -104,11 +111,8 @@ impl Call {
             | State::Admitting(_)
             | State::Inquiring(_)
             | State::Announcing(_) => {}
-            State::Acquiring(state) => summary.attempted(&state.attempt),
-            State::Anchoring(state) => summary.attempted(&state.attempt),
-            State::Trying(state) => summary.attempted(state.attempt()),
-            State::Ringing(state) => {
-                if let Some(attempt) = state.attempts().min_by_key(|attempt| attempt.ringing.is_none()) {
+            State::Calling(state) => {
+                if let Some(attempt) = state.dialling.attempts().min_by_key(|attempt| attempt.ringing.is_none()) {
                     summary.attempted(attempt);
                 }
             }
@@ -127,9 +131,10 @@ impl Call {
     /// `caller_out` is empty if the number is withheld from the callee.
     #[must_use]
     pub fn offered_row(&self, cx: &Context<'_>, now: Now) -> Option<Row> {
-        let (State::Trying(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
-        let mut callee = Callee::of(state.attempt());
-        if caller.identity.shown_to(&caller.source.account(), &state.attempt().plan).is_none() {
+        let (State::Calling(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
+        let attempt = state.dialling.outgoing()?.attempt();
+        let mut callee = Callee::of(attempt);
+        if caller.identity.shown_to(&caller.source.account(), &attempt.plan).is_none() {
             callee.caller_out = Arc::default();
         }
         let ending = Ending::new(0, 0, EndedBy::Switch, "");
@@ -156,6 +161,7 @@ impl Summary {
         self.state = state;
         self.egress_trunk = callee.trunk.clone();
         (self.egress_account, self.egress_user) = (callee.account.clone(), callee.user.clone());
+        self.transferred_to = callee.payer.as_ref().map(|payer| payer.called_in.clone());
         self.called_out = callee.called_out.clone();
         // Whether the transferor withheld its number is no longer known.
         if callee.payer.is_none() {

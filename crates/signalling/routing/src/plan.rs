@@ -11,15 +11,15 @@ mod replay;
 mod repriced;
 mod trade;
 
-pub use advice::advice;
+pub use advice::{Affected, Buyers, Warning, advice};
 pub use fallback::Missed;
 pub(crate) use fallback::stands_in;
 pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
-pub use gate::is_well_known_emergency;
+pub use gate::{is_domestic_lrn, is_well_known_emergency};
 pub(crate) use planner::{onward, plan};
 pub use replay::{Made, Tried, replay};
-pub use repriced::repriced;
+pub use repriced::{Repricing, repriced};
 
 use crate::CallerId;
 use crate::quality::Quality;
@@ -220,9 +220,24 @@ impl fmt::Display for Target {
     }
 }
 
-/// One attempt to route the call.
+/// One attempt to route the call, which has been screened, authorised and given its payers.
+///
+/// A call dials nothing else. Other crates can read an attempt, but cannot change its target, number or payers. The two
+/// ways around the planner are [`Attempt::restored`] and [`Attempt::emergency_redirect`].
 #[derive(Clone, Debug)]
-pub struct Attempt {
+pub struct Attempt(AttemptDetails);
+
+impl std::ops::Deref for Attempt {
+    type Target = AttemptDetails;
+
+    fn deref(&self) -> &AttemptDetails {
+        &self.0
+    }
+}
+
+/// The contents of an [`Attempt`].
+#[derive(Clone, Debug)]
+pub struct AttemptDetails {
     /// The destination.
     pub target: Target,
     /// The number to call there, with its `+` if it is an international one; without the trunk's tech prefix.
@@ -278,11 +293,15 @@ pub struct BillTo {
     /// The rate deck, if it is not the account's sell deck.
     pub deck: Option<Name>,
     /// The leg's further charges: the inbound charges of its DIDs, and the previous payers in the forwarding chain.
-    /// Accounts without a rate deck are left out.
     pub previous: Option<Arc<BillTo>>,
 }
 
 impl BillTo {
+    /// The accounts in the chain that placed or forwarded the call.
+    pub fn requesters(&self) -> impl Iterator<Item = &Name> {
+        self.chain().filter(|party| !party.role.is_inbound() && !party.account.is_empty()).map(|party| &party.account)
+    }
+
     /// This payer and all earlier ones, latest first.
     pub fn chain(&self) -> impl Iterator<Item = &Self> {
         std::iter::successors(Some(self), |later| later.previous.as_deref())
@@ -290,6 +309,37 @@ impl BillTo {
 }
 
 impl Attempt {
+    /// An attempt from a checkpoint, which was planned on the call's previous node.
+    #[must_use]
+    pub const fn restored(details: AttemptDetails) -> Self {
+        Self(details)
+    }
+
+    /// The attempt that follows a carrier's 3xx in an emergency call, which no check may stop.
+    #[must_use]
+    pub fn emergency_redirect(&self, number: &str) -> Self {
+        Self(AttemptDetails { called: number.into(), ..self.0.clone() })
+    }
+
+    /// Replaces the parameters of the called number, such as `;npdi`, with those of the user part `user`.
+    #[must_use]
+    pub fn with_parameters_of(mut self, user: &str) -> Self {
+        let number = self.called.split(';').next().unwrap_or_default();
+        self.0.called = [number, user.find(';').map_or("", |at| &user[at..])].concat().into();
+        self
+    }
+
+    /// Fills in what this attempt inherits from the `redirected` one, and the DID that counts as its `forwarder`.
+    #[must_use]
+    pub fn in_place_of(self, redirected: &Self, forwarder: Option<&Arc<Number>>) -> Self {
+        Self(AttemptDetails {
+            forwarded_by: self.0.forwarded_by.or_else(|| forwarder.cloned()),
+            ring_seconds: self.0.ring_seconds.or(redirected.ring_seconds),
+            member: self.0.member.or_else(|| redirected.member.clone()),
+            ..self.0
+        })
+    }
+
     /// The name of the ring group, if this attempt rings at the same time as those of the group's other members.
     #[must_use]
     pub fn parallel_group(&self) -> Option<&Name> {
@@ -305,7 +355,8 @@ impl Attempt {
 
     /// The account that pays for this leg, with the number that it is billed for. `originator` is the account that
     /// placed the call, or empty.
-    pub(crate) fn payer(&self, originator: &str) -> BillTo {
+    #[must_use]
+    pub fn payer(&self, originator: &str) -> BillTo {
         let dialled = || BillTo {
             account: originator.into(),
             number: self.called.clone(),

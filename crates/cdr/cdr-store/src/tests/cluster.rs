@@ -5,6 +5,7 @@ use crate::{Cluster, CsvFiles, History, Member, Options};
 use cdr::{Cdr, Column, Sink, Store};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
+use proto::{AccessHistoryReply, AccessHistoryRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,10 +29,21 @@ impl Cluster for View {
         after_hours(100)
     }
 
-    fn ask(&self, node: u64, request: String, _: Duration) -> Result<String, String> {
+    fn ask(&self, node: u64, request: AccessHistoryRequest, _: Duration) -> Result<AccessHistoryReply, String> {
         let (member, history) = self.1.0.lock()[&node].clone();
         assert!(member.has_history && !member.is_down);
-        let reply = history.answer(&request);
+        Ok(history.answer(request))
+    }
+
+    /// Node 4 is of an older release.
+    fn is_legacy(&self, node: u64) -> bool {
+        self.0 == 4 || node == 4
+    }
+
+    fn ask_legacy(&self, node: u64, request: String, _: Duration) -> Result<String, String> {
+        let (member, history) = self.1.0.lock()[&node].clone();
+        assert!(member.has_history && !member.is_down);
+        let reply = history.answer_legacy(&request);
         assert!(request.len().max(reply.len()) < 600_000);
         Ok(reply)
     }
@@ -52,7 +64,7 @@ impl Lab {
 
     fn join(&self, id: u64, site: &str, is_on: bool) {
         let folder = self.folder.path().join(id.to_string());
-        let options = Options { folder, is_on, keep_days: self.keep_days, mask_days: None };
+        let options = Options { folder, memory: None, is_on, keep_days: self.keep_days, mask_days: None };
         let member = Member { id, site: site.to_owned(), has_history: true, is_down: false };
         self.network.0.lock().insert(id, (member, History::new(options, Box::new(View(id, self.network.clone())))));
     }
@@ -82,7 +94,7 @@ impl Lab {
     fn stored(&self) -> Vec<u64> {
         let nodes: Vec<_> = self.network.0.lock().values().cloned().collect();
         let count = |node: &History| {
-            let status: serde_json::Value = serde_json::from_str(&node.answer("\"status\"")).unwrap();
+            let status: serde_json::Value = serde_json::from_str(&node.answer_legacy("\"status\"")).unwrap();
             status["status"]["days"].as_array().into_iter().flatten().map(|day| day["rows"].as_u64().unwrap()).sum()
         };
         nodes.iter().map(|(_, node)| count(node)).collect()
@@ -163,8 +175,10 @@ fn a_search_right_after_the_start_waits_for_the_first_round() {
         std::thread::sleep(Duration::from_millis(200));
         None
     };
-    lab.node(1).start(files, slow_feed).unwrap();
+    let jobs = lab.node(1).jobs(files, slow_feed);
+    let first_round = std::thread::spawn(move || jobs.map(|(_, mut job)| job()));
     assert_eq!(lab.found(1), rows);
+    first_round.join().unwrap();
 }
 
 #[test]

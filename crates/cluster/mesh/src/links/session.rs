@@ -4,8 +4,8 @@
 //! It only transports and counts frames. The control loop interprets heartbeats and grants.
 
 use crate::admit::check_protocol;
-use crate::backoff::Backoff;
-use crate::connections::{Client, Connection};
+use crate::backoff::RECONNECT;
+use crate::connections::{Client, Connection, Traffic};
 use crate::core::{Core, count_refused};
 use crate::event::Event;
 use crate::link::{Link, Session};
@@ -15,6 +15,7 @@ use crate::proto::{
 };
 use crate::queue::{self, CONTROL, MESSAGES};
 use placement::NodeId;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Code, Status, Streaming};
@@ -24,7 +25,7 @@ const OPENING: Duration = Duration::from_secs(2);
 
 /// Keeps the link up until stopped.
 pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
-    let mut backoff = Backoff::new(core.options.seed ^ link.node.rotate_left(32));
+    let mut backoff = RECONNECT.with_jitter(core.options.seed ^ link.node.rotate_left(32));
     let mut me = core.connections.watch_me();
     loop {
         // Wait until this node has an incarnation.
@@ -42,7 +43,7 @@ pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
         }
         tracing::debug!(node = link.node, reason = %ended, "cluster: the link to a node is down");
         tokio::select! {
-            () = tokio::time::sleep(backoff.next()) => {}
+            () = tokio::time::sleep(backoff.next_delay()) => {}
             _ = me.changed() => backoff.reset(),
         }
     }
@@ -55,12 +56,25 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
         Err(why) => return why,
     };
     let Opened { session, control, messages, peer } = opened;
+    // The failure that ended the previous session may have left the bulk connection stalled.
+    core.connections.reset_bulk(link.node);
     link.open(Arc::clone(&session));
+    let _reader = (link.protocol() >= crate::rpc::SINCE).then(|| core.connections.protobuf_reader(link.node));
     tokio::select! {
         ended = read_control(core, link.node, peer, control) => explain(ended),
         ended = read_messages(&session, messages) => explain(ended),
         () = session.stuck.notified() => "the other node does not read the heartbeats sent to it".to_owned(),
+        never = connect_bulk(core, link.node) => match never {},
     }
+}
+
+/// Opens the bulk connection, so that its handshake does not count against the timeout of the first request.
+async fn connect_bulk(core: &Core, node: NodeId) -> Infallible {
+    if let Ok(connection) = core.connections.to(node, "", Traffic::Bulk) {
+        // After a failure, the first request dials again.
+        let _ = greet(core, node, &connection, &mut connection.client.clone()).await;
+    }
+    std::future::pending().await
 }
 
 fn explain(ended: Result<(), Status>) -> String {
@@ -76,7 +90,7 @@ struct Opened {
 }
 
 async fn open(core: &Arc<Core>, link: &Link) -> Result<Opened, String> {
-    let connection = core.connections.to(link.node, "").map_err(|error| error.to_string())?;
+    let connection = core.connections.to(link.node, "", Traffic::Urgent).map_err(|error| error.to_string())?;
     let mut client = connection.client.clone();
     let peer = greet(core, link.node, &connection, &mut client).await?;
     let (control, outgoing) = queue::queue(CONTROL);

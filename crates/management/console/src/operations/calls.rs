@@ -37,7 +37,8 @@ fn is_call_id(text: &str) -> bool {
 
 /// Removes the national prefix from a number such as `+44 (0)20 7946 0000`.
 fn without_trunk_prefix(number: &str) -> String {
-    number.replace("(0)", "")
+    // Other text may be a user name, in which dots and hyphens count.
+    if number.contains("(0") { schema::phone::without_separators(number) } else { number.to_owned() }
 }
 
 /// A notice for each account or trunk in the form that does not exist. The search still runs, since a deleted one may
@@ -208,7 +209,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
         let seconds = call.setup_seconds.unwrap_or(call.seconds);
         vec![
             Cell::mono(&call.caller),
-            Cell::mono(&call.called).link(call_url(&call.id)),
+            Cell::mono(call.transferred_to.as_ref().unwrap_or(&call.called)).link(call_url(&call.id)),
             Cell::text(call.ingress_user.as_ref().unwrap_or(&call.ingress_trunk)),
             Cell::text(call.egress_user.as_ref().unwrap_or(&call.egress_trunk)),
             Cell::badge(tone, ui::capitalised(&call.state)),

@@ -1,12 +1,15 @@
 //! Connects the embedded CDR history to this node's CDR log and to the other nodes.
 
 use super::Control;
+use super::peers::exchange;
 use super::question::{Answer, HISTORY, Question};
-use cdr_log::{Feed, FeedOptions, STORE_SINK};
+use cdr_log::{FeedOptions, STORE_SINK};
 use cdr_store::{CsvFiles, History, Member, Options};
 use primitives::clock::Wall;
-use std::sync::{Arc, mpsc};
+use proto::{AccessHistoryReply, AccessHistoryRequest};
+use std::sync::Arc;
 use std::time::Duration;
+use supervise::Service;
 use switch::Parts;
 
 pub(super) fn open(parts: Arc<Parts>, site: String, options: Options) -> History {
@@ -43,34 +46,41 @@ impl cdr_store::Cluster for Members {
         supervise::now().wall
     }
 
-    fn ask(&self, node: u64, request: String, timeout: Duration) -> Result<String, String> {
-        let (parts, (send, receive)) = (Arc::clone(&self.parts), mpsc::sync_channel(1));
-        let question = Question::History { request }.encode().into();
-        // Unlike `block_on`, this does not panic while the runtime shuts down.
-        self.runtime.spawn(async move { send.send(parts.cluster.question(node, question, timeout).await).is_ok() });
-        let reply =
-            receive.recv().map_err(|_| "this node is stopping".to_owned())?.map_err(|error| error.to_string())?;
-        let answer = Answer::decode(&reply);
-        if let Some(Answer::History { reply }) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+    fn ask(&self, node: u64, request: AccessHistoryRequest, timeout: Duration) -> Result<AccessHistoryReply, String> {
+        let answer = self.exchange(node, Question::History(Box::new(request)), timeout)?;
+        if let Some(Answer::History(reply)) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+    }
+
+    fn is_legacy(&self, node: u64) -> bool {
+        self.parts.cluster.mesh().is_some_and(|mesh| !mesh.has_rpcs(node))
+    }
+
+    fn ask_legacy(&self, node: u64, request: String, timeout: Duration) -> Result<String, String> {
+        let answer = self.exchange(node, Question::LegacyHistory { request }, timeout)?;
+        if let Some(Answer::LegacyHistory { reply }) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
     }
 }
 
-impl Control {
-    /// Starts to write this node's CDRs to the history, until the result is dropped. `None` if the history is off.
-    /// Rows are written at least as often as CSV files are, which is every `file_every`.
-    ///
-    /// # Errors
-    /// The CDR log cannot be written, or a thread cannot be started.
-    pub fn start_history(&self, file_every: Duration) -> std::io::Result<Option<Arc<Feed>>> {
-        let (history, log) = (&self.local.history, &self.parts.cdr);
-        if !history.is_on() {
-            return log.remove_sinks(|name| name == STORE_SINK).map(|()| None).map_err(std::io::Error::other);
-        }
-        let interval = (file_every / 2).min(Duration::from_millis(500));
-        let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
-        let feed = Arc::new(log.feed(options, Box::new(history.clone())).map_err(std::io::Error::other)?);
-        let (files, running) = (CsvFiles { folder: log.folder(), escape: cdr_log::csv_cell }, Arc::downgrade(&feed));
-        history.start(files, move || running.upgrade()?.complete_until())?;
-        Ok(Some(feed))
+impl Members {
+    fn exchange(&self, node: u64, question: Question, timeout: Duration) -> Result<Option<Answer>, String> {
+        let parts = Arc::clone(&self.parts);
+        let asked = self.runtime.spawn(async move { exchange(&parts, node, &question, timeout).await });
+        let answer = supervise::wait_for(2 * timeout, asked).and_then(Result::ok).ok_or("this node is stopping")?;
+        answer.map_err(|error| error.to_string())
     }
+}
+
+/// The services that maintain the history and write this node's CDRs to it; none if it is off. Rows are written at least
+/// as often as CSV files are, which is every `file_every`. Fails if the CDR log cannot be written.
+pub(super) fn services(control: &Control, file_every: Duration) -> Result<Vec<Service>, cdr_log::Error> {
+    let (history, log) = (&control.local.history, &control.parts.cdr);
+    if !history.is_on() {
+        return log.remove_sinks(|name| name == STORE_SINK).map(|()| Vec::new());
+    }
+    let interval = (file_every / 2).min(Duration::from_millis(500));
+    let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
+    let (writer, feed) = log.feed(options, Box::new(history.clone()))?;
+    let files = CsvFiles { folder: log.folder(), escape: cdr_log::csv_cell };
+    let jobs = history.jobs(files, move || feed.complete_until()).map(|(name, job)| Service::repeating(name, job));
+    Ok(jobs.into_iter().chain([writer]).collect())
 }

@@ -7,14 +7,13 @@ use super::question::{Answer, Question};
 use crate::Recording;
 use ::recordings::{Config, Name, Object, Store, Timeline};
 use api::Problem;
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use placement::{Liveness, Member, NodeId};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use supervise::Service;
 use switch::{Parts, PauseOutcome};
 
 /// How many nodes are asked in turn to store a copy.
@@ -23,15 +22,11 @@ const COPY_ATTEMPTS: usize = 2;
 const OBJECTS: usize = 100_000;
 
 impl Control {
-    /// Sets up this node's storage of recordings. The returned task uploads and expires them.
+    /// Sets up this node's storage of recordings. The returned service uploads and expires them.
     ///
     /// # Errors
     /// The invalid key of `[recording]`, and what is wrong with it.
-    pub fn start_recordings(
-        &self,
-        config: &Config,
-        data_dir: &Path,
-    ) -> Result<tokio::task::JoinHandle<()>, (&'static str, String)> {
+    pub(super) fn open_recordings(&self, config: &Config, data_dir: &Path) -> Result<Service, (&'static str, String)> {
         let (parts, site) = (Arc::downgrade(&self.parts), self.local.site.clone());
         let copier: ::recordings::Copier = Box::new(move |object| {
             let (parts, site) = (parts.upgrade(), site.clone());
@@ -39,7 +34,7 @@ impl Control {
         });
         let store = Store::new(config, data_dir, copier)?;
         self.parts.calls.record_to(Arc::clone(&store));
-        Ok(supervise::spawn(store.maintain()))
+        Ok(Service::new("recordings", store, |store| Arc::clone(&store).maintain()))
     }
 
     /// Lists a call's objects on all nodes and in the bucket.
@@ -98,7 +93,7 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
     let first = parse(&call)?.call.checked_rem(others.len() as u64)?;
     others.rotate_left(first as usize);
     others.sort_by_key(|member| (member.liveness == Liveness::Fenced, *member.site == *site));
-    let question = Question::StoreRecording { call, name: name.to_string(), content: BASE64_STANDARD.encode(content) };
+    let question = Question::StoreRecording { call, name: name.to_string(), content };
     let peers = Peers::new(parts);
     for member in others.iter().take(COPY_ATTEMPTS) {
         if peers.one(member, &question, |reply| (reply == Answer::StoreRecording).then_some(())).await.is_ok() {
@@ -117,12 +112,11 @@ async fn fetch(
     name: Name,
 ) -> io::Result<Bytes> {
     let question = Question::ReadRecording { call: call.clone(), name: name.to_string() };
-    let read =
-        |reply| if let Answer::ReadRecording { content } = reply { BASE64_STANDARD.decode(content).ok() } else { None };
+    let read = |reply| if let Answer::ReadRecording { content } = reply { Some(content) } else { None };
     for node in nodes {
         let member = parts.cluster.replicated().member(node).cloned().filter(|_| node != parts.cluster.me());
         let content = match member {
-            Some(member) => Peers::new(Arc::clone(&parts)).one(&member, &question, read).await.ok().map(Bytes::from),
+            Some(member) => Peers::new(Arc::clone(&parts)).one(&member, &question, read).await.ok(),
             None => store.get_here(call.clone(), name.clone()).await.ok(),
         };
         if let Some(content) = content {

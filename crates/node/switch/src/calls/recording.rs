@@ -22,9 +22,11 @@ pub enum PauseOutcome {
     Done,
     /// The call is not being recorded, or not for that account.
     NotRecorded,
-    /// The change may be lost in a takeover.
+    /// The change may be lost in a takeover, or has not reached a linked call yet.
     NotReplicated,
 }
+
+proto::convert_enum!(PauseOutcome, PauseOutcome { Done, NotRecorded, NotReplicated });
 
 impl Media {
     /// Records a call's relay session.
@@ -51,19 +53,23 @@ impl Calls {
         self.effects.media.recordings.get()
     }
 
-    /// Pauses or resumes a call's recording, and waits until its standby nodes know. With an `account`, the recording
-    /// must be that account's. Returns `None` if the call is not on this node.
+    /// Pauses or resumes a call's recording, and waits until its standby nodes know. With an `account`, only that
+    /// account's recording changes. Returns `None` if the call is not on this node.
     pub async fn pause_recording(&self, id: CallId, is_paused: bool, account: Option<String>) -> Option<PauseOutcome> {
         let call = self.directory.find(id)?.actor().filter(|call| !call.slot.has_left())?.clone();
         let summary = ask(&call).await.filter(|summary| summary.state != "clearing")?;
-        if summary.recording.is_none_or(|state| account.is_some_and(|account| !state.accounts.contains(&account))) {
+        if summary.recording.is_none_or(|state| account.as_ref().is_some_and(|own| !state.accounts.contains(own))) {
             return Some(PauseOutcome::NotRecorded);
         }
         let before = call.slot.replica(|replica| replica.number());
-        call.cast(CallMessage::Input(Box::new(Input::PauseRecording(is_paused))));
+        let of_account = |account| Input::PauseAccountRecording { account, is_paused };
+        call.cast(CallMessage::Input(Box::new(account.map_or(Input::PauseRecording(is_paused), of_account))));
         // The reply follows the turn that has handled the request.
         ask(&call).await?;
         let replicated = async {
+            while ask(&call).await.and_then(|summary| summary.recording).is_some_and(|state| state.is_pending) {
+                sleep(POLL).await;
+            }
             while self.replication.has_backup(id) && !call.slot.replica(|replica| replica.is_kept_after(before)) {
                 sleep(POLL).await;
             }

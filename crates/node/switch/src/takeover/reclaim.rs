@@ -9,6 +9,7 @@ use super::TIMEOUT;
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
+use crate::cluster::Wire as _;
 use crate::replication::wire::{Holding, Known, LOCATES, Located, Message, NodeIncarnation};
 use ::call::CallId;
 use bytes::Bytes;
@@ -186,10 +187,9 @@ impl Reclaim {
         self.is_due.store(false, Ordering::Release);
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            let (reclaim, mut pause) = (&here.takeover.reclaim, FIRST_PAUSE);
-            while reclaim.round(&here).await {
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(LAST_PAUSE);
+            let (reclaim, mut backoff) = (&here.takeover.reclaim, supervise::Backoff::new(FIRST_PAUSE, LAST_PAUSE));
+            while supervise::catch_panic("takeover", reclaim.round(&here)).await.unwrap_or(true) {
+                tokio::time::sleep(backoff.next_delay()).await;
             }
             reclaim.is_running.store(false, Ordering::Release);
         });
@@ -308,6 +308,7 @@ fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
 /// Builds this node's response to the query of node `asker` about one call. `takeovers` is how many times the call had
 /// been taken over when the asker had it.
 pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (CallId, u32)) -> Holding {
+    here.takeover.overdue.leave(&[call]);
     // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
     let records = &here.effects.records;
@@ -390,11 +391,11 @@ async fn ask(
 ) -> Option<Vec<Holding>> {
     let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
     if peer.protocol >= LOCATES {
-        let question = Message::Locate { incarnation, calls: calls.to_vec() }.encode();
+        let question = Message::Locate { incarnation, calls: calls.to_vec() };
         let answer = here.cluster.ask(node, Kind::Checkpoint, question, TIMEOUT).await?;
         return Located::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
     }
-    let question = Message::Ask { incarnation, calls: calls.iter().map(|(call, _)| *call).collect() }.encode();
+    let question = Message::Ask { incarnation, calls: calls.iter().map(|(call, _)| *call).collect() };
     let known = Known::decode(&here.cluster.ask(node, Kind::Checkpoint, question, TIMEOUT).await?)?;
     let holding = |(call, _): &(CallId, u32)| match call {
         _ if known.taken.contains(call) => Holding::Taken,

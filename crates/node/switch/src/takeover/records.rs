@@ -3,6 +3,7 @@
 
 use super::reclaim::{self, TakeoverStatus};
 use crate::calls::Calls;
+use crate::cluster::Wire as _;
 use crate::replication::wire::{Known, Message, NodeIncarnation};
 use ::call::CallId;
 use bytes::Bytes;
@@ -64,7 +65,7 @@ impl Records {
         }
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            if let Err(error) = decide(&here).await {
+            if let Some(Err(error)) = supervise::catch_panic("takeover", decide(&here)).await {
                 tracing::error!(%error, "takeover: failed to finalise the CDRs of calls from before this node was restarted or fenced");
             }
             here.takeover.records.is_asking.store(false, Ordering::Release);
@@ -85,6 +86,7 @@ async fn decide(here: &Arc<Calls>) -> Result<(), crate::Error> {
         if !here.effects.records.knows_its_past(others(here, &replicated).map(|member| member.id)) {
             return Ok(());
         }
+        here.takeover.overdue.leave(calls);
         // This node may have taken over calls from its own previous incarnation.
         taken.extend(calls.iter().filter(|call| here.takeover.has_again(here, **call)));
         for call in decided(calls, &taken, &undecided) {
@@ -147,11 +149,16 @@ impl Cluster for Calls {
         up.map(|peer| Peer { id: peer.id, protocol: peer.protocol }).collect()
     }
 
+    fn encoding(&self, node: NodeId) -> proto::Encoding {
+        self.cluster.encoding(node)
+    }
+
     fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_> {
-        Box::pin(self.cluster.ask(node, Kind::Records, question, timeout))
+        Box::pin(self.cluster.ask_encoded(node, Kind::Records, question, timeout))
     }
 
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims {
+        self.takeover.overdue.leave(calls);
         let Known { taken, mut undecided, .. } = self.takeover.known(self, NodeIncarnation::of(&self.cluster), calls);
         undecided.extend(calls.iter().copied().filter(|call| self.effects.records.has_just_passed_on(*call)));
         TakeoverClaims { taken, undecided }
@@ -159,7 +166,10 @@ impl Cluster for Calls {
 }
 
 /// The nodes that may have taken over this node's calls. Empty on a standalone node.
-fn others<'r>(here: &Calls, replicated: &'r placement::Cluster) -> impl Iterator<Item = &'r Member> + use<'r> {
+pub(super) fn others<'r>(
+    here: &Calls,
+    replicated: &'r placement::Cluster,
+) -> impl Iterator<Item = &'r Member> + use<'r> {
     let (me, has_others) = (here.cluster.me(), here.cluster.mesh().is_some());
     replicated.members().values().filter(move |member| has_others && member.id != me && !member.witness)
 }
@@ -184,7 +194,7 @@ async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<Call
     let replicated = here.cluster.replicated();
     for member in others(here, &replicated) {
         let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-        let Some(known) = here.cluster.ask(member.id, Kind::Checkpoint, message.encode(), TIMEOUT).await else {
+        let Some(known) = here.cluster.ask(member.id, Kind::Checkpoint, message, TIMEOUT).await else {
             if here.takeover.records.may_complain() {
                 tracing::warn!(
                     node = %member.name, calls = calls.len(),

@@ -3,18 +3,18 @@
 use crate::context::Env;
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::{Unfit, is_read};
-use crate::effect::AttemptFlags;
+use crate::core::resources::GrantedHops;
+use crate::effect::{AttemptFlags, MediaSide};
 use crate::identity::source::Source;
 use crate::input::{Hop, Refused};
-use crate::media::LinkSecurity;
+use crate::media::{LinkSecurity, Media};
 use crate::record::NO_CREDIT;
 use primitives::clock::{Instant, Now};
-use routing::{Attempt, Target};
+use routing::{Attempt, Missed, Target};
 use schema::{Egress, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
 use sip::session_timer::Policy;
-use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +24,8 @@ use trunk::Failure;
 /// a 100. A live peer sends 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE is retransmitted once within the
 /// first timeout.
 const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
+/// The maximum duration of an emergency call. It only clears a call whose parties have vanished.
+pub(crate) const LONGEST_EMERGENCY: Duration = Duration::from_secs(24 * 3600);
 
 /// The attempts that routing has planned for a call and that are still to be tried, and the results of those made so
 /// far.
@@ -47,6 +49,8 @@ pub(crate) struct Route {
     pub(crate) since: Instant,
     /// The party that requested these attempts with a REFER; `None` if they serve the caller's original INVITE.
     pub(crate) transferor: Option<Source>,
+    /// Why the call last went to a fallback of a DID or group.
+    pub(crate) missed: Option<Missed>,
 }
 
 /// An Identity header (RFC 8224) that a signing service created for a call to one number.
@@ -71,6 +75,7 @@ impl Route {
             refusal: None,
             since,
             transferor: None,
+            missed: None,
         }
     }
 
@@ -78,6 +83,20 @@ impl Route {
     /// its turn.
     fn alternatives(&self, attempt: &Attempt) -> usize {
         self.attempts.iter().take_while(|next| attempt.member.is_none() || next.member == attempt.member).count()
+    }
+
+    /// Removes the attempts of the ring-all group at the front, if there is one.
+    pub(crate) fn take_group(&mut self) -> Vec<Attempt> {
+        let Some(group) = self.attempts.front().and_then(Attempt::parallel_group) else { return Vec::new() };
+        let count = self.attempts.iter().take_while(|attempt| attempt.parallel_group() == Some(group)).count();
+        self.put_off = self.put_off.min(self.attempts.len() - count);
+        self.attempts.drain(..count).collect()
+    }
+
+    /// The route of a group member with these attempts.
+    pub(crate) fn of_member(&self, attempts: &[Attempt]) -> Self {
+        let own = Self::new(attempts.iter().cloned(), self.since);
+        Self { redirects: self.redirects, missed: self.missed, transferor: self.transferor.clone(), ..own }
     }
 
     /// Defers an attempt until after its alternatives.
@@ -104,7 +123,7 @@ pub(crate) struct Try {
     pub(crate) number: u32,
     pub(crate) plan: Attempt,
     /// The next hops, best first. The first is in use.
-    pub(crate) hops: VecDeque<Hop>,
+    pub(crate) hops: GrantedHops,
     /// When the attempt started: when its INVITE was sent or, for the first attempt, when the caller's INVITE arrived.
     pub(crate) started: Now,
     /// When the caller started waiting, across all attempts.
@@ -114,10 +133,12 @@ pub(crate) struct Try {
     pub(crate) rang: bool,
     /// Whether other attempts remain, and whether this is an emergency call.
     pub(crate) flags: AttemptFlags,
+    /// Other members of a ring-all group are called at the same time.
+    pub(crate) is_parallel: bool,
     /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
-    /// The call is to be recorded, so its media cannot bypass the relay.
-    pub(crate) is_recorded: bool,
+    /// The call is to be recorded or has an offer of ours, so its media cannot bypass the relay.
+    pub(crate) needs_relay: bool,
     pub(crate) caller_out: Arc<str>,
     pub(crate) called_out: Arc<str>,
     /// Parameters of the called number in the Request-URI, each with its `;`.
@@ -151,8 +172,19 @@ pub(crate) struct Try {
     pub(crate) refuses_feedback: bool,
     /// The hop is connected over WebSocket but rejected DTLS-SRTP, so it is not a WebRTC client.
     pub(crate) is_plain: bool,
+    /// TCP to the hop has failed, so even a large emergency INVITE goes over UDP.
+    pub(crate) stays_on_udp: bool,
     /// The claims that we signed in the attempt's INVITE.
     pub(crate) signed: Option<Box<crate::record::StirRecord>>,
+}
+
+/// The `reason` parameter of Diversion (RFC 5806 §4), which checkpoints also store.
+pub(crate) const fn diversion_reason(missed: Missed) -> &'static str {
+    match missed {
+        Missed::Busy => "user-busy",
+        Missed::NoAnswer => "no-answer",
+        Missed::Unreachable => "unavailable",
+    }
 }
 
 /// The target's trunk; `None` for a SIP user.
@@ -183,14 +215,15 @@ impl Try {
         Self {
             number,
             plan,
-            hops: VecDeque::new(),
+            hops: GrantedHops::default(),
             started,
             since,
             ringing: None,
             rang: false,
             flags: AttemptFlags::default(),
+            is_parallel: false,
             is_counted: false,
-            is_recorded: false,
+            needs_relay: false,
             caller_out: Arc::default(),
             called_out: Arc::default(),
             ported: Arc::default(),
@@ -209,6 +242,7 @@ impl Try {
             offers_handshake: false,
             refuses_feedback: false,
             is_plain: false,
+            stays_on_udp: false,
             signed: None,
         }
     }
@@ -241,9 +275,10 @@ impl Try {
         (self.srtp == Srtp::Required).then_some(why)
     }
 
-    /// The SRTP policy for the attempt's next INVITE.
-    pub(crate) const fn srtp_policy(&self) -> Srtp {
-        if self.insists { Srtp::Required } else { self.srtp }
+    /// Gives the party on `side` the SRTP policy and the connection properties of the current hop.
+    pub(crate) fn secure_hop(&self, env: &Env<'_>, media: &mut Media, side: MediaSide) {
+        media.set_srtp_policy(side, if self.insists { Srtp::Required } else { self.srtp });
+        media.reach(side, self.way(env));
     }
 
     /// The value of the `trunk` metrics label for this attempt: the trunk's name, or `user` for a SIP user.
@@ -261,16 +296,22 @@ impl Try {
         self.hops.front().and_then(|hop| hop.gateway.clone())
     }
 
-    /// Sets the next hops.
-    pub(crate) fn set_hops(&mut self, hops: SmallVec<[Hop; 1]>) {
-        self.hops = VecDeque::with_capacity(hops.len());
-        self.hops.extend(hops);
-    }
-
     /// Whether a failure causes failover to the next attempt instead of being returned to the caller.
     pub(crate) fn reroutes(&self, failure: Failure) -> bool {
         let usual: &[u16] = &Egress::REROUTE;
         failure.reroutes(self.egress().map_or(usual, |egress| &egress.reroute), self.rang)
+    }
+
+    /// When a call must end if this attempt is answered now. `from` is the trunk that requested the attempt, and `until`
+    /// the call's limit so far.
+    pub(crate) fn deadline(&self, env: &Env<'_>, from: Option<&Arc<Trunk>>, until: Instant) -> Instant {
+        if self.flags.is_emergency {
+            return until.max(env.now.mono + LONGEST_EMERGENCY);
+        }
+        let trunks =
+            [from.map(Arc::as_ref), self.plan.target.as_origin().trunk(), env.view.forwarding_trunk(&self.plan)];
+        let limits = trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0);
+        limits.map(|seconds| env.now.mono + Duration::from_secs(seconds.into())).fold(until, Instant::min)
     }
 
     /// The timeouts for any response and for progress after 100. They are shorter for an emergency call that has other
@@ -292,7 +333,9 @@ pub(crate) const fn failure_of(refused: Refused) -> Failure {
     match refused {
         Refused::Channels | Refused::Rate | Refused::NoLeader => Failure::Capacity,
         Refused::Credit => Failure::Response { code: 402, q850: Some(21) },
-        Refused::NoBooks => Failure::Capacity,
+        Refused::NoBooks | Refused::AccountLimit => Failure::Capacity,
+        Refused::Blocked => Failure::Response { code: 603, q850: Some(21) },
+        Refused::LookupFailed => Failure::Response { code: 503, q850: Some(41) },
         Refused::NotRegistered => Failure::Absent,
         Refused::Unresolvable | Refused::Unanswered | Refused::Gone | Refused::Down | Refused::NoService => {
             Failure::Transport
@@ -305,6 +348,9 @@ pub(crate) const fn reason_of(refused: Refused) -> &'static str {
     match refused {
         Refused::Channels | Refused::Rate => Failure::Capacity.reject().reason,
         Refused::NoLeader => "the trunk's limits cannot be asked",
+        Refused::AccountLimit => "account limit reached",
+        Refused::Blocked => "blocked by a lookup",
+        Refused::LookupFailed => "lookup failed",
         Refused::Credit => NO_CREDIT,
         Refused::NoBooks => "the payer's balance cannot be asked",
         Refused::NotRegistered => Failure::Absent.reject().reason,

@@ -4,7 +4,6 @@ use crate::capabilities::TRANSPARENT_OPTIONS;
 use crate::context::Env;
 use crate::identity::numbers;
 use crate::identity::source::Source;
-use crate::media::{Codecs, codecs_of};
 use crate::record::{EmergencyRole, Findings, StirRecord};
 use primitives::clock::Wall;
 use schema::{E164, Ported};
@@ -46,8 +45,10 @@ pub(crate) struct Caller {
     pub(crate) required: SmallVec<[&'static str; 1]>,
     /// Our session timer policy. `None`: no timer unless the caller requests one.
     pub(crate) session: Option<Policy>,
-    pub(crate) codecs: Codecs,
+    /// The called number is an emergency number for this caller. Known before any check that could reject the call.
     pub(crate) emergency: bool,
+    /// Its INVITE has no SDP. Not set after the takeover of an answered call.
+    pub(crate) is_late_offer: bool,
     /// The caller requested privacy, which also applies towards parties that a transfer connects later.
     pub(crate) hidden: bool,
     /// Our To tags of the early dialogs that we have ended without notifying the caller, which may still send requests
@@ -83,7 +84,8 @@ impl Caller {
             }
         }
         Self {
-            codecs: codecs_of(source.trunk().map(|trunk| &**trunk)),
+            emergency: env.view.emergency(numbers::origin(&source), &called).is_some(),
+            is_late_offer: !invite.has_sdp(),
             stir: None,
             roams: source.roams(),
             source,
@@ -102,7 +104,6 @@ impl Caller {
             options: supported,
             required: required.into_iter().collect(),
             session: (seconds > 0).then_some(Policy { seconds, min_seconds: env.settings.min_se }),
-            emergency: false,
             early_tags: Box::default(),
         }
     }
@@ -117,6 +118,17 @@ impl Caller {
         Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })
     }
 
+    /// Whether an attempt transfers or redirects this caller's call to an emergency number.
+    pub(crate) fn is_emergency_transfer(&self, attempt: u32) -> bool {
+        self.findings.as_ref().is_some_and(|findings| findings.of_transfer(attempt).is_some())
+    }
+
+    /// Like [`Self::is_emergency_transfer`], for an attempt that has not begun.
+    pub(crate) fn plans_emergency_transfer(&self, attempt: &routing::Attempt) -> bool {
+        attempt.plan.is_none()
+            && self.findings.as_ref().is_some_and(|findings| *findings.transfer_number == *attempt.called)
+    }
+
     /// Whether the call may be a callback from an emergency service, and so passes blocks and limits.
     pub(crate) fn is_callback(&self) -> bool {
         self.findings.as_ref().is_some_and(|findings| findings.emergency() == EmergencyRole::Callback)
@@ -128,9 +140,11 @@ impl Caller {
         attempt.plan.is_none() && self.is_callback()
     }
 
-    /// Whether the call needs an ingress channel. Emergency calls and their callbacks never wait for one.
+    /// Whether the call needs an ingress channel. An emergency call does not, nor does a callback
+    /// unless its caller is a paying customer.
     pub(crate) fn needs_channel(&self, env: &Env<'_>) -> bool {
-        !env.view.is_emergency(&self.called) && !self.is_callback()
+        let pays = || env.view.sell_deck_of(numbers::origin(&self.source)).is_some();
+        !self.emergency && (!self.is_callback() || pays())
     }
 
     /// Records the To tags of early dialogs that we have ended without notifying the caller.
@@ -146,8 +160,8 @@ impl Caller {
         self.identity = Identity::default();
         self.options = SmallVec::new();
         self.required = SmallVec::new();
-        self.codecs = None;
-        self.findings = self.findings.take().map(|known| known.for_cdr().into());
+        self.findings =
+            self.findings.take().map(|known| if known.transfer.is_some() { known } else { known.for_cdr().into() });
         self.early_tags = Box::default();
     }
 }

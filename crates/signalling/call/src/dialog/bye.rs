@@ -42,14 +42,7 @@ impl Core {
         };
         let (content_type, body) =
             passed.as_ref().map_or(("", Cow::Borrowed(&b""[..])), |(message, _)| body::dress(message, None));
-        let request = Request {
-            path: 0,
-            method: Method::Bye.token(),
-            purpose: Purpose::FireAndForget,
-            max_forwards: env.settings.max_forwards,
-            content_type,
-            body: &body,
-        };
+        let request = Request { content_type, ..Request::new(env, "BYE", Purpose::FireAndForget, &body) };
         self.request(env, side, request, |builder| {
             if let Some(reason) = reason {
                 builder.add(Name::Reason, reason);
@@ -57,14 +50,15 @@ impl Core {
             if let Some((message, hiding)) = &passed {
                 hiding.copy(builder, message);
             }
-            Core::sign(env, builder, Name::UserAgent);
         });
     }
 
     /// Rejects the requests that are still waiting for the other leg (RFC 3261 §15.1.2).
     pub(crate) fn refuse_open(&mut self, env: &Env<'_>) {
         let setup = self.caller.as_ref().map_or(0, |caller| caller.server);
-        let open = self.tx.servers.iter().filter(|server| server.is_open() && server.id != setup);
+        // Like the caller's INVITE, one that waits to replace it outlasts a failed attempt.
+        let waiting = self.replacement.as_ref().filter(|_| self.invite.is_some()).map_or(0, |pending| pending.server);
+        let open = self.tx.servers.iter().filter(|server| server.is_open() && ![setup, waiting].contains(&server.id));
         let open: SmallVec<[(u32, Method); 4]> = open.map(|server| (server.id, server.method)).collect();
         for (server, method) in open {
             self.refuse(env, server, if method == Method::Invite { 487 } else { 481 });
@@ -94,7 +88,7 @@ impl Core {
         if code < 200 && entry.cancelling == Cancelling::Wanted {
             return crate::dialog::abandoned_invite::send_cancel(self, env, client, None);
         }
-        if is_answer && entry.method == Method::Invite && entry.won.is_none() {
+        if is_answer && entry.method == Method::Invite {
             entry.won = Some(message.to_tag().unwrap_or("").into());
             crate::dialog::ack::acknowledge(self, env, client, 0, "", b"");
         }

@@ -7,6 +7,7 @@
 use crate::capabilities;
 use crate::context::Env;
 use crate::core::event::{About, Event};
+use crate::core::pending::TransferReinvite;
 use crate::core::transactions::{Cancelling, Client, Purpose};
 use crate::core::{Core, Request};
 use crate::dialog::ack::{self, await_ack};
@@ -14,11 +15,9 @@ use crate::dialog::glare::{glare, refuse_glare};
 use crate::dialog::session_timers::{self, agree_session, session_of};
 use crate::dialog::{abandoned_invite, digits, local, replaces};
 use crate::effect::{Effect, MediaSide, Point};
-use crate::media::Profile;
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
-use schema::Srtp;
 use sip::header::RAck;
 use sip::{Builder, Message, Method, Name};
 use std::sync::Arc;
@@ -71,33 +70,16 @@ pub(crate) fn request_with(
     let Some(forwards) = message.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1) else {
         return core.refuse(env, server, 483);
     };
-    let sdp = match describe(core, server, side, message) {
-        Ok(sdp) => sdp,
-        Err(error) => {
-            if message.to_tag().is_none() {
-                core.restore_srtp_policy(env, side);
-            }
-            return core.refuse_description(env, server, error);
-        }
-    };
+    let Ok(sdp) = prepare(core, env, server, side, message) else { return };
     let (content_type, body) = body::dress(message, sdp.as_deref());
     // RFC 3311 §5.1: a peer that does not allow UPDATE gets the offer in a re-INVITE, once its dialog is confirmed.
     let callee = core.paths[path].leg(side.other());
     let as_invite = method == Method::Update && !callee.updates && !callee.dialog.is_early();
     let rack = (method == Method::Prack).then(|| rack_for(core, path, message)).flatten();
-    let request = Request {
-        path,
-        method: if as_invite { Method::Invite.token() } else { message.method_text() },
-        purpose: Purpose::Bridge { server },
-        max_forwards: forwards,
-        content_type,
-        body: &body,
-    };
-    let session = refreshes.then(|| core.paths[path].leg(side.other()).timer).flatten();
-    let min_se = env.settings.min_se;
+    let token = if as_invite { Method::Invite.token() } else { message.method_text() };
+    let request = Request::new(env, token, Purpose::Bridge { server }, &body);
     let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
-    let allow = core.allow(side.other());
-    core.request(env, side.other(), request, |builder| {
+    core.request(env, side.other(), Request { path, max_forwards: forwards, content_type, ..request }, |builder| {
         hiding.copy_all(builder, message);
         for option in local::required(message) {
             builder.add(Name::Require, option);
@@ -105,34 +87,35 @@ pub(crate) fn request_with(
         if let Some(rack) = rack {
             builder.add(Name::RAck, rack);
         }
-        if refreshes {
-            builder.add(Name::Allow, allow);
-            builder.add(Name::Supported, crate::capabilities::SUPPORTED);
-        }
-        if let Some(timer) = session {
-            session_timers::write(builder, &timer, min_se);
-        }
-        Core::sign(env, builder, Name::UserAgent);
     });
 }
 
-/// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.
-fn describe(
+/// Prepares the media for forwarding a request and returns its SDP, or rejects the request.
+fn prepare(
     core: &mut Core,
+    env: &Env<'_>,
     server: u32,
     side: MediaSide,
     message: &Message,
-) -> Result<Option<Bytes>, sip::sdp::Error> {
+) -> Result<Option<Bytes>, ()> {
+    let is_replacing = message.to_tag().is_none();
+    if is_replacing && !replaces::pair(core, env, server, side, message) {
+        core.refuse(env, server, 488);
+    } else {
+        match describe(core, side, message) {
+            Ok(sdp) => return Ok(sdp),
+            Err(error) => core.refuse_description(env, server, error),
+        }
+    }
+    if is_replacing {
+        replaces::finish(core, side);
+    }
+    Err(())
+}
+
+/// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.
+fn describe(core: &mut Core, side: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     let Some(body) = message.sdp() else { return Ok(None) };
-    if message.to_tag().is_none() && core.tx.server(server).is_some_and(|server| server.to.is_between_calls()) {
-        // The internal leg between two of our calls does not require SRTP, but uses it if both sides can.
-        core.media.set_srtp_policy(side, Srtp::Optional);
-    }
-    if message.to_tag().is_none() {
-        // The party that replaces another does not inherit its codec list and DTMF method.
-        core.media.set_profile(side, Profile::default);
-        core.media.repeat_notice(side);
-    }
     // The PRACK of a reliable offer carries its answer (RFC 3262 §5). Any other SDP is an offer.
     if message.method() == Method::Prack && core.media.open_offer() == Some(side.other()) {
         return core.media.answer(&mut core.out, side, &body, true, true).map(Some);
@@ -201,8 +184,7 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, about: About, server: u32
     if method == Method::Invite {
         return accepted(core, env, about, server, path, &request, message);
     }
-    if let Some(client) = core.tx.client(about.client).filter(|client| client.method == Method::Invite) {
-        client.won = Some(message.to_tag().unwrap_or("").into());
+    if core.tx.client(about.client).is_some_and(|client| client.method == Method::Invite) {
         ack::acknowledge(core, env, about.client, path, "", b"");
     }
     let described = if offers { answered(core, other, message) } else { Ok(None) };
@@ -269,9 +251,6 @@ fn accepted(
 ) {
     let Some(side) = core.tx.server(server).map(|server| server.side) else { return };
     let other = side.other();
-    if let Some(client) = core.tx.client(about.client) {
-        client.won = Some(message.to_tag().unwrap_or("").into());
-    }
     let asks = !request.has_sdp();
     let described = if asks { offered(core, other, message) } else { answered(core, other, message) };
     let late = asks && matches!(described, Ok(Some(_)));
@@ -412,12 +391,18 @@ pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
 /// Handles the ACK of our 2xx to an offerless INVITE. Its SDP answer is forwarded in our own ACK to the leg that made
 /// the offer.
 pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, message: &Message) {
+    // A callee that has answered our own offer expects no SDP in the ACK, and learns the caller's choice afterwards.
+    let is_settled = core.has_made_offer() && core.tx.client(client).is_some_and(|it| it.purpose == Purpose::Setup);
+    if is_settled {
+        core.media.settle_own_offer();
+        core.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
+    }
     let answered = answered(core, side, message);
     if let Err(sip::sdp::Error::NoKeys) = answered {
         // No further negotiation is possible, and unencrypted media is not allowed.
         core.events.push_back(Event::Hangup { reason: "no keys for encrypted media" });
     }
-    let body = answered.ok().flatten().unwrap_or_default();
+    let body = answered.ok().flatten().filter(|_| !is_settled).unwrap_or_default();
     core.media.close_offer();
     ack::acknowledge(core, env, client, 0, "application/sdp", &body);
 }

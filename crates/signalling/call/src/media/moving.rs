@@ -60,7 +60,7 @@ impl Media {
         let answer = self.read_answer(from, &offer, body)?;
         self.check_keys(from, &answer)?;
         self.update_media(out, from.other(), (&offer, &answer));
-        self.remote[from.index()] = Some(answer.body().clone());
+        self.set_received(from, &answer, true);
         self.offerer = from.other();
         Ok(None)
     }
@@ -72,7 +72,7 @@ impl Media {
     }
 
     /// The last negotiated SDP received from a side.
-    pub(super) fn received(&self, side: MediaSide) -> Option<Session> {
+    pub(crate) fn received(&self, side: MediaSide) -> Option<Session> {
         Session::from_bytes(self.remote[side.index()].clone()?).ok()
     }
 

@@ -3,11 +3,13 @@
 //! An offer lists the codecs that both parties allow first, and then those that need transcoding. An answer keeps the
 //! shared codecs if there are any. The call is therefore transcoded only if it has to be.
 
-use crate::effect::MediaSide;
+use crate::context::Env;
+use crate::effect::{Effect, MediaSide, Point};
 use crate::media::services::{Services, codec_of, is_event, same_format};
-use crate::media::{Codecs, handshake};
+use crate::media::{Codecs, Media, handshake};
 use schema::Dtmf;
 use sip::sdp::{Media as Stream, NO_DIGITS, Payload, Recoding, Session, recoded};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use transcoder::Codec;
 
@@ -72,6 +74,12 @@ pub(super) fn is_live_audio(stream: &Stream<'_>) -> bool {
     stream.is_audio() && !stream.is_rejected()
 }
 
+/// Whether a stream is marked as fax and modem adapters do (RFC 3108, ITU-T V.152).
+fn is_voiceband_data(stream: &Stream<'_>) -> bool {
+    stream.attribute("silenceSupp").is_some_and(|value| value.starts_with("off"))
+        || stream.attribute("gpmd").is_some_and(|value| value.contains("vbd=yes"))
+}
+
 /// Our description of a codec.
 pub(super) fn payload_of(codec: Codec) -> Payload<'static> {
     Payload {
@@ -94,12 +102,79 @@ pub(super) fn widened(codecs: &Codecs, offer: &Session) -> Codecs {
     Some(audio.map(|payload| Arc::from(payload.name)).chain(others).collect())
 }
 
+impl Media {
+    /// The audio codec in use with the party on `side`.
+    pub(crate) fn codec_of(&self, side: MediaSide) -> Option<Codec> {
+        self.history(side).codec(self.received(side)?.live_audio()?.0)
+    }
+
+    /// Whether all that is known of a party's codecs is its answer to our offer.
+    pub(crate) fn has_only_answered(&self, side: MediaSide) -> bool {
+        self.offerer != side && self.dropped_codecs[side.index()] == 0
+    }
+
+    /// Enables transcoding although no trunk asks for it, if the engine has the capacity.
+    pub(crate) fn allow_transcoding(&mut self, env: &Env<'_>) {
+        if let Some(services) = &mut self.services {
+            services.transcodes |= !env.settings.engine_budget.is_spent();
+        }
+    }
+
+    /// Transcodes for the party on `side`, which stays with `codec`. `None` if that is not possible.
+    pub(crate) fn keep_codec(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        env: &Env<'_>,
+        side: MediaSide,
+        codec: Codec,
+    ) -> Option<()> {
+        let (own, others) = (self.received(side)?, self.received(side.other())?);
+        let offer = recode(&own, |_, stream| {
+            let payloads = stream.payloads().filter(|it| it.is_auxiliary() || codec_of(it) == Some(codec)).collect();
+            Some(Recoding { payloads, ptime: None })
+        })?;
+        self.allow_transcoding(env);
+        self.exchange(out, side, &offer, others.body()).ok()?;
+        out.push_back(Effect::Checkpoint(Point::C4));
+        (self.codec_of(side) == Some(codec)).then_some(())
+    }
+
+    /// An offer that prefers the codecs in which a call can be recorded and get music on hold; `None` if it needs no
+    /// change. The others are removed only for a required recording, because the receiver may have nothing else.
+    pub(super) fn decodable_first(&self, offer: &Session) -> Option<Session> {
+        let has_music = |services: &Services| services.profiles.iter().any(|profile| profile.hold.is_some());
+        let services = self.services.as_deref().filter(|it| (it.is_recorded() || has_music(it)) && !self.bypasses())?;
+        let is_opaque = |payload: &Payload<'_>| {
+            !payload.is_auxiliary() && services.profiles.iter().all(|profile| profile.convertible(payload).is_none())
+        };
+        let (index, audio) = offer.live_audio()?;
+        let (opaque, mut payloads): (Vec<_>, Vec<_>) = audio.payloads().partition(is_opaque);
+        if opaque.is_empty() || !has_codec(&payloads) {
+            return None;
+        }
+        payloads.extend(opaque.into_iter().filter(|_| !self.is_recording_required()));
+        payloads.sort_by_key(Payload::is_auxiliary);
+        recode(offer, |stream, _| (stream == index).then(|| Recoding { payloads: payloads.clone(), ptime: None }))
+    }
+}
+
 impl Services {
     /// The other party's `offer` with the formats for the party on `to`. `codecs` are those that both allow, in order.
     /// `None` if its audio has no codec that the party could be offered.
-    pub(super) fn offer(&self, to: MediaSide, offer: &Session, codecs: &Codecs, history: &History) -> Option<Session> {
+    pub(super) fn offer(
+        &self,
+        to: MediaSide,
+        offer: &Session,
+        codecs: &Codecs,
+        [history, senders]: &[History; 2],
+    ) -> Option<Session> {
         let choose = |stream: usize, source| {
-            let mut payloads = self.offered(to, &source, codecs, history.codec(stream));
+            let ([_, mut listed], current) = (history.formats(stream), history.codec(stream));
+            // A callee's answer may hide that it has G.711. If it has not, it rejects the fax and the call continues.
+            if is_voiceband_data(&source) && current.is_some() && current == senders.codec(stream) {
+                listed.extend([Codec::Pcma, Codec::Pcmu].map(payload_of));
+            }
+            let mut payloads = self.offered(to, &source, codecs, current, &listed);
             // Some phones support events only at 8 kHz, whatever the codec, so keep the format that is in use.
             if self.profile(to.other()).takes_any_digits()
                 && let Some(events) = history.events(stream).filter(|events| !lists(&payloads, events))
@@ -114,12 +189,14 @@ impl Services {
         choose(stream, audio).and_then(|_| recode(offer, choose))
     }
 
+    /// `current` is the receiver's codec, and `listed` are the formats that it is taken to support.
     fn offered<'a>(
         &self,
         to: MediaSide,
         source: &Stream<'a>,
         codecs: &Codecs,
         current: Option<Codec>,
+        listed: &[Payload<'_>],
     ) -> Vec<Payload<'a>> {
         let (receiver, sender) = (self.profile(to), self.profile(to.other()));
         let usable = source.payloads().filter(|payload| sender.allows(payload));
@@ -131,8 +208,10 @@ impl Services {
         };
         payloads.retain(|payload| receiver.allows(payload) && rank(codecs, payload.name).is_some());
         payloads.sort_by_key(|payload| rank(codecs, payload.name));
+        // A receiver that has a choice may stay with a codec that the sender has dropped for a fax.
+        let is_shared = payloads.iter().any(|it| lists(listed, it) && sender.convertible(it).is_some());
         let known = Codec::STANDARD.into_iter().chain(Codec::LICENSED);
-        let mut added = Vec::from_iter(known.filter(|_| can_transcode).map(payload_of));
+        let mut added = Vec::from_iter(known.filter(|_| can_transcode && !is_shared).map(payload_of));
         added.retain(|payload| {
             receiver.convertible(payload).is_some() && receiver.allows(payload) && !lists(&payloads, payload)
         });

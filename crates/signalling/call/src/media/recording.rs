@@ -1,4 +1,4 @@
-//! Whether a call is recorded, its pause and its notice.
+//! Whether a call is recorded, for whom, and its notice.
 //!
 //! The settings are evaluated for each attempt until the call is answered. From then on the recording lasts until the
 //! call ends, including through transfers.
@@ -6,40 +6,19 @@
 use crate::context::Env;
 use crate::effect::{Effect, EngineRequest, MediaSide, Playback, Point};
 use crate::media::Media;
+use crate::media::pause::Pauses;
 use crate::media::player::MARGIN;
+use crate::stored::{RecordingDestination as Destination, StoredRecording};
 use primitives::clock::Instant;
-use routing::{Attempt, Origin};
-use schema::{E164, Name};
-use std::collections::VecDeque;
+use routing::Origin;
+use schema::{Name, Number};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
+use transcoder::Unpaused;
 
 /// The CDR reason of a call that was ended because its required recording failed.
 pub(crate) const NOT_RECORDED: &str = "recording failed";
-
-/// What a checkpoint keeps of a call's recording.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct StoredRecording {
-    /// Tandem stores the audio itself.
-    #[prost(bool, tag = "1")]
-    is_stored: bool,
-    /// The trunk of the external recorder.
-    #[prost(string, optional, tag = "2")]
-    recorder: Option<String>,
-    #[prost(bool, tag = "3")]
-    is_required: bool,
-    #[prost(string, optional, tag = "4")]
-    notice: Option<String>,
-    /// The accounts whose rows asked for the recording.
-    #[prost(string, repeated, tag = "5")]
-    accounts: Vec<String>,
-    #[prost(bool, tag = "6")]
-    has_started: bool,
-    #[prost(bool, tag = "7")]
-    is_paused: bool,
-    /// The parties that have heard the whole notice, with bit 0 for leg A.
-    #[prost(uint32, tag = "8")]
-    notified: u32,
-}
 
 /// The recording of a call.
 #[derive(Clone, Debug, Default)]
@@ -65,27 +44,26 @@ enum Notice {
 /// The state of a recording that has started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordingState {
-    /// Whether it is paused.
+    /// Whether it is paused for all accounts.
     pub is_paused: bool,
+    /// A call that an attended transfer has linked to this one has not confirmed the last change yet.
+    pub is_pending: bool,
     /// The accounts whose trunks, users or DIDs asked for it.
     pub accounts: Vec<String>,
 }
 
 impl Recording {
-    /// The recording that an attempt's DIDs, its target and the `other` party ask for.
+    /// The recording that two parties and the DIDs between them ask for.
     pub(crate) fn of(
-        env: &Env<'_>,
-        other: Option<Origin<'_>>,
-        dialled: &str,
-        attempt: &Attempt,
+        parties: [Option<Origin<'_>>; 2],
+        dids: [Option<&Arc<Number>>; 2],
         is_emergency: bool,
     ) -> Option<Self> {
-        let of_parties = other.into_iter().chain([attempt.target.as_origin()]).map(|party| match party {
+        let of_parties = parties.into_iter().flatten().map(|party| match party {
             Origin::Trunk(trunk) => (&trunk.recording, &trunk.account),
             Origin::User(user) => (&user.recording, &user.account),
         });
-        let dialled = E164::dialled(dialled).and_then(|number| env.view.number(number));
-        let of_numbers = dialled.into_iter().chain(&attempt.forwarded_by).map(|row| (&row.recording, &row.account));
+        let of_numbers = dids.into_iter().flatten().map(|row| (&row.recording, &row.account));
         let rows = of_numbers.chain(of_parties).filter_map(|(row, account)| Some((row.as_deref()?, account)));
         let text = |name: &Option<Name>| name.as_deref().map(str::to_owned);
         let settings = rows.map(|(row, account)| StoredRecording {
@@ -97,7 +75,12 @@ impl Recording {
             accounts: text(account).into_iter().collect(),
             ..StoredRecording::default()
         });
-        settings.reduce(StoredRecording::joined).map(Self::from)
+        settings.map(StoredRecording::with_destinations).reduce(StoredRecording::joined).map(Self::from)
+    }
+
+    /// Whether the call must not go on without it.
+    pub(crate) const fn is_required(&self) -> bool {
+        self.stored.is_required
     }
 
     /// The recording after a call's services are replaced.
@@ -110,8 +93,17 @@ impl Recording {
         Some(old)
     }
 
-    pub(super) const fn is_paused(&self) -> bool {
-        self.stored.is_paused
+    /// During a pause, the recordings that continue.
+    pub(super) fn unpaused(&self, pauses: &Pauses) -> Option<Unpaused> {
+        let running = || self.stored.destinations.iter().filter(|it| !pauses.applies_to(it.account.as_deref()));
+        pauses.applies_to(None).then(|| Unpaused {
+            accounts: distinct(running().filter(|it| it.recorder.is_none()).flat_map(|it| &it.account)),
+            recorders: distinct(running().flat_map(|it| &it.recorder)),
+        })
+    }
+
+    pub(super) fn checkpoint(&self, is_paused: bool) -> StoredRecording {
+        StoredRecording { is_paused, ..self.stored.clone() }
     }
 
     /// Whether other playback must wait for the notice.
@@ -153,20 +145,37 @@ impl Recording {
 
 impl From<StoredRecording> for Recording {
     fn from(stored: StoredRecording) -> Self {
-        Self { stored, ..Self::default() }
+        Self { stored: stored.with_destinations(), ..Self::default() }
     }
 }
 
+fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
+    BTreeSet::from_iter(names).into_iter().cloned().collect()
+}
+
 impl StoredRecording {
-    /// Adds another row's settings. The first recorder and the first notice apply.
-    fn joined(mut self, other: Self) -> Self {
+    /// Derives the destinations of a single row, or of an older node's checkpoint.
+    fn with_destinations(mut self) -> Self {
+        if self.destinations.is_empty() {
+            for recorder in self.is_stored.then_some(None).into_iter().chain(self.recorder.clone().map(Some)) {
+                for account in self.accounts.iter().cloned().map(Some).chain(self.accounts.is_empty().then_some(None)) {
+                    let (recorder, is_required) = (recorder.clone(), self.is_required);
+                    self.destinations.push(Destination { recorder, account, is_required });
+                }
+            }
+        }
+        self
+    }
+
+    /// Adds another row's settings. The first notice applies.
+    fn joined(mut self, mut other: Self) -> Self {
         self.is_stored |= other.is_stored;
         self.is_required |= other.is_required;
         self.recorder = self.recorder.or(other.recorder);
+        other.destinations.retain(|it| !self.destinations.contains(it));
+        self.destinations.extend(other.destinations);
         self.notice = self.notice.or(other.notice);
-        self.accounts.extend(other.accounts);
-        self.accounts.sort();
-        self.accounts.dedup();
+        self.accounts = distinct(self.accounts.iter().chain(&other.accounts));
         self
     }
 }
@@ -180,6 +189,21 @@ impl Media {
         self.services.as_mut()?.recording.as_deref_mut()
     }
 
+    /// Adds the recording that a new party brings, if any.
+    pub(crate) fn add_recording(&mut self, recording: Option<Recording>) {
+        if recording.is_some() {
+            let services = self.services.get_or_insert_default();
+            services.recording = Recording::continued(services.recording.take(), recording.map(Box::new));
+        }
+    }
+
+    /// Keeps the recording from ending or interrupting what has become an emergency call.
+    pub(crate) fn exempt_from_recording_rules(&mut self) {
+        if let Some(recording) = self.recording_mut() {
+            (recording.stored.is_required, recording.stored.notice) = (false, None);
+        }
+    }
+
     /// Whether the call is to be recorded, here or by an external recorder.
     pub(crate) fn has_recording(&self) -> bool {
         self.recording().is_some()
@@ -190,13 +214,24 @@ impl Media {
         self.recording().is_some_and(|recording| recording.is_stored)
     }
 
-    /// The trunk of the call's external recorder.
-    pub(crate) fn recorder(&self) -> Option<&str> {
-        self.recording()?.recorder.as_deref()
+    fn destinations(&self) -> impl Iterator<Item = &Destination> {
+        self.recording().into_iter().flat_map(|recording| &recording.destinations)
     }
 
-    pub(crate) fn is_recording_paused(&self) -> bool {
-        self.recording().is_some_and(|recording| recording.is_paused)
+    /// The trunks of the call's external recorders, possibly repeated.
+    pub(crate) fn recorders(&self) -> impl Iterator<Item = &str> {
+        self.destinations().filter_map(|it| it.recorder.as_deref())
+    }
+
+    pub(crate) fn is_recorder_paused(&self, trunk: &str) -> bool {
+        let pause = self.services.as_deref().and_then(|services| services.pause());
+        pause.is_some_and(|unpaused| unpaused.recorders.iter().all(|name| name != trunk))
+    }
+
+    /// Whether the call must end if this recorder fails.
+    pub(crate) fn is_recorder_required(&self, trunk: &str) -> bool {
+        self.is_recording_required()
+            && self.destinations().any(|it| it.is_required && it.recorder.as_deref() == Some(trunk))
     }
 
     /// Whether the call must end if it cannot be recorded.
@@ -206,7 +241,9 @@ impl Media {
 
     pub(crate) fn recording_state(&self) -> Option<RecordingState> {
         let recording = self.recording().filter(|recording| recording.has_started)?;
-        Some(RecordingState { is_paused: recording.is_paused, accounts: recording.accounts.clone() })
+        let is_paused = self.services.as_ref()?.pause() == Some(Unpaused::default());
+        let accounts = distinct(recording.destinations.iter().flat_map(|it| &it.account));
+        Some(RecordingState { is_paused, is_pending: false, accounts })
     }
 
     /// Starts the recording and the notice of an answered call. Returns `true` if the call must end, because its
@@ -243,16 +280,5 @@ impl Media {
             recording.stored.notified &= !(1 << side.index());
             recording.notice = None;
         }
-    }
-
-    /// Pauses or resumes a recording that has started.
-    pub(crate) fn pause_recording(&mut self, out: &mut VecDeque<Effect>, is_paused: bool) {
-        let Some(recording) = self.recording_mut().filter(|recording| recording.stored.has_started) else { return };
-        recording.stored.is_paused = is_paused;
-        if self.services.as_ref().is_some_and(|services| services.player.has_audio) {
-            self.reconfigure_engine(out);
-        }
-        // Also if nothing has changed: a repeated request waits for this checkpoint.
-        out.push_back(Effect::Checkpoint(Point::C4));
     }
 }

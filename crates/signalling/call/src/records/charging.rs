@@ -4,17 +4,22 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Try, account_of, trunk_of, user_of};
 use crate::core::caller::Caller;
+use crate::core::event::About;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
+use crate::identity::numbers;
 use crate::input::MediaStats;
 use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord};
 use crate::records::meter::Meters;
 use primitives::clock::{Instant, Wall};
-use rating::{Charge, Deal, Role, Tariff};
+use rating::{Charge, Deal, Role};
 use routing::{BillTo, Sale};
 use schema::{Breakout, MAX_CHAIN};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The most charges that pass from a leg to its replacement, so that repeated transfers cannot grow a CDR without limit.
+const MAX_CONTINUED: usize = 4 * MAX_CHAIN;
 
 /// How a call or an attempt ended.
 #[derive(Clone, Debug)]
@@ -29,6 +34,11 @@ impl Ending {
     pub(crate) fn new(code: u16, q850: u16, by: EndedBy, reason: &str) -> Self {
         Self { code, q850, by, reason: reason.into() }
     }
+
+    /// The caller has given up before the answer.
+    pub(crate) fn cancelled() -> Self {
+        Self::new(487, 16, EndedBy::Caller, "cancelled")
+    }
 }
 
 /// The ingress fields of a CDR row, which identify the party that pays. After a transfer this is the transferor, which
@@ -38,7 +48,7 @@ pub(crate) struct Payer {
     trunk: Arc<str>,
     account: Arc<str>,
     caller_in: Arc<str>,
-    called_in: Arc<str>,
+    pub(crate) called_in: Arc<str>,
     lrn: Arc<str>,
     call_id: Arc<str>,
 }
@@ -142,29 +152,17 @@ impl Callee {
     }
 
     /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
-    /// that this one replaces in a transfer. If that was a menu, `menu` has the accounts that paid for it and the time
-    /// of its end. [`Self::begin_to_pay`] is then left until the menu's leg has released its credit.
-    pub(crate) fn answer(
-        &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        attempt: &Try,
-        replaced: Option<&Self>,
-        menu: Option<(&BillTo, Instant)>,
-    ) {
+    /// that this one replaces, with the time of its end. [`Self::begin_to_pay`] is then left until that leg has released
+    /// its credit.
+    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, replaced: Option<(&Self, Instant)>) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
-        let old = replaced.and_then(|replaced| replaced.deal.as_deref());
-        if self.payer.is_some() {
-            self.continue_inbound_charges(old);
+        match replaced {
+            Some((old, ended)) => self.continue_charges(core, env, old, ended),
+            None => self.begin_to_pay(core, env),
         }
-        if let Some((charged, ended)) = menu {
-            let duration = replaced.and_then(|replaced| replaced.duration(ended)).unwrap_or_default();
-            self.continue_charges(attempt, charged, old, u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
-        } else {
-            self.begin_to_pay(core, env);
-        }
+        core.resources.answered(attempt.number);
         if self.pdd_ms.is_none() {
             let delay = env.now.mono.since(attempt.since);
             self.pdd_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
@@ -172,42 +170,48 @@ impl Callee {
         }
     }
 
-    /// For the accounts that were `charged` for the menu this is still the same call, which the menu's leg has billed
-    /// for `duration_ms`.
-    fn continue_charges(&mut self, attempt: &Try, charged: &BillTo, menu: Option<&Deal>, duration_ms: u64) {
-        let Some(deal) = self.deal.as_mut().map(Arc::make_mut) else { return };
-        let next = |role: Role, account: &str, number: &str, new: Tariff| {
-            let is_same = |old: &&Charge| old.role == role && *old.account == *account && *old.number == *number;
-            let other = menu.and_then(|menu| menu.other_charges.iter().find(is_same)).map(|old| old.tariff);
-            let sold = menu.and_then(|menu| menu.sold).filter(|_| is_party(charged, role, account, number));
-            match other.or(sold) {
-                Some(old) => old.after(duration_ms),
-                None if is_charged(charged, role, account, number) => new.continued(),
-                None => new,
+    /// Adds the charges of the `old` leg, except its carrier's. Their accounts are still in the same call, so both legs
+    /// together cost them what one would have.
+    fn continue_charges(&mut self, core: &Core, env: &Env<'_>, old: &Self, ended: Instant) {
+        let billed_ms = u64::try_from(old.duration(ended).unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        let others = old.deal.iter().flat_map(|deal| &deal.other_charges).cloned();
+        let continued = others.chain(old.sell_charge(core, env)).take(MAX_CONTINUED);
+        let mut charges: Vec<_> = continued.map(|old| Charge { tariff: old.tariff.after(billed_ms), ..old }).collect();
+        if self.deal.is_none() && charges.is_empty() {
+            return;
+        }
+        let sold = self.sell_charge(core, env);
+        let deal = Arc::make_mut(self.deal.get_or_insert_default());
+        if let Some(at) = sold.and_then(|new| charges.iter().position(|old| is_same(old, &new))) {
+            deal.sold = Some(charges.remove(at).tariff);
+        }
+        for new in &deal.other_charges {
+            if !charges.iter().any(|old| is_same(old, new)) {
+                charges.push(new.clone());
             }
-        };
-        if let Some(payer) = &attempt.plan.bill_to {
-            deal.sold = deal.sold.map(|new| next(payer.role, &payer.account, &payer.number, new));
         }
-        for charge in &mut deal.other_charges {
-            charge.tariff = next(charge.role, &charge.account, &charge.number, charge.tariff);
-        }
+        deal.other_charges = charges.into();
     }
 
-    /// After a transfer, the caller is still connected through the same carrier and DID, so their charges move to the
-    /// new leg. The transferor's carrier does not deliver a new call.
-    fn continue_inbound_charges(&mut self, replaced: Option<&Deal>) {
-        let inbound = replaced.iter().flat_map(|deal| &deal.other_charges).filter(|charge| charge.role.is_inbound());
-        // Repeated transfers must not lengthen the list without limit.
-        let continued = inbound.take(MAX_CHAIN + 1).map(|old| Charge { tariff: old.tariff.continued(), ..old.clone() });
-        let mut charges: Vec<Charge> = continued.collect();
-        let is_known = |new: &Charge| charges.iter().any(|old| old.role == new.role && old.number == new.number);
-        let own = self.deal.iter().flat_map(|deal| &deal.other_charges);
-        let own: Vec<Charge> = own.filter(|new| new.role != Role::IngressVendor && !is_known(new)).cloned().collect();
-        charges.extend(own);
-        if self.deal.is_some() || !charges.is_empty() {
-            Arc::make_mut(self.deal.get_or_insert_default()).other_charges = charges.into();
-        }
+    /// The charge in the leg's sell columns, with the number and the deck that its [`Deal`] does not store.
+    fn sell_charge(&self, core: &Core, env: &Env<'_>) -> Option<Charge> {
+        let (deal, caller) = (self.deal.as_deref()?, core.caller.as_deref()?);
+        let originator = self.payer.as_ref().map_or_else(|| caller.source.account(), |payer| payer.account.clone());
+        let role = deal.payer_role(&originator);
+        let of_leg = core.resources.payers().iter().find(|leg| leg.attempt == self.attempt).map(|leg| &*leg.bill_to);
+        let menu = core.onward.as_deref().filter(|onward| onward.attempt == self.attempt);
+        let (number, deck) = match of_leg.or(menu.map(|menu| &menu.answered.payer)) {
+            Some(party) => (party.number.clone(), party.deck.as_ref()),
+            None if role == Role::Caller && self.payer.is_none() => {
+                let dialled = numbers::called(env, &caller.source, &caller.called_in);
+                let deck = caller.source.trunk().and_then(|trunk| trunk.sell_deck());
+                (dialled.map_or_else(|_| caller.called_in.clone(), Arc::from), deck)
+            }
+            // The checkpoint of an older release does not list the payers.
+            None => (self.destination.number().map(|number| number.to_string()).unwrap_or_default().into(), None),
+        };
+        let deck = deck.or_else(|| env.view.account(&deal.payer)?.sell_deck.as_ref()).cloned().unwrap_or_default();
+        Some(Charge { role, account: deal.payer.clone(), number, deck, tariff: deal.sold? })
     }
 
     /// The rates in effect when the call began or, after a transfer, when this attempt began.
@@ -218,7 +222,16 @@ impl Callee {
             None if caller.emergency => return None,
             None => (caller.source.account(), caller.started),
         };
-        env.view.deal(&attempt.plan.sale(&payer, at)).map(Arc::new)
+        let mut deal = env.view.deal(&attempt.plan.sale(&payer, at))?;
+        if self.payer.is_some() {
+            // The transferor's carrier does not deliver a new call.
+            deal.other_charges = deal.other_charges.into_iter().filter(|charge| charge.role.pays()).collect();
+        }
+        if caller.is_emergency_transfer(attempt.number) {
+            let other_charges = Some(deal.other_charges).filter(|charges| !charges.is_empty())?;
+            deal = Deal { other_charges, ..Deal::default() };
+        }
+        Some(Arc::new(deal))
     }
 
     /// Looks up the rates for a call taken over from an older release, whose checkpoint has none. The result is that of
@@ -252,13 +265,15 @@ impl Callee {
     }
 }
 
-fn is_party(party: &BillTo, role: Role, account: &str, number: &str) -> bool {
-    party.role == role && *party.account == *account && *party.number == *number
+/// Whether two legs' charges are for the same call of one account, which either leg may list as caller or forwarder.
+fn is_same(old: &Charge, new: &Charge) -> bool {
+    let is_outbound = !old.role.is_inbound() && !new.role.is_inbound();
+    (is_outbound || old.role == new.role) && old.account == new.account && old.number == new.number
 }
 
 /// Whether a charge is one of those in the chain `charged`.
 pub(crate) fn is_charged(charged: &BillTo, role: Role, account: &str, number: &str) -> bool {
-    charged.chain().any(|party| is_party(party, role, account, number))
+    charged.chain().any(|party| party.role == role && *party.account == *account && *party.number == *number)
 }
 
 /// The caller's rate for the number that it dialled.
@@ -292,7 +307,7 @@ fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -
         }
         return Some(dialled);
     }
-    if caller.emergency {
+    if caller.emergency || caller.is_emergency_transfer(callee.attempt) {
         destination.set_direction(CallDirection::Outbound);
     } else if destination.direction() == CallDirection::Inbound && !account.is_empty() && *account == *callee.account {
         destination.set_direction(CallDirection::Internal);
@@ -332,7 +347,9 @@ pub(crate) fn row(
     let headers =
         core.recorded.iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
     let [unrated_sell_destination, unrated_buy_destination] = callee.unrated.map(|name| name.as_str().to_owned());
-    let findings = caller.findings.as_ref().filter(|_| callee.payer.is_none()).map(|known| known.for_cdr().into());
+    let findings = caller.findings.as_deref();
+    let findings = findings.and_then(|own| own.of_transfer(callee.attempt).or(callee.payer.is_none().then_some(own)));
+    let findings = findings.map(|known| known.for_cdr().into());
     Row {
         call: core.id,
         attempt: callee.attempt.max(1),
@@ -398,6 +415,14 @@ pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats, unheard: Option<Med
     row.loss_percent = sides.iter().map(|side| loss(side)).fold(0.0, f32::max);
 }
 
+/// Whether the account that forwarded an attempt pays for a late answer. A caller never does, because it was not
+/// connected to that leg. `reserved` is the attempt whose reservation the INVITE holds: 0 once that has passed to
+/// another of the carrier's gateways.
+pub(crate) fn sells_late_answer(attempt: &Try, reserved: u32) -> bool {
+    let is_forwarded = attempt.plan.bill_to.as_ref().is_some_and(|payer| payer.role == Role::Forwarder);
+    is_forwarded && reserved == attempt.number && !attempt.flags.is_emergency
+}
+
 fn attempted(attempt: &Try) -> Effect {
     Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: Direction::Egress })
 }
@@ -409,17 +434,21 @@ impl Core {
         self.close_row(env, &callee, ending);
     }
 
-    /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once and no
-    /// account pays for it, but the carrier may bill its first increment, so it gets a row of its own with that cost.
-    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try) {
+    /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once, but the
+    /// carrier may bill its first increment, so it gets a row of its own with that cost. `about` identifies the INVITE.
+    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try, about: About) {
         let deal = env.view.deal(&attempt.plan.sale("", attempt.started.wall));
-        let Some(bought) = deal.and_then(|deal| deal.bought) else { return };
+        let Some(deal) = deal.filter(|deal| deal.bought.is_some()) else { return };
+        let deal = match sells_late_answer(attempt, about.attempt) {
+            true => Deal { other_charges: Box::default(), ..deal },
+            false => Deal { bought: deal.bought, ..Deal::default() },
+        };
         self.attempts += 1;
         let callee = Callee {
             attempt: self.attempts,
             answered: Some(env.now.wall),
             answered_mono: Some(env.now.mono),
-            deal: Some(Arc::new(Deal { bought: Some(bought), ..Deal::default() })),
+            deal: Some(Arc::new(deal)),
             ..Callee::of(attempt)
         };
         // Use a non-zero duration, so that the first billing increment is charged.

@@ -4,12 +4,12 @@
 
 use crate::context::Env;
 use crate::core::leg::Leg;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
 use crate::effect::MediaSide;
 use crate::setup::fork;
 use primitives::clock::Instant;
-use sip::{Method, Name};
+use sip::Method;
 use std::time::Duration;
 
 /// The delay before the caller is first probed, which gives the callee's phone time to ring again after the takeover.
@@ -68,7 +68,7 @@ impl CallerProbe {
             return;
         }
         self.asked = 0;
-        ask_in(core, env, path);
+        ask_in(core, env, MediaSide::A, path);
     }
 
     /// Processes a probe's response and returns whether the caller is gone. A phone may know only the first early
@@ -82,13 +82,10 @@ impl CallerProbe {
         }
         let former = former_dialog(core, env, self.asked);
         self.asked += 1;
-        match former {
-            Some(leg) => {
-                ask(core, env, leg);
-                false
-            }
-            None => true,
-        }
+        let Some(leg) = former else { return true };
+        let credentials = core.credentials_for(&leg);
+        core.request_detached(env, (MediaSide::A, leg), (Method::Options, Purpose::StillWaits), credentials);
+        false
     }
 }
 
@@ -119,7 +116,7 @@ impl AckCheck {
     pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
         let is_due = self.at.take_if(|at| env.now.mono >= *at).is_some();
         if is_due && self.is_late_offer {
-            self.question = ask_in(core, env, 0);
+            self.question = ask_in(core, env, MediaSide::A, 0);
         }
         is_due && !self.is_late_offer
     }
@@ -130,17 +127,10 @@ impl AckCheck {
     }
 }
 
-/// Sends an OPTIONS probe to the caller, in the dialog with index `path`.
-fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
-    let request = Request {
-        path,
-        method: Method::Options.token(),
-        purpose: Purpose::StillWaits,
-        max_forwards: env.settings.max_forwards,
-        content_type: "",
-        body: b"",
-    };
-    core.request(env, MediaSide::A, request, |options| Core::sign(env, options, Name::UserAgent))
+/// Sends an OPTIONS probe to the party on `side`, in the dialog with index `path`.
+pub(crate) fn ask_in(core: &mut Core, env: &Env<'_>, side: MediaSide, path: usize) -> Option<u32> {
+    let request = Request { path, ..Request::new(env, "OPTIONS", Purpose::StillWaits, b"") };
+    core.request(env, side, request, |_| {})
 }
 
 /// Rebuilds the leg for one of the caller's earlier dialogs, such as those created before a takeover, so that it can be
@@ -151,19 +141,4 @@ fn former_dialog(core: &Core, env: &Env<'_>, at: usize) -> Option<Leg> {
     let tag = caller.early_tags.iter().filter(|tag| !is_ours(tag)).nth(at)?;
     let dialog = fork::with_caller(core, invite, tag)?;
     Some(Leg::new(dialog, caller.flow, caller.roams, invite, env.locals))
-}
-
-fn ask(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
-    let number = core.number();
-    let flow = leg.flow;
-    let mut options =
-        leg.dialog.request(Method::Options, core.via(env, &flow, number), None, env.settings.max_forwards);
-    Core::sign(env, &mut options, Name::UserAgent);
-    let bytes = options.finish();
-    let timers = &env.settings.timers;
-    let mut client = Client::other(env.now.mono, number, Method::Options, MediaSide::A, flow, bytes.clone(), timers);
-    client.purpose = Purpose::StillWaits;
-    client.credentials = core.credentials_for(&leg);
-    client.outline = client.outline.within();
-    core.begin(client, bytes);
 }

@@ -3,6 +3,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::effect::{Effect, MediaSide, Point};
+use crate::media::codecs_of;
 use crate::setup::reliability;
 use prompts::Sound;
 use sip::Name;
@@ -20,33 +21,30 @@ pub(crate) fn send_ringing(core: &mut Core, env: &Env<'_>) {
     }
 }
 
-/// Sends a 180 of our own to a caller that requires 100rel (RFC 3262), unless it would have to carry an offer (§5).
+/// Sends the caller 180, and its ringback, for a ring-all group.
 ///
-/// It has its own To tag, so that its RSeq and PRACK never concern a callee. It is not retransmitted.
-pub(crate) fn send_reliable_ringing(core: &mut Core, env: &Env<'_>) {
-    if !reliability::has_offer(core) {
+/// A reliable 180 (RFC 3262) has its own To tag, so that its RSeq and PRACK never concern a callee. It is not
+/// retransmitted, and is omitted if it would have to carry an offer (§5).
+pub(crate) fn alert(core: &mut Core, env: &Env<'_>) {
+    let (own_tag, has_offer) = (core.tag(MediaSide::A), reliability::has_offer(core));
+    let Some(caller) = &mut core.caller else { return };
+    let is_reliable = caller.required.contains(&reliability::OPTION);
+    if is_reliable && !has_offer {
         return;
     }
-    let tag = core.tag(MediaSide::A);
-    let Some(caller) = &mut core.caller else { return };
+    let tag = if is_reliable { own_tag } else { caller.tag.clone() };
     caller.remember(std::iter::once(&*tag));
     core.out.push_back(Effect::Checkpoint(Point::C1));
-    send_180(core, env, &tag, true);
+    send_180(core, env, &tag, is_reliable);
+    ring(core, env);
 }
 
 fn send_180(core: &mut Core, env: &Env<'_>, tag: &str, is_reliable: bool) {
-    let Some((server, flow)) = core.caller.as_ref().map(|caller| (caller.server, caller.flow)) else { return };
-    let Some(mut reply) = core.reply(server, 180, tag) else { return };
+    let Some((server, mut reply)) = core.reply_to_caller(env, (180, b""), tag) else { return };
     if is_reliable {
         reply.add(Name::Require, reliability::OPTION);
         reply.add(Name::RSeq, "1");
     }
-    if let Some(invite) = &core.invite {
-        reply.copy_ref(invite, &[Name::RecordRoute]);
-    }
-    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, core.allow(MediaSide::A));
-    Core::sign(env, &mut reply, Name::Server);
     core.respond(env, server, 180, reply.finish());
 }
 
@@ -74,17 +72,12 @@ pub(crate) fn ring_after_early_media(core: &mut Core, env: &Env<'_>) {
 ///
 /// The 183 has its own To tag, like a fork, because a dialog can have only one answer (RFC 3261 §13.2.1).
 pub(crate) fn play(core: &mut Core, env: &Env<'_>, sound: Sound, repeats: bool) -> Option<()> {
-    let (offer, invite) = (core.callers_offer().ok()??, core.invite.clone()?);
-    let (server, flow, codecs) =
-        core.caller.as_ref().map(|caller| (caller.server, caller.flow, caller.codecs.clone()))?;
-    let sdp = core.media.play_early(&mut core.out, env.now.mono, (offer, &codecs), sound, repeats)?;
+    let offer = core.callers_offer().ok()??;
+    let trunk = core.caller.as_ref()?.source.trunk().map(|trunk| &**trunk);
+    let sdp = core.media.play_early(&mut core.out, env.now.mono, (offer, &codecs_of(trunk), trunk), sound, repeats)?;
     let tag = core.tag(MediaSide::A);
     core.caller.as_mut()?.remember(std::iter::once(&*tag));
-    let mut reply = core.reply(server, 183, &tag)?;
-    reply.copy_ref(&invite, &[Name::RecordRoute]);
-    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
-    reply.add(Name::Allow, core.allow(MediaSide::A));
-    Core::sign(env, &mut reply, Name::Server);
+    let (server, reply) = core.reply_to_caller(env, (183, b""), &tag)?;
     core.out.push_back(Effect::Checkpoint(Point::C1));
     core.respond(env, server, 183, reply.finish_with("application/sdp", &sdp));
     Some(())

@@ -1,18 +1,54 @@
 //! The checks on every outbound leg (the "outbound gate"). The number is normalised (`trunk::translate`), then
-//! screened, authorised and assigned a paying account (`routing`). Credit is reserved later, when the attempt begins
-//! (`attempts.rs`).
+//! screened, authorised and assigned a paying account (`routing`), which yields a read-only [`routing::Attempt`].
+//! [`Core::reserve`] requests its channels and credit, and only their grant yields the
+//! [`GrantedHops`](crate::core::resources::GrantedHops) that an INVITE needs.
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
+use crate::effect::{Effect, Reservations};
 use crate::identity::numbers;
 use crate::identity::source::Source;
+use crate::records::credit_control;
+use crate::setup::lookups;
+use rating::Role;
 use routing::{CallerId, Hints, Origin, Plan, Query, Refusal};
 use schema::country::is_american_alone;
 use sip::param::Params;
 use sip::uri::unescape;
+use std::sync::Arc;
 
 impl Core {
+    /// Counts an attempt for fraud control, and requests its trunk's channel and its payers' channels, CPS and credit.
+    /// `payer` is the transferor; without one, the caller pays.
+    pub(crate) fn reserve(&mut self, env: &Env<'_>, payer: Option<&Caller>, attempt: &Try) {
+        let (plan, flags, attempt) = (&attempt.plan, attempt.flags, attempt.number);
+        if let Some(caller) = payer.or(self.caller.as_deref()).filter(|_| !flags.is_emergency)
+            && let Some(leg) = env.view.fraud_leg(&plan.sale(&caller.source.account(), env.now.wall))
+        {
+            self.out.push_back(Effect::Watch { attempt, leg: Box::new(leg) });
+        }
+        let bill_to = match payer {
+            Some(payer) => Some(Arc::new(plan.payer(&payer.source.account()))),
+            None => plan.bill_to.clone().filter(|bill_to| bill_to.role == Role::Forwarder),
+        };
+        // The caller's account got its channel at admission, which an emergency call skips.
+        let own = self.caller.as_ref().and_then(|caller| numbers::origin(&caller.source).account());
+        let others = bill_to.iter().flat_map(|bill_to| bill_to.requesters()).filter(|account| Some(*account) != own);
+        let payers = others.chain(own.filter(|_| flags.is_emergency || flags.is_callback)).cloned().collect();
+        let is_free = self.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(attempt));
+        let wants = if is_free { Reservations::new() } else { credit_control::wanted(self, env, payer, plan) };
+        let seed = self.rng.next();
+        // A dialled number was looked up before routing.
+        let is_new_number = !flags.is_emergency && (bill_to.is_some() || plan.forwarded_by.is_some());
+        let requester = payer.or(self.caller.as_deref()).filter(|_| is_new_number);
+        let lookups = requester.map(|caller| lookups::blocking(env, caller, plan)).unwrap_or_default();
+        let target = plan.target.clone();
+        self.resources.await_egress(attempt, plan.target.clone(), bill_to);
+        self.out.push_back(Effect::AcquireEgress { attempt, target, seed, flags, payers, wants, lookups });
+    }
+
     /// The numbers of the call's original caller.
     pub(crate) fn caller_id(&self) -> CallerId {
         self.caller.as_ref().map(|caller| caller.identity.caller_id()).unwrap_or_default()

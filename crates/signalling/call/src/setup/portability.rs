@@ -73,7 +73,7 @@ pub(crate) fn read_redirect(
     core.out.push_back(Effect::Note(Note::Found { what: format!("trunk {}: LRN {lrn}", trunk.name).into() }));
     // If the same trunk is in the new route, it gets the number as it wrote it.
     let as_redirected = |next: Attempt| match &followed {
-        Some(followed) if followed.target.same(&next.target) => Attempt { called: followed.called.clone(), ..next },
+        Some(followed) if followed.target.same(&next.target) => next.with_parameters_of(&followed.called),
         Some(_) | None => next,
     };
     route.attempts.extend(gate::plan(env, caller, core.rng.next())?.attempts.into_iter().map(as_redirected));
@@ -91,6 +91,7 @@ pub(crate) fn add_parameters(caller: &Caller, attempt: &Attempt, parameters: &mu
     }
     let is_other = |one: &&str| !one.is_empty() && !one.split('=').next().is_some_and(gate::is_portability_parameter);
     let others: String = parameters.split(';').filter(is_other).flat_map(|one| [";", one]).collect();
-    let rn = known.lrn().map(|lrn| format!(";rn={lrn}")).unwrap_or_default();
+    let lrn = known.lrn().filter(|_| caller.ported().is_none_or(routing::plan::is_domestic_lrn));
+    let rn = lrn.map(|lrn| format!(";rn={lrn}")).unwrap_or_default();
     *parameters = format!(";npdi{rn}{others}");
 }

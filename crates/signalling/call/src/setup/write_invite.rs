@@ -3,84 +3,70 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::{Try, diversion_reason, trunk_of};
 use crate::core::caller::Caller;
-use crate::core::encryption::{Unfit, is_read, srtp_policy_of};
+use crate::core::encryption::Unfit;
+use crate::core::pairing::Newcomer;
 use crate::core::transactions::{Client, Purpose};
 use crate::core::{Core, is_sips, push_hex};
 use crate::core::{peer, trunk_rules};
 use crate::effect::MediaSide;
 use crate::identity::asserted::{CallerDetails, Carried, assert_identity, escaped, host_of, name_before, phone_mark};
-use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Codecs, LinkSecurity, Recording, Services, codecs_of, is_keyed, is_shaken};
+use crate::media::{Handover, LinkSecurity};
+use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
-use crate::message::{body, pidf};
 use crate::note::Note;
 use crate::setup::{emergency, gate, lookups, portability, redirect, reliability, shaken};
 use bytes::Bytes;
 use routing::{Missed, Target};
 use rules::Number;
-use schema::{Egress, Identity, Notation, RequestUri, Srtp, Trunk};
+use schema::{E164, Egress, Identity, Notation, RequestUri, Srtp, Trunk};
 use sip::addr::NameAddr;
 use sip::param::Params;
-use sip::sdp::Session;
 use sip::session_timer::Policy;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::borrow::Cow;
 use std::sync::Arc;
 use trunk::{Failure, translate};
 
-/// Prepares an attempt whose hops are known: numbers, dialog identifiers, session timer and codecs.
+/// Prepares an attempt whose hops are known, for the caller's INVITE.
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
-    core.codecs_to = prepare_for(core, env, &caller, MediaSide::B, attempt);
-    let recording =
-        Recording::of(env, Some(numbers::origin(&caller.source)), &caller.called, &attempt.plan, caller.emergency);
-    attempt.is_recorded = recording.is_some();
-    attempt.srtp = srtp_between(caller.source.trunk(), attempt, caller.emergency);
-    let parties = [numbers::origin(&caller.source), attempt.plan.target.as_origin()];
-    let is_relayed = is_relayed(caller.source.trunk(), attempt);
-    let services = Services::between(env, parties.map(Some), caller.emergency).filter(|_| is_relayed);
-    core.media.set_services(Services::recorded(services, recording));
-    let mut srtp_policy = srtp_policy_of(&caller.source, caller.emergency);
-    let has_sdes = |offer: Arc<Session>| is_keyed(&offer) && !is_shaken(&offer);
-    if core.media.needs_clear_audio() && core.callers_offer().ok().flatten().is_some_and(has_sdes) {
-        // The keys cannot pass end to end, so each leg is encrypted separately instead of losing its encryption.
-        (srtp_policy, attempt.srtp) = (srtp_policy.max(Srtp::Optional), attempt.srtp.max(Srtp::Optional));
-    }
-    let from = way_of_caller(core, env, &caller);
-    let to = LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
-    core.secure(env, [srtp_policy, attempt.srtp], [from, to]);
+    prepare_for(core, env, &caller, MediaSide::B, attempt);
+    attempt.needs_relay = peer::makes_offer(&caller, trunk_of(&attempt.plan.target));
+    let dialled = E164::dialled(&caller.called);
     core.caller = Some(caller);
+    prepare_media(core, env, dialled, attempt, None);
     let seed = core.rng.next();
     core.media.renew_callee(seed);
 }
 
-/// The properties of the caller's connection that determine its SRTP key exchange.
-pub(crate) fn way_of_caller(core: &mut Core, env: &Env<'_>, caller: &Caller) -> LinkSecurity {
-    let offers_handshake = match core.callers_offer() {
-        Ok(Some(offer)) => is_shaken(&offer),
-        Ok(None) | Err(_) => caller.flow.transport.is_web(),
-    };
-    LinkSecurity {
-        shakes: offers_handshake,
-        is_read: is_read(env, caller.flow.transport),
-        is_web: caller.flow.transport.is_web(),
-        refuses_feedback: false,
-    }
-}
-
-/// Prepares an attempt on behalf of `caller` for the leg on `side`. Returns the codecs that may be offered to legs A
-/// and B.
-pub(crate) fn prepare_for(
+/// Pairs an attempt's target with the caller or, in a `handover`, with the remaining party.
+pub(crate) fn prepare_media(
     core: &mut Core,
     env: &Env<'_>,
-    caller: &Caller,
-    side: MediaSide,
+    dialled: Option<E164>,
     attempt: &mut Try,
-) -> [Codecs; 2] {
+    mut handover: Option<&mut Handover>,
+) {
+    let side = handover.as_ref().map_or(MediaSide::B, |handover| handover.side);
+    let target = Newcomer {
+        side,
+        source: Some(Source::at(&attempt.plan.target)),
+        link: LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) },
+        dids: [dialled.and_then(|number| env.view.number(number)), attempt.plan.forwarded_by.as_ref()],
+        needs_relay: is_relayed(core.opposite(side).as_ref().and_then(Source::trunk), attempt),
+        is_emergency: attempt.flags.is_emergency,
+    };
+    let (srtp, recording) = core.pair(env, &target, handover.as_deref_mut());
+    (attempt.srtp, attempt.needs_relay) = (srtp, attempt.needs_relay || recording.is_some());
+    handover.map_or(&mut core.media, |handover| &mut handover.media).add_recording(recording);
+}
+
+/// Prepares the numbers, dialog identifiers and session timer of an attempt by `caller` for the leg on `side`.
+pub(crate) fn prepare_for(core: &mut Core, env: &Env<'_>, caller: &Caller, side: MediaSide, attempt: &mut Try) {
     write_numbers(env, caller, attempt);
     let asked = trunk_of(&attempt.plan.target).map_or(env.settings.session_expires, |trunk| trunk.session_expires);
     attempt.asks_session = asked > 0;
@@ -92,15 +78,6 @@ pub(crate) fn prepare_for(
     push_hex(&mut call_id, core.rng.next() >> 32 | 1 << 31);
     attempt.call_id = call_id.into();
     attempt.tag = core.tag(side);
-    let theirs = codecs_of(trunk_of(&attempt.plan.target).map(|trunk| &**trunk));
-    // Codec lists do not restrict emergency calls.
-    let (ours, theirs) = if caller.emergency { (&None, None) } else { (&caller.codecs, theirs) };
-    let to_caller = common(ours, &theirs);
-    let to_callee = common(&theirs, ours);
-    match side {
-        MediaSide::A => [to_callee, to_caller],
-        MediaSide::B => [to_caller, to_callee],
-    }
 }
 
 /// Formats an attempt's numbers in its target's notation.
@@ -113,7 +90,7 @@ pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut Try) {
     // Portability parameters from a redirection go only in the Request-URI (RFC 4694).
     let (called, ported) =
         attempt.plan.called.split_at(attempt.plan.called.find(';').unwrap_or(attempt.plan.called.len()));
-    let called_out = translate::egress(called, prefix, &notation, caller.emergency);
+    let called_out = translate::egress(called, prefix, &notation, caller.emergency || attempt.flags.is_emergency);
     let shown = shown_to(caller, attempt).or(caller.identity.asserted.as_deref()).unwrap_or("");
     let (called_out, called_rule) = trunk_rules::sent_number(attempt, Number::Called, called_out.into());
     let (caller_out, caller_rule) =
@@ -137,33 +114,17 @@ fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
     caller.identity.shown_to(&caller.source.account(), &attempt.plan)
 }
 
-/// The codecs that both trunks allow, in the order of the first.
-pub(crate) fn common(first: &Codecs, second: &Codecs) -> Codecs {
-    match (first, second) {
-        (None, other) | (other, None) => other.clone(),
-        (Some(first), Some(second)) => Some(
-            first.iter().filter(|name| second.iter().any(|other| other.eq_ignore_ascii_case(name))).cloned().collect(),
-        ),
-    }
-}
-
 /// Sends an attempt's INVITE to its first hop, based on the caller's INVITE.
 pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
     let refused = |code| Failure::Response { code, q850: None };
     let (Some(invite), Some(_)) = (core.invite.clone(), attempt.hops.front()) else { return Err(Failure::Transport) };
     let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1).ok_or(refused(483))?;
-    core.media.set_srtp_policy(MediaSide::B, attempt.srtp_policy());
-    core.media.reach(MediaSide::B, attempt.way(env));
+    attempt.secure_hop(env, &mut core.media, MediaSide::B);
     if let Some(unfit) = attempt.unfit(env, core.media.is_secured()) {
         core.unfit = Some(unfit);
         return Err(Failure::Unfit);
     }
-    let is_emergency = core.caller.as_ref().is_some_and(|caller| caller.emergency);
-    if !is_emergency && !invite.has_sdp() && peer::needs_offer(trunk_of(&attempt.plan.target)) {
-        core.unfit = Some(Unfit::LateOffer);
-        return Err(Failure::Unfit);
-    }
-    let offer = offer_for(core).map_err(|error| {
+    let offer = offer_for(core, attempt).map_err(|error| {
         if error == sip::sdp::Error::NoCommonCodec && core.media.lacks_budget() {
             core.unfit = Some(Unfit::NoBudget);
             return Failure::Capacity;
@@ -193,10 +154,6 @@ pub(crate) fn forward(
     content: &Content<'_>,
 ) -> Result<(), Failure> {
     let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
-    let location = emergency::attach(env, &caller, attempt, (content.content_type, content.body));
-    let located =
-        location.as_ref().map(|with| Content { content_type: &with.content_type, body: &with.body, ..*content });
-    let content = located.as_ref().unwrap_or(content);
     let name = lookups::display_name(&caller);
     let mut details = CallerDetails::of(invite);
     if let Some(name) = &name {
@@ -215,10 +172,9 @@ pub(crate) fn forward(
     } else if caller.stir.is_some() && keeps_signature(env, &caller, invite, &callee) {
         details.signature = Carried::Callers;
     }
-    let omitted: &[&str] = if emergency::omits_location(&caller, attempt) { &pidf::HEADERS } else { &[] };
+    let omitted = emergency::omitted_headers(&caller, attempt);
     let sent = send(core, env, &caller, &details, attempt, content, |builder, host| {
         TopologyHiding::of_setup(env, &caller, invite, host, &callee).without(omitted).copy(builder, invite);
-        location.iter().for_each(|location| location.add_headers(builder));
         signatures.iter().for_each(|identity| builder.add(Name::Identity, identity));
     });
     core.caller = Some(caller);
@@ -274,17 +230,22 @@ pub(crate) fn send(
     builder.add_pieces(Name::CallId, &[&attempt.call_id]);
     builder.add_cseq(attempt.seq, Method::Invite.token());
     write_identity(&mut builder, caller, attempt, details, &host, &notation);
-    write_forwarders(&mut builder, env, caller, attempt, &host, &notation);
+    let missed = core.route.as_ref().and_then(|route| route.missed);
+    write_forwarders(&mut builder, env, caller, attempt, missed, &host, &notation);
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
-    write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, attempt));
+    write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, caller, attempt));
     fill(&mut builder, &host);
+    let plain = (content.content_type, content.body);
+    let location = emergency::attach(env, core.caller.as_deref().unwrap_or(caller), attempt, plain);
+    location.iter().for_each(|location| location.add_headers(&mut builder));
+    let (content_type, body) = location.as_ref().map_or(plain, |with| (&with.content_type, &with.body));
     shaken::sign(core, env, caller, details, attempt, &mut builder);
     Core::sign(env, &mut builder, Name::UserAgent);
     for (name, value) in &attempt.credentials {
         builder.add(*name, value);
     }
-    let bytes =
-        trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content.content_type, content.body))?;
+    let bytes = trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content_type, body))?;
+    let (flow, bytes) = emergency::over_tcp(core, env, attempt, number, &flow, &bytes).unwrap_or((flow, bytes));
     let timers = &env.settings.timers;
     let mut client = Client::invite(env.now.mono, number, content.side, flow, bytes.clone(), timers);
     client.purpose = Purpose::Setup;
@@ -306,11 +267,13 @@ pub(crate) fn flow_to(env: &Env<'_>, attempt: &Try, hop: &Hop) -> Option<Flow> {
     Some(Flow::new(hop.transport, local.bound, hop.remote))
 }
 
-/// The offer for the callee, if the caller makes one.
-fn offer_for(core: &mut Core) -> Result<Option<Bytes>, sip::sdp::Error> {
-    let Some(offer) = core.callers_offer()? else { return Ok(None) };
+/// The offer for the callee, if the caller makes one or the callee needs one.
+fn offer_for(core: &mut Core, attempt: &Try) -> Result<Option<Bytes>, sip::sdp::Error> {
     let codecs = core.codecs_to[MediaSide::B.index()].clone();
-    core.media.offer_read(MediaSide::A, offer, &codecs).map(Some)
+    if core.caller.as_ref().is_some_and(|caller| peer::makes_offer(caller, trunk_of(&attempt.plan.target))) {
+        return core.media.own_offer(&codecs).map(Some);
+    }
+    core.callers_offer()?.map(|offer| core.media.offer_read(MediaSide::A, offer, &codecs)).transpose()
 }
 
 /// Builds the Request-URI for a hop. `parameters` are appended to the called number.
@@ -398,22 +361,22 @@ fn write_identity(
     }
 }
 
-/// Writes Diversion (RFC 5806), listing only our own DIDs that forwarded the call.
+/// Writes Diversion (RFC 5806), listing only our own DIDs that forwarded the call. `missed` is the cause of the latest
+/// fallback, which the tables do not show if several causes lead to one destination.
 fn write_forwarders(
     builder: &mut Builder,
     env: &Env<'_>,
     caller: &Caller,
     attempt: &Try,
+    mut missed: Option<Missed>,
     host: &str,
     notation: &Notation,
 ) {
     for forwarder in env.view.forwarders(&caller.called, &attempt.plan) {
         let number = forwarder.number.to_string();
         let number = translate::caller(&number, notation);
-        let reason = match forwarder.missed {
-            Some(Missed::Busy) => "user-busy",
-            Some(Missed::Unreachable) => "unavailable",
-            Some(Missed::NoAnswer) => "no-answer",
+        let reason = match missed.take_if(|_| forwarder.on_failure).or(forwarder.missed) {
+            Some(missed) => diversion_reason(missed),
             None if forwarder.on_failure => "no-answer",
             None => "unconditional",
         };
@@ -426,10 +389,7 @@ fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, att
     let callee = trunk_of(&attempt.plan.target);
     builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
     // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
-    // Members that ring at once have no early dialogs, in which their responses could be acknowledged.
-    let is_parallel = attempt.plan.parallel_group().is_some();
-    let (is_per_leg, offers_prack) =
-        (is_parallel || peer::is_prack_per_leg(caller, callee), offers_prack && !is_parallel);
+    let is_per_leg = attempt.is_parallel || peer::is_prack_per_leg(caller, callee);
     let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION, "precondition"].contains(option);
     let mut supported = String::from(capabilities::SUPPORTED);
     for option in caller.options.iter().filter(passes).chain(offers_prack.then_some(&reliability::OPTION)) {
@@ -447,11 +407,6 @@ fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, att
     }
 }
 
-/// The SRTP policy of an attempt. If the media bypasses the relay, encryption is up to the endpoints.
-pub(crate) fn srtp_between(other: Option<&Arc<Trunk>>, attempt: &Try, is_emergency: bool) -> Srtp {
-    if is_relayed(other, attempt) { srtp_policy_of(&Source::at(&attempt.plan.target), is_emergency) } else { Srtp::Off }
-}
-
 /// Whether media between an attempt's target and the `other` party's trunk goes through the relay. It does, unless both
 /// allow bypass and neither requires SRTP or has a media service.
 pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
@@ -460,5 +415,5 @@ pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
             trunk.media == schema::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
         })
     };
-    attempt.is_recorded || !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
+    attempt.needs_relay || !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
 }

@@ -1,42 +1,37 @@
 //! A recording session in a checkpoint, and its move to the node that takes the call over.
 
-use super::with_session;
+use super::each_session;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::leg::Leg;
-use crate::core::siprec::{Origin, Participants, Session};
+use crate::core::siprec::{Origin, Session, Sessions};
+pub(crate) use crate::stored::StoredSiprec;
 use sip::dialog::TAKEOVER_GAP;
 
-/// The replicated part of a [`Session`]. Ports and keys belong to one node, which sends its own in a re-INVITE.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct StoredSiprec {
-    /// The name of the recorder's trunk.
-    #[prost(string, tag = "1")]
-    recorder: String,
-    #[prost(message, required, tag = "2")]
-    participants: Participants,
-    /// The established dialog, its flow and whether that is pinned, in postcard.
-    #[prost(bytes = "vec", optional, tag = "3")]
-    leg: Option<Vec<u8>>,
-    #[prost(uint32, tag = "4")]
-    sdp_id: u32,
-    #[prost(uint32, tag = "5")]
-    sdp_version: u32,
-}
-
 impl StoredSiprec {
-    pub(crate) fn of(session: &Session) -> Self {
+    pub(crate) fn of_call(core: &Core) -> Option<Box<Self>> {
+        let (first, others) = core.siprec.as_ref()?.split_first()?;
+        Some(Box::new(Self { others: others.iter().map(Self::of).collect(), ..Self::of(first) }))
+    }
+
+    pub(crate) fn restore_all(mut self, env: &Env<'_>) -> Sessions {
+        let others = std::mem::take(&mut self.others);
+        Some(Box::new([self].into_iter().chain(others).map(|stored| stored.restore(env)).collect()))
+    }
+
+    fn of(session: &Session) -> Self {
         let encoded = |leg: &Leg| postcard::to_allocvec(&(&leg.dialog, leg.flow, leg.pinned)).ok();
         Self {
             recorder: session.trunk.name.to_string(),
-            participants: session.participants.clone(),
+            participants: Some(session.participants.clone()),
             leg: session.leg.as_ref().and_then(encoded),
             sdp_id: session.origin.id,
             sdp_version: session.origin.version,
+            others: Vec::new(),
         }
     }
 
-    pub(crate) fn restore(self, env: &Env<'_>) -> Session {
+    fn restore(self, env: &Env<'_>) -> Session {
         let leg = |(dialog, flow, pinned)| Leg {
             dialog,
             flow,
@@ -47,19 +42,20 @@ impl StoredSiprec {
             updates: false,
             unanswered: 0,
             attempt: 0,
+            guest: None,
             gone: false,
         };
         Session {
             leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(leg),
             origin: Origin { id: self.sdp_id, version: self.sdp_version },
-            ..Session::new(env, &self.recorder, self.participants)
+            ..Session::new(env, &self.recorder, self.participants.unwrap_or_default())
         }
     }
 }
 
 /// Skips the numbers that the call's previous node may have used in the session, and sends its requests from this node.
 pub(crate) fn take_over(core: &mut Core, env: &Env<'_>) {
-    with_session(core, |session, core| {
+    each_session(core, |session, core| {
         session.origin.version = session.origin.version.saturating_add(TAKEOVER_GAP + core.spare());
         if let Some(leg) = &mut session.leg {
             leg.take_over(&env.locals.for_trunk(Some(&session.trunk)), core.spare(), false);

@@ -2,28 +2,24 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
-use crate::core::encryption::Unfit;
+use crate::core::attempt::Try;
 use crate::core::event::Event;
 use crate::core::onward::Origin;
-use crate::dialog::ack;
 use crate::dialog::bye::ByeReason;
+use crate::dialog::{ack, replaces};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
-use crate::media::is_certified;
-use crate::record::{EndedBy, Record};
+use crate::record::EndedBy;
 use crate::records::answered::Connected;
-use crate::records::charging::{self, Callee, Ending};
+use crate::records::charging::Ending;
 use crate::rejection::SetupResult;
 use crate::setup::caller_probe::AckCheck;
-use crate::setup::final_response;
-use crate::state::{Acquiring, Anchoring, Clearing, State};
+use crate::setup::{final_response, fork};
+use crate::state::{Clearing, State};
 use crate::transfer::onward;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::Message;
-use sip::sdp::Session;
-use sip::session_timer::SessionTimer;
-use trunk::Failure;
+use sip::sdp::Error;
 
 /// Waiting for the caller's ACK.
 #[derive(Clone, Debug)]
@@ -36,29 +32,37 @@ pub(crate) struct Answering {
 }
 
 impl Answering {
-    /// Handles the callee's 2xx in the dialog with index `path`.
-    pub(super) fn enter(core: &mut Core, env: &Env<'_>, attempt: Try, path: usize, message: &Message) -> State {
+    /// Handles the callee's 2xx in the dialog with index `path`. If its SDP is unusable, it gets ACK and BYE.
+    pub(super) fn enter(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: &Try,
+        path: usize,
+        message: &Message,
+    ) -> Result<State, Error> {
+        core.recall_offer(env, attempt);
+        fork::reveal(core, path);
         let kept = core.paths.swap_remove(path);
         core.paths.clear();
         core.paths.push(kept);
-        let b = core.paths[0].leg_mut(MediaSide::B);
-        let agreed = attempt.session.answered(env.now.mono, message);
-        // If we want a session timer, refresh even a callee that does not support one (RFC 4028 §7.2).
-        let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
-        b.start_timer(env.now.mono, agreed.or(own));
         let offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
-        let late = (!offered && message.has_sdp()).then_some(attempt.client);
         let described = describe(core, offered, message);
         core.paths[0].early = None;
-        let sdp = match described {
-            Ok(sdp) => sdp,
-            Err(error) => return unusable(core, env, attempt, message, error),
-        };
+        let sdp = described.inspect_err(|_| {
+            ack::acknowledge(core, env, attempt.client, 0, "", b"");
+            core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
+        })?;
+        let late = (!offered && sdp.is_some()).then_some(attempt.client);
         core.route = None;
-        let call = open(core, env, &attempt);
+        let Some(source) = core.caller.as_ref().map(|caller| caller.source.clone()) else { return Ok(State::Over) };
+        let (trunk, customer, result) = (source.metric(), source.customer(), SetupResult::Answered);
+        core.out.push_back(Effect::Event(Count::Answered { trunk, direction: Direction::Ingress }));
+        core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected: None }));
+        let mut call = Box::new(Connected::join(core, env, attempt, (&source, None), None));
+        core.out.push_back(Effect::Checkpoint(Point::C2));
         if let Some(caller) = core.caller.as_ref().filter(|_| attempt.plan.target.is_local_party()) {
             let origin = Origin::of(env, caller, core.invite.as_deref());
-            onward::begin(core, env, MediaSide::B, &attempt, origin);
+            onward::begin(core, env, MediaSide::B, attempt, origin);
         }
         // Send the ACK only after the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
         // whereas an acknowledged one waits for a BYE.
@@ -66,12 +70,20 @@ impl Answering {
             ack::acknowledge(core, env, attempt.client, 0, "", b"");
         }
         core.tx.answered(attempt.client);
+        let has_left = replaces::has_caller_left(core);
         final_response::answer(core, env, message, sdp, late);
         if let Some(caller) = &mut core.caller {
             caller.forget_setup();
         }
+        if has_left {
+            core.forget_invite();
+            core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
+            core.depart(env, MediaSide::A);
+            call.left = Some((MediaSide::A, env.now));
+            return Ok(State::Connected(call));
+        }
         let doubt = AckCheck::begin(core, env, late.is_some());
-        State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt })
+        Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt }))
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
@@ -130,7 +142,7 @@ impl Answering {
 }
 
 /// Rewrites the callee's SDP for the caller.
-fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
+fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<Bytes>, Error> {
     let offer = core.callers_offer().ok().flatten();
     if let Some(offer) = offer.filter(|offer| !core.media.awaits_answer(MediaSide::A, offer)) {
         // An UPDATE followed a fork's reliable answer. If it was this fork, ignore any SDP in its 2xx (RFC 3261
@@ -140,7 +152,7 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
         }
         core.media.reopen(MediaSide::A, offer);
     }
-    let Some(body) = message.sdp() else {
+    let Some(body) = message.sdp().or_else(|| core.paths[0].early.clone().filter(|_| core.has_made_offer())) else {
         // RFC 3261 §13.2.1: the 2xx need not repeat this fork's early SDP. Apply it again, because the caller may have
         // missed it and another fork may have reconfigured the relay since.
         let early = core.paths[0].early.take().filter(|_| offered);
@@ -155,54 +167,4 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
     }
     let codecs = core.codecs_to[MediaSide::A.index()].clone();
     core.media.offer(MediaSide::B, &body, &codecs).map(Some)
-}
-
-/// Handles an unusable SDP answer: sends ACK and BYE to the callee.
-fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message, error: sip::sdp::Error) -> State {
-    ack::acknowledge(core, env, attempt.client, 0, "", b"");
-    core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
-    let is_unkeyed = error == sip::sdp::Error::NoKeys;
-    let has_certificate =
-        || message.sdp().and_then(|received| Session::from_bytes(received).ok()).as_ref().is_some_and(is_certified);
-    if is_unkeyed && env.settings.fingerprint.is_some() && !attempt.shakes() && has_certificate() {
-        // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
-        attempt.offers_handshake = true;
-        core.forget_paths(env);
-        return Anchoring::enter(core, env, attempt);
-    }
-    core.resources.release_egress(&mut core.out, attempt.number);
-    if is_unkeyed {
-        // Another carrier may support SRTP.
-        core.unfit = Some(Unfit::Called);
-        return Acquiring::after_failure(core, env, &attempt, Failure::Unfit, Unfit::Called.reason());
-    }
-    let code = error.status();
-    let failure = Failure::Response { code: if code < 500 { 488 } else { code }, q850: Some(88) };
-    Acquiring::after_failure(core, env, &attempt, failure, "answer cannot be used")
-}
-
-/// Opens the CDR, before the 200 is sent to the caller.
-fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
-    let mut callee = Callee::of(attempt);
-    callee.answer(core, env, attempt, None, None);
-    let mut limit = env.settings.max_call;
-    if let Some(caller) = &core.caller {
-        let ending = Ending::new(200, 16, EndedBy::Switch, "");
-        let row = charging::row(core, env, caller, &callee, &ending, true);
-        let trunks = [caller.source.trunk(), trunk_of(&attempt.plan.target)];
-        for seconds in trunks.into_iter().flatten().map(|trunk| trunk.max_call_seconds).filter(|seconds| *seconds > 0) {
-            limit = limit.min(std::time::Duration::from_secs(u64::from(seconds)));
-        }
-        let (ingress, customer) = (caller.source.metric(), caller.source.customer());
-        core.out.push_back(Effect::Record(Record::Open(Box::new(row))));
-        core.out.push_back(Effect::Event(Count::Answered { trunk: ingress, direction: Direction::Ingress }));
-        core.out.push_back(Effect::Event(Count::SetupEnded {
-            customer,
-            result: SetupResult::Answered,
-            rejected: None,
-        }));
-    }
-    core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
-    core.out.push_back(Effect::Checkpoint(Point::C2));
-    Box::new(Connected::new(callee, env.now.mono, env.now.mono + limit))
 }

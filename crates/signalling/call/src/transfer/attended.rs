@@ -12,12 +12,12 @@ use crate::dialog::abandoned_invite;
 use crate::effect::MediaSide;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
+use crate::media::LinkSecurity;
+use crate::setup::fork;
 use crate::transfer::blind::number_of;
 use crate::transfer::refer::{self, Asked, Refused};
 use crate::transfer::reinvite;
 use bytes::Bytes;
-use schema::Srtp;
-use sip::dialog::Dialog;
 use sip::header::Replaces;
 use sip::session_timer::SessionTimer;
 use sip::{Builder, Flow, Message, Method, Name};
@@ -55,11 +55,9 @@ fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Mes
     }
     let seed = core.rng.next();
     let mut handover = core.media.hand_over(by, seed).ok_or(Refused::Code(488))?;
-    if core.media.is_secured() {
-        let maker = core.key_maker(env);
-        handover.secure(Srtp::Optional, maker);
-    }
-    let offer = handover.offer(&None).map_err(|error| Refused::Code(error.status()))?;
+    // The other call records for its own party.
+    core.pair(env, &core.guest(by, None, LinkSecurity::default()), Some(&mut handover));
+    let offer = handover.offer().map_err(|error| Refused::Code(error.status()))?;
     refer::accept(core, env, server, by, &asked);
     let id = message.cseq().map_or(0, |cseq| cseq.number);
     let mut subscription = asked.subscribes.then(|| Subscription::new(by, id));
@@ -68,7 +66,7 @@ fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Mes
     }
     let client = invite(core, env, by, other, &asked, &offer);
     let until = env.now.mono + TIMEOUT;
-    core.attended = Some(Box::new(AttendedTransfer { by, client, handover, subscription, until }));
+    core.attended = Some(Box::new(AttendedTransfer { by, client, handover, subscription, until, rings: false }));
     Ok(())
 }
 
@@ -105,24 +103,33 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
 /// other call.
 pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Joined {
     let code = message.code().unwrap_or(0);
+    if let Some(mut attended) = core.attended.take_if(|attended| code == 180 && attended.client == client) {
+        (attended.rings, attended.until) = (true, env.now.mono + env.settings.max_ring + TIMEOUT);
+        attended.subscription.iter_mut().for_each(|subscription| subscription.progress(core, env, code));
+        core.attended = Some(attended);
+        play_ringback(core);
+    }
     let Some(attended) = core.attended.take_if(|attended| code >= 200 && attended.client == client) else {
         return Joined::Pending;
     };
     if code >= 300 {
         return fail(core, env, *attended, code);
     }
-    let AttendedTransfer { by, client, handover, subscription, until } = *attended;
-    let accepted = new_leg(core, env, client, message)
-        .and_then(|leg| Some((leg, message.sdp()?)))
-        .and_then(|(leg, body)| core.media.adopt(&mut core.out, handover.clone(), &body).ok().map(|()| leg));
-    let Some(leg) = accepted else {
-        abandoned_invite::end_fork(core, env, client, message);
-        return fail(core, env, AttendedTransfer { by, client, handover, subscription, until }, 488);
+    let (by, answer) = (attended.by, new_leg(core, env, client, message).zip(message.sdp()));
+    let Ok(old) = core.take_place(env, &attended.handover, (client, message), answer, attended.subscription) else {
+        return fail(core, env, *attended, 488);
     };
-    let old = core.take_place(env, by, leg, client, subscription);
     core.reinvite = Some(TransferReinvite::new(by.other(), env.now.mono));
     reinvite::on_timer(core, env);
     Joined::Done(by, Box::new(old))
+}
+
+/// Plays ringback to the remaining party if the transferor has hung up and the other call is still ringing.
+pub(crate) fn play_ringback(core: &mut Core) {
+    let by = core.attended.as_ref().filter(|attended| attended.rings).map(|attended| attended.by);
+    if let Some(by) = by.filter(|by| core.paths[0].leg(*by).gone && core.media.can_play_progress()) {
+        core.media.ring_in_place_of(&mut core.out, by);
+    }
 }
 
 /// Handles an INVITE to the other call that got no response.
@@ -161,9 +168,7 @@ fn fail(core: &mut Core, env: &Env<'_>, attended: AttendedTransfer, code: u16) -
 
 /// Creates the leg to the other call of an attended transfer. We refresh its session, to detect the loss of that call.
 fn new_leg(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Option<Leg> {
-    let client = core.tx.client(client)?;
-    let dialog = Dialog::uac_of(client.request.as_ref()?, message)?;
-    let mut leg = Leg::new(dialog, client.to, true, message, env.locals).of_attempt(GUEST);
+    let mut leg = fork::called_leg(core, env, client, message)?.of_attempt(GUEST);
     let seconds = env.settings.session_expires.max(env.settings.min_se);
     leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, seconds, true)));
     Some(leg)

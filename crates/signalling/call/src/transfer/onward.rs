@@ -11,13 +11,10 @@ use crate::core::onward::{Onward, Origin};
 use crate::effect::MediaSide;
 use crate::identity::asserted::CallerDetails;
 use crate::identity::numbers;
-use crate::identity::source::Source;
-use crate::media::codecs_of;
 use crate::menu;
 use crate::records::answered::Connected;
 use crate::records::charging::Payer;
 use crate::setup::{gate, lookups};
-use routing::BillTo;
 use sip::Message;
 
 /// What an onward leg takes over from the leg to the local party.
@@ -26,8 +23,6 @@ pub(crate) struct Continued {
     pub(super) origin: Origin,
     /// The ingress fields of its CDR rows; `None` for those of the caller.
     pub(super) payer: Option<Payer>,
-    /// The accounts that are being charged already.
-    pub(super) charged: BillTo,
 }
 
 impl Origin {
@@ -70,23 +65,18 @@ pub(super) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<(
     let did = answered.number.to_string();
     let query = gate::query(env, numbers::origin(&origin.source), &did, seed);
     let plan = env.view.plan_onward(origin.identity.caller_id(), &query, answered, next.as_ref()?).ok()?;
-    let stays = core.party(side.other());
     let payer = Caller {
         source: origin.source.clone(),
         identity: origin.identity.clone(),
         hidden: origin.is_hidden,
         // The fallbacks of the attempts are found from the first DID on the way to them.
         called: plan.number.map_or(did, |first| first.number.to_string()).into(),
-        codecs: codecs_of(stays.as_ref().and_then(Source::trunk).map(|trunk| &**trunk)),
+        is_late_offer: false,
         stir: None,
         findings: None,
         ..Caller::clone(core.caller.as_ref()?)
     };
-    let continued = Continued {
-        origin: origin.clone(),
-        payer: call.callee_of(*side)?.payer.as_deref().cloned(),
-        charged: answered.payer.clone(),
-    };
+    let continued = Continued { origin: origin.clone(), payer: call.callee_of(*side)?.payer.as_deref().cloned() };
     let (side, transferor) = (*side, Some(origin.source.clone()));
     core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
     Some((side, payer, continued))

@@ -4,7 +4,7 @@ use call::input::Refused;
 use call::record::EmergencyRole;
 use ledger::credit::Money;
 use sip::multipart::Multipart;
-use sip::{Message, Name};
+use sip::{Message, Name, Transport};
 use std::time::Duration;
 use testkit::tables::view;
 use testkit::{Agent, Faults, Script, World};
@@ -16,6 +16,9 @@ const OTHER: usize = 2;
 const DESK: &str = "+13035550101";
 const RECEPTION: &str = "+13035550100";
 const FORWARDING: &str = "+13035550199";
+/// Markers for [`world_with`].
+const PBX_KEYS: &str = r#"name = "pbx","#;
+const PBX_INGRESS: &str = "ingress = {";
 
 /// `ACME` stands for further keys of the account.
 const TABLES: &str = r#"
@@ -58,6 +61,17 @@ callback = "+13035550100"
 fn world(acme: &str, caller: Script) -> World {
     let mut world = World::new(4, Faults::default(), caller, vec![Script::default(); 2]);
     world.node.view = view(&TABLES.replace("ACME", acme));
+    world
+}
+
+/// A world whose tables have each text inserted after the first occurrence of its marker.
+fn world_with(insertions: &[(&str, &str)]) -> World {
+    let insert = |tables: String, (marker, text): &(&str, &str)| {
+        assert!(tables.contains(marker), "{marker}");
+        tables.replacen(marker, &format!("{marker} {text}"), 1)
+    };
+    let mut world = world("", Script::default());
+    world.node.view = view(&insertions.iter().fold(TABLES.to_owned(), insert).replace("ACME", ""));
     world
 }
 
@@ -175,7 +189,7 @@ fn carrier_that_rejects_the_location_is_called_once_more_without_it() {
 fn carrier_that_rejects_the_location_of_the_pbx_is_called_once_more_without_it() {
     let mut world = world("", Script::default());
     world.agents[CARRIER].script = Script::refuses(415);
-    let headers = vec![("Geolocation", "<cid:7@pbx.example>".to_owned())];
+    let headers = vec![("Geolocation", "<https://pbx.example/7>".to_owned())];
     dial(&mut world, PBX, Script { multipart: true, headers, ..from(DESK) }, "911");
     assert_eq!((world.node.rows.len(), sent(&world).get(Name::ContentType)), (2, Some("application/sdp")));
     assert_eq!(sent(&world).get_other("Geolocation"), None);
@@ -221,5 +235,244 @@ fn only_an_emergency_trunk_may_mark_a_callback_and_a_suspended_account_cannot_fo
     let marked = || Script { headers: vec![("Priority", "psap-callback".to_owned())], ..Script::default() };
     for (who, number, status) in [(CARRIER, DESK, 200), (OTHER, DESK, 480), (CARRIER, FORWARDING, 480)] {
         assert_eq!(dial(&mut world("suspended = true,", Script::default()), who, marked(), number), status, "{who}");
+    }
+}
+
+#[test]
+fn every_dial_form_passes_tech_prefix_rules_blocks_and_limits() {
+    for prefix in ["7701", "9"] {
+        for dialled in
+            ["911", "9911", "1911", "91911", "+1911", "*67911", "112", &format!("{prefix}911"), "urn:service:sos"]
+        {
+            let rule = "{ action = 'called', match = '^(.+)$', value = '020${1}' }";
+            let mut world = world_with(&[
+                ("ACME", "numbering.country = 'US',"),
+                (PBX_INGRESS, &format!("tech_prefix = '{prefix}', rules = [{rule}],")),
+                ("block_caller = [", "'1303',"),
+            ]);
+            world.node.policy.admit = Some(Refused::Channels);
+            assert_eq!(dial(&mut world, PBX, from(DESK), dialled), 200, "{dialled}");
+            assert_eq!(sent(&world).uri(), "sip:911@192.0.2.2:5060");
+            assert_located(sent(&world), 2);
+        }
+    }
+    let mut world = world_with(&[(PBX_INGRESS, "tech_prefix = '7701',")]);
+    assert_eq!(dial(&mut world, PBX, from(DESK), "411"), 403, "other numbers need the prefix");
+    assert_eq!(dial(&mut world, PBX, from(DESK), "+1911"), 200, "without a country");
+}
+
+#[test]
+fn extension_takes_precedence_over_an_unlisted_form() {
+    let mut world = world_with(&[(r#"name = "other","#, "account = 'acme', extensions = ['9911'],")]);
+    dial(&mut world, PBX, from(DESK), "9911");
+    assert!(world.agents[OTHER].is_talking(), "{}", world.trace());
+}
+
+#[test]
+fn caller_id_selects_among_trunks_that_share_an_address() {
+    let neighbour = "{ name = 'neighbour', ingress.from = ['192.0.2.1'] },";
+    let mut world = world_with(&[(PBX_INGRESS, "tech_prefix = '7701',"), ("trunk = [", neighbour)]);
+    dial(&mut world, PBX, from(DESK), "911");
+    assert_located(sent(&world), 2);
+}
+
+#[test]
+fn sub_service_reaches_its_number_in_the_callers_country() {
+    let listed = "{ number = '110', trunks = ['e911'] }, { number = '112', trunks = ['e911'] },";
+    for (country, service, number) in
+        [("DE", "fire", 112), ("DE", "police", 110), ("DE", "gas", 112), ("KR", "police", 112)]
+    {
+        let mut world =
+            world_with(&[("ACME", &format!("numbering.country = '{country}',")), ("emergency = [", listed)]);
+        dial(&mut world, PBX, from(DESK), &format!("urn:service:sos.{service}"));
+        assert_eq!(sent(&world).uri(), format!("sip:{number}@192.0.2.2:5060"), "{country} {service}");
+    }
+}
+
+#[test]
+fn callback_does_not_lift_the_limits_of_a_paying_caller() {
+    let bravo = "{ name = 'bravo', currency = 'USD', sell_deck = 'in', credit_limit = '1' },";
+    for (ingress, credit, admit, status) in [
+        ("", None, None, 200),
+        (", deny = ['1303']", None, None, 403),
+        ("", Some(Money(0)), None, 402),
+        ("", None, Some(Refused::Channels), 503),
+    ] {
+        let mut world = world_with(&[
+            ("ACME", "suspended = true,"),
+            ("account = [", bravo),
+            (r#"name = "other","#, "account = 'bravo',"),
+            (r#"["192.0.2.3"]"#, ingress),
+        ]);
+        dial(&mut world, PBX, from(DESK), "911");
+        hang_up(&mut world, PBX);
+        (world.node.policy.credit, world.node.policy.admit) = (credit, admit);
+        assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), status);
+    }
+}
+
+#[test]
+fn callback_tries_the_callers_phone_before_the_accounts_diversion() {
+    for (pbx, answers) in [(Script::default(), PBX), (Script::refuses(503), OTHER)] {
+        let mut world = world("divert = 'number:+12025550199', sell_deck = 'in',", Script::default());
+        dial(&mut world, PBX, from(DESK), "911");
+        hang_up(&mut world, PBX);
+        world.agents[PBX].script = pbx;
+        dial(&mut world, CARRIER, Script::default(), RECEPTION);
+        assert!(world.agents[answers].is_talking(), "{}", world.trace());
+    }
+}
+
+#[test]
+fn number_and_address_come_from_the_presented_did_or_else_a_default() {
+    let with = |name, value: &str| Script { headers: vec![(name, value.to_owned())], ..from(DESK) };
+    let sibling = format!(
+        "{{ name = 'main', account = 'acme', ingress = {{ from = ['192.0.2.9'], default_caller = '{DESK}' }} }},"
+    );
+    for (marker, text, script) in [
+        (PBX_INGRESS, format!("default_caller = '{DESK}',"), from("204")),
+        ("trunk = [", sibling, from("204")),
+        (PBX_INGRESS, format!("caller_policy = 'replace', default_caller = '{FORWARDING}',"), from(DESK)),
+        (PBX_INGRESS, String::new(), with("Geolocation", "<cid:lost@pbx.example>")),
+    ] {
+        let mut world = world_with(&[(marker, &text)]);
+        dial(&mut world, PBX, script, "911");
+        assert_located(sent(&world), 2);
+    }
+    let mut world = world_with(&[]);
+    dial(&mut world, PBX, Script { user: FORWARDING, ..with("Privacy", "id") }, "911");
+    assert!(sent(&world).get(Name::From).is_some_and(|from| from.contains(FORWARDING)), "even if withheld");
+}
+
+#[test]
+fn every_trunk_is_tried_with_the_location_and_then_without() {
+    for (failing, rounds) in [(Script::refuses(500), 2), (Script::unresponsive(), 3)] {
+        let mut world = world_with(&[(r#""911", trunks = ["e911""#, ", 'other'")]);
+        (world.agents[CARRIER].script, world.agents[OTHER].script) = (failing.clone(), failing);
+        world.agents[PBX].script = from(DESK);
+        world.call("911");
+        world.run_for(200 * SECOND);
+        let trunks: Vec<&str> = world.node.rows.iter().map(|row| &*row.egress_trunk).collect();
+        assert_eq!(trunks, ["e911", "other"].repeat(rounds));
+        assert!(rounds == 3 || sent(&world).get_other("Geolocation").is_none());
+        assert!(world.node.books.is_balanced());
+    }
+}
+
+#[test]
+fn large_invite_uses_tcp_and_falls_back_to_udp() {
+    for (over_tcp, via) in [(Script::default(), "TCP"), (Script::unresponsive(), "UDP"), (Script::refuses(403), "UDP")]
+    {
+        let mut world = world("", from(DESK));
+        let tcp = call::Local { transport: Transport::Tcp, ..world.node.locals.sip[0].clone() };
+        world.node.locals.sip.push(tcp);
+        world.agents[CARRIER].script = over_tcp;
+        world.call("911");
+        world.run_for(Duration::from_millis(2));
+        world.agents[CARRIER].script = Script::default();
+        world.run_for(5 * SECOND);
+        assert!(world.agents[PBX].is_talking(), "{}", world.trace());
+        assert!(sent(&world).get(Name::Via).is_some_and(|top| top.contains(via)), "{}", world.trace());
+        assert_located(sent(&world), 2);
+        assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::Outcome::Alive));
+    }
+}
+
+#[test]
+fn call_outlasts_duration_limits() {
+    let mut world = world_with(&[(PBX_KEYS, "max_call_seconds = 10,")]);
+    world.node.settings.max_call = 20 * SECOND;
+    dial(&mut world, PBX, from(DESK), "911");
+    world.run_for(60 * SECOND);
+    assert!(world.agents[PBX].is_talking(), "{}", world.trace());
+}
+
+#[test]
+fn transfer_carries_the_location_and_passes_limits_also_after_a_takeover() {
+    let mut world = world_with(&[
+        ("ACME", "sell_deck = 'in',"),
+        (PBX_KEYS, "max_call_seconds = 10,"),
+        (PBX_INGRESS, "plan = 'us',"),
+        ("trunk = [", "{ name = 'broken', egress.gateways = ['192.0.2.4:5060'] },"),
+        (r#""911", trunks = ["#, "'broken',"),
+    ]);
+    let broken = "192.0.2.4:5060".parse().expect("an address");
+    world.agents.push(Agent::new(broken, world.node.address, Script::refuses(403)));
+    assert_eq!(dial(&mut world, PBX, from(DESK), "+12025550199"), 200);
+    (world.node.policy.full, world.node.policy.credit) = (vec!["e911"], Some(Money(0)));
+    // The duration limit expires while the emergency service rings.
+    world.agents[CARRIER].script.answers[0].after = 15 * SECOND;
+    world.act(PBX, |agent, now| agent.refer(now, "<sip:911@192.0.2.100>"));
+    world.run_for(20 * SECOND);
+    assert_located(sent(&world), 2);
+    world.fail_over(SECOND);
+    world.run_for(600 * SECOND);
+    world.node.input(world.now, &mut world.net, 0, call::Input::Hangup { reason: call::record::FRAUD });
+    world.run_for(SECOND);
+    assert!(world.agents[CARRIER].is_talking() && world.agents[OTHER].is_talking(), "{}", world.trace());
+    hang_up(&mut world, OTHER);
+    assert_eq!(world.node.rows.len(), 3);
+    for row in &world.node.rows {
+        let is_marked = row.extension.findings.as_ref().is_some_and(|findings| findings.address.contains("Denver"));
+        assert_eq!(is_marked, &*row.egress_trunk != "other");
+    }
+}
+
+#[test]
+fn video_is_dropped_if_ports_are_left_only_for_audio() {
+    let mut world = world("", Script::default());
+    world.node.policy.one_stream = true;
+    world.agents[CARRIER].script.more_sdp = "m=video 0 RTP/AVP 31\r\n";
+    assert_eq!(dial(&mut world, PBX, Script { more_sdp: "m=video 5004 RTP/AVP 31\r\n", ..from(DESK) }, "911"), 200);
+    assert!(String::from_utf8_lossy(&sent(&world).body()).contains("m=video 0 "));
+}
+
+#[test]
+fn attended_transfer_suspends_the_limits_of_the_other_call_unless_it_is_a_test() {
+    const SECOND_LINE: usize = 3;
+    for (number, by, other) in [("911", PBX, SECOND_LINE), ("911", SECOND_LINE, PBX), ("933", PBX, SECOND_LINE)] {
+        let mut world = world_with(&[(PBX_KEYS, "max_call_seconds = 30,"), ("from = [", "'192.0.2.4',")]);
+        let address = "192.0.2.4:5060".parse().expect("an address");
+        world.agents.push(Agent::new(address, world.node.address, from(DESK)));
+        assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 200);
+        world.act(SECOND_LINE, |agent, now| agent.call(now, number));
+        world.run_for(3 * SECOND);
+        let target = format!("<sip:{number}@192.0.2.100?Replaces={}>", world.agents[other].replaces());
+        world.act(by, |agent, now| agent.refer(now, &target));
+        world.run_for(5 * SECOND);
+        assert!(world.agents[PBX].seen.ended && world.agents[OTHER].is_talking(), "{}", world.trace());
+        world.node.policy.credit = Some(Money(0));
+        world.fail_over(SECOND);
+        world.run_for(200 * SECOND);
+        assert_eq!(
+            [OTHER, CARRIER].map(|who| world.agents[who].is_talking()),
+            [number == "911"; 2],
+            "{}",
+            world.trace()
+        );
+    }
+}
+
+#[test]
+fn redirect_carries_the_callers_location_and_passes_limits_also_after_a_takeover() {
+    for target in ["<sip:911@192.0.2.100>", "<urn:service:sos>"] {
+        let mut world = world_with(&[
+            (PBX_KEYS, "max_call_seconds = 10,"),
+            (r#"name = "other","#, "account = 'acme', extensions = ['200'],"),
+            (r#"["192.0.2.3"]"#, ", plan = 'us'"),
+        ]);
+        world.agents[PBX].script = from(DESK);
+        world.agents[OTHER].script = Script { headers: vec![("Contact", target.to_owned())], ..Script::refuses(302) };
+        world.agents[CARRIER].script.answers[0].after = 5 * SECOND;
+        (world.node.policy.full, world.node.settings.max_attempts) = (vec!["e911"], 1);
+        world.call("200");
+        world.run_for(2 * SECOND);
+        world.fail_over(SECOND);
+        world.run_for(60 * SECOND);
+        assert!(world.agents[PBX].is_talking(), "{}", world.trace());
+        assert!(String::from_utf8_lossy(sent(&world).bytes()).contains("Denver"));
+        hang_up(&mut world, PBX);
+        let roles = world.node.rows.iter().map(|row| row.extension.findings.as_ref().map(|known| known.emergency()));
+        assert_eq!(roles.map(|role| role == Some(EmergencyRole::Call)).collect::<Vec<_>>(), [false, true]);
     }
 }

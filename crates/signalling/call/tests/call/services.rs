@@ -33,6 +33,8 @@ fn world(trunks: [&str; 3], scripts: [Script; 3]) -> World {
              egress = {{ gateways = ['192.0.2.{last}:5060'] }}"
         );
     }
+    toml += "[[account]]\nname = 'acme'\ncurrency = 'EUR'\n[[account]]\nname = 'bravo'\ncurrency = 'EUR'\n";
+    toml += "announcements = { hold = 'hold-music', ringback = 'ringback' }";
     world.node.view = view(&toml);
     world.node.settings.key_secret = Some(call::KeySecret::new([7; 32]));
     world
@@ -288,6 +290,27 @@ fn paused_recording_stays_paused_through_transfer_and_takeover() {
 }
 
 #[test]
+fn account_pauses_only_its_own_recording_also_after_a_takeover() {
+    let mut world = talking(["account = 'acme'\nrecord = true", "account = 'bravo'\nsiprec = 't3'", ""], ["8"; 3]);
+    for (account, is_paused, continuing) in [
+        ("other", true, None),
+        ("acme", true, Some(("", true))),
+        ("bravo", false, Some(("", true))),
+        ("bravo", true, Some(("", false))),
+        ("acme", false, Some(("acme", false))),
+        ("bravo", false, None),
+    ] {
+        let input = Input::PauseAccountRecording { account: account.into(), is_paused };
+        world.node.input(world.now, &mut world.net, 0, input);
+        world.node.engine.clear();
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 3);
+        let Plan { is_paused, unpaused, .. } = plan(&world).expect("a recorded call");
+        assert_eq!(is_paused.then_some((&*unpaused.accounts.concat(), unpaused.recorders == ["t3"])), continuing);
+    }
+}
+
+#[test]
 fn notice_waits_for_a_party_that_accepts_no_audio() {
     let sending = Script { media: Some("m=audio 4000 RTP/AVP 8\r\na=sendonly\r\n"), ..Script::default() };
     let mut world =
@@ -312,7 +335,11 @@ fn recorded_did_rules_out_bypass_and_an_unanswered_attempt_does_not_count() {
     let mut direct = world([""; 3], ["8"; 3].map(speaking));
     direct.node.view = view(toml);
     let direct = call(direct);
-    assert!(plan(&direct).is_some() && direct.node.recordings.len() == 1, "{}", direct.trace());
+    assert!(
+        plan(&direct).is_some_and(|plan| plan.is_passive) && direct.node.recordings.len() == 1,
+        "{}",
+        direct.trace()
+    );
 
     let rerouted = call(world(["", "record = true", ""], [speaking("8"), Script::refuses(503), speaking("8")]));
     assert!(rerouted.agents[2].is_talking() && plan(&rerouted).is_none() && rerouted.node.recordings.is_empty());
@@ -325,4 +352,56 @@ fn codec_that_cannot_be_decoded_ends_only_a_call_whose_recording_is_required() {
     world.run_for(SECOND * 120);
     world.assert_settled();
     assert_eq!(Vec::from_iter(world.node.rows.iter().map(|row| &*row.reason)), ["recording failed"]);
+}
+
+#[test]
+fn held_party_that_refreshes_an_inactive_hold_may_still_receive_music() {
+    let mut world = talking(["", "account = 'bravo'", ""], ["8"; 3]);
+    reinvite(&mut world, 1, "inactive");
+    world.agents[1].script.media = Some("m=audio 4000 RTP/AVP 8\r\na=inactive\r\n");
+    for (offered, answered) in [("sendrecv", "a=sendonly"), ("recvonly", "a=sendonly"), ("sendonly", "a=inactive")] {
+        reinvite(&mut world, 0, offered);
+        let answer = world.agents[0].seen.sdp.clone().expect("SDP");
+        assert!(String::from_utf8_lossy(&answer).contains(answered), "{offered}: {}", world.trace());
+    }
+}
+
+#[test]
+fn fallback_to_g711_is_offered_alone_to_a_party_that_has_listed_it() {
+    let mut world = talking(["transcode = true\nlicensed_codecs = ['G729']", "", ""], ["18 8", "18", "8"]);
+    world.agents[1].script.formats = "8";
+    reinvite(&mut world, 1, "sendrecv");
+    assert_eq!((sent_sdp(&world, 0).as_str(), plan(&world)), ("PCMA/8", None));
+}
+
+#[test]
+fn recording_and_music_prefer_codecs_that_can_be_decoded() {
+    for (trunk, offered) in [
+        ("", "G729/8 PCMA/8"),
+        ("record = true", "PCMA/8 G729/8"),
+        ("account = 'bravo'", "PCMA/8 G729/8"),
+        ("record = true\nrecord_required = true", "PCMA/8"),
+    ] {
+        assert_eq!(sent_sdp(&talking(["", trunk, ""], ["18 8", "8", "8"]), 1), offered, "{trunk}");
+    }
+}
+
+#[test]
+fn licence_of_one_trunk_covers_its_ringback_and_both_recorded_channels() {
+    let licensed = "account = 'bravo'\nlicensed_codecs = ['G729']\ntranscode = true";
+    let mut scripts = ["18"; 3].map(speaking);
+    scripts[1].answers[0].after = SECOND * 3;
+    let mut world = call(world([licensed, "record = true\nrecord_required = true", ""], scripts));
+    assert_eq!((notified(&world), sent_sdp(&world, 0).as_str()), (vec![MediaSide::A], "G729/8"), "{}", world.trace());
+    world.run_for(SECOND * 3);
+    assert!(world.agents[0].is_talking() && codecs(&world) == Some([Codec::G729; 2]), "{}", world.trace());
+}
+
+#[test]
+fn fax_fallback_is_offered_alone_to_a_callee_that_has_answered_one_codec() {
+    let mut world = talking(["", "transcode = true\nlicensed_codecs = ['G729']", ""], ["18 8", "18", "8"]);
+    world.agents[0].script = Script { more_sdp: "a=silenceSupp:off - - - -\r\n", ..speaking("8") };
+    world.agents[1].script.formats = "8";
+    reinvite(&mut world, 0, "sendrecv");
+    assert_eq!(sent_sdp(&world, 1), "PCMA/8");
 }

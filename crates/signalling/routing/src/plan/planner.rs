@@ -7,7 +7,8 @@ mod service;
 use super::fallback::{Branch, branches};
 use super::gate;
 use super::{
-    Answered, Attempt, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query, Refusal, Target,
+    Answered, Attempt, AttemptDetails, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query,
+    Refusal, Target,
 };
 use crate::CallerId;
 use crate::called::Called;
@@ -154,7 +155,7 @@ impl<'a> Planner<'a> {
         if let Some(trunk) = self.query.origin.trunk().and_then(Trunk::tested) {
             return self.call_tested(trunk, dialled);
         }
-        if let Some(emergency) = view.screening().emergency(dialled, self.country) {
+        if let Some(emergency) = view.emergency(self.query.origin, dialled) {
             return self.call_emergency(emergency);
         }
         if self.hints.is_callback
@@ -162,13 +163,8 @@ impl<'a> Planner<'a> {
         {
             return self.call_back(row);
         }
-        if view.is_suspended(self.query.origin.account()) {
-            if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
-                return self.call_emergency(emergency);
-            }
-            if !gate::is_well_known_emergency(dialled) {
-                return Err(Refusal::Suspended);
-            }
+        if view.is_suspended(self.query.origin.account()) && !gate::is_well_known_emergency(dialled) {
+            return Err(Refusal::Suspended);
         }
         if view.screening().blocks_caller(Prefix::leading(self.query.caller)) {
             return Err(self.blocked("caller not allowed"));
@@ -178,10 +174,6 @@ impl<'a> Planner<'a> {
         }
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
             return self.call_colleague(colleague, dialled);
-        }
-        // A normal route would reach another country's emergency services.
-        if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
-            return self.call_emergency(emergency);
         }
         // Calls within an account are exempt from these two, and so is an emergency number that no screen lists.
         if !gate::is_well_known_emergency(dialled) {
@@ -238,9 +230,8 @@ impl<'a> Planner<'a> {
     /// number that it called, if that number is outside its own account. `deck` is the sell deck of the account's trunk.
     fn request(&mut self, account: Name, number: Arc<str>, deck: Option<Name>) {
         let last = self.requester();
-        let has_deck = || self.view.deck_name(last).is_some();
-        let previous =
-            if last.account != account && has_deck() { Some(Arc::new(last.clone())) } else { last.previous.clone() };
+        let is_other = last.account != account && !last.account.is_empty();
+        let previous = if is_other { Some(Arc::new(last.clone())) } else { last.previous.clone() };
         self.requests.push(BillTo { account, number, role: Role::Forwarder, deck, previous });
     }
 
@@ -389,16 +380,16 @@ impl<'a> Planner<'a> {
                 self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
                 Ok(())
             }
-            Destination::Plan(plan) => self.forward(row, text(row.number), |planner, text| {
+            Destination::Plan(plan) => self.forward(row, row.number, |planner, text| {
                 planner.by_plan(plan, text, &Called::of_number(row.number), led)
             }),
             Destination::Number(number) => {
                 let called = Called::of_number(*number);
-                gate::screen(self.view, gate::home_trunk(self.view, row), &called).inspect_err(|refusal| {
+                gate::screen(self.view, gate::home_trunk(self.view, row, &called), &called).inspect_err(|refusal| {
                     let by = || by_words(None, Prefix::EMPTY, led);
                     self.note(false, || (format!("number {number}"), by(), refusal.to_string()));
                 })?;
-                self.forward(row, text(*number), |planner, text| match planner.view.number(*number) {
+                self.forward(row, *number, |planner, text| match planner.view.number(*number) {
                     Some(next) => planner.through_number(next, led.ring_seconds),
                     None => planner.by_plan(planner.plan_of_number(row).ok_or(Refusal::NoPlan)?, text, &called, led),
                 })
@@ -411,15 +402,16 @@ impl<'a> Planner<'a> {
     fn forward(
         &mut self,
         row: &Number,
-        number: Arc<str>,
+        number: E164,
         onward: impl FnOnce(&mut Self, &Arc<str>) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
         let depth = self.requests.len();
+        let text: Arc<str> = number.to_string().into();
         if let Some(owner) = gate::owner(self.view, row) {
-            let home = gate::home_trunk(self.view, row).filter(|trunk| trunk.account.as_ref() == Some(owner));
-            self.request(owner.clone(), number.clone(), home.and_then(Trunk::sell_deck).cloned());
+            let deck = gate::forwarding_deck(self.view, row, owner, &Called::of_number(number));
+            self.request(owner.clone(), text.clone(), deck);
         }
-        let planned = onward(self, &number);
+        let planned = onward(self, &text);
         self.requests.truncate(depth);
         planned
     }
@@ -427,10 +419,11 @@ impl<'a> Planner<'a> {
     /// Whether a call would hairpin to its source: on the same trunk, or on another trunk of an account that is both
     /// customer and vendor. A company's PBXs may reach each other and its own carriers, and a call forwarded by a DID
     /// no longer counts as the caller's.
-    fn returns(&self, trunk: &Trunk, led: Led<'_>) -> bool {
+    fn returns(&self, trunk: &Trunk, called: &Called, led: Led<'_>) -> bool {
         let Origin::Trunk(from) = self.query.origin else { return false };
         if trunk.name == from.name {
-            return true;
+            // A call that is forwarded to another number does not come back.
+            return led.by.is_none_or(|row| Some(row.number) == called.number);
         }
         let is_own = led.by.is_none() && from.account.is_some() && from.account == trunk.account;
         let sells = || trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
@@ -521,7 +514,7 @@ impl<'a> Planner<'a> {
         if why_not.is_none() {
             self.rows.push(row);
             let bill_to = self.bill_to(&target, called);
-            self.plan.attempts.push(Attempt {
+            self.plan.attempts.push(Attempt(AttemptDetails {
                 target,
                 called: called.clone(),
                 plan: plan.cloned(),
@@ -532,7 +525,7 @@ impl<'a> Planner<'a> {
                 caller: self.caller,
                 ported: self.hints.ported,
                 member: self.member.clone(),
-            });
+            }));
         }
     }
 

@@ -1,5 +1,7 @@
 //! The tables from TOML to a planned call, through the public interface only.
 
+mod affected;
+mod gate;
 mod index;
 mod interventions;
 mod memory;

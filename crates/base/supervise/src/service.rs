@@ -1,0 +1,266 @@
+//! Services: loops beside the call path that are restarted after a panic, with backoff and without limit.
+//!
+//! A service's failure never escalates, because no service is worth the calls that a restart of the node would end.
+
+use crate::backoff::Backoff;
+use crate::status::{Activity, Inspect, Status};
+use crate::task::Task;
+use crate::threads;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use std::cell::RefCell;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The delay before the first restart. It doubles with each further panic.
+const FIRST_DELAY: Duration = Duration::from_millis(100);
+/// The longest delay before a restart.
+const LONGEST_DELAY: Duration = Duration::from_secs(10);
+/// A run that has lasted this long resets the delay.
+const STABLE: Duration = Duration::from_secs(60);
+
+/// A service's state. The next run gets it as a panic has left it.
+pub type State<S> = OwnedMutexGuard<S>;
+
+type Body = dyn Fn(Shutdown) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
+
+/// The declaration of a service, for [`crate::Tree::start`]. A service that returns has finished, and is not restarted.
+#[must_use = "a service runs only once it is started in a tree"]
+pub struct Service {
+    name: String,
+    body: Arc<Body>,
+    grace: Duration,
+    queued: Option<Box<dyn Fn() -> u64 + Send + Sync>>,
+}
+
+impl Service {
+    /// A task that is cancelled at shutdown.
+    pub fn new<S, R>(name: &str, state: S, run: fn(State<S>) -> R) -> Self
+    where
+        S: Send + 'static,
+        R: Future<Output = ()> + Send + 'static,
+    {
+        Self::graceful(name, Duration::ZERO, state, move |state, shutdown| async move {
+            tokio::select! {
+                biased;
+                () = shutdown.requested() => {}
+                () = run(state) => {}
+            }
+        })
+    }
+
+    /// A task that ends by itself at shutdown, and is cancelled if that takes longer than `grace`.
+    pub fn graceful<S, F, R>(name: &str, grace: Duration, state: S, run: F) -> Self
+    where
+        S: Send + 'static,
+        F: FnOnce(State<S>, Shutdown) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = ()> + Send + 'static,
+    {
+        let state = Arc::new(Mutex::new(state));
+        let body: Arc<Body> = Arc::new(move |shutdown| {
+            let (state, run) = (Arc::clone(&state), run.clone());
+            Box::pin(async move {
+                let state = state.lock_owned().await;
+                run(state, shutdown).await;
+            })
+        });
+        Self { name: name.to_owned(), body, grace, queued: None }
+    }
+
+    /// Blocking work on its own thread; the closure's captures are its state. Shutdown waits for at most `grace`.
+    pub fn thread(name: &str, grace: Duration, run: impl FnMut(&Sleeper) + Send + 'static) -> Self {
+        Self::graceful(name, grace, Thread { name: name.to_owned(), run: Box::new(run) }, run_thread)
+    }
+
+    /// A thread that calls `round` again after each pause that it returns. Shutdown does not wait for a round.
+    pub fn repeating(name: &str, mut round: impl FnMut() -> Duration + Send + 'static) -> Self {
+        Self::thread(name, Duration::ZERO, move |sleeper| while sleeper.sleep(round()) {})
+    }
+
+    /// Reports the length of the service's input queue in [`Status::queued`]. `length` must not block.
+    pub fn with_queue(self, length: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { queued: Some(Box::new(length)), ..self }
+    }
+}
+
+/// Makes a run panic. The channel that carries it is closed to request a shutdown.
+struct InjectedPanic;
+
+/// The shutdown signal of a [graceful](Service::graceful) service.
+pub struct Shutdown(oneshot::Receiver<InjectedPanic>);
+
+impl Shutdown {
+    /// Completes when the service must end.
+    ///
+    /// # Panics
+    /// After [`crate::Tree::inject_panics`].
+    pub async fn requested(self) {
+        assert!(self.0.await.is_err(), "injected panic");
+    }
+}
+
+/// The interruptible sleep of a service's [thread](Service::thread).
+pub struct Sleeper(RefCell<oneshot::Receiver<InjectedPanic>>);
+
+impl Sleeper {
+    /// Sleeps for `pause` and returns `true`, or returns `false` as soon as the service must end.
+    ///
+    /// # Panics
+    /// After [`crate::Tree::inject_panics`].
+    #[must_use]
+    pub fn sleep(&self, pause: Duration) -> bool {
+        let mut signal = self.0.borrow_mut();
+        if signal.is_terminated() {
+            return false;
+        }
+        let received = threads::wait_for(pause, &mut *signal);
+        assert!(!matches!(received, Some(Ok(InjectedPanic))), "injected panic");
+        received.is_none()
+    }
+}
+
+struct Thread {
+    name: String,
+    run: Box<dyn FnMut(&Sleeper) + Send>,
+}
+
+async fn run_thread(mut thread: State<Thread>, shutdown: Shutdown) {
+    let (done, ended) = oneshot::channel();
+    threads::start(thread.name.clone(), move || {
+        (thread.run)(&Sleeper(RefCell::new(shutdown.0)));
+        let _ = done.send(());
+    });
+    if ended.await.is_err() {
+        // Unlike `panic!`, this does not log the thread's panic a second time.
+        std::panic::resume_unwind(Box::new(()));
+    }
+}
+
+/// The actor that owns one service and restarts it.
+pub(crate) struct ServiceActor;
+
+pub(crate) enum Message {
+    Ended { has_panicked: bool },
+    Restart,
+    InjectPanic,
+    Inspect(Inspect),
+}
+
+pub(crate) struct Supervised {
+    service: Service,
+    run: Run,
+    activity: Activity,
+    backoff: Backoff,
+    restarts: u64,
+}
+
+/// One run of a service's body.
+struct Run {
+    task: Task,
+    signal: Option<oneshot::Sender<InjectedPanic>>,
+    /// Closed without a value if the body panics.
+    returned: oneshot::Receiver<()>,
+    began: Instant,
+}
+
+impl Run {
+    fn start(service: &Service, actor: ActorRef<Message>) -> Self {
+        let (signal, shutdown) = oneshot::channel();
+        let body = (service.body)(Shutdown(shutdown));
+        let (done, returned) = oneshot::channel();
+        let body = async move {
+            body.await;
+            let _ = done.send(());
+            String::new()
+        };
+        // A task also ends when the runtime shuts down, which is no failure.
+        let ended = move |_| drop(actor.cast(Message::Ended { has_panicked: std::thread::panicking() }));
+        Self { task: Task::spawn(body, ended), signal: Some(signal), returned, began: Instant::now() }
+    }
+}
+
+impl Supervised {
+    /// Counts a panic, and returns the delay before the next run.
+    fn count_panic(&mut self) -> Duration {
+        if self.run.began.elapsed() >= STABLE {
+            self.backoff.reset();
+        }
+        let delay = self.backoff.next_delay();
+        (self.activity, self.restarts) = (Activity::Restarting, self.restarts + 1);
+        let actor = self.service.name.as_str();
+        tracing::error!(actor, ?delay, "supervisor: a service panicked; restarting it");
+        crate::restarts(actor).increment(1);
+        delay
+    }
+
+    fn restart(&mut self, myself: ActorRef<Message>) {
+        (self.run, self.activity) = (Run::start(&self.service, myself), Activity::Running);
+    }
+
+    /// Requests the shutdown, and waits until a run has returned: one that panicked may have left work to deliver.
+    async fn finish(&mut self, myself: ActorRef<Message>) {
+        self.backoff.reset();
+        loop {
+            if self.activity == Activity::Restarting {
+                self.restart(myself.clone());
+            }
+            self.run.signal = None;
+            if (&mut self.run.returned).await.is_ok() {
+                return;
+            }
+            sleep(self.count_panic()).await;
+        }
+    }
+
+    fn status(&self) -> Status {
+        let queued = self.service.queued.as_ref().map(|length| length());
+        let restarts = self.restarts + crate::workers::failures(&self.service.name);
+        Status { restarts, queued, ..Status::new(&self.service.name, self.activity) }
+    }
+}
+
+impl Actor for ServiceActor {
+    type Msg = Message;
+    type State = Supervised;
+    type Arguments = Service;
+
+    async fn pre_start(&self, myself: ActorRef<Message>, service: Service) -> Result<Supervised, ActorProcessingErr> {
+        crate::restarts(&service.name).increment(0);
+        let run = Run::start(&service, myself);
+        Ok(Supervised {
+            service,
+            run,
+            activity: Activity::Running,
+            backoff: Backoff::new(FIRST_DELAY, LONGEST_DELAY),
+            restarts: 0,
+        })
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Message>,
+        message: Message,
+        state: &mut Supervised,
+    ) -> Result<(), ActorProcessingErr> {
+        match message {
+            Message::Ended { has_panicked: true } => drop(myself.send_after(state.count_panic(), || Message::Restart)),
+            Message::Ended { has_panicked: false } => state.activity = Activity::Finished,
+            Message::Restart => state.restart(myself),
+            Message::InjectPanic => _ = state.run.signal.take().map(|signal| signal.send(InjectedPanic)),
+            Message::Inspect(inspect) => inspect.reply(state.status()),
+        }
+        Ok(())
+    }
+
+    async fn post_stop(&self, myself: ActorRef<Message>, state: &mut Supervised) -> Result<(), ActorProcessingErr> {
+        let grace = state.service.grace;
+        if !grace.is_zero() {
+            let _ = timeout(grace, state.finish(myself)).await;
+        }
+        state.run.signal = None;
+        state.run.task.stop().await;
+        Ok(())
+    }
+}

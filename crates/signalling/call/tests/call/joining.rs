@@ -1,0 +1,247 @@
+//! A party gets the same treatment however it enters a call.
+
+use call::Input;
+use call::effect::{EngineRequest, MediaSide, Protection};
+use sip::{Method, Name};
+use std::time::Duration;
+use testkit::agent::{Answer, Ring};
+use testkit::tables::view;
+use testkit::{Agent, Faults, Script, World};
+use transcoder::Digit;
+
+const SECOND: Duration = Duration::from_secs(1);
+const ALICE: usize = 0;
+const BOB: usize = 1;
+const CAROL: usize = 2;
+const KEY: &str = "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:PS1uQCVeeCFCanVmcjkpPywjNWhcYD0mXXtxaVBR\r\n";
+
+const TABLES: &str = "
+account = [{ name = 'acme', currency = 'EUR', plan = 'all' }]
+plan = [{ name = 'all', route = [{ prefix = '49', trunks = ['t3'] }] }]
+group = [{ name = 'desk', members = ['trunk:t2'], ring_seconds = 1, on_failure = 'trunk:t4' }, { name = 'all', members = ['trunk:t4', 'trunk:t3'] }]
+menu = [{ name = 'main', prompt = 'no-credit', options = [{ digits = '1', to = 'trunk:t3' }] }]
+[[number]]
+number = '+442071230000'
+account = 'acme'
+";
+
+/// Alice has called the DID with the keys `did`. The four trunks have further keys, and the last one never answers.
+fn calling(did: &str, trunks: [&str; 4], [alice, bob, carol]: [Script; 3]) -> World {
+    let dave = Script { answers: Vec::new(), ..Script::default() };
+    let mut world = World::new(5, Faults::default(), alice, vec![bob, carol, dave]);
+    let trunk = |(last, more): (u8, &str)| {
+        format!(
+            "\n[[trunk]]\nname = 't{last}'\naccount = 'acme'\nrefer = 'follow'\n{more}\n\
+             ingress = {{ from = ['192.0.2.{last}'], plan = 'all', caller_policy = 'pass' }}\n\
+             egress = {{ gateways = ['192.0.2.{last}:5060'] }}"
+        )
+    };
+    world.node.view = view(&[TABLES, did, &(1..).zip(trunks).map(trunk).collect::<String>()].concat());
+    world.call("442071230000");
+    world.run_for(SECOND * 2);
+    world
+}
+
+fn with_bob(trunks: [&str; 4], carol: Script) -> World {
+    calling("to = 'trunk:t2'", trunks, [Script::default(), Script::default(), carol])
+}
+
+fn transfer(world: &mut World) {
+    world.act(BOB, |bob, now| bob.refer(now, "<sip:+4930123456@192.0.2.100>"));
+    world.run_for(SECOND);
+}
+
+/// Alice talks to Carol: directly, through a ring-all group, after a menu, and after a transfer by Bob.
+fn every_way(trunks: [&str; 4], alice: &Script, carol: &Script) -> [World; 4] {
+    ["trunk:t3", "group:all", "menu:main", "trunk:t2"].map(|to| {
+        let mut world = calling(&format!("to = '{to}'"), trunks, [alice.clone(), alice.clone(), carol.clone()]);
+        if to == "menu:main" {
+            let input = Input::MediaDigit { to: MediaSide::B, digit: Digit { code: 1, duration_ms: 80 } };
+            world.node.input(world.now, &mut world.net, 0, input);
+        } else if to == "trunk:t2" {
+            transfer(&mut world);
+        }
+        world.run_for(SECOND * 2);
+        assert!(world.agents[CAROL].is_talking() && relays(&world, CAROL), "{to}\n{}", world.trace());
+        world
+    })
+}
+
+/// Whether the relay has this agent on leg B.
+fn relays(world: &World, agent: usize) -> bool {
+    let update = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::B);
+    update.and_then(|update| update.remote).is_some_and(|remote| remote.ip() == world.agents[agent].address.ip())
+}
+
+fn end(mut world: World) {
+    assert!(world.agents[ALICE].is_talking(), "{}", world.trace());
+    world.act(ALICE, Agent::hang_up);
+    world.run_for(SECOND * 120);
+    world.assert_settled();
+}
+
+fn replace_bob(world: &mut World) {
+    let replaces = world.agents[BOB].replaces().replace("%3B", ";").replace("%3D", "=").replace("%40", "@");
+    world.agents[CAROL].script.headers = vec![("Replaces", replaces)];
+    world.act(CAROL, |carol, now| carol.call(now, "442071230000"));
+    world.run_for(SECOND * 2);
+}
+
+#[test]
+fn encrypted_caller_reaches_the_callee_encrypted() {
+    let keyed = Script { more_sdp: KEY, ..Script::default() };
+    for trunks in [[""; 4], ["", "", "record = true", ""], ["", "dtmf = 'info'", "", ""]] {
+        for world in every_way(trunks, &keyed, &keyed) {
+            let mut last = world.node.media_updates.iter().rev().take(2);
+            assert!(last.all(|update| update.protection != Protection::Clear), "{trunks:?}\n{}", world.trace());
+            end(world);
+        }
+    }
+}
+
+#[test]
+fn party_that_joins_with_replaces_is_recorded_only_if_it_gets_in() {
+    for gets_in in [true, false] {
+        let mut world = with_bob(["", "", "record = true", ""], Script::default());
+        world.agents[ALICE].script.busy = u32::from(!gets_in);
+        replace_bob(&mut world);
+        let has_engine = matches!(world.node.engine.last(), Some(EngineRequest::Configure(Some(_))));
+        assert_eq!([relays(&world, CAROL), has_engine, world.node.recordings.len() == 1], [gets_in; 3]);
+        end(world);
+    }
+}
+
+#[test]
+fn replaces_is_rejected_if_the_senders_requirements_cannot_be_met() {
+    let required = "record = true\nrecord_required = true";
+    for (others, own) in [("", "srtp = 'required'"), ("media = 'bypass'", required)] {
+        let mut world = with_bob([others, others, own, ""], Script::default());
+        replace_bob(&mut world);
+        assert_eq!(world.agents[CAROL].seen.finals, [488], "{own}\n{}", world.trace());
+        reinvite(&mut world, "sendonly");
+        end(world);
+    }
+}
+
+fn reinvite(world: &mut World, direction: &str) {
+    world.act(BOB, |bob, now| {
+        let offer = bob.describe(direction);
+        bob.request(now, "INVITE", "application/sdp", &offer);
+    });
+    world.run_for(SECOND);
+    assert_eq!(world.agents[BOB].seen.finals.last(), Some(&200), "{}", world.trace());
+}
+
+#[test]
+fn sdp_of_a_183_is_acknowledged_and_serves_as_the_answer() {
+    for reliable in [false, true] {
+        let rings = vec![Ring { sdp: true, reliable, ..Ring::plain(150, 183) }];
+        let carol = Script { rings, quiet_answer: true, ..Script::default() };
+        for mut world in every_way(["", "", "prack = 'local'", ""], &Script::default(), &carol) {
+            world.act(ALICE, |alice, now| alice.request(now, "INFO", "text/plain", b"x"));
+            world.run_for(SECOND);
+            let seen = &world.agents[CAROL].seen;
+            assert!(seen.invite.as_ref().is_some_and(|invite| invite.lists(Name::Supported, "100rel")));
+            let within = Vec::from_iter(seen.within.iter().filter_map(|it| Some((it.method(), it.cseq()?.number))));
+            let expected: &[_] = if reliable { &[(Method::Prack, 2), (Method::Info, 3)] } else { &[(Method::Info, 2)] };
+            assert_eq!(within, expected, "{}", world.trace());
+            end(world);
+        }
+    }
+}
+
+#[test]
+fn update_is_answered_while_a_group_or_a_transfer_target_rings() {
+    let rings = || Script { answers: Vec::new(), ..Script::default() };
+    let group = || calling("to = 'group:all'", [""; 4], [Script::default(), rings(), rings()]);
+    let mut transferred = with_bob([""; 4], rings());
+    transfer(&mut transferred);
+    for (mut world, who) in [(group(), ALICE), (group(), CAROL), (transferred, CAROL)] {
+        world.act(who, |agent, now| agent.request(now, "UPDATE", "", b""));
+        world.run_for(SECOND);
+        assert_eq!(world.agents[who].seen.replies, [(Method::Update, 200)], "{}", world.trace());
+    }
+}
+
+#[test]
+fn transfer_offers_the_codecs_that_the_callers_last_answer_left_out() {
+    let mut world = with_bob(["", "", "codecs = ['PCMU']", ""], Script { formats: "0 101", ..Script::default() });
+    world.agents[ALICE].script.formats = "8 101";
+    reinvite(&mut world, "sendonly");
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    world.agents[ALICE].script.formats = "0 101";
+    transfer(&mut world);
+    assert!(world.agents[CAROL].is_talking(), "{}", world.trace());
+    end(world);
+}
+
+#[test]
+fn caller_hears_ringback_and_then_early_media_after_the_transferor_has_left() {
+    let plays = |world: &World| {
+        world.node.engine.iter().rev().find_map(|request| {
+            if let EngineRequest::Play { to: MediaSide::A, playback } = request {
+                Some(playback.is_some())
+            } else {
+                None
+            }
+        })
+    };
+    for sdp in [true, false] {
+        let rings = vec![Ring::plain(100, 180), Ring { sdp, ..Ring::plain(2_500, 183) }];
+        let answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+        let mut world = with_bob([""; 4], Script { rings, answers, ..Script::default() });
+        transfer(&mut world);
+        assert_eq!(plays(&world), None);
+        world.act(BOB, Agent::hang_up);
+        for (seconds, expected) in [(1, true), (1, !sdp), (2, false)] {
+            world.run_for(SECOND * seconds);
+            assert_eq!((plays(&world), relays(&world, CAROL)), (Some(expected), !expected), "{}", world.trace());
+        }
+        assert_eq!(world.node.engine.last(), Some(&EngineRequest::Configure(None)));
+        end(world);
+    }
+}
+
+#[test]
+fn voicemail_gets_the_actual_reason_also_from_a_group_and_after_a_takeover() {
+    let own = "to = 'trunk:t2'\nring_seconds = 1\non_busy = 'trunk:t4'\non_no_answer = 'trunk:t4'\non_unreachable = 'trunk:t4'";
+    for did in [own, "to = 'group:desk'"] {
+        let rings = Script { answers: Vec::new(), ..Script::default() };
+        for (bob, reason) in
+            [(Script::refuses(486), "user-busy"), (Script::refuses(503), "unavailable"), (rings, "no-answer")]
+        {
+            let mut world = calling(did, [""; 4], [Script::default(), bob, Script::default()]);
+            for _ in 0..2 {
+                let invite = world.agents[3].seen.invite.take().expect("voicemail is called");
+                assert!(invite.get(Name::Diversion).is_some_and(|value| value.ends_with(reason)), "{did} {reason}");
+                world.fail_over(SECOND);
+                world.run_for(SECOND / 2);
+            }
+        }
+    }
+}
+
+#[test]
+fn callee_is_offered_100rel_however_it_is_reached() {
+    let alice = Script { headers: vec![("Supported", "100rel".into())], ..Script::default() };
+    for (keys, expected) in [("", true), ("prack = 'off'", false)] {
+        for world in every_way(["", "", keys, ""], &alice, &Script::default()) {
+            let invite = world.agents[CAROL].seen.invite.as_ref().expect("called");
+            assert_eq!(invite.lists(Name::Supported, "100rel"), expected, "{}", world.trace());
+        }
+    }
+}
+
+#[test]
+fn party_that_joined_with_replaces_can_transfer_the_call_also_after_a_takeover() {
+    let mut world = with_bob([""; 4], Script::default());
+    replace_bob(&mut world);
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    world.act(CAROL, |carol, now| carol.refer(now, "<sip:+442071230000@192.0.2.100>"));
+    world.run_for(SECOND * 2);
+    assert!(world.agents[BOB].is_talking() && world.agents[CAROL].seen.ended, "{}", world.trace());
+    assert_eq!(world.node.opened.last().map(|row| &*row.ingress_trunk), Some("t3"), "it pays for the new leg");
+    end(world);
+}
