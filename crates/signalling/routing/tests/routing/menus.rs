@@ -79,6 +79,17 @@ fn menu_is_open_by_local_time_and_each_option_is_explained() {
 }
 
 #[test]
+fn ring_time_of_a_did_replaces_that_of_its_group() {
+    for (key, seconds) in [("ring_seconds = 7", 7), ("on_no_answer = 'user:bob'", 20)] {
+        let view = view_of(&TABLES.replace("0001\",", &format!("0001\", {key},")));
+        let (origin, called) = (Origin::User(view.user("alice").expect("a user")), "+442071230001");
+        let plan = view.plan(&Query { origin, called, caller: "", at: SUMMER, seed: 0, explain: false, quality: None });
+        let members = plan.expect("a plan").attempts.into_iter().filter(|attempt| attempt.member.is_some());
+        assert_eq!(Vec::from_iter(members.map(|attempt| attempt.ring_seconds)), [Some(seconds); 2], "{key}");
+    }
+}
+
+#[test]
 fn export_keeps_groups_and_menus() {
     let tables = tables_of(TABLES);
     let again = tables_of(&tables.to_toml());

@@ -6,7 +6,7 @@ use schema::{Destination, Group, MAX_CHAIN, Menu, Name, Number, OpeningHours, Pr
 use std::sync::Arc;
 
 /// Maximum attempts per member of a ring group, such as the carriers for an outside number.
-const MEMBER_ATTEMPTS: usize = 4;
+pub(super) const MEMBER_ATTEMPTS: usize = 4;
 
 impl<'a> Planner<'a> {
     /// Plans a group's members, then its fallback. `row` is the DID that leads to it.
@@ -21,13 +21,16 @@ impl<'a> Planner<'a> {
             return Err(Refusal::Loop);
         }
         self.groups.push(&group.name);
+        let is_first = led.ring_seconds.is_some() && matches!(&row.to, Destination::Group(to) if to == name);
+        let seconds = row.ring_seconds.filter(|_| is_first).unwrap_or(group.ring_seconds);
         let how = || match group.ring {
-            Ring::All => format!("its members ring at once, for {} s", group.ring_seconds),
-            Ring::InOrder => format!("its members ring in order, for {} s each", group.ring_seconds),
+            Ring::All => format!("its members ring at once, for {seconds} s"),
+            Ring::InOrder => format!("its members ring in order, for {seconds} s each"),
         };
         self.note(true, || (format!("group {name}"), by_words(None, Prefix::EMPTY, led), how()));
         let mut planned = Err(Refusal::NoRoute);
         for (index, member) in (0..).zip(&group.members) {
+            let led = Led { ring_seconds: Some(seconds), ..led };
             planned = self.call_member(row, group, (index, member), led).or(planned);
         }
         if let Some(to) = &group.on_failure {
@@ -45,7 +48,7 @@ impl<'a> Planner<'a> {
         led: Led<'_>,
     ) -> Result<(), Refusal> {
         let via = self.words(|| format!(" group {} member {}", group.name, index + 1));
-        let led = Led { via: &via, ring_seconds: Some(group.ring_seconds), ..led };
+        let led = Led { via: &via, ..led };
         if let (Origin::User(caller), Destination::User(name)) = (self.query.origin, member)
             && caller.name == *name
         {
