@@ -17,7 +17,7 @@ pub(crate) use fallback::stands_in;
 pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
 pub use gate::{is_domestic_lrn, is_well_known_emergency};
-pub(crate) use planner::{onward, plan};
+pub(crate) use planner::{onward, plan, ported};
 pub use replay::{Made, Tried, replay};
 pub use repriced::repriced;
 

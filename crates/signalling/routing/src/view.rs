@@ -31,7 +31,7 @@ use schema::digits::{E164, Prefix};
 use schema::notation::Notation;
 use schema::row::{Kind, Row, RowKey};
 use schema::tables::{DeckRows, Tables};
-use schema::{Account, Emergency, Name, Number, Order, Price, Trunk, User};
+use schema::{Account, Emergency, Name, Number, Order, Ported, Price, Trunk, User};
 use smallvec::SmallVec;
 use sources::Sources;
 use std::net::IpAddr;
@@ -396,6 +396,15 @@ impl View {
         to: &schema::Destination,
     ) -> Result<Plan, Refusal> {
         crate::plan::onward(self, query, caller, answered, to)
+    }
+
+    /// Screens and routes the outside number of an `attempt` again, after a lookup has found it `ported`. The payers
+    /// stay the same. `query.origin` placed the call.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn plan_ported(&self, query: &Query<'_>, attempt: &Attempt, ported: Ported) -> Result<Plan, Refusal> {
+        crate::plan::ported(self, query, attempt, ported)
     }
 
     /// Plans a call and explains the decision on every trunk considered, even if the call is refused.

@@ -16,7 +16,7 @@ use crate::view::{ExtensionOwner, View};
 use rating::Role;
 use schema::country::Country;
 use schema::digits::{E164, Prefix};
-use schema::{Destination, Emergency, MAX_CHAIN, Name, Number, Trunk};
+use schema::{Destination, Emergency, MAX_CHAIN, Name, Number, Ported, Trunk};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -73,6 +73,22 @@ pub(crate) fn onward(
     planner.requests.push(answered.payer.clone());
     let led = Led { by: Some(row), ..Led::default() };
     let outcome = planner.check_owner(row).and_then(|()| planner.lead_to(row, to, led));
+    planner.finish(outcome).0
+}
+
+/// Routes the outside number of an `attempt` again, by its LRN.
+pub(crate) fn ported(view: &View, query: &Query<'_>, attempt: &Attempt, ported: Ported) -> Result<Plan, Refusal> {
+    let mut planner = Planner {
+        hints: Hints { ported: Some(ported), ..Hints::default() },
+        is_redirect: true,
+        member: attempt.member.clone(),
+        room: if attempt.member.is_some() { groups::MEMBER_ATTEMPTS } else { MAX_ATTEMPTS },
+        ..Planner::new(view, query, attempt.caller)
+    };
+    planner.requests.push(attempt.payer(query.origin.account().map_or("", |account| account)));
+    let led = Led { by: attempt.forwarded_by.as_ref(), ring_seconds: attempt.ring_seconds, ..Led::default() };
+    let plan = attempt.plan.as_deref().ok_or(Refusal::NoPlan)?;
+    let outcome = planner.by_plan(plan, &attempt.called, &Called::parse(&attempt.called)?, led);
     planner.finish(outcome).0
 }
 
