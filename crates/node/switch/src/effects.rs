@@ -76,8 +76,6 @@ pub(crate) enum Purpose {
         payers: Box<[schema::Name]>,
         /// The credit that is still to be reserved from the payers.
         wants: Reservations,
-        /// The lookups that are still to allow the leg.
-        lookups: Box<[lookup::Request]>,
     },
 }
 
@@ -90,8 +88,6 @@ pub(crate) enum AdmissionStage {
     Pool,
     /// The credit of one paying account.
     Money,
-    /// The consent of one lookup.
-    Lookup,
 }
 
 /// The result of a request for a channel or credit that a call had to wait for.
@@ -167,11 +163,12 @@ impl CallEffects {
                 Some(me) => self.admit(&me, &from, now),
                 None => Performed::Answer(Input::Admitted(Err(Refused::Gone))),
             },
-            Effect::AcquireEgress { attempt, target, seed, flags, payers, wants, lookups } => {
-                let purpose = Purpose::Egress { attempt, target, seed, flags, payers, wants, lookups };
-                let gone = || Performed::Answer(Refusal::Egress(attempt).input(Refused::Gone));
-                me(slot, actor).map_or_else(gone, |me| self.acquire_egress(&me, now, purpose))
-            }
+            Effect::AcquireEgress { attempt, target, seed, flags, payers, wants } => match me(slot, actor) {
+                Some(me) => {
+                    self.acquire_egress(&me, now, Purpose::Egress { attempt, target, seed, flags, payers, wants })
+                }
+                None => Performed::Answer(Input::EgressAcquired { attempt, result: Err(Refused::Gone) }),
+            },
             Effect::Watch { attempt, leg } => self.done(|| {
                 slot.set_watched();
                 self.fraud.attempted(now.mono, (id, attempt), leg);
@@ -379,7 +376,6 @@ impl CallEffects {
         let Waited { purpose, step, result } = waited;
         match result {
             Ok(()) if step == AdmissionStage::Money => self.admitted(me, now, purpose),
-            Ok(()) if step == AdmissionStage::Lookup => self.screen(me, now, purpose),
             Ok(()) => self.on_acquired(me, now, purpose),
             // Another member of a ring group has got the account's last channel for this call.
             Err(_) if step == AdmissionStage::Pool && self.holds_pools(&me.slot, &purpose) => {
@@ -412,25 +408,9 @@ impl CallEffects {
     /// accounts.
     fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         match self.enter_credit(me, purpose) {
-            ControlFlow::Continue(purpose) => self.screen(me, now, purpose),
+            ControlFlow::Continue(purpose) => self.placed(me, now, purpose),
             ControlFlow::Break(performed) => performed,
         }
-    }
-
-    /// Makes an attempt's next lookup. Lookups come last, because providers charge per query.
-    fn screen(self: &Arc<Self>, me: &CallRef, now: Now, mut purpose: Purpose) -> Performed {
-        let Purpose::Egress { lookups, .. } = &mut purpose else { return self.placed(me, now, purpose) };
-        let Some(request) = lookups.first().cloned() else { return self.placed(me, now, purpose) };
-        *lookups = lookups[1..].into();
-        let (call, asked) = (me.clone(), request.clone());
-        let conclude = move |outcome: lookup::Outcome| {
-            let result = ::call::input::lookup_verdict(&asked, &outcome);
-            call.cast(CallMessage::Channel(Box::new(Waited { purpose, step: AdmissionStage::Lookup, result })));
-        };
-        if let Some(outcome) = self.lookups.start(request, conclude.clone()) {
-            conclude(outcome);
-        }
-        Performed::Done
     }
 
     /// Resolves an attempt's next hops, once it has its channels and credit.

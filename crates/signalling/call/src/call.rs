@@ -82,7 +82,7 @@ impl Call {
                 Some(Event::Admitted(result))
             }
             Input::DeliveryChecked(original) => self.on_delivery_checked(original),
-            Input::Replied { id, reply } => self.on_reply(id, *reply),
+            Input::Replied { id, reply } => Some(Event::Replied(id, reply)),
             Input::EgressAcquired { attempt, result } => {
                 let result = core.resources.on_acquired(&mut core.out, attempt, result);
                 result.map(|result| Event::EgressAcquired { attempt, result })
@@ -178,12 +178,6 @@ impl Call {
             crate::core::forwarded::show(caller, original);
         }
         Some(Event::Admitted(Ok(())))
-    }
-
-    fn on_reply(&mut self, id: u32, reply: crate::inquiry::Reply) -> Option<Event> {
-        let State::Inquiring(state) = &mut self.state else { return None };
-        state.accept(id, reply);
-        Some(Event::Timer)
     }
 
     /// A leg that fraud control counts, or that must be recorded, may since have been transferred to an emergency number.

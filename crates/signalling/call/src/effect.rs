@@ -75,8 +75,6 @@ pub enum Effect {
         /// The credit that each paying account must have. Otherwise the result is
         /// [`crate::input::Refused::Credit`].
         wants: Reservations,
-        /// The lookups that must allow the leg once it has its channels and credit.
-        lookups: Box<[lookup::Request]>,
     },
     /// Count an attempt for fraud control. Its answer and its end follow from its CDR. Ordinary legs are not counted.
     Watch {

@@ -3,7 +3,6 @@
 use crate::effect::MediaSide;
 use crate::record::UNREADABLE;
 use ledger::credit::Money;
-use lookup::Outcome;
 use serde::{Deserialize, Serialize};
 use sip::{Flow, Message, Transport};
 use smallvec::SmallVec;
@@ -208,22 +207,6 @@ pub enum Refused {
     NoService,
     /// An account that pays for the leg or receives it has reached its channel or CPS limit.
     AccountLimit,
-    /// A lookup has blocked the leg.
-    Blocked,
-    /// A lookup has failed, and is configured to reject calls then.
-    LookupFailed,
-}
-
-/// Judges the outcome of one of the lookups in an attempt's channel request.
-///
-/// # Errors
-/// Fails if the lookup blocks the leg, or has failed and is configured to reject calls then.
-pub fn lookup_verdict(request: &lookup::Request, outcome: &Outcome) -> Result<(), Refused> {
-    match outcome {
-        Outcome::Answered(answer) | Outcome::Cached(answer) if answer.is_blocked => Err(Refused::Blocked),
-        Outcome::Failed(_) if request.lookup.on_failure == schema::LookupFallback::Reject => Err(Refused::LookupFailed),
-        Outcome::Answered(_) | Outcome::Cached(_) | Outcome::Failed(_) => Ok(()),
-    }
 }
 
 /// One next hop to which an attempt can be sent.

@@ -1,14 +1,12 @@
 //! The questions for external servers that a new call waits for before it is routed, and their replies.
 
-use lookup::Outcome;
-pub use lookup::Request;
 use std::sync::Arc;
 
 /// A question that the driver answers, with [`crate::Input::Replied`].
 #[derive(Clone, Debug)]
 pub enum Inquiry {
     /// Query a lookup server.
-    Lookup(Request),
+    Lookup(lookup::Request),
     /// Fetch the certificates at these URLs into the cache of [`crate::Settings::stir`].
     Certificates(Vec<Arc<str>>),
 }
@@ -17,7 +15,7 @@ pub enum Inquiry {
 #[derive(Clone, Debug)]
 pub enum Reply {
     /// The result of a lookup.
-    Lookup(Outcome),
+    Lookup(lookup::Outcome),
     /// The downloads are over, and their results are in the cache.
     Certificates,
 }

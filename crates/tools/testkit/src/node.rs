@@ -378,11 +378,10 @@ impl Node {
                 self.books.admitted += i64::from(self.policy.admit.is_none());
                 return Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)));
             }
-            Effect::AcquireEgress { attempt, target, flags, payers, wants, lookups, .. } => {
+            Effect::AcquireEgress { attempt, target, flags, payers, wants, .. } => {
                 let is_paid = wants.iter().all(|wants| self.credit(wants).is_none_or(|credit| wants.least <= credit));
                 let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(Refused::Credit) };
-                let result =
-                    self.acquire_accounts(&payers, flags).and(result).and_then(|hops| self.screen(&lookups, hops));
+                let result = self.acquire_accounts(&payers, flags).and(result);
                 self.books.acquired += i64::from(result.is_ok() && is_counted(&target));
                 return Some(Input::EgressAcquired { attempt, result });
             }

@@ -8,10 +8,10 @@ use crate::effect::{AttemptFlags, MediaSide};
 use crate::identity::source::Source;
 use crate::input::{Hop, Refused};
 use crate::media::{LinkSecurity, Media};
-use crate::record::NO_CREDIT;
+use crate::record::{Findings, NO_CREDIT};
 use primitives::clock::{Instant, Now};
 use routing::{Attempt, Missed, Target};
-use schema::{Egress, Srtp, Trunk};
+use schema::{E164, Egress, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
 use sip::session_timer::Policy;
@@ -51,6 +51,8 @@ pub(crate) struct Route {
     pub(crate) transferor: Option<Source>,
     /// Why the call last went to a fallback of a DID or group.
     pub(crate) missed: Option<Missed>,
+    /// The lookups for the number to which the call was last forwarded or transferred. They are repeated after a takeover.
+    pub(crate) looked_up: Option<Box<(E164, Findings)>>,
 }
 
 /// An Identity header (RFC 8224) that a signing service created for a call to one number.
@@ -76,6 +78,7 @@ impl Route {
             since,
             transferor: None,
             missed: None,
+            looked_up: None,
         }
     }
 
@@ -97,6 +100,19 @@ impl Route {
     pub(crate) fn of_member(&self, attempts: &[Attempt]) -> Self {
         let own = Self::new(attempts.iter().cloned(), self.since);
         Self { redirects: self.redirects, missed: self.missed, transferor: self.transferor.clone(), ..own }
+    }
+
+    /// What lookups have found for the number of a forwarded or transferred attempt.
+    pub(crate) fn findings_of(&self, attempt: &Attempt) -> Option<&Findings> {
+        let (number, findings) = self.looked_up.as_deref()?;
+        (attempt.called.split(';').next()?.parse().ok() == Some(*number)).then_some(findings)
+    }
+
+    /// Removes the attempts that call the number of `attempt` through other carriers.
+    pub(crate) fn drop_alternatives(&mut self, attempt: &Attempt) {
+        self.attempts
+            .retain(|next| next.called != attempt.called || next.plan != attempt.plan || next.member != attempt.member);
+        self.put_off = 0;
     }
 
     /// Defers an attempt until after its alternatives.
@@ -247,6 +263,12 @@ impl Try {
         }
     }
 
+    /// The LRN from outside the tables by which the attempt is routed and rated.
+    pub(crate) fn lrn(&self) -> Option<E164> {
+        let ported = self.plan.ported.filter(|ported| routing::plan::is_domestic_lrn(*ported))?;
+        (self.plan.called.parse().ok() == Some(ported.number)).then_some(ported.lrn)
+    }
+
     /// Whether the current hop is offered DTLS-SRTP.
     pub(crate) fn shakes(&self) -> bool {
         self.offers_handshake || (!self.is_plain && self.hops.front().is_some_and(Hop::is_web))
@@ -334,8 +356,6 @@ pub(crate) const fn failure_of(refused: Refused) -> Failure {
         Refused::Channels | Refused::Rate | Refused::NoLeader => Failure::Capacity,
         Refused::Credit => Failure::Response { code: 402, q850: Some(21) },
         Refused::NoBooks | Refused::AccountLimit => Failure::Capacity,
-        Refused::Blocked => Failure::Response { code: 603, q850: Some(21) },
-        Refused::LookupFailed => Failure::Response { code: 503, q850: Some(41) },
         Refused::NotRegistered => Failure::Absent,
         Refused::Unresolvable | Refused::Unanswered | Refused::Gone | Refused::Down | Refused::NoService => {
             Failure::Transport
@@ -349,8 +369,6 @@ pub(crate) const fn reason_of(refused: Refused) -> &'static str {
         Refused::Channels | Refused::Rate => Failure::Capacity.reject().reason,
         Refused::NoLeader => "the trunk's limits cannot be asked",
         Refused::AccountLimit => "account limit reached",
-        Refused::Blocked => "blocked by a lookup",
-        Refused::LookupFailed => "lookup failed",
         Refused::Credit => NO_CREDIT,
         Refused::NoBooks => "the payer's balance cannot be asked",
         Refused::NotRegistered => Failure::Absent.reject().reason,

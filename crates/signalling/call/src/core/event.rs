@@ -4,6 +4,7 @@ use crate::core::resources::GrantedHops;
 use crate::core::transactions::{Client, Purpose};
 use crate::effect::MediaSide;
 use crate::input::{MediaStats, Refused};
+use crate::inquiry::Reply;
 use sip::{Flow, Message};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
@@ -66,6 +67,8 @@ pub(crate) enum Event {
         server: u32,
         reason: Option<Box<str>>,
     },
+    /// The reply to the inquiry with this ID.
+    Replied(u32, Box<Reply>),
     Admitted(Result<(), Refused>),
     EgressAcquired {
         attempt: u32,

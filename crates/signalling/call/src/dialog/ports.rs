@@ -76,6 +76,7 @@ impl Core {
             | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
+            | Event::Replied(..)
             | Event::MediaFreed(_)
             | Event::Hangup { .. }
             | Event::Timer => return None,

@@ -62,6 +62,9 @@ impl Connected {
             call.other = former.callee_of(side.other()).cloned().map(Box::new);
             (call.side, call.answered, call.until) = (side, former.answered, former.until);
         }
+        if let Some((lrn, caller)) = attempt.lrn().zip(core.caller.as_mut()) {
+            *call.callee.payer.as_mut().map_or(&mut caller.lrn, |payer| &mut payer.lrn) = lrn.to_string().into();
+        }
         if core.has_emergency_service() {
             core.media.exempt_from_recording_rules();
         }

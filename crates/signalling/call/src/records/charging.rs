@@ -49,7 +49,7 @@ pub(crate) struct Payer {
     account: Arc<str>,
     caller_in: Arc<str>,
     pub(crate) called_in: Arc<str>,
-    lrn: Arc<str>,
+    pub(crate) lrn: Arc<str>,
     call_id: Arc<str>,
 }
 

@@ -12,8 +12,7 @@ use sip::Message;
 use trunk::Failure;
 
 impl Core {
-    /// Starts the next attempt, if any, by requesting its channel and credit. `payer` is the transferor; without one,
-    /// the caller pays.
+    /// Takes the next attempt from the route. `payer` is the transferor; without one, the caller pays.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>, payer: Option<&Caller>) -> Option<Try> {
         // The emergency service may pass its caller on to an ordinary number.
         let is_by_service = payer.is_none_or(|payer| emergency::takes_emergency_calls(env.view, &payer.source));
@@ -38,12 +37,9 @@ impl Core {
             findings.transfer_attempts.retain(|earlier| *earlier != number);
             findings.transfer_attempts.extend(is_emergency_transfer.then_some(number));
         }
-        self.note(Note::attempt(number, &plan));
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));
-        let attempt = Try { flags, ..Try::new(number, plan, env.now, since) };
-        self.reserve(env, payer, &attempt);
-        Some(attempt)
+        Some(Try { flags, ..Try::new(number, plan, env.now, since) })
     }
 
     /// Whether [`Self::begin_attempt`] would begin one.

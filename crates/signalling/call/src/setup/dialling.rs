@@ -20,7 +20,7 @@ use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::setup::outgoing_invite::{ELSEWHERE, OutgoingInvite};
 use crate::setup::reliability::Reliability;
-use crate::setup::{early_media, fork, provisional};
+use crate::setup::{early_media, fork, lookups, provisional};
 use primitives::clock::Instant;
 use routing::{Attempt, Missed, Target};
 use sip::Message;
@@ -103,7 +103,7 @@ impl<D: Dialler> Dialling<D> {
     pub(crate) fn begin(core: &mut Core, env: &Env<'_>, dialler: &D) -> Option<Self> {
         let mut dialling = Self::new(core.route.as_mut()?.take_group());
         if dialling.group.is_empty() {
-            let stage = Stage::acquiring(env, core.begin_attempt(env, dialler.payer())?);
+            let stage = Stage::begin(core.begin_attempt(env, dialler.payer())?, core, env, dialler);
             dialling.destinations.push(Destination { dialler: dialler.clone(), route: None, stage });
         }
         for member in dialling.group.chunk_by(|one, next| one.member == next.member) {
@@ -119,13 +119,13 @@ impl<D: Dialler> Dialling<D> {
     /// acquired here. Hops that used that node's connections, and a SIP user's contacts, must be looked up again.
     pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut dialler: D, mut attempt: Try) -> (Self, Progress<D>) {
         attempt.flags = core.flags(&attempt.plan);
-        let is_acquired = matches!(core.resources.acquired_target(attempt.number), Some(Target::Trunk(_)));
+        let is_acquired = matches!(core.resources.acquired_target(attempt.number), Some(Target::Trunk(_)))
+            && lookups::next_for(core, env, dialler.payer(), &attempt.plan).is_none();
         let turn = if is_acquired && !attempt.hops.is_empty() && attempt.hops.iter().all(|hop| hop.flow.is_none()) {
             stage::prepare(core, env, &mut dialler, Box::new(attempt))
         } else {
             core.resources.release_egress(&mut core.out, attempt.number);
-            core.reserve(env, dialler.payer(), &attempt);
-            Turn::Pending(Stage::acquiring(env, attempt))
+            Turn::Pending(Stage::begin(attempt, core, env, &dialler))
         };
         let mut dialling = Self::new(Vec::new());
         let progress = dialling.follow(core, env, (0, dialler, None), turn, None);
@@ -318,6 +318,7 @@ impl<D: Dialler> Dialling<D> {
     pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
         for destination in &self.destinations {
             match &destination.stage {
+                Stage::Inquiring { .. } => {}
                 Stage::Acquiring { attempt, .. } => core.resources.forget_acquiring(attempt.number),
                 Stage::Anchoring { attempt, .. } => core.resources.release_egress(&mut core.out, attempt.number),
                 Stage::Trying(outgoing) => outgoing.give_up(core, env, reason),
@@ -344,7 +345,7 @@ fn fail_over(core: &mut Core, env: &Env<'_>, dialler: &impl Dialler, failed: &Fa
 }
 
 fn begin_member(core: &mut Core, env: &Env<'_>, dialler: &impl Dialler) -> Option<Stage> {
-    Some(Stage::acquiring(env, Try { is_parallel: true, ..core.begin_attempt(env, dialler.payer())? }))
+    Some(Stage::begin(Try { is_parallel: true, ..core.begin_attempt(env, dialler.payer())? }, core, env, dialler))
 }
 
 /// Runs `step` with a member's `own` route, if there is one, in place of the call's.

@@ -11,7 +11,6 @@ use crate::effect::{Effect, Reservations};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::records::credit_control;
-use crate::setup::lookups;
 use rating::Role;
 use routing::{CallerId, Hints, Origin, Plan, Query, Refusal};
 use schema::country::is_american_alone;
@@ -40,13 +39,8 @@ impl Core {
         let is_free = self.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(attempt));
         let wants = if is_free { Reservations::new() } else { credit_control::wanted(self, env, payer, plan) };
         let seed = self.rng.next();
-        // A dialled number was looked up before routing.
-        let is_new_number = !flags.is_emergency && (bill_to.is_some() || plan.forwarded_by.is_some());
-        let requester = payer.or(self.caller.as_deref()).filter(|_| is_new_number);
-        let lookups = requester.map(|caller| lookups::blocking(env, caller, plan)).unwrap_or_default();
-        let target = plan.target.clone();
         self.resources.await_egress(attempt, plan.target.clone(), bill_to);
-        self.out.push_back(Effect::AcquireEgress { attempt, target, seed, flags, payers, wants, lookups });
+        self.out.push_back(Effect::AcquireEgress { attempt, target: plan.target.clone(), seed, flags, payers, wants });
     }
 
     /// The numbers of the call's original caller.

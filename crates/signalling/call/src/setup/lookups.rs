@@ -2,15 +2,17 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::reason_of;
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
-use crate::input::Refused;
+use crate::inquiry::Reply;
 use crate::note::Note;
 use crate::record::Findings;
+use crate::setup::gate;
 use lookup::{Answer, Failure, Outcome, Request};
+use rating::Role;
 use routing::{Attempt, View};
-use schema::{E164, Gateway, Lookup, LookupCalls, LookupFallback, LookupResult, Name, Trunk};
+use schema::{E164, Gateway, Lookup, LookupCalls, LookupFallback, LookupResult, Name, Ported, Trunk};
 use sip::uri::split_host_port;
 use trunk::caller::Names;
 
@@ -22,8 +24,9 @@ pub(crate) struct Rejected {
     pub(crate) reason: &'static str,
 }
 
-const BLOCKED: Rejected = Rejected { code: 603, q850: 21, reason: reason_of(Refused::Blocked) };
-const FAILED: Rejected = Rejected { code: 503, q850: 41, reason: reason_of(Refused::LookupFailed) };
+const BLOCKED: Rejected = Rejected { code: 603, q850: 21, reason: "blocked by a lookup" };
+const LRN_BLOCKED: Rejected = Rejected { code: 403, q850: 21, reason: "LRN not allowed" };
+const FAILED: Rejected = Rejected { code: 503, q850: 41, reason: "lookup failed" };
 
 /// The first lookup that applies to the call, has not been made, and could provide a result that is still missing. A
 /// second lookup for the same result is thereby a backup of the first.
@@ -46,24 +49,34 @@ pub(crate) fn next(env: &Env<'_>, caller: &Caller) -> Option<Request> {
         LookupResult::Route => did.is_none() && known.route.is_empty(),
         LookupResult::Block => true,
     };
-    let is_made = |name: &str| known.lookups.split(' ').any(|made| made.split('=').next() == Some(name));
     let row =
-        lookups.values().find(|row| applies(row) && row.provides.iter().any(is_missing) && !is_made(&row.name))?;
+        lookups.values().find(|row| applies(row) && row.provides.iter().any(is_missing) && !is_made(known, row))?;
     Some(Request { lookup: row.clone(), called, caller: shown })
 }
 
-/// The blocking lookups that an attempt to an outside number would have passed if its payer had dialled it. `caller`
-/// placed or transferred the call.
-pub(crate) fn blocking(env: &Env<'_>, caller: &Caller, attempt: &Attempt) -> Box<[Request]> {
-    let Some(called) = attempt.plan.as_ref().and_then(|_| attempt.called.parse::<E164>().ok()) else {
-        return Box::default();
-    };
+/// Like [`next`], for the outside number of a forwarded or transferred attempt, as if its account had dialled it.
+/// `payer` is the transferor.
+pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attempt: &Attempt) -> Option<Request> {
+    let is_redirected = attempt.bill_to.as_ref().is_some_and(|payer| payer.role == Role::Forwarder);
+    let is_new = attempt.plan.is_some() && (payer.is_some() || is_redirected || attempt.forwarded_by.is_some());
+    let (caller, lookups) = (payer.or(core.caller.as_deref())?, env.view.tables().lookups());
+    if !is_new || lookups.is_empty() || core.is_emergency() || env.view.may_be_emergency(&attempt.called) {
+        return None;
+    }
+    let (called, none) = (attempt.called.parse::<E164>().ok()?, Findings::default());
+    let known = core.route.as_ref()?.findings_of(attempt).unwrap_or(&none);
     let trunk = env.view.forwarding_trunk(attempt).or(numbers::origin(&caller.source).trunk());
-    let account = attempt.payer(&caller.source.account()).account;
-    let rows = env.view.tables().lookups().values();
-    rows.filter(|row| row.provides(LookupResult::Block) && applies(row, called, false, trunk, Some(&account)))
-        .map(|row| Request { lookup: row.clone(), called, caller: caller.number() })
-        .collect()
+    let payer = attempt.payer(&caller.source.account());
+    // A number to which a carrier has redirected the attempt keeps that carrier.
+    let lacks_lrn = !known.is_dipped && env.view.lrn(called).is_none() && payer.number == attempt.called;
+    let is_useful = |row: &Lookup| row.provides(LookupResult::Block) || (lacks_lrn && row.provides(LookupResult::Lrn));
+    let mut rows = lookups.values().filter(|row| is_useful(row) && !is_made(known, row));
+    let row = rows.find(|row| applies(row, called, false, trunk, Some(&payer.account)))?;
+    Some(Request { lookup: row.clone(), called, caller: caller.number() })
+}
+
+fn is_made(known: &Findings, row: &Lookup) -> bool {
+    known.lookups.split(' ').any(|made| made.split('=').next() == Some(&*row.name))
 }
 
 fn applies(row: &Lookup, called: E164, is_inbound: bool, trunk: Option<&Trunk>, account: Option<&Name>) -> bool {
@@ -74,11 +87,60 @@ fn applies(row: &Lookup, called: E164, is_inbound: bool, trunk: Option<&Trunk>, 
         && is_in(&row.accounts, account)
 }
 
-/// Records the outcome of a lookup in the call and its trace.
+/// Applies the reply to a request of [`next`]; `None` is a timeout.
 ///
 /// # Errors
 /// Returns the rejection if the lookup blocks the call, or has failed and is configured to reject it then.
-pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, request: &Request, outcome: Outcome) -> Result<(), Rejected> {
+pub(crate) fn conclude(
+    core: &mut Core,
+    env: &Env<'_>,
+    request: &Request,
+    reply: Option<Reply>,
+) -> Result<(), Rejected> {
+    let Some(mut caller) = core.caller.take() else { return Ok(()) };
+    let name = record(core, env, caller.findings.get_or_insert_default(), request, reply);
+    let caller = core.caller.insert(caller);
+    name.map(|name| set_name(caller, name))
+}
+
+/// Like [`conclude`], for a request of [`next_for`]. An LRN replaces the attempt and its alternatives.
+pub(crate) fn conclude_for(
+    core: &mut Core,
+    env: &Env<'_>,
+    payer: Option<&Caller>,
+    attempt: &mut Try,
+    (request, reply): (&Request, Option<Reply>),
+) -> Result<(), Rejected> {
+    let mut known = core.route.as_ref().and_then(|route| route.findings_of(&attempt.plan)).cloned().unwrap_or_default();
+    let (was_dipped, verdict) = (known.is_dipped, record(core, env, &mut known, request, reply));
+    let ported = known.lrn().filter(|_| !was_dipped).map(|lrn| Ported { number: request.called, lrn });
+    let (Some(route), Some(caller)) = (&mut core.route, payer.or(core.caller.as_deref())) else { return Ok(()) };
+    let query = gate::query(env, numbers::origin(&caller.source), &attempt.plan.called, core.rng.next());
+    let planned =
+        verdict.and_then(|_| match ported.map(|ported| env.view.plan_ported(&query, &attempt.plan, ported)) {
+            Some(Err(refusal)) if refusal.is_forbidden() => Err(LRN_BLOCKED),
+            // A routing number without a route is ignored (RFC 4694 §5.1).
+            planned => Ok(planned.and_then(Result::ok)),
+        });
+    route.looked_up = planned.is_ok().then(|| Box::new((request.called, known)));
+    let Some(planned) = planned.transpose() else { return Ok(()) };
+    route.drop_alternatives(&attempt.plan);
+    planned?.attempts.into_iter().rev().for_each(|next| route.attempts.push_front(next));
+    if let Some(next) = route.next() {
+        (attempt.plan, attempt.flags.has_others) = next;
+    }
+    Ok(())
+}
+
+/// Adds the outcome of a lookup to `findings` and the trace, and returns the caller's name if it has one.
+fn record(
+    core: &mut Core,
+    env: &Env<'_>,
+    findings: &mut Findings,
+    request: &Request,
+    reply: Option<Reply>,
+) -> Result<Option<String>, Rejected> {
+    let outcome = if let Some(Reply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) };
     let (row, mut name) = (&request.lookup, outcome.name());
     let result = match outcome {
         Outcome::Answered(answer) | Outcome::Cached(answer) => with_trunks(env.view, row, answer),
@@ -92,8 +154,6 @@ pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, request: &Request, outcom
         }
     };
     core.note(Note::Found { what: format!("lookup {}: {text}", row.name).into() });
-    let Some(caller) = core.caller.as_deref_mut() else { return Ok(()) };
-    let findings = caller.findings.get_or_insert_default();
     let separator = if findings.lookups.is_empty() { "" } else { " " };
     findings.lookups.extend([separator, &row.name, "=", name]);
     match result {
@@ -106,11 +166,10 @@ pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, request: &Request, outcom
             if findings.route.is_empty() {
                 findings.route = answer.route;
             }
-            set_name(caller, answer.name);
-            Ok(())
+            Ok(answer.name)
         }
         Err(_) if row.on_failure == LookupFallback::Reject => Err(FAILED),
-        Err(_) => Ok(()),
+        Err(_) => Ok(None),
     }
 }
 

@@ -95,3 +95,11 @@ pub(crate) fn add_parameters(caller: &Caller, attempt: &Attempt, parameters: &mu
     let rn = lrn.map(|lrn| format!(";rn={lrn}")).unwrap_or_default();
     *parameters = format!(";npdi{rn}{others}");
 }
+
+/// Like [`add_parameters`], for a forwarded or transferred number.
+pub(crate) fn add_looked_up(core: &Core, attempt: &mut Try) {
+    let known = core.route.as_ref().and_then(|route| route.findings_of(&attempt.plan));
+    if known.is_some_and(|known| known.is_dipped) && attempt.ported.is_empty() {
+        attempt.ported = attempt.lrn().map_or_else(|| ";npdi".into(), |lrn| format!(";npdi;rn={lrn}").into());
+    }
+}

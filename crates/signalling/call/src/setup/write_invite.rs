@@ -68,6 +68,7 @@ pub(crate) fn prepare_media(
 /// Prepares the numbers, dialog identifiers and session timer of an attempt by `caller` for the leg on `side`.
 pub(crate) fn prepare_for(core: &mut Core, env: &Env<'_>, caller: &Caller, side: MediaSide, attempt: &mut Try) {
     write_numbers(env, caller, attempt);
+    portability::add_looked_up(core, attempt);
     let asked = trunk_of(&attempt.plan.target).map_or(env.settings.session_expires, |trunk| trunk.session_expires);
     attempt.asks_session = asked > 0;
     let seconds = if asked > 0 { asked } else { env.settings.session_expires.max(env.settings.min_se) };
@@ -215,7 +216,7 @@ pub(crate) fn send(
     let number = core.number();
     // The called number's parameters do not apply if the call is routed to another number.
     let is_same = matches!(attempt.plan.target, Target::Trunk(_)) && *attempt.plan.called == *caller.called;
-    let known = if is_same { &*details.parameters } else { &*attempt.ported };
+    let known = if is_same && attempt.ported.is_empty() { &*details.parameters } else { &*attempt.ported };
     let notation = notation_of(env, attempt);
     let uri = request_uri(&hop, &attempt.called_out, known, &notation);
     let mut builder = Builder::request(Method::Invite, &uri);

@@ -66,6 +66,7 @@ impl Admitting {
             | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
+            | Event::Replied(..)
             | Event::MediaFreed(_) => State::Admitting(self),
         }
     }

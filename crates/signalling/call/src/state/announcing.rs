@@ -115,6 +115,7 @@ impl Announcing {
             | Event::Admitted(_)
             | Event::EgressAcquired { .. }
             | Event::MediaSilent { .. }
+            | Event::Replied(..)
             | Event::MediaFreed(_) => State::Announcing(self),
         }
     }

@@ -38,6 +38,7 @@ pub(super) fn on_event(core: &mut Core, env: &Env<'_>, event: Event) -> State {
         | Event::EgressAcquired { .. }
         | Event::Anchored(_)
         | Event::MediaSilent { .. }
+        | Event::Replied(..)
         | Event::MediaFreed(_)
         | Event::Timer => State::Arriving,
     }

@@ -52,12 +52,8 @@ impl Calling {
                 Refused::Unresolvable | Refused::Unanswered | Refused::Down | Refused::NoService => {
                     (34, "no channel free")
                 }
-                // These concern attempts, not admission.
-                Refused::Credit
-                | Refused::NoBooks
-                | Refused::AccountLimit
-                | Refused::Blocked
-                | Refused::LookupFailed => (34, "no channel free"),
+                // Credit is requested per attempt, not at admission.
+                Refused::Credit | Refused::NoBooks | Refused::AccountLimit => (34, "no channel free"),
             };
             return Clearing::refused(core, env, 503, q850, reason);
         }

@@ -185,6 +185,7 @@ impl Clearing {
             | Event::Invite { .. }
             | Event::Lost { .. }
             | Event::Cancelled { .. }
+            | Event::Replied(..)
             | Event::MediaSilent { .. }
             | Event::Hangup { .. } => {}
         }

@@ -103,6 +103,7 @@ impl Connected {
             | Event::Admitted(_)
             | Event::EgressAcquired { .. }
             | Event::Anchored(_)
+            | Event::Replied(..)
             | Event::MediaFreed(_) => State::Connected(self),
         }
     }

@@ -13,7 +13,6 @@ use crate::setup::lookups::{self, Rejected};
 use crate::setup::portability;
 use crate::setup::shaken;
 use crate::state::{Calling, Clearing, State};
-use lookup::{Failure, Outcome};
 use primitives::clock::Instant;
 use std::time::Duration;
 
@@ -25,7 +24,6 @@ pub(crate) struct Inquiring {
     pub(super) until: Instant,
     id: u32,
     inquiry: Inquiry,
-    reply: Option<Reply>,
 }
 
 impl Inquiring {
@@ -67,22 +65,14 @@ impl Inquiring {
         // After our 100 the caller no longer retransmits, so no other node would learn of the call.
         core.out.push_back(Effect::Checkpoint(Point::C1));
         core.out.push_back(Effect::Inquire { id, inquiry: Box::new(inquiry.clone()) });
-        State::Inquiring(Box::new(Self { since, until: env.now.mono + timeout, id, inquiry, reply: None }))
-    }
-
-    /// Stores a reply for the next [`Event::Timer`], unless it belongs to an earlier inquiry.
-    pub(crate) fn accept(&mut self, id: u32, reply: Reply) {
-        if id == self.id {
-            self.reply = Some(reply);
-        }
+        State::Inquiring(Box::new(Self { since, until: env.now.mono + timeout, id, inquiry }))
     }
 
     /// Uses the reply, or its absence at the deadline.
-    fn conclude(self, core: &mut Core, env: &Env<'_>) -> State {
-        let concluded = match (self.inquiry, self.reply) {
+    fn conclude(self, core: &mut Core, env: &Env<'_>, reply: Option<Reply>) -> State {
+        let concluded = match (self.inquiry, reply) {
             (Inquiry::Certificates(_), _) => return Self::verify(core, env, self.since),
-            (Inquiry::Lookup(request), Some(Reply::Lookup(outcome))) => lookups::conclude(core, env, &request, outcome),
-            (Inquiry::Lookup(request), _) => lookups::conclude(core, env, &request, Outcome::Failed(Failure::Timeout)),
+            (Inquiry::Lookup(request), reply) => lookups::conclude(core, env, &request, reply),
         };
         match concluded {
             Ok(()) => Self::proceed(core, env, self.since),
@@ -92,7 +82,8 @@ impl Inquiring {
 
     pub(super) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
-            Event::Timer if self.reply.is_some() || env.now.mono >= self.until => self.conclude(core, env),
+            Event::Replied(id, reply) if id == self.id => self.conclude(core, env, Some(*reply)),
+            Event::Timer if env.now.mono >= self.until => self.conclude(core, env, None),
             Event::Cancelled { .. } => Clearing::ended_early(core, env, None, &Ending::cancelled()),
             Event::Hangup { reason } => Clearing::refused(core, env, 503, 41, reason),
             Event::Timer
@@ -106,6 +97,7 @@ impl Inquiring {
             | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
+            | Event::Replied(..)
             | Event::MediaFreed(_) => State::Inquiring(self),
         }
     }

@@ -106,6 +106,7 @@ impl PagerMessage {
             | Event::Admitted(_)
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
+            | Event::Replied(..)
             | Event::MediaFreed(_) => State::PagerMessage(Box::new(self)),
         }
     }

@@ -508,3 +508,23 @@ fn blocking_lookup_of_an_account_screens_what_it_forwards_redirects_and_transfer
         assert_eq!(world.node.rows.iter().any(|row| &*row.reason == "blocked by a lookup"), is_blocked, "{way}");
     }
 }
+
+#[test]
+fn forwarded_and_transferred_numbers_are_routed_and_priced_by_their_lrn() {
+    let lookup = "[[lookup]]\nname = 'l'\nurl = 'sip:192.0.2.9'\nprovides = ['lrn']\n";
+    let tables = tables("", &(did("+13125550101", "account = 'bravo'", "+14155550123") + lookup));
+    let tables = tables.replace("route = [", "route = [{ prefix = '1900', trunks = ['second'] },");
+    for number in ["3125550101", "3125550100"] {
+        let mut world = world(&tables.replace("\ningress =", "\nrefer = 'follow'\ningress ="));
+        let answer = lookup::Answer { lrn: "+19005550000".parse().ok(), ..Default::default() };
+        world.node.policy.replies = [Some(call::inquiry::Reply::Lookup(lookup::Outcome::Answered(answer)))].into();
+        let mut world = call(world, number);
+        if world.agents[BRAVO].is_talking() {
+            transfer(&mut world, BRAVO, "+14155550123");
+        }
+        let invite = world.agents[CARRIER + 1].seen.invite.as_ref().expect("the carrier of the LRN is called");
+        assert!(invite.uri().starts_with("sip:+14155550123;npdi;rn=+19005550000@"), "{}", invite.uri());
+        assert_eq!(charged(&world), "acme 0.01, bravo 3");
+        assert_eq!(world.node.opened.last().map(|row| &*row.lrn), Some("+19005550000"));
+    }
+}

@@ -3,7 +3,6 @@
 use super::Node;
 use call::effect::{AttemptFlags, Port, Wanted};
 use call::input::{Hop, Refused};
-use call::inquiry::{Inquiry, Reply, Request};
 use routing::Target;
 use sip::{Flow, Transport};
 use smallvec::SmallVec;
@@ -45,17 +44,6 @@ impl Node {
         let mut full = self.policy.full.iter().copied().filter_map(routing::view::pool_of);
         let is_full = full.any(|full| payers.iter().any(|payer| **payer == *full));
         if is_full && !flags.is_emergency && !flags.is_callback { Err(Refused::AccountLimit) } else { Ok(()) }
-    }
-
-    /// Returns `granted` if the scripted replies to the lookups allow the leg.
-    pub(super) fn screen<T>(&mut self, lookups: &[Request], granted: T) -> Result<T, Refused> {
-        for request in lookups {
-            self.policy.inquiries.push(Inquiry::Lookup(request.clone()));
-            if let Some(Reply::Lookup(outcome)) = self.policy.replies.pop_front().flatten() {
-                call::input::lookup_verdict(request, &outcome)?;
-            }
-        }
-        Ok(granted)
     }
 
     pub(super) fn acquire_egress(&self, target: &Target, flags: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {

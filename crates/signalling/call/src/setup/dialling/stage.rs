@@ -1,4 +1,4 @@
-//! The stages of one attempt: its egress channel, its relay ports and its INVITE.
+//! The stages of one attempt: its lookups, its egress channel, its relay ports and its INVITE.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -8,11 +8,13 @@ use crate::core::event::Event;
 use crate::core::trunk_rules;
 use crate::effect::{Effect, Event as Count, Point, Port, Wanted};
 use crate::input::Refused;
+use crate::inquiry::{Inquiry, Request};
+use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
-use crate::setup::blocking;
 use crate::setup::dialling::Dialler;
 use crate::setup::outgoing_invite::{AttemptAction, OutgoingInvite};
+use crate::setup::{blocking, lookups};
 use primitives::clock::Instant;
 use sip::Message;
 use trunk::Failure;
@@ -22,6 +24,8 @@ const NO_PORTS: Failure = Failure::Response { code: 503, q850: Some(47) };
 
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
+    /// Waiting for a lookup of a forwarded or transferred number.
+    Inquiring { attempt: Box<Try>, until: Instant, id: u32, request: Box<Request> },
     /// Waiting for an egress channel.
     Acquiring { attempt: Box<Try>, until: Instant },
     /// Waiting for these relay ports.
@@ -100,20 +104,37 @@ pub(super) fn abort(core: &mut Core, attempt: Try, failure: Failure, reason: &st
 }
 
 impl Stage {
-    pub(super) fn acquiring(env: &Env<'_>, attempt: Try) -> Self {
-        Self::Acquiring { attempt: Box::new(attempt), until: env.now.mono + env.settings.max_wait }
+    /// Makes the attempt's next lookup, or else requests its channels and credit.
+    pub(super) fn begin(attempt: Try, core: &mut Core, env: &Env<'_>, dialler: &impl Dialler) -> Self {
+        let attempt = Box::new(attempt);
+        if let Some(request) = lookups::next_for(core, env, dialler.payer(), &attempt.plan) {
+            let id = core.number();
+            core.out.push_back(Effect::Checkpoint(Point::C1));
+            core.out.push_back(Effect::Inquire { id, inquiry: Box::new(Inquiry::Lookup(request.clone())) });
+            return Self::Inquiring {
+                attempt,
+                until: env.now.mono + request.timeout(),
+                id,
+                request: Box::new(request),
+            };
+        }
+        core.note(Note::attempt(attempt.number, &attempt.plan));
+        core.reserve(env, dialler.payer(), &attempt);
+        Self::Acquiring { attempt, until: env.now.mono + env.settings.max_wait }
     }
 
     pub(super) fn attempt(&self) -> &Try {
         match self {
-            Self::Acquiring { attempt, .. } | Self::Anchoring { attempt, .. } => attempt,
+            Self::Inquiring { attempt, .. } | Self::Acquiring { attempt, .. } | Self::Anchoring { attempt, .. } => {
+                attempt
+            }
             Self::Trying(outgoing) => outgoing.attempt(),
         }
     }
 
     pub(super) fn poll_timeout(&self) -> Instant {
         match self {
-            Self::Acquiring { until, .. } | Self::Anchoring { until, .. } => *until,
+            Self::Inquiring { until, .. } | Self::Acquiring { until, .. } | Self::Anchoring { until, .. } => *until,
             Self::Trying(outgoing) => outgoing.poll_timeout(),
         }
     }
@@ -124,6 +145,7 @@ impl Stage {
             (Event::EgressAcquired { attempt: number, .. }, Self::Acquiring { attempt, .. }) => {
                 *number == attempt.number
             }
+            (Event::Replied(replied, _), Self::Inquiring { id, .. }) => replied == id,
             (Event::Anchored(_), Self::Anchoring { .. }) => true,
             (Event::Response { about, .. } | Event::Lost { about, .. }, Self::Trying(outgoing)) => {
                 outgoing.awaits(about.client)
@@ -141,6 +163,15 @@ impl Stage {
         event: &mut Event,
     ) -> Turn {
         match (self, event) {
+            (Self::Inquiring { mut attempt, request, .. }, event) => {
+                let reply = if let Event::Replied(_, reply) = event { Some((**reply).clone()) } else { None };
+                let Err(why) = lookups::conclude_for(core, env, dialler.payer(), &mut attempt, (&request, reply))
+                else {
+                    return Turn::Pending(Self::begin(*attempt, core, env, dialler));
+                };
+                let failure = Failure::Response { code: why.code, q850: why.q850.try_into().ok() };
+                abort(core, *attempt, failure, why.reason, Failover::ByCause)
+            }
             (Self::Acquiring { mut attempt, .. }, Event::EgressAcquired { result: Ok(hops), .. }) => {
                 attempt.hops = std::mem::take(hops);
                 prepare(core, env, dialler, attempt)
