@@ -62,7 +62,7 @@ impl CallEffects {
             pool_of(name)
                 .is_some_and(|pool| earlier.contains(name) || call.accounts().all(|account| **account != *pool))
         };
-        while let Some(pool) = slot.take_channel(is_spare) {
+        while let Some(pool) = slot.take_pool(is_spare) {
             self.trunks.release(&pool);
         }
     }

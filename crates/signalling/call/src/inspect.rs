@@ -4,7 +4,6 @@ use crate::call::Call;
 use crate::effect::Event;
 use crate::identity::numbers;
 use crate::records::answered::{Connected, answered_legs};
-use crate::records::charging::sells_late_answer;
 use crate::state::State;
 use ledger::credit::Money;
 use schema::{Name, Trunk};
@@ -43,9 +42,7 @@ impl Call {
     /// their CDR rows are closed.
     pub fn chargeable_abandoned(&self) -> impl Iterator<Item = u32> {
         let pending = self.core.tx.clients.iter().filter(|client| client.is_needed());
-        pending.filter_map(|client| {
-            sells_late_answer(client.abandoned.as_ref()?, client.attempt).then_some(client.attempt)
-        })
+        pending.filter_map(|client| client.abandoned.as_ref()?.payer.as_ref().map(|_| client.attempt))
     }
 
     /// Whether this is an emergency call.

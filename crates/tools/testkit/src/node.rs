@@ -379,7 +379,8 @@ impl Node {
                 return Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)));
             }
             Effect::AcquireEgress { attempt, target, flags, payers, wants, .. } => {
-                let is_paid = wants.iter().all(|wants| self.credit(wants).is_none_or(|credit| wants.least <= credit));
+                let legs = 1 + self.calls.iter().flat_map(Call::chargeable_abandoned).map(|_| 1).sum::<i64>();
+                let is_paid = wants.iter().all(|it| self.credit(it).is_none_or(|credit| it.least.0 * legs <= credit.0));
                 let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(Refused::Credit) };
                 let result = self.acquire_accounts(&payers, flags).and(result);
                 self.books.acquired += i64::from(result.is_ok() && is_counted(&target));

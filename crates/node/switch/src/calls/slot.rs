@@ -65,6 +65,8 @@ pub struct CallSlot {
     /// Whether the call was ever replicated to a standby. If not, the checks of its replication state, which run
     /// several times per input, are skipped.
     is_replicated: AtomicBool,
+    /// Whether the call has ever held an account's channel. If not, no turn needs the lock to look for a spare one.
+    has_pool: AtomicBool,
     turn: Mutex<TurnState>,
     shared: Mutex<Shared>,
     /// The key of the initial INVITE.
@@ -96,6 +98,8 @@ pub(crate) struct Memory {
     pub(super) view: Option<Weak<View>>,
     /// Until when this node relays the media of a call that has moved to another node.
     pub(super) carries_until: Instant,
+    /// Credit has been kept for a late answer.
+    pub(super) keeps_credit: bool,
     /// The call's SIP trace.
     pub(crate) trace: CallTrace,
 }
@@ -364,6 +368,9 @@ impl CallSlot {
         let mut shared = self.shared.lock();
         if !shared.is_forgotten {
             shared.channels.push(Arc::clone(trunk));
+            if routing::view::pool_of(trunk).is_some() {
+                self.has_pool.store(true, Ordering::Relaxed);
+            }
         }
         !shared.is_forgotten
     }
@@ -381,7 +388,10 @@ impl CallSlot {
     }
 
     /// Removes and returns the first channel that `is_spare` selects, given its name and the names before it.
-    pub(crate) fn take_channel(&self, is_spare: impl Fn(&Name, &[Name]) -> bool) -> Option<Name> {
+    pub(crate) fn take_pool(&self, is_spare: impl Fn(&Name, &[Name]) -> bool) -> Option<Name> {
+        if !self.has_pool.load(Ordering::Relaxed) {
+            return None;
+        }
         let channels = &mut self.shared.lock().channels;
         let at = (0..channels.len()).find(|at| is_spare(&channels[*at], &channels[..*at]))?;
         Some(channels.swap_remove(at))

@@ -531,7 +531,8 @@ impl Turn<'_> {
             self.here.effects.release_pools(self.slot, self.call);
         }
         // By now the CDR row of a late answer has been charged.
-        if effect.is_none() && self.memory.held_rows.is_empty() {
+        let is_due = matches!(effect, None | Some(Effect::AcquireEgress { .. }));
+        if self.memory.keeps_credit && is_due && self.memory.held_rows.is_empty() {
             self.here.effects.release_kept_credit(self.slot, self.call);
         }
         effect

@@ -194,6 +194,14 @@ pub(crate) struct Try {
     pub(crate) signed: Option<Box<crate::record::StirRecord>>,
 }
 
+/// An attempt whose carrier may still answer, and bill, an INVITE that we have given up.
+#[derive(Clone, Debug)]
+pub(crate) struct Abandoned {
+    pub(crate) attempt: Try,
+    /// The account that would pay for that answer, and whose credit stays reserved for it.
+    pub(crate) payer: Option<Arc<str>>,
+}
+
 /// The `reason` parameter of Diversion (RFC 5806 §4), which checkpoints also store.
 pub(crate) const fn diversion_reason(missed: Missed) -> &'static str {
     match missed {

@@ -1,7 +1,7 @@
 //! A call's SIP transactions: matching of messages, retransmissions and timeouts. Makes no call control decisions; it
 //! only reports events to the state machine.
 
-use crate::core::attempt::Try;
+use crate::core::attempt::Abandoned;
 use crate::core::credentials::Credentials;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
@@ -249,7 +249,7 @@ pub(crate) struct Client {
     pub(crate) recovery: Option<Box<Recovery>>,
     /// For an abandoned INVITE to a carrier that charges us: its attempt, kept until the final response so that a late
     /// answer still gets a CDR.
-    pub(crate) abandoned: Option<Box<Try>>,
+    pub(crate) abandoned: Option<Box<Abandoned>>,
     machine: ClientMachine,
     answered: bool,
 }

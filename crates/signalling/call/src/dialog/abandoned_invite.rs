@@ -53,7 +53,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: About, message:
     if code < 300 {
         end_fork(core, env, about.client, message);
         if let Some(attempt) = attempt {
-            core.record_late_answer(env, &attempt, about);
+            core.record_late_answer(env, &attempt);
         }
     }
 }

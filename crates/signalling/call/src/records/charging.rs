@@ -2,9 +2,8 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, account_of, trunk_of, user_of};
+use crate::core::attempt::{Abandoned, Try, account_of, trunk_of, user_of};
 use crate::core::caller::Caller;
-use crate::core::event::About;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::identity::numbers;
 use crate::input::MediaStats;
@@ -415,14 +414,6 @@ pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats, unheard: Option<Med
     row.loss_percent = sides.iter().map(|side| loss(side)).fold(0.0, f32::max);
 }
 
-/// Whether the account that forwarded an attempt pays for a late answer. A caller never does, because it was not
-/// connected to that leg. `reserved` is the attempt whose reservation the INVITE holds: 0 once that has passed to
-/// another of the carrier's gateways.
-pub(crate) fn sells_late_answer(attempt: &Try, reserved: u32) -> bool {
-    let is_forwarded = attempt.plan.bill_to.as_ref().is_some_and(|payer| payer.role == Role::Forwarder);
-    is_forwarded && reserved == attempt.number && !attempt.flags.is_emergency
-}
-
 fn attempted(attempt: &Try) -> Effect {
     Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: Direction::Egress })
 }
@@ -434,12 +425,27 @@ impl Core {
         self.close_row(env, &callee, ending);
     }
 
+    /// The account that dialled, forwarded or transferred to an attempt's number; `None` if the leg is free for it.
+    pub(crate) fn orderer_of(&self, attempt: &Try) -> Option<Arc<str>> {
+        let payer = self.resources.payers().iter().find(|leg| leg.attempt == attempt.number).map(|leg| &leg.bill_to);
+        // A DID without an account forwards at the operator's cost.
+        let is_ordered =
+            attempt.plan.forwarded_by.is_none() || payer.is_some_and(|payer| payer.role == Role::Forwarder);
+        let caller = self.caller.as_ref().filter(|_| is_ordered && !attempt.flags.is_emergency)?;
+        Some(payer.map_or_else(|| caller.source.account(), |payer| payer.account.clone()))
+    }
+
+    /// Gives up the charges for late answers, which frees their credit. Returns whether there were any.
+    pub(crate) fn waive_late_answers(&mut self) -> bool {
+        self.tx.clients.iter_mut().filter_map(|client| client.abandoned.as_mut()?.payer.take()).count() > 0
+    }
+
     /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once, but the
-    /// carrier may bill its first increment, so it gets a row of its own with that cost. `about` identifies the INVITE.
-    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try, about: About) {
-        let deal = env.view.deal(&attempt.plan.sale("", attempt.started.wall));
+    /// carrier may bill its first increment, so it gets a row of its own with that cost.
+    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, Abandoned { attempt, payer }: &Abandoned) {
+        let deal = env.view.deal(&attempt.plan.sale(payer.as_deref().unwrap_or(""), attempt.started.wall));
         let Some(deal) = deal.filter(|deal| deal.bought.is_some()) else { return };
-        let deal = match sells_late_answer(attempt, about.attempt) {
+        let deal = match payer.is_some() {
             true => Deal { other_charges: Box::default(), ..deal },
             false => Deal { bought: deal.bought, ..Deal::default() },
         };

@@ -6,7 +6,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::{Abandoned, Try, trunk_of};
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::Unfit;
 use crate::core::event::Loss;
@@ -500,11 +500,14 @@ impl OutgoingInvite {
         AttemptAction::Wait
     }
 
-    /// Abandons all INVITEs of the attempt.
+    /// Abandons all INVITEs of the attempt. Unlike after a timeout of the carrier, a late answer is charged.
     pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
-        let current = self.attempt().client;
+        let (current, payer) = (self.attempt().client, core.orderer_of(self.attempt()));
         for attempt in self.branches.iter().map(|branch| &branch.attempt) {
             leave(core, env, attempt, attempt.client != current, reason);
+        }
+        if let Some(abandoned) = core.tx.client(current).and_then(|client| client.abandoned.as_mut()) {
+            abandoned.payer = payer;
         }
     }
 
@@ -550,7 +553,7 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
             client.attempt = 0;
         }
         if attempt.egress().is_some_and(|egress| egress.buy_deck.is_some()) {
-            client.abandoned = Some(Box::new(attempt.clone()));
+            client.abandoned = Some(Box::new(Abandoned { attempt: attempt.clone(), payer: None }));
         }
     }
     abandoned_invite::give_up(core, env, attempt.client, reason);

@@ -272,17 +272,17 @@ fn an_early_refer_is_gated_too() {
 }
 
 #[track_caller]
-fn assert_one_late_answer(rows: &[Row], forwarder: Option<&str>) {
+fn assert_one_late_answer(rows: &[Row], orderer: Option<&str>) {
     let late: Vec<_> = rows.iter().filter(|row| &*row.reason == "answered too late").collect();
     let [row] = late[..] else { panic!("{rows:#?}") };
     let (bill, payer) = (row.bill(), &*row.deal.as_deref().expect("a cost").payer);
-    assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, forwarder.unwrap_or("")));
-    assert_eq!((bill.sell_amount.is_some(), bill.buy_billed_seconds), (forwarder.is_some(), Some(60)));
-    assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), usize::from(forwarder.is_some()));
+    assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, orderer.unwrap_or("")));
+    assert_eq!((bill.sell_amount.is_some(), bill.buy_billed_seconds), (orderer.is_some(), Some(60)));
+    assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), usize::from(orderer.is_some()));
 }
 
 #[test]
-fn an_answer_that_crosses_the_cancel_is_recorded_with_its_cost() {
+fn an_answer_that_crosses_the_cancel_is_charged_to_the_caller() {
     let mut world = world(&tables("", ""));
     world.agents[0].script.cancel = Some(Duration::from_millis(200));
     world.agents[CARRIER].script.rings = vec![Ring::plain(10, 180)];
@@ -291,7 +291,7 @@ fn an_answer_that_crosses_the_cancel_is_recorded_with_its_cost() {
     world.run_for(SECOND * 60);
     world.assert_settled();
     assert_eq!(world.agents[0].seen.finals, [487]);
-    assert_one_late_answer(&world.node.rows, None);
+    assert_one_late_answer(&world.node.rows, Some("acme"));
 }
 
 #[test]
@@ -306,6 +306,31 @@ fn an_answer_that_crosses_the_ring_timeout_is_charged_to_the_forwarder() {
     world.act(0, Agent::hang_up);
     world.run_for(SECOND * 60);
     world.assert_settled();
+    assert_one_late_answer(&world.node.rows, Some("bravo"));
+}
+
+#[test]
+fn credit_for_one_leg_goes_to_the_fallback_and_not_to_a_late_answer() {
+    let more = did("+13125550102", "account = 'acme'", "+14155550123")
+        + "ring_seconds = 5\non_no_answer = 'number:+12125550123'";
+    let tables = tables("billing = 'prepaid'", &more).replace("\"0.01\"", "'0.01', initial = 60");
+    let mut world = world(&tables.replace("route = [", "route = [{ prefix = '1212', trunks = ['second'] },"));
+    world.node.policy.credit = Some(Money(15_000));
+    world.agents[CARRIER].script.answers = vec![Answer { after: Duration::from_millis(4_999), code: 200, fork: 0 }];
+    let mut world = call(world, "3125550102");
+    world.run_for(SECOND * 5);
+    assert!(world.agents[CARRIER + 1].is_talking(), "{}", world.trace());
+    assert_one_late_answer(&world.node.rows, None);
+}
+
+#[test]
+fn late_answer_of_a_transfer_target_is_charged_to_the_transferor() {
+    let mut world = call(world(&tables("", "").replace("\ningress =", "\nrefer = 'follow'\ningress =")), "3125550100");
+    world.agents[CARRIER].script = Script { answers: Vec::new(), answer_crosses_cancel: true, ..Script::default() };
+    world.act(BRAVO, |agent, now| agent.refer(now, "<sip:+14155550123@192.0.2.100>"));
+    world.run_for(SECOND);
+    world.act(0, Agent::hang_up);
+    world.run_for(SECOND * 60);
     assert_one_late_answer(&world.node.rows, Some("bravo"));
 }
 
@@ -462,8 +487,8 @@ fn deny_does_not_stop_forwarding_to_another_did_of_the_account() {
 }
 
 #[test]
-fn cancelled_forwarded_leg_keeps_its_credit_until_its_invite_is_over() {
-    for (number, kept) in [("3125550101", vec![1]), ("4155550123", vec![])] {
+fn cancelled_leg_keeps_its_credit_until_its_invite_is_over() {
+    for (number, kept) in [("3125550101", vec![1]), ("4155550123", vec![1])] {
         let mut world = world(&tables("", &did("+13125550101", "account = 'bravo'", "+14155550123")));
         world.agents[0].script.cancel = Some(SECOND);
         world.agents[CARRIER].script = Script::unresponsive();

@@ -13,6 +13,7 @@ impl Turn<'_> {
     /// call over.
     pub(super) fn close_row(&mut self, now: Now, row: Box<Row>) {
         for attempt in self.call.chargeable_abandoned() {
+            self.memory.keeps_credit = true;
             self.slot.reservations(|reservations| reservations.keep(attempt));
         }
         let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), Record::Close(row));

@@ -177,6 +177,10 @@ impl Stage {
                 prepare(core, env, dialler, attempt)
             }
             (Self::Acquiring { attempt, .. }, Event::EgressAcquired { result: Err(refused), .. }) => {
+                // The credit may be held for a cancelled leg's late answer, which matters less than this attempt.
+                if matches!(refused, Refused::Credit) && core.waive_late_answers() {
+                    return Turn::Pending(Self::begin(*attempt, core, env, dialler));
+                }
                 let failover = if matches!(refused, Refused::Down) { Failover::Deferred } else { Failover::ByCause };
                 abort(core, *attempt, failure_of(*refused), reason_of(*refused), failover)
             }
