@@ -161,7 +161,11 @@ impl Calls {
     /// Whether this node controls an active emergency call. Visits every call.
     pub(crate) fn has_emergency_call(&self) -> bool {
         let mut calls = (0..self.directory.parts()).flat_map(|part| self.directory.part(part));
-        calls.any(|(_, call)| call.slot.holds_any() && !call.slot.has_left() && call.slot.turn().is_emergency())
+        calls.any(|(_, call)| {
+            call.slot.holds_any()
+                && !call.slot.has_left()
+                && call.slot.turn().call().is_some_and(::call::Call::has_emergency_service)
+        })
     }
 
     /// Counts other nodes' calls that signal through this node's sockets. `None` if a node that is up does not respond,
@@ -316,9 +320,18 @@ impl Calls {
 
     /// Ends a call; returns `false` if there is none with this ID.
     pub fn hangup(&self, id: CallId, reason: &'static str) -> bool {
+        self.deliver(id, ::call::Input::Hangup { reason })
+    }
+
+    /// Like [`Self::hangup`], for a fraud incident. An emergency call continues.
+    pub fn end_for_fraud(&self, id: CallId) -> bool {
+        self.deliver(id, ::call::Input::FraudBlock)
+    }
+
+    fn deliver(&self, id: CallId, input: ::call::Input) -> bool {
         let place = self.directory.find(id);
         let call = place.as_ref().and_then(DirectoryEntry::actor);
-        call.is_some_and(|call| call.cast(CallMessage::Input(Box::new(::call::Input::Hangup { reason }))))
+        call.is_some_and(|call| call.cast(CallMessage::Input(Box::new(input))))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::local_party;
 use crate::media::NOT_RECORDED;
 use crate::menu;
 use crate::receive;
-use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
+use crate::record::{EndedBy, FRAUD, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::siprec;
@@ -121,7 +121,8 @@ impl Call {
             Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),
             Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
             Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
-            Input::RecordingLost if core.media.is_recording_required() => self.on_hangup(NOT_RECORDED),
+            Input::FraudBlock => self.enforce(FRAUD),
+            Input::RecordingLost if core.media.is_recording_required() => self.enforce(NOT_RECORDED),
             Input::RecordingLost => None,
             Input::Siprec(reply) => {
                 siprec::on_reply(core, &env, *reply);
@@ -136,7 +137,7 @@ impl Call {
                 core.on_return(mark, flow);
                 None
             }
-            Input::Hangup { reason } => self.on_hangup(reason),
+            Input::Hangup { reason } => Some(Event::Hangup { reason }),
         };
         self.run(&env, event);
     }
@@ -180,10 +181,9 @@ impl Call {
         Some(Event::Admitted(Ok(())))
     }
 
-    /// A leg that fraud control counts, or that must be recorded, may since have been transferred to an emergency number.
-    fn on_hangup(&self, reason: &'static str) -> Option<Event> {
-        (![crate::record::FRAUD, NOT_RECORDED].contains(&reason) || !self.core.has_emergency_service())
-            .then_some(Event::Hangup { reason })
+    /// Ends the call for a rule that it breaks, unless it has since been transferred to an emergency number.
+    fn enforce(&self, reason: &'static str) -> Option<Event> {
+        (!self.core.has_emergency_service()).then_some(Event::Hangup { reason })
     }
 
     fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {

@@ -126,6 +126,8 @@ pub enum Input {
     },
     /// A part of the recording could not be stored.
     RecordingLost,
+    /// A fraud incident ends the call, unless an emergency service is a party to it.
+    FraudBlock,
     /// Answers [`crate::Effect::Siprec`].
     Siprec(Box<(schema::Name, SiprecReply)>),
     /// The service of a stream ([`crate::Effect::Stream`]) no longer takes part in the call.

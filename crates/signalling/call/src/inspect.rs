@@ -51,6 +51,12 @@ impl Call {
         self.core.is_emergency()
     }
 
+    /// Like [`Self::is_emergency`], but `false` for a test number.
+    #[must_use]
+    pub fn has_emergency_service(&self) -> bool {
+        self.core.has_emergency_service()
+    }
+
     /// Whether the call is established with no transaction or re-INVITE in progress, so that its checkpoint is
     /// complete. This is unrelated to call hold.
     #[must_use]

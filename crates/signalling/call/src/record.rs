@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The CDR reason for a call that was rejected or ended because credit ran out.
 pub const NO_CREDIT: &str = "no credit left";
 /// The CDR reason of a call that a fraud incident ends.
-pub const FRAUD: &str = "ended by fraud control";
+pub(crate) const FRAUD: &str = "ended by fraud control";
 
 /// The CDR reason for a call that ended because none of a party's media could be decrypted.
 pub const UNREADABLE: &str = "media cannot be decrypted";

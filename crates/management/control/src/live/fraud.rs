@@ -48,7 +48,7 @@ impl Control {
             meter.retain(|call| parts.calls.is_here(call));
             let view = parts.tables.view();
             for (call, _) in meter.legs().filter(|(_, leg)| view.blocks().ends(view.tables(), leg)) {
-                parts.calls.hangup(call, ::call::record::FRAUD);
+                parts.calls.end_for_fraud(call);
             }
             drop(view);
             let activity = meter.report(supervise::now().mono);

@@ -110,11 +110,6 @@ impl TurnState {
         self.call.as_deref()
     }
 
-    /// Whether it is an emergency call.
-    pub(super) fn is_emergency(&self) -> bool {
-        self.call.as_ref().is_some_and(|call| call.is_emergency())
-    }
-
     /// The SIP users in the call.
     pub(super) fn lines(&self) -> Lines {
         self.call.as_ref().map_or_else(Lines::new, |call| call.lines())

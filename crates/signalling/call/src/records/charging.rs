@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most charges that pass from a leg to its replacement, so that repeated transfers cannot grow a CDR without limit.
+/// A leg with this many charges cannot be transferred again, so that its CDR cannot grow without limit.
 const MAX_CONTINUED: usize = 4 * MAX_CHAIN;
 
 /// How a call or an attempt ended.
@@ -174,7 +174,7 @@ impl Callee {
     fn continue_charges(&mut self, core: &Core, env: &Env<'_>, old: &Self, ended: Instant) {
         let billed_ms = u64::try_from(old.duration(ended).unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         let others = old.deal.iter().flat_map(|deal| &deal.other_charges).cloned();
-        let continued = others.chain(old.sell_charge(core, env)).take(MAX_CONTINUED);
+        let continued = others.chain(old.sell_charge(core, env));
         let mut charges: Vec<_> = continued.map(|old| Charge { tariff: old.tariff.after(billed_ms), ..old }).collect();
         if self.deal.is_none() && charges.is_empty() {
             return;
@@ -190,6 +190,10 @@ impl Callee {
             }
         }
         deal.other_charges = charges.into();
+    }
+
+    pub(crate) fn has_most_charges(&self) -> bool {
+        self.deal.as_ref().is_some_and(|deal| deal.other_charges.len() >= MAX_CONTINUED)
     }
 
     /// The charge in the leg's sell columns, with the number and the deck that its [`Deal`] does not store.

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use routing::{Plan, View};
 use schema::{E164, Location};
 use sip::{Flow, Message, Transport};
+use std::borrow::Cow;
 use std::time::Duration;
 use trunk::Failure;
 
@@ -139,6 +140,17 @@ pub(crate) fn present_callback(caller: &mut Caller) {
     (identity.from, identity.asserted, identity.privacy) = (Some(number.clone()), Some(number), false);
     identity.extension = None;
     caller.hidden = false;
+}
+
+/// `caller` as an attempt presents it: with the callback number if a 3xx has made it an emergency call.
+pub(crate) fn presented<'c>(core: &Core, caller: &'c Caller, attempt: &Try) -> Cow<'c, Caller> {
+    let findings = core.caller.as_deref().unwrap_or(caller).findings.as_ref();
+    let Some(findings) = findings.and_then(|findings| findings.of_transfer(attempt.number)) else {
+        return Cow::Borrowed(caller);
+    };
+    let mut shown = Caller { findings: Some(Box::new(findings.clone())), ..caller.clone() };
+    present_callback(&mut shown);
+    Cow::Owned(Caller { findings: caller.findings.clone(), ..shown })
 }
 
 /// The details of an attempt of the call that `caller` placed.

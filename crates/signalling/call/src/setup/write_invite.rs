@@ -67,7 +67,7 @@ pub(crate) fn prepare_media(
 
 /// Prepares the numbers, dialog identifiers and session timer of an attempt by `caller` for the leg on `side`.
 pub(crate) fn prepare_for(core: &mut Core, env: &Env<'_>, caller: &Caller, side: MediaSide, attempt: &mut Try) {
-    write_numbers(env, caller, attempt);
+    write_numbers(env, &emergency::presented(core, caller, attempt), attempt);
     portability::add_looked_up(core, attempt);
     let asked = trunk_of(&attempt.plan.target).map_or(env.settings.session_expires, |trunk| trunk.session_expires);
     attempt.asks_session = asked > 0;
@@ -211,6 +211,7 @@ pub(crate) fn send(
     content: &Content<'_>,
     fill: impl FnOnce(&mut Builder, &str),
 ) -> Result<(), Failure> {
+    let caller = &*emergency::presented(core, caller, attempt);
     let hop = attempt.hops.front().cloned().ok_or(Failure::Transport)?;
     let flow = flow_to(env, attempt, &hop).ok_or(Failure::Transport)?;
     let number = core.number();

@@ -10,7 +10,7 @@ use crate::dialog::{ack, forward, replaces, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
-use crate::records::charging::Ending;
+use crate::records::charging::{Callee, Ending};
 use crate::setup::caller_probe;
 use crate::state::{Clearing, State, Transferring};
 use crate::transfer::attended::{self, Joined};
@@ -166,7 +166,14 @@ impl Connected {
                 return self.settle(core, env, Some(side));
             }
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
-            Method::Refer if refer::policy(core, side) == Referral::Refuse => core.refuse(env, server, 603),
+            Method::Refer
+                if refer::policy(core, side) == Referral::Refuse || self.callees().any(Callee::has_most_charges) =>
+            {
+                if refer::is_emergency(core, env, side, message) {
+                    return Transferring::begin(self, core, env, server, side, message);
+                }
+                core.refuse(env, server, 603);
+            }
             Method::Refer if replaces::names_dialog(message) => attended::begin(core, env, server, side, message),
             Method::Refer => {
                 let follows = refer::policy(core, side) == Referral::Follow;

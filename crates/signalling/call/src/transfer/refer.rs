@@ -8,6 +8,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::dialog::replaces::replacement;
 use crate::effect::MediaSide;
+use crate::setup::gate;
 use schema::Referral;
 use sip::addr::NameAddr;
 use sip::uri::unescape;
@@ -100,6 +101,14 @@ pub(crate) fn is_busy(core: &Core) -> bool {
 pub(crate) fn policy(core: &Core, side: MediaSide) -> Referral {
     let of = |side| core.party(side).and_then(|party| party.trunk().map(|trunk| trunk.refer));
     of(side).or_else(|| of(side.other())).unwrap_or(Referral::Pass)
+}
+
+/// Whether a REFER from `side` is a blind transfer to an emergency service, which no policy refuses.
+pub(crate) fn is_emergency(core: &Core, env: &Env<'_>, side: MediaSide, message: &Message) -> bool {
+    let (Some(sender), Ok(Asked { number, replaces: None, .. })) = (core.party(side), read(message)) else {
+        return false;
+    };
+    gate::plan_target(core, env, &sender, &number).is_ok_and(|(_, plan)| plan.emergency && !plan.is_test)
 }
 
 /// The status for rejecting a REFER that arrives before the answer, when the switch has no call to transfer yet; `None`

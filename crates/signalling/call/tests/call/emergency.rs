@@ -407,7 +407,7 @@ fn transfer_carries_the_location_and_passes_limits_also_after_a_takeover() {
     assert_located(sent(&world), 2);
     world.fail_over(SECOND);
     world.run_for(600 * SECOND);
-    world.node.input(world.now, &mut world.net, 0, call::Input::Hangup { reason: call::record::FRAUD });
+    world.node.input(world.now, &mut world.net, 0, call::Input::FraudBlock);
     world.run_for(SECOND);
     assert!(world.agents[CARRIER].is_talking() && world.agents[OTHER].is_talking(), "{}", world.trace());
     hang_up(&mut world, OTHER);
@@ -461,7 +461,7 @@ fn redirect_carries_the_callers_location_and_passes_limits_also_after_a_takeover
             (r#"name = "other","#, "account = 'acme', extensions = ['200'],"),
             (r#"["192.0.2.3"]"#, ", plan = 'us'"),
         ]);
-        world.agents[PBX].script = from(DESK);
+        world.agents[PBX].script = Script { headers: vec![("Privacy", "id".into())], ..from(DESK) };
         world.agents[OTHER].script = Script { headers: vec![("Contact", target.to_owned())], ..Script::refuses(302) };
         world.agents[CARRIER].script.answers[0].after = 5 * SECOND;
         (world.node.policy.full, world.node.settings.max_attempts) = (vec!["e911"], 1);
@@ -471,8 +471,20 @@ fn redirect_carries_the_callers_location_and_passes_limits_also_after_a_takeover
         world.run_for(60 * SECOND);
         assert!(world.agents[PBX].is_talking(), "{}", world.trace());
         assert!(String::from_utf8_lossy(sent(&world).bytes()).contains("Denver"));
+        assert!(sent(&world).get(Name::From).is_some_and(|from| from.contains(RECEPTION)));
         hang_up(&mut world, PBX);
         let roles = world.node.rows.iter().map(|row| row.extension.findings.as_ref().map(|known| known.emergency()));
         assert_eq!(roles.map(|role| role == Some(EmergencyRole::Call)).collect::<Vec<_>>(), [false, true]);
+    }
+}
+
+#[test]
+fn trunk_that_may_not_transfer_still_reaches_the_emergency_service() {
+    for number in ["911", "933"] {
+        let mut world = world_with(&[(PBX_KEYS, "refer = 'refuse',")]);
+        assert_eq!(dial(&mut world, OTHER, Script::default(), DESK), 200);
+        world.act(PBX, |agent, now| agent.refer(now, &format!("<sip:{number}@192.0.2.100>")));
+        world.run_for(3 * SECOND);
+        assert_eq!(world.agents[CARRIER].is_talking(), number == "911", "{}", world.trace());
     }
 }
