@@ -11,7 +11,7 @@ x-node: &node
   image: tandem
   network_mode: host
   restart: on-failure
-  stop_grace_period: 150s
+  stop_grace_period: 1h # the node exits after drain_seconds, unless it has an emergency call
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -30,8 +30,8 @@ spec:
       dnsPolicy: ClusterFirstWithHostNet
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # On termination, the node drains its calls for up to drainSeconds, and gets one more minute to exit.
-      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 60 }}
+      # On termination, the node drains its calls for up to drainSeconds. Only an emergency call needs longer.
+      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 3600 }}
       {{- with $.Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
