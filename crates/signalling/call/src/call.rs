@@ -13,7 +13,7 @@ use crate::local_party;
 use crate::media::NOT_RECORDED;
 use crate::menu;
 use crate::receive;
-use crate::record::{EndedBy, NO_CREDIT, UNREADABLE};
+use crate::record::{EndedBy, FRAUD, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::siprec;
@@ -82,7 +82,7 @@ impl Call {
                 Some(Event::Admitted(result))
             }
             Input::DeliveryChecked(original) => self.on_delivery_checked(original),
-            Input::Replied { id, reply } => self.on_reply(id, *reply),
+            Input::Replied { id, reply } => Some(Event::Replied(id, reply)),
             Input::EgressAcquired { attempt, result } => {
                 let result = core.resources.on_acquired(&mut core.out, attempt, result);
                 result.map(|result| Event::EgressAcquired { attempt, result })
@@ -121,7 +121,8 @@ impl Call {
             Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),
             Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
             Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
-            Input::RecordingLost if core.media.is_recording_required() => self.on_hangup(NOT_RECORDED),
+            Input::FraudBlock => self.enforce(FRAUD),
+            Input::RecordingLost if core.media.is_recording_required() => self.enforce(NOT_RECORDED),
             Input::RecordingLost => None,
             Input::Siprec(reply) => {
                 siprec::on_reply(core, &env, *reply);
@@ -136,7 +137,7 @@ impl Call {
                 core.on_return(mark, flow);
                 None
             }
-            Input::Hangup { reason } => self.on_hangup(reason),
+            Input::Hangup { reason } => Some(Event::Hangup { reason }),
         };
         self.run(&env, event);
     }
@@ -180,16 +181,9 @@ impl Call {
         Some(Event::Admitted(Ok(())))
     }
 
-    fn on_reply(&mut self, id: u32, reply: crate::inquiry::Reply) -> Option<Event> {
-        let State::Inquiring(state) = &mut self.state else { return None };
-        state.accept(id, reply);
-        Some(Event::Timer)
-    }
-
-    /// A leg that fraud control counts, or that must be recorded, may since have been transferred to an emergency number.
-    fn on_hangup(&self, reason: &'static str) -> Option<Event> {
-        (![crate::record::FRAUD, NOT_RECORDED].contains(&reason) || !self.core.has_emergency_service())
-            .then_some(Event::Hangup { reason })
+    /// Ends the call for a rule that it breaks, unless it has since been transferred to an emergency number.
+    fn enforce(&self, reason: &'static str) -> Option<Event> {
+        (!self.core.has_emergency_service()).then_some(Event::Hangup { reason })
     }
 
     fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
