@@ -26,6 +26,7 @@ pub struct Section {
     pub columns: Vec<Column>,
     /// The first inter-node protocol version that stores the table.
     pub since: u32,
+    short_form: Option<&'static str>,
     export_order: &'static [&'static str],
 }
 
@@ -139,11 +140,10 @@ impl Section {
         all
     }
 
-    /// The only required key, if there is just one. In a list, its value may stand for the whole table.
+    /// The key whose value may stand for the whole table in a list.
     #[must_use]
-    pub fn short_form(&self) -> Option<&'static str> {
-        let mut required = self.columns.iter().filter(|column| column.is_required);
-        required.next().filter(|_| required.next().is_none()).map(|column| column.key)
+    pub const fn short_form(&self) -> Option<&'static str> {
+        self.short_form
     }
 }
 

@@ -182,8 +182,7 @@ impl<'t, 'i> Fields<'t, 'i> {
             read(&mut entry);
             entry.finish();
         };
-        let Some(only) = short_form.filter(|_| self.peek(key).is_some_and(|list| list.is_array() || list.is_str()))
-        else {
+        let Some(only) = short_form.filter(|_| !self.peek(key).is_some_and(DeValue::is_table)) else {
             self.tables(key)?.into_iter().for_each(read_entry);
             return Some(());
         };

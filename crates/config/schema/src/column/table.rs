@@ -109,7 +109,8 @@ impl Section {
         let mut columns = fields.concat();
         // Adjacent fields may share a key. The first describes it.
         columns.dedup_by_key(|column| column.key);
-        Self { heading: "", about: about.trim().replace("\n ", "\n"), columns, since: 1, export_order: &[] }
+        let about = about.trim().replace("\n ", "\n");
+        Self { heading: "", about, columns, since: 1, short_form: None, export_order: &[] }
     }
 
     pub(crate) fn heading(self, heading: &'static str) -> Self {
@@ -130,6 +131,11 @@ impl Section {
     /// Puts these keys first in exported TOML.
     pub(crate) fn export_order(self, export_order: &'static [&'static str]) -> Self {
         Self { export_order, ..self }
+    }
+
+    /// In a list, a string stands for a table that has only this key.
+    pub(crate) fn string_means(self, key: &'static str) -> Self {
+        Self { short_form: Some(key), ..self }
     }
 
     /// Adds the key below which the rows of another table are written.

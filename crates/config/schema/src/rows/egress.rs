@@ -101,7 +101,7 @@ table! {
     /// Each entry of `gateways` in `[trunk.egress]` is an inline table:
     /// `gateways = [{ address = "192.0.2.1:5060", ping_seconds = 10 }]`. If you need only the address, a string is
     /// enough: `gateways = ["192.0.2.1:5060"]`.
-    #[section(heading = "Gateways")]
+    #[section(heading = "Gateways", string_means = "address")]
     #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
     pub struct Gateway {
         /// Gateway address. Without a port, the gateway is located through DNS SRV (RFC 3263).

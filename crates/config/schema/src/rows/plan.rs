@@ -89,7 +89,7 @@ table! {
 table! {
     /// Each entry of `trunks` is a trunk name or an inline table:
     /// `trunks = ["alpha", { trunk = "beta", weight = 30 }]`.
-    #[section(heading = "Trunks of a route")]
+    #[section(heading = "Trunks of a route", string_means = "trunk")]
     #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
     pub struct RouteTrunk {
         /// The egress trunk. It must be configured to receive calls.
