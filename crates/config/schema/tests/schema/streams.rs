@@ -31,6 +31,7 @@ fn stream_that_cannot_work_is_rejected_without_quoting_its_secrets() {
         ("url = 'wss://h'\nparameters = ['a={calee}']", "unknown placeholder"),
         ("url = 'wss://h'\nparameters = ['a=1', 'a=2']", "listed twice"),
         ("url = 'wss://h'\non_disconnect = 'user:nobody'", "nobody"),
+        ("url = 'wss://h'\non_disconnect = 'stream:agent'", "the stream itself"),
         ("url = 'wss://h'\n[[number]]\nnumber = '+442071230000'\nto = 'stream:other'", "other"),
     ] {
         let messages = complaints(&format!("[[stream]]\nname = 'agent'\n{keys}"));
