@@ -2,7 +2,7 @@
 
 use super::number::DESTINATION;
 use super::user::realm;
-use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Name, Numbering, is_domain, words};
+use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Location, Name, Numbering, is_domain, words};
 use crate::column::fields::Fields;
 use crate::column::syntax::{AMOUNT, COUNT, CPS, FLAG, NAME, SIGNED_AMOUNT, Syntax, TEXT, URL, keyword, name_of};
 use crate::column::table::{distinct_tables, nested, table};
@@ -13,6 +13,7 @@ use rust_decimal::Decimal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 words! {
     /// How an account pays.
@@ -180,6 +181,9 @@ table! {
         /// [Sends calls to all the account's DIDs](../operate/interventions.md#divert-a-customer) to this destination.
         #[serde(default)]
         divert: Option<Destination> = DESTINATION.called("destination, like `to` of a DID").optional().since(11),
+        /// The address and callback number for emergency calls that get none from a SIP user, DID or trunk.
+        #[serde(default)]
+        location: Option<Arc<Location>> = nested().optional().since(14),
     }
 }
 

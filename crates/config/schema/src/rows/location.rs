@@ -72,8 +72,8 @@ impl CivicPart {
 }
 
 table! {
-    /// The civic address that is sent with [emergency calls](../partners/emergency.md), written as `[number.location]`
-    /// or `[user.location]`.
+    /// The civic address that is sent with [emergency calls](../partners/emergency.md), written as
+    /// `[number.location]`, `[user.location]`, `[trunk.location]` or `[account.location]`.
     #[section(heading = "Location")]
     #[check(check)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

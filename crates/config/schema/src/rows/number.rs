@@ -103,7 +103,8 @@ table! {
         /// Fallbacks by failure reason.
         #[serde(default)]
         by_reason: Option<Box<ByReason>> = flattened().if_any_set(),
-        /// Ring timeout for `to`, unless that is a group, which has its own. Defaults to 30 if `on_no_answer` is set.
+        /// Ring timeout for `to`, 30 by default if `on_no_answer` is set. For a group, a written value replaces the
+        /// group's own.
         ring_seconds: Option<u32> = seconds(1..=3600).optional().customer_may_change(),
         /// The address as free text, for your own records. It is not sent with calls.
         emergency_address: Option<String> = STRING.read_by(|value| Ok(words(value)?.to_string())).optional(),

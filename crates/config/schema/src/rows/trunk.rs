@@ -2,7 +2,8 @@
 
 use super::cidr::ADDRESSES;
 use super::{
-    CallerPolicy, Cidr, Egress, Extension, Hold, Ingress, LateOffer, Name, Numbering, Prack, Recording, Stir, words,
+    CallerPolicy, Cidr, Egress, Extension, Hold, Ingress, LateOffer, Location, Name, Numbering, Prack, Recording, Stir,
+    words,
 };
 use crate::column::fields::Fields;
 use crate::column::syntax::{COUNT, CPS, FLAG, NAME, SECONDS, Syntax, TEXT, TIME, keyword, name_of, seconds};
@@ -12,7 +13,7 @@ use primitives::clock::Wall;
 use primitives::codec::{CONVERTIBLE, NAMES, NO_DIGITS, codec_name};
 use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 words! {
     /// Whether media is relayed.
@@ -191,6 +192,9 @@ table! {
         ingress: Option<Ingress> = nested().optional(),
         /// Settings for calls sent to the peer.
         egress: Option<Egress> = nested().optional(),
+        /// The address and callback number for the trunk's emergency calls that get none from a DID.
+        #[serde(default)]
+        location: Option<Arc<Location>> = nested().optional().since(14),
     }
 }
 

@@ -166,6 +166,7 @@ fn of_account(was: &Account, now: &Account) -> Vec<&'static str> {
         (has_fraud_limits(was) && !has_fraud_limits(now), "the fraud limits are removed"),
         (was.suspended && !now.suspended, "it is no longer suspended"),
         (was.divert.is_some() && now.divert.is_none(), "its numbers are no longer diverted"),
+        (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
     ])
 }
 
@@ -195,6 +196,7 @@ fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
         (is_free(was.cps, now.cps), "the CPS limit is removed"),
         (is_free(was.max_call_seconds, now.max_call_seconds), "the call duration limit is removed"),
         (is_disabled(was) && !is_disabled(now), "it is no longer disabled"),
+        (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
     ])
 }
 

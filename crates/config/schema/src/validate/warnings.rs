@@ -85,6 +85,7 @@ impl WarningKinds<'_> {
 
     fn account(&mut self, row: &Account) {
         let key = RowKey::Account(row.name.clone());
+        self.callback(&key, row.location.as_deref());
         self.currency(&key, row.currency);
         let is_held = row.billing == Billing::Prepaid || row.credit_limit.is_some() || row.daily_spend_limit.is_some();
         let of_trunks = || self.after.trunks().find(crate::tables::Term::Account(&row.name));
@@ -174,6 +175,7 @@ impl WarningKinds<'_> {
 
     fn trunk(&mut self, row: &Trunk) {
         let key = RowKey::Trunk(row.name.clone());
+        self.callback(&key, row.location.as_deref());
         if (1..30).contains(&row.max_call_seconds) {
             let text = format!(
                 "every call ends after {} seconds; write the maximum duration in seconds, or 0 for no limit",
@@ -260,9 +262,18 @@ impl WarningKinds<'_> {
     fn location(&mut self, row: &Number) {
         let (key, after) = (RowKey::Number(row.number), self.after);
         self.callback(&key, row.location.as_deref());
+        let has_default = |account: Option<&crate::Name>| {
+            account.and_then(|name| after.accounts().get(name)).is_some_and(|account| account.location.is_some())
+        };
         let lacks_address = match &row.to {
-            crate::Destination::User(name) => after.users().get(name).is_some_and(|user| user.location.is_none()),
-            crate::Destination::Trunk(_) => true,
+            crate::Destination::User(name) => after
+                .users()
+                .get(name)
+                .is_some_and(|user| user.location.is_none() && !has_default(user.account.as_ref())),
+            crate::Destination::Trunk(name) => after
+                .trunks()
+                .get(name)
+                .is_some_and(|trunk| trunk.location.is_none() && !has_default(trunk.account.as_ref())),
             crate::Destination::Number(_)
             | crate::Destination::Plan(_)
             | crate::Destination::Announcement(_)

@@ -130,6 +130,7 @@ fn account() -> impl Strategy<Value = Row> {
         let currency = "EUR".parse().expect("it reads");
         let (channels, cps, numbering) = (u32::from(prepaid), 0, plan.as_ref().map(|_| numbering()));
         let row = Account {
+            location: None,
             external_id: prepaid.then(|| "crm \"7\"".into()),
             domain: None,
             realm: None,

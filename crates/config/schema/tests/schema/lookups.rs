@@ -75,3 +75,19 @@ fn incomplete_address_is_rejected_and_a_missing_one_is_warned_of() {
     assert!(warnings(&[number, address, "callback = '+13035550111'"]).contains("is not a DID"));
     assert_eq!([warnings(&[screen, number, address]), warnings(&[number])], ["", ""]);
 }
+
+#[test]
+fn address_of_a_trunk_or_account_covers_its_dids_and_needs_protocol_14() {
+    let address = "location = { country = 'GB', city = 'London', street = 'Strand', house_number = '1' }";
+    for (of_account, of_trunk, is_covered) in [("", "", false), (address, "", true), ("", address, true)] {
+        let text = format!(
+            "[[account]]\nname = 'a'\ncurrency = 'EUR'\n{of_account}\n\
+             [[trunk]]\nname = 't'\naccount = 'a'\negress.gateways = ['192.0.2.77']\n{of_trunk}\n\
+             [[number]]\nnumber = '+442071230000'\nto = 'trunk:t'\n\
+             [[screen]]\nname = 'e'\nemergency = [{{ number = '999', trunks = ['t'] }}]\n"
+        );
+        let document = read(&text).expect("valid");
+        assert_eq!(tables(&text).doubts(&document).concat().contains("carry no address"), !is_covered);
+        assert_eq!(schema::Withheld::from_node("old", 13).check(document.rows(), None).is_err(), is_covered);
+    }
+}
