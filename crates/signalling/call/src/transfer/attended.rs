@@ -8,7 +8,7 @@ use crate::core::leg::{GUEST, Leg};
 use crate::core::pending::{AttendedTransfer, Subscription, TransferReinvite};
 use crate::core::transactions::{Client, Purpose};
 use crate::core::{Core, advertised};
-use crate::dialog::abandoned_invite;
+use crate::dialog::{abandoned_invite, ack};
 use crate::effect::MediaSide;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
@@ -119,6 +119,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: 
     let Ok(old) = core.take_place(env, &attended.handover, (client, message), answer, attended.subscription) else {
         return fail(core, env, *attended, 488);
     };
+    ack::acknowledge(core, env, client, 0, "", b"");
     core.reinvite = Some(TransferReinvite::new(by.other(), env.now.mono));
     reinvite::on_timer(core, env);
     Joined::Done(by, Box::new(old))
