@@ -329,6 +329,8 @@ impl Media {
     pub(crate) fn resume(&mut self, mut earlier: Self) {
         let (mut services, wanted) = (self.services.take(), earlier.services.take());
         replace(&mut services, wanted.map(|wanted| *wanted));
+        // The SDP version must advance past that of any ringback (RFC 3264 §8).
+        std::mem::swap(&mut earlier.local[0], &mut self.local[0]);
         *self = Self { services, ..earlier };
     }
 

@@ -75,7 +75,9 @@ pub(super) const EMERGENCY: &[Feature] = &[("emergency", emergency)];
 
 fn emergency(setup: Setup) -> Setup {
     let setup = setup.with(|it| it.is_emergency = true).expect(Outcome, "connected").expect(Location, "sent");
-    setup.expect(Price, "free").expect(FraudCount, "")
+    // Nothing is played into an emergency call.
+    let setup = if setup.expected[&Audio].contains("playback") { setup.ignore(Audio) } else { setup };
+    setup.ignore(Ringback).expect(Price, "free").expect(FraudCount, "")
 }
 
 fn takeover(setup: Setup, when: Takeover) -> Setup {

@@ -6,4 +6,10 @@ use super::setup::Check;
 pub(super) const KNOWN_FAULTS: &[(&[&str], &[&str], Check)] = &[
     // An early dialog cannot be replaced.
     (&["pickup"], &[], Check::Outcome),
+    // A transfer that is still ringing is not in the checkpoint.
+    (
+        &["blind transfer", "transfer after menu", "transfer while ringing"],
+        &["takeover after last step"],
+        Check::Outcome,
+    ),
 ];

@@ -145,6 +145,13 @@ pub(super) fn join_lines(scene: &mut Scene) {
     }
 }
 
+/// Like [`join_lines`], but the PBX hangs up without waiting for the result.
+pub(super) fn join_lines_and_leave(scene: &mut Scene) {
+    join_lines(scene);
+    scene.world.run_for(Duration::from_millis(20));
+    scene.world.act(PBX, Agent::hang_up);
+}
+
 pub(super) fn replace(scene: &mut Scene) {
     scene.replace_pbx("");
 }

@@ -2,7 +2,9 @@
 
 use super::features::Feature;
 use super::scene::{CALLER, DID, MOBILE, PBX, RIVAL};
-use super::scene::{consult, dial_did, dial_target, join_lines, lose_stream, pick_up, press, refer, replace};
+use super::scene::{
+    consult, dial_did, dial_target, join_lines, join_lines_and_leave, lose_stream, pick_up, press, refer, replace,
+};
 use super::setup::{Check, Setup, Table};
 use testkit::Script;
 
@@ -23,7 +25,7 @@ pub(super) const WAYS: &[Feature] = &[
     ("blind transfer", |it| dialled(did(it, TO_PBX)).step(refer)),
     ("transfer after menu", |it| dialled(did(it, TO_MENU)).step(press::<3>).step(refer)),
     ("attended transfer", |it| dialled(did(it, TO_PBX)).step(consult::<5>).step(join_lines).ignore(Check::Ringback)),
-    ("transfer while ringing", |it| dialled(did(it, TO_PBX)).step(consult::<0>).step(join_lines)),
+    ("transfer while ringing", |it| dialled(did(it, TO_PBX)).step(consult::<0>).step(join_lines_and_leave)),
     ("Replaces", |it| target_calls(did(it, TO_PBX)).step(replace)),
     ("pickup", |it| target_calls(did(it, TO_PBX)).step(pick_up).party(PBX, rings)),
 ];
