@@ -1,39 +1,8 @@
 //! Back to an earlier state, for every kind of row and every kind of change.
 
-use crate::fixture::{EVERY_KIND, Fixture, account, document};
+use crate::fixture::{EVERY_KIND, Fixture, account, altered, document};
 use raft_store::{Apply, Error, Proposal, Signature};
 use schema::{Change, Kind, Row, RowKey, Tables};
-
-/// A changed row for the row of this kind, for the kinds whose rows have more than their key.
-fn altered(row: &Row) -> Option<Row> {
-    let json = serde_json::to_string(row).unwrap();
-    let other = match row.key().kind() {
-        Kind::Account => json.replace("250.00", "1.00"),
-        Kind::Deck => json.replace("EUR", "USD"),
-        Kind::Rate => json.replace("0.0100", "0.0300"),
-        Kind::Plan => json.replace("priority", "weight"),
-        Kind::Route => json.replace("\"weight\":30", "\"weight\":31"),
-        Kind::Trunk => json.replace("\"channels\":30", "\"channels\":31"),
-        Kind::Number => json.replace("447700900000", "447700900009"),
-        Kind::User => json.replace("442071230001", "442071230009"),
-        Kind::Ported => json.replace("447999000001", "447999000009"),
-        // The row is only its key.
-        Kind::Dno => return None,
-        Kind::Screen => json.replace("4487", "4488"),
-        Kind::Exchange => json.replace("0.9213", "0.9214"),
-        Kind::Group => json.replace("900111", "900112"),
-        Kind::Menu => json.replace("42", "43"),
-        Kind::Stream => json.replace("agent.example", "other.example"),
-        Kind::Webhook => json.replace("portal.example", "other.example"),
-        Kind::Zone => json.replace("\"33\"", "\"34\""),
-        Kind::State => json.replace("1201", "1973"),
-        Kind::Announcement => json.replace("////", "AAAA"),
-        Kind::Band => json.replace("08:00", "09:00"),
-        Kind::Schedule => json.replace("4489", "4490"),
-        Kind::Lookup => json.replace("lrn.example", "other.example"),
-    };
-    (other != json).then(|| serde_json::from_str(&other).unwrap())
-}
 
 async fn propose(fixture: &Fixture, put: Vec<Row>, delete: Vec<RowKey>) -> u64 {
     let change = Change { put, delete };
