@@ -6,7 +6,6 @@ use crate::commercial::{form_card, page_url};
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
-use api::Problem;
 use maud::html;
 use schema::tables::Term;
 use schema::{Kind, RowKey};
