@@ -95,7 +95,6 @@ impl Call {
                 core.resources.anchored(ports.is_some());
                 core.room_made(ports)
             }
-            Input::MediaHeard(_) => None,
             Input::MediaUnheard { heard } => {
                 self.count_unheard(heard);
                 None
@@ -123,7 +122,7 @@ impl Call {
             Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
             Input::FraudBlock => self.enforce(FRAUD),
             Input::RecordingLost if core.media.is_recording_required() => self.enforce(NOT_RECORDED),
-            Input::RecordingLost => None,
+            Input::RecordingLost | Input::MediaHeard(_) => None,
             Input::Siprec(reply) => {
                 siprec::on_reply(core, &env, *reply);
                 None

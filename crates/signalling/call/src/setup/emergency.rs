@@ -45,7 +45,11 @@ impl CallerSite {
         let candidates = [shown.filter(|_| shown != default), presented];
         let did = candidates.into_iter().flatten().find(|number| of_did(*number).is_some());
         let number = did.or(shown).or(default).or_else(|| main_number(view, source));
-        let location = of_user.or_else(|| number.into_iter().chain(default).find_map(of_did));
+        let location = of_user
+            .or_else(|| did.and_then(of_did))
+            .or_else(|| source.trunk()?.location.as_deref())
+            .or_else(|| number.into_iter().chain(default).find_map(of_did))
+            .or_else(|| view.account(&source.account())?.location.as_deref());
         let callback = location.and_then(|location| location.callback);
         let expects_callback = callback.is_some() || number.is_some_and(|number| is_own(view, source, number));
         Self { location: location.cloned(), number: callback.or(number), expects_callback }

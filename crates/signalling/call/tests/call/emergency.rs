@@ -488,3 +488,15 @@ fn trunk_that_may_not_transfer_still_reaches_the_emergency_service() {
         assert_eq!(world.agents[CARRIER].is_talking(), number == "911", "{}", world.trace());
     }
 }
+
+#[test]
+fn location_defaults_to_that_of_the_trunk_and_then_of_the_account() {
+    let [trunk, account] = ["Bath", "York"].map(|city| {
+        format!("location = {{ country = 'GB', city = '{city}', street = 'High Street', house_number = '1' }},")
+    });
+    for (of_trunk, user, city) in [(&*trunk, DESK, "Denver"), (&*trunk, "204", "Bath"), ("", RECEPTION, "York")] {
+        let mut world = world_with(&[("ACME", &account), (PBX_KEYS, of_trunk)]);
+        assert_eq!(dial(&mut world, PBX, from(user), "911"), 200);
+        assert!(String::from_utf8_lossy(sent(&world).bytes()).contains(city), "{city}");
+    }
+}
