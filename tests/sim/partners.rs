@@ -44,10 +44,10 @@ name = "retail"
 currency = "EUR"
 [[deck.rate]]
 prefix = "44"
-rate = "0.60"
+rate = "0.06"
 [[deck.rate]]
 prefix = "33"
-rate = "1.20"
+rate = "0.12"
 [[deck.rate]]
 prefix = "882"
 rate = "60.00"
