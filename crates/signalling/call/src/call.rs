@@ -81,8 +81,8 @@ impl Call {
                 core.resources.admitted(result.is_ok());
                 Some(Event::Admitted(result))
             }
-            Input::DeliveryChecked(original) => self.on_delivery_checked(original),
-            Input::Replied { id, reply } => self.on_reply(id, *reply),
+            Input::DeliveryChecked(original) => Some(Event::DeliveryChecked(original)),
+            Input::Replied { id, reply } => Some(Event::Replied(id, reply)),
             Input::EgressAcquired { attempt, result } => {
                 let result = core.resources.on_acquired(&mut core.out, attempt, result);
                 result.map(|result| Event::EgressAcquired { attempt, result })
@@ -169,21 +169,6 @@ impl Call {
             self.core.media.pause_recording(&mut self.core.out, account, is_paused);
         }
         None
-    }
-
-    fn on_delivery_checked(&mut self, original: Option<schema::E164>) -> Option<Event> {
-        let is_awaited = matches!(&self.state, State::Admitting(state) if state.is_checking_delivery);
-        let caller = self.core.caller.as_deref_mut().filter(|_| is_awaited)?;
-        if let Some(original) = original {
-            crate::core::forwarded::show(caller, original);
-        }
-        Some(Event::Admitted(Ok(())))
-    }
-
-    fn on_reply(&mut self, id: u32, reply: crate::inquiry::Reply) -> Option<Event> {
-        let State::Inquiring(state) = &mut self.state else { return None };
-        state.accept(id, reply);
-        Some(Event::Timer)
     }
 
     /// A leg that fraud control counts, or that must be recorded, may since have been transferred to an emergency number.

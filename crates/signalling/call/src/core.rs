@@ -46,7 +46,6 @@ use sip::transaction::Action;
 use sip::via::MAGIC_COOKIE;
 use sip::{Builder, Flow, Message, Name, Outline};
 use smallvec::SmallVec;
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -81,7 +80,7 @@ pub(crate) struct Core {
     /// Events raised while processing the current input that are still to be handled.
     pub(crate) events: VecDeque<Event>,
     /// The last number used for a branch or transaction.
-    last_number: u32,
+    pub(crate) last_number: u32,
     pub(crate) tx: Transactions,
     pub(crate) resources: Resources,
     pub(crate) caller: Option<Box<Caller>>,
@@ -186,11 +185,6 @@ impl Core {
         self.last_number
     }
 
-    /// After a restore, continues the numbering of branches and transactions from `last`.
-    pub(crate) fn continue_numbers(&mut self, last: u32) {
-        self.last_number = last;
-    }
-
     /// After a takeover, avoids the numbers and random values that the previous owner may have used since its
     /// checkpoint.
     pub(crate) fn diverge(&mut self, env: &Env<'_>) {
@@ -221,10 +215,6 @@ impl Core {
         self.last_number.saturating_sub(NUMBER_GAP)
     }
 
-    pub(crate) const fn last_number(&self) -> u32 {
-        self.last_number
-    }
-
     /// Generates a local tag for a leg.
     pub(crate) fn tag(&mut self, side: MediaSide) -> Arc<str> {
         let leg = match side {
@@ -242,7 +232,7 @@ impl Core {
     pub(crate) fn via(&self, env: &Env<'_>, flow: &Flow, number: u32) -> String {
         let token = flow.transport.via_token();
         let rport = if flow.transport.is_reliable() { "" } else { ";rport" };
-        let here = advertised(env, flow);
+        let here = env.locals.advertised(flow);
         // Concatenate instead of formatting: this runs for every request.
         let mut via = String::with_capacity(64 + here.len() + self.name.len());
         for piece in ["SIP/2.0/", token, " ", &here, ";branch=", MAGIC_COOKIE, &self.name, "-"] {
@@ -393,7 +383,9 @@ impl Core {
         let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty());
         if tag.is_empty() && code > 100 && request.to_tag().is_none() {
             // The tag routes the ACK back to this call.
-            return Some(Builder::response(request, code, phrase, &format!("{}-r", self.name)));
+            let caller = self.caller.as_ref().filter(|caller| caller.server == server);
+            let tag = caller.map_or_else(|| format!("{}-r", self.name).into(), |caller| caller.tag.clone());
+            return Some(Builder::response(request, code, phrase, &tag));
         }
         Some(Builder::response(request, code, phrase, tag))
     }
@@ -432,8 +424,21 @@ impl Core {
     /// Answers the request of transaction `server` with status `code`, without a body or extra headers. Despite the
     /// name, `code` may be a 2xx.
     pub(crate) fn refuse(&mut self, env: &Env<'_>, server: u32, code: u16) {
-        let Some(reply) = self.reply(server, code, "") else { return };
+        self.refuse_with(env, server, code, |_| {});
+    }
+
+    /// Like [`Self::refuse`], with the headers that `fill` adds.
+    pub(crate) fn refuse_with(&mut self, env: &Env<'_>, server: u32, code: u16, fill: impl FnOnce(&mut Builder)) {
+        let Some(mut reply) = self.reply(server, code, "") else { return };
+        fill(&mut reply);
         self.respond(env, server, code, reply.finish());
+    }
+
+    /// Rejects each pending request for which `status` returns a code.
+    pub(crate) fn refuse_each(&mut self, env: &Env<'_>, status: impl Fn(&Self, &Server) -> Option<u16>) {
+        let open = self.tx.servers.iter().filter(|server| server.is_open());
+        let open: SmallVec<[_; 4]> = open.filter_map(|server| Some((server.id, status(self, server)?))).collect();
+        open.into_iter().for_each(|(server, code)| self.refuse(env, server, code));
     }
 
     /// The party on one side of an answered call.
@@ -458,11 +463,6 @@ pub(crate) fn is_sips(uri: &str) -> bool {
 /// Appends a number in hexadecimal, without leading zeros.
 pub(crate) fn push_hex(out: &mut String, number: u64) {
     out.extend(hex(number).map(char::from));
-}
-
-/// Our advertised host and port on a flow.
-pub(crate) fn advertised<'a>(env: &Env<'a>, flow: &Flow) -> Cow<'a, str> {
-    env.locals.advertised(flow)
 }
 
 /// Where responses to a request go (RFC 3261 §18.2.2, RFC 3581 §4).

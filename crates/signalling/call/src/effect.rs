@@ -281,6 +281,8 @@ pub enum MediaSide {
     B,
 }
 
+pub(crate) const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
+
 impl MediaSide {
     /// The other side of the call.
     #[must_use]

@@ -3,9 +3,7 @@
 use crate::call::Call;
 use crate::core::attempt::Try;
 use crate::effect::MediaSide;
-use crate::identity::source::Source;
 use crate::state::State;
-use routing::Target;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -30,11 +28,11 @@ impl Call {
     pub fn lines(&self) -> Lines {
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => Lines::new(),
-            State::Admitting(_) | State::Inquiring(_) | State::Announcing(_) => self.calling(None.into_iter()),
+            State::Admitting(_) | State::Announcing(_) => self.calling(None.into_iter()),
             State::Calling(state) => self.calling(state.dialling.attempts()),
             State::Answering(_) | State::Connected(_) | State::Transferring(_) => {
                 let parties = [MediaSide::A, MediaSide::B].map(|side| self.core.party(side));
-                parties.into_iter().flatten().filter_map(|party| Some((line(&party)?, Engaged::Talks))).collect()
+                parties.into_iter().flatten().filter_map(|party| Some((party.user_name()?, Engaged::Talks))).collect()
             }
         }
     }
@@ -42,20 +40,10 @@ impl Call {
     /// The BLF states of a call that is not answered yet: the caller if it is a SIP user, and the SIP users that
     /// the `attempts` are ringing.
     fn calling<'t>(&self, attempts: impl Iterator<Item = &'t Try>) -> Lines {
-        let caller = self.core.caller.as_ref().and_then(|caller| line(&caller.source));
+        let caller = self.core.caller.as_ref().and_then(|caller| caller.source.user_name());
         let rings =
-            attempts.filter(|attempt| attempt.ringing.is_some()).filter_map(|attempt| match &attempt.plan.target {
-                Target::User(user) => Some(user.name.clone()),
-                Target::Trunk(_) | Target::Registered(_) => None,
-            });
+            attempts.filter(|attempt| attempt.ringing.is_some()).filter_map(|attempt| attempt.callee().user_name());
         let caller = caller.map(|line| (line, Engaged::Calls));
         caller.into_iter().chain(rings.map(|line| (line, Engaged::Rings))).collect()
-    }
-}
-
-fn line(party: &Source) -> Option<Arc<str>> {
-    match party {
-        Source::User(user) => Some(user.name.clone()),
-        Source::Trunk(_) => None,
     }
 }

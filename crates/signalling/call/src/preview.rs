@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Env};
 use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::Try;
 use crate::core::resources::GrantedHops;
 use crate::effect::{Effect, MediaSide};
 use crate::id::CallId;
@@ -102,7 +102,7 @@ impl Sample<'_> {
 
 /// The first gateway, or a stand-in for a registered contact. Names are not resolved.
 fn hop(attempt: &Try) -> Hop {
-    let egress = trunk_of(&attempt.plan.target).and_then(|trunk| trunk.egress.as_ref());
+    let egress = attempt.plan.target.trunk().and_then(|trunk| trunk.egress.as_ref());
     let gateway = egress.and_then(|egress| egress.gateways.iter().min_by_key(|gateway| gateway.priority));
     let transport = match gateway.map(|gateway| gateway.transport).unwrap_or_default() {
         schema::Transport::Udp => Transport::Udp,

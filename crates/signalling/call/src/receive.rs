@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::{Event, Loss};
+use crate::core::event::{Event, Incoming, Loss};
 use crate::core::transactions::{Due, Purpose};
 use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
 use crate::effect::MediaSide;
@@ -95,7 +95,7 @@ const MAX_TRANSACTIONS: usize = 4_096;
 
 fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
     let method = message.method();
-    if let Some(server) = core.tx.server_of(&message) {
+    if let Some(server) = core.tx.server_of(&message, if method == Method::Ack { Method::Invite } else { method }) {
         let action = server.handle_request(env.now.mono, method);
         let (outline, to) = (server.outline, server.to);
         if action != Action::Deliver {
@@ -109,27 +109,14 @@ fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Opt
         core.out.push_back(crate::Effect::Event(crate::effect::Event::TooManyTransactions));
         return None;
     }
-    if method != Method::Cancel && siprec::is_meant(core, &message) {
+    if method == Method::Cancel {
+        return cancelled(core, env, message, flow);
+    }
+    if siprec::is_meant(core, &message) {
         siprec::on_request(core, env, &Arc::new(message), flow);
         return None;
     }
-    match method {
-        Method::Ack => acknowledged(core, message),
-        Method::Cancel => cancelled(core, env, message, flow),
-        Method::Invite
-        | Method::Bye
-        | Method::Register
-        | Method::Options
-        | Method::Prack
-        | Method::Update
-        | Method::Info
-        | Method::Message
-        | Method::Refer
-        | Method::Subscribe
-        | Method::Notify
-        | Method::Publish
-        | Method::Other => fresh(core, env, Arc::new(message), flow),
-    }
+    if method == Method::Ack { acknowledged(core, message) } else { fresh(core, env, Arc::new(message), flow) }
 }
 
 fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
@@ -144,11 +131,7 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         // RFC 3261 §8.2.2.2: a merged request. Any other request without a tag does not belong to a call.
         let code = if message.method() == Method::Invite { 482 } else { 481 };
         let server = core.serve(env, MediaSide::A, flow, &message);
-        // The tag routes the ACK back to this call.
-        let tag = core.tag(MediaSide::A);
-        if let Some(reply) = core.reply(server, code, &tag) {
-            core.respond(env, server, code, reply.finish());
-        }
+        core.refuse(env, server, code);
         return None;
     };
     let found = find_dialog(core, tag, &message);
@@ -186,7 +169,7 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         core.refuse(env, server, 200);
         return None;
     }
-    core.hold_back(Event::Request { server, side, path, message })
+    core.hold_back(Event::Request(Incoming { server, side, path, message }))
 }
 
 fn find_dialog(core: &Core, tag: &str, message: &Message) -> Option<(usize, MediaSide)> {
@@ -207,7 +190,8 @@ fn acknowledged(core: &mut Core, message: Message) -> Option<Event> {
 fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
     let message = Arc::new(message);
     let id = core.serve(env, MediaSide::A, flow, &message);
-    let Some((target, open)) = core.tx.cancelled_by(&message).map(|server| (server.id, server.is_open())) else {
+    let invite = core.tx.server_of(&message, Method::Invite);
+    let Some((target, open)) = invite.map(|server| (server.id, server.is_open())) else {
         core.refuse(env, id, 481);
         return None;
     };
@@ -253,7 +237,7 @@ fn lost(core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
     let Some(client) = core.tx.client(client) else { return };
     let about = client.about();
     if about.purpose == Purpose::Abandoned {
-        abandoned_invite::on_lost(core, env, about);
+        core.resources.release_egress(&mut core.out, about.attempt);
     } else if about.purpose == Purpose::Siprec {
         siprec::on_lost(core, env, about.client, loss);
     } else {

@@ -15,7 +15,7 @@ pub(crate) use stored::{StoredSiprec, take_over};
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::{Event, Loss};
-use crate::core::siprec::{Answer, Awaited, Origin, Participants, Session, Streams};
+use crate::core::siprec::{Awaited, Origin, Participants, Session, Streams};
 use crate::effect::siprec::{Failure, Request};
 use crate::effect::{Effect, Point};
 use crate::input::SiprecReply as Reply;
@@ -62,7 +62,7 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
             Awaited::Response(_) => true,
             Awaited::Hops | Awaited::Ports => false,
         };
-        [is_timed.then_some(session.due), session.answer.as_ref().and_then(Answer::poll_timeout)]
+        [is_timed.then_some(session.due), session.answer.as_ref().and_then(|answer| answer.machine.poll_timeout())]
     });
     timers.flatten().min()
 }

@@ -8,7 +8,6 @@ pub(crate) mod arriving;
 mod calling;
 mod clearing;
 mod connected;
-mod inquiring;
 mod pager_message;
 mod transferring;
 
@@ -17,7 +16,6 @@ pub(crate) use announcing::Announcing;
 pub(crate) use answering::Answering;
 pub(crate) use calling::Calling;
 pub(crate) use clearing::Clearing;
-pub(crate) use inquiring::Inquiring;
 pub(crate) use pager_message::PagerMessage;
 pub(crate) use transferring::Transferring;
 
@@ -34,10 +32,8 @@ pub(crate) enum State {
     Arriving,
     /// An out-of-dialog MESSAGE is being forwarded. It does not create a call.
     PagerMessage(Box<PagerMessage>),
-    /// Waiting for the ingress channel.
+    /// Waiting for the ingress channel, or for an external server before routing.
     Admitting(Admitting),
-    /// Waiting for an external server before routing.
-    Inquiring(Box<Inquiring>),
     /// The route is being dialled.
     Calling(Box<Calling>),
     /// The caller hears why its call is about to be rejected.
@@ -61,7 +57,6 @@ impl State {
             Self::Arriving => arriving::on_event(core, env, event),
             Self::PagerMessage(state) => state.on_event(core, env, event),
             Self::Admitting(state) => state.on_event(core, env, event),
-            Self::Inquiring(state) => state.on_event(core, env, event),
             Self::Calling(state) => state.on_event(core, env, event),
             Self::Announcing(state) => state.on_event(core, env, event),
             Self::Answering(state) => state.on_event(core, env, event),
@@ -74,19 +69,10 @@ impl State {
 
     /// The state of the answered call; `None` until the caller has sent its ACK.
     pub(crate) fn connected(&self) -> Option<&Connected> {
-        match self {
-            Self::Connected(call) => Some(call),
-            Self::Transferring(state) => Some(state.call()),
-            Self::Arriving
-            | Self::PagerMessage(_)
-            | Self::Admitting(_)
-            | Self::Inquiring(_)
-            | Self::Announcing(_)
-            | Self::Calling(_)
-            | Self::Answering(_)
-            | Self::Clearing(_)
-            | Self::Over => None,
+        if let Self::Transferring(state) = self {
+            return Some(state.call());
         }
+        if let Self::Connected(call) = self { Some(call) } else { None }
     }
 
     /// The state of the answered call, which is available even before the caller's ACK.
@@ -103,7 +89,6 @@ impl State {
             Self::Arriving
             | Self::PagerMessage(_)
             | Self::Admitting(_)
-            | Self::Inquiring(_)
             | Self::Announcing(_)
             | Self::Calling(_)
             | Self::Clearing(_)
@@ -117,7 +102,6 @@ impl State {
             Self::Arriving | Self::Over => None,
             Self::PagerMessage(state) => Some(state.until),
             Self::Admitting(state) => Some(state.until),
-            Self::Inquiring(state) => Some(state.until),
             Self::Announcing(state) => Some(state.until),
             Self::Calling(state) => state.poll_timeout(),
             Self::Answering(state) => state.poll_timeout(core),

@@ -2,10 +2,9 @@
 
 use crate::call::Call;
 use crate::context::{Context, Env};
-use crate::core::attempt::{Try, account_of, trunk_of, user_of};
+use crate::core::attempt::Try;
 use crate::dialog::linked_pause;
 use crate::id::CallId;
-use crate::identity::source::Source;
 use crate::record::{EndedBy, Row};
 use crate::records::charging::{self, Callee, Ending};
 use crate::state::State;
@@ -75,17 +74,14 @@ impl Call {
         let mut summary = Summary {
             id: core.id,
             ingress_call_id: caller.map_or_else(Arc::default, |caller| caller.call_id.clone()),
-            state: "setup",
+            state: if self.has_ended() { "clearing" } else { "setup" },
             caller: caller.map_or_else(Arc::default, |caller| caller.caller_in.clone()),
             called: caller.map_or_else(Arc::default, |caller| caller.called_in.clone()),
             ingress_trunk: caller.map_or_else(|| Arc::from(""), |caller| caller.source.trunk_name()),
             egress_trunk: Arc::from(""),
             ingress_account: caller.map_or_else(Arc::default, |caller| caller.source.account()),
             egress_account: Arc::default(),
-            ingress_user: caller.and_then(|caller| match &caller.source {
-                Source::User(user) => Some(user.name.clone()),
-                Source::Trunk(_) => None,
-            }),
+            ingress_user: caller.and_then(|caller| caller.source.user_name()),
             transferred_to: None,
             egress_user: None,
             caller_out: Arc::default(),
@@ -105,21 +101,13 @@ impl Call {
                 core.is_emergency() || caller.is_callback() || is_well_known_emergency(&caller.called_in)
             }),
         };
-        match &self.state {
-            State::Arriving
-            | State::PagerMessage(_)
-            | State::Admitting(_)
-            | State::Inquiring(_)
-            | State::Announcing(_) => {}
-            State::Calling(state) => {
-                if let Some(attempt) = state.dialling.attempts().min_by_key(|attempt| attempt.ringing.is_none()) {
-                    summary.attempted(attempt);
-                }
-            }
-            State::Answering(state) => summary.established("answered", &state.call.callee, now),
-            State::Connected(state) => summary.established("connected", &state.callee, now),
-            State::Transferring(state) => summary.established("connected", &state.call().callee, now),
-            State::Clearing(_) | State::Over => summary.state = "clearing",
+        if let Some(call) = self.state.answered() {
+            let state = if self.state.connected().is_some() { "connected" } else { "answered" };
+            summary.established(state, &call.callee, now);
+        } else if let State::Calling(state) = &self.state
+            && let Some(attempt) = state.dialling.attempts().min_by_key(|attempt| attempt.ringing.is_none())
+        {
+            summary.attempted(attempt);
         }
         if caller.is_none_or(|caller| caller.hidden) {
             summary.caller_out = Arc::default();
@@ -144,8 +132,8 @@ impl Call {
 
 impl Summary {
     fn attempted(&mut self, attempt: &Try) {
-        self.egress_trunk = trunk_of(&attempt.plan.target).map_or_else(|| Arc::from(""), |trunk| trunk.name.clone());
-        (self.egress_account, self.egress_user) = (account_of(&attempt.plan.target), user_of(&attempt.plan.target));
+        self.egress_trunk = attempt.callee().trunk_name();
+        (self.egress_account, self.egress_user) = (attempt.callee().account(), attempt.callee().user_name());
         (self.caller_out, self.called_out) = (attempt.caller_out.clone(), attempt.called_out.clone());
         self.destination = attempt.plan.called.parse().ok();
         self.emergency |= is_well_known_emergency(&attempt.plan.called);

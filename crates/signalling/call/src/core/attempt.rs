@@ -10,7 +10,7 @@ use crate::input::{Hop, Refused};
 use crate::media::{LinkSecurity, Media};
 use crate::record::NO_CREDIT;
 use primitives::clock::{Instant, Now};
-use routing::{Attempt, Missed, Target};
+use routing::{Attempt, Missed};
 use schema::{Egress, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
@@ -187,28 +187,6 @@ pub(crate) const fn diversion_reason(missed: Missed) -> &'static str {
     }
 }
 
-/// The target's trunk; `None` for a SIP user.
-pub(crate) fn trunk_of(target: &Target) -> Option<&Arc<Trunk>> {
-    match target {
-        Target::Trunk(trunk) | Target::Registered(trunk) => Some(trunk),
-        Target::User(_) => None,
-    }
-}
-
-/// The name of the account that owns the target; empty if it has none.
-pub(crate) fn account_of(target: &Target) -> Arc<str> {
-    let account = match target {
-        Target::Trunk(trunk) | Target::Registered(trunk) => trunk.account.clone(),
-        Target::User(user) => user.account.clone(),
-    };
-    account.unwrap_or_else(|| Arc::from(""))
-}
-
-/// The name of a target that is a SIP user.
-pub(crate) fn user_of(target: &Target) -> Option<Arc<str>> {
-    if let Target::User(user) = target { Some(user.name.clone()) } else { None }
-}
-
 impl Try {
     /// Creates an attempt that has no channel yet.
     pub(crate) fn new(number: u32, plan: Attempt, started: Now, since: Instant) -> Self {
@@ -283,12 +261,17 @@ impl Try {
 
     /// The value of the `trunk` metrics label for this attempt: the trunk's name, or `user` for a SIP user.
     pub(crate) fn metric(&self) -> Arc<str> {
-        trunk_of(&self.plan.target).map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
+        self.callee().metric()
+    }
+
+    /// The trunk or SIP user that is called.
+    pub(crate) fn callee(&self) -> Source {
+        Source::at(&self.plan.target)
     }
 
     /// The egress settings, if the target is a trunk.
     pub(crate) fn egress(&self) -> Option<&Egress> {
-        trunk_of(&self.plan.target).and_then(|trunk| trunk.egress.as_ref())
+        self.plan.target.trunk().and_then(|trunk| trunk.egress.as_ref())
     }
 
     /// The name of the current hop's gateway, for health tracking; `None` for a registered contact.

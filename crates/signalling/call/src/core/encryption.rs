@@ -1,11 +1,12 @@
 //! Applies the parties' configured SRTP policies, and reports unacceptable SDP to its sender.
 
 use crate::context::Env;
+use crate::core::Core;
 use crate::core::rng::CallRng;
-use crate::core::{Core, advertised};
 use crate::id::CallId;
 use crate::identity::source::Source;
 use crate::media::{KeyMaker, LinkSecurity, is_shaken};
+use crate::takeover::format;
 use bytes::Bytes;
 use schema::Srtp;
 use sip::sdp::{Error, Session};
@@ -38,21 +39,13 @@ impl Unfit {
 
     /// Adds a Warning header for the peer's operator (RFC 3261 §20.43).
     pub(crate) fn warn(self, env: &Env<'_>, builder: &mut Builder, to: &Flow) {
-        let here = advertised(env, to);
-        match self {
-            Self::BadSdp(Error::NoKeys) => builder.add(Name::Warning, format_args!("302 {here} \"{}\"", Error::NoKeys)),
-            Self::BadSdp(error) => builder.add(Name::Warning, format_args!("399 {here} \"{error}\"")),
-            Self::NoBudget => builder.add(Name::Warning, format_args!("399 {here} \"{}\"", self.reason())),
-            Self::Called => {
-                builder.add(Name::Warning, format_args!("302 {here} \"the called side takes no encrypted media\""));
-            }
-            Self::Read => {
-                builder.add(
-                    Name::Warning,
-                    format_args!("302 {here} \"the called side is not reached over TLS, and keys need that\""),
-                );
-            }
-        }
+        let (code, text) = match self {
+            Self::BadSdp(error) => (if error == Error::NoKeys { 302 } else { 399 }, format!("\"{error}\"")),
+            Self::NoBudget => (399, format!("\"{}\"", self.reason())),
+            Self::Called => (302, "\"the called side takes no encrypted media\"".into()),
+            Self::Read => (302, "\"the called side is not reached over TLS, and keys need that\"".into()),
+        };
+        builder.add(Name::Warning, format_args!("{code} {} {text}", env.locals.advertised(to)));
     }
 }
 
@@ -97,8 +90,6 @@ impl Core {
     /// Rejects a request with unacceptable SDP, giving the reason in a Warning.
     pub(crate) fn refuse_description(&mut self, env: &Env<'_>, server: u32, error: Error) {
         let Some(to) = self.tx.server(server).map(|server| server.to) else { return };
-        let Some(mut reply) = self.reply(server, 488, "") else { return };
-        Unfit::BadSdp(error).warn(env, &mut reply, &to);
-        self.respond(env, server, 488, reply.finish());
+        self.refuse_with(env, server, 488, |reply| Unfit::BadSdp(error).warn(env, reply, &to));
     }
 }

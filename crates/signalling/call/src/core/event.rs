@@ -25,6 +25,15 @@ pub(crate) enum Loss {
     Unreachable(Option<sip::TlsFault>),
 }
 
+/// A party's request, with its server transaction and the index of its pair of legs.
+#[derive(Clone, Debug)]
+pub(crate) struct Incoming {
+    pub(crate) server: u32,
+    pub(crate) side: MediaSide,
+    pub(crate) path: usize,
+    pub(crate) message: Arc<Message>,
+}
+
 /// An event for the state machine.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
@@ -34,12 +43,7 @@ pub(crate) enum Event {
         flow: Flow,
     },
     /// A request within a dialog, in order and seen for the first time.
-    Request {
-        server: u32,
-        side: MediaSide,
-        path: usize,
-        message: Arc<Message>,
-    },
+    Request(Incoming),
     /// A response that is not a retransmission.
     Response {
         about: About,
@@ -67,6 +71,10 @@ pub(crate) enum Event {
         reason: Option<Box<str>>,
     },
     Admitted(Result<(), Refused>),
+    /// The original caller of a forwarded call, if its delivery is confirmed.
+    DeliveryChecked(Option<schema::E164>),
+    /// The reply to the inquiry with this ID.
+    Replied(u32, Box<crate::inquiry::Reply>),
     EgressAcquired {
         attempt: u32,
         result: Result<GrantedHops, Refused>,

@@ -6,7 +6,7 @@ use crate::identity::source::Source;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::dialog::Dialog;
-use sip::session_timer::{Policy, SessionTimer};
+use sip::session_timer::SessionTimer;
 use sip::uri::{Scheme, Uri};
 use sip::{Flow, Message, Method, Name, Realm, Transport};
 use std::net::{IpAddr, SocketAddr};
@@ -75,14 +75,6 @@ impl Leg {
     pub(crate) fn start_timer(&mut self, now: Instant, timer: Option<SessionTimer>) {
         self.timer = timer;
         self.timer_since = now;
-    }
-
-    /// The session timer policy for answering a `request` that has no Session-Expires: the interval of the running
-    /// timer. Otherwise the timer would stop at the peer but not here (RFC 4028 §7.2). `None` if the request has that
-    /// header or no timer runs.
-    pub(crate) fn session(&self, request: &Message, min_seconds: u32) -> Option<Policy> {
-        let timer = self.timer.filter(|_| request.session_expires().is_none())?;
-        Some(Policy { seconds: timer.seconds(), min_seconds })
     }
 
     /// Updates the remote target and allowed methods from a 2xx to our request.

@@ -2,7 +2,6 @@
 
 use crate::capabilities;
 use crate::core::Core;
-use crate::core::attempt::trunk_of;
 use crate::core::caller::Caller;
 use crate::core::credentials::Credentials;
 use crate::core::leg::Leg;
@@ -27,7 +26,7 @@ impl Core {
     }
 
     fn trunk_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Arc<Trunk>> {
-        self.sender_of(leg).map_or_else(|| trunk_of(self.resources.acquired_target(leg.attempt)?), Source::trunk)
+        self.sender_of(leg).map_or_else(|| self.resources.acquired_target(leg.attempt)?.trunk(), Source::trunk)
     }
 
     /// The credentials for answering digest challenges from a leg's peer.

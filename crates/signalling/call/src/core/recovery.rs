@@ -243,7 +243,6 @@ const fn absence(purpose: Purpose) -> Option<Duration> {
         | Purpose::Notify
         | Purpose::Digit
         | Purpose::Siprec
-        | Purpose::Page
         | Purpose::StillWaits
         | Purpose::AfterTransfer(_) => None,
     }

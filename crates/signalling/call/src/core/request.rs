@@ -6,7 +6,8 @@ use crate::core::credentials::Credentials;
 use crate::core::leg::Leg;
 use crate::core::transactions::{Client, Purpose};
 use crate::effect::{Effect, MediaSide, Point};
-use sip::{Builder, Method, Name};
+use sip::dialog::Dialog;
+use sip::{Builder, Message, Method, Name};
 use std::borrow::Cow;
 
 /// An outgoing in-dialog request.
@@ -70,11 +71,7 @@ impl Core {
         let bytes = builder.finish_with(request.content_type, &body);
         let method = Method::of(request.method.as_bytes());
         let timers = &env.settings.timers;
-        let mut client = if method == Method::Invite {
-            Client::invite(env.now.mono, number, side, flow, bytes.clone(), timers)
-        } else {
-            Client::other(env.now.mono, number, method, side, flow, bytes.clone(), timers)
-        };
+        let mut client = Client::new(env, number, method, side, flow, bytes.clone());
         if let Purpose::Bridge { .. } = request.purpose {
             client.hurry(timers);
         }
@@ -97,6 +94,13 @@ impl Core {
         Some(number)
     }
 
+    /// Creates the leg that a response to the INVITE of transaction `client` establishes.
+    pub(crate) fn called_leg(&mut self, env: &Env<'_>, client: u32, response: &Message) -> Option<Leg> {
+        let client = self.tx.client(client)?;
+        let dialog = Dialog::uac_of(client.request.as_ref()?, response)?;
+        Some(Leg::new(dialog, client.to, client.roams, response, env.locals))
+    }
+
     /// Sends a request without a body on a leg that is no longer part of the call.
     pub(crate) fn request_detached(
         &mut self,
@@ -109,7 +113,7 @@ impl Core {
         let mut builder = leg.dialog.request(method, self.via(env, &flow, number), None, env.settings.max_forwards);
         Self::sign(env, &mut builder, Name::UserAgent);
         let bytes = builder.finish();
-        let mut client = Client::other(env.now.mono, number, method, side, flow, bytes.clone(), &env.settings.timers);
+        let mut client = Client::new(env, number, method, side, flow, bytes.clone());
         (client.purpose, client.credentials, client.outline) = (purpose, credentials, client.outline.within());
         self.begin(client, bytes);
     }

@@ -1,6 +1,7 @@
 //! A call's SIP transactions: matching of messages, retransmissions and timeouts. Makes no call control decisions; it
 //! only reports events to the state machine.
 
+use crate::context::Env;
 use crate::core::attempt::Try;
 use crate::core::credentials::Credentials;
 use crate::effect::MediaSide;
@@ -13,7 +14,7 @@ use sip::transaction::{
 };
 use sip::{Flow, Message, Method, Outline, Sent};
 use smallvec::SmallVec;
-use std::hash::{Hash as _, Hasher as _};
+use std::hash::Hasher as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,7 +127,7 @@ impl Server {
 /// The purpose of an outgoing request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
-    /// The INVITE of the current attempt.
+    /// The INVITE, or the out-of-dialog MESSAGE, of the current attempt.
     Setup,
     /// An INVITE that the call has given up on. A 2xx to it gets ACK and BYE.
     Abandoned,
@@ -145,8 +146,6 @@ pub(crate) enum Purpose {
     Digit,
     /// A request to an external recorder. The call's states never see its result.
     Siprec,
-    /// An out-of-dialog MESSAGE.
-    Page,
     /// A request that checks whether the caller is still waiting for the call to be answered.
     StillWaits,
     /// The re-INVITE that sends this leg its new peer's SDP after a transfer.
@@ -182,12 +181,6 @@ pub(crate) struct Acked {
     pub(crate) to: Flow,
     /// The number of 2xx retransmissions received.
     pub(crate) repeated: u8,
-}
-
-impl Acked {
-    pub(crate) const fn new(tag: Box<str>, ack: Bytes, outline: Outline, to: Flow) -> Self {
-        Self { tag, ack, outline, to, repeated: 0 }
-    }
 }
 
 /// The state of resending one unanswered request over alternative flows (`core/recovery.rs`). Kept until the first
@@ -261,27 +254,42 @@ enum ClientMachine {
 }
 
 impl Client {
-    /// Creates the transaction for an INVITE sent now.
-    pub(crate) fn invite(now: Instant, id: u32, side: MediaSide, to: Flow, bytes: Bytes, timers: &Timers) -> Self {
-        let request = Sent::of(bytes.clone());
-        let outline = Outline::request(Method::Invite, &bytes);
-        let machine = ClientMachine::Invite(ClientInvite::new(now, bytes, to.transport.is_reliable(), timers));
-        Self { request, ..Self::with(id, outline, side, to, machine) }
+    /// Creates the transaction for a request that is sent now.
+    pub(crate) fn new(env: &Env<'_>, id: u32, method: Method, side: MediaSide, to: Flow, bytes: Bytes) -> Self {
+        let (now, is_reliable, timers) = (env.now.mono, to.transport.is_reliable(), &env.settings.timers);
+        let outline = Outline::request(method, &bytes);
+        let (request, machine) = if method == Method::Invite {
+            (Sent::of(bytes.clone()), ClientMachine::Invite(ClientInvite::new(now, bytes, is_reliable, timers)))
+        } else {
+            (None, ClientMachine::Other(ClientNonInvite::new(now, bytes, is_reliable, timers)))
+        };
+        Self {
+            id,
+            branch: id,
+            method,
+            purpose: Purpose::FireAndForget,
+            side,
+            to,
+            attempt: 0,
+            outline,
+            request,
+            won: None,
+            acked: SmallVec::new(),
+            cancelling: Cancelling::No,
+            reason: None,
+            roams: false,
+            credentials: None,
+            recovery: None,
+            abandoned: None,
+            machine,
+            answered: false,
+        }
     }
 
-    /// Creates the transaction for a non-INVITE request sent now.
-    pub(crate) fn other(
-        now: Instant,
-        id: u32,
-        method: Method,
-        side: MediaSide,
-        to: Flow,
-        bytes: Bytes,
-        timers: &Timers,
-    ) -> Self {
-        let outline = Outline::request(method, &bytes);
-        let machine = ClientMachine::Other(ClientNonInvite::new(now, bytes, to.transport.is_reliable(), timers));
-        Self::with(id, outline, side, to, machine)
+    /// Whether this is a pending re-INVITE. The INVITE of a transfer or to a recorder belongs to another dialog.
+    pub(crate) fn is_reinviting(&self) -> bool {
+        let is_apart = matches!(self.purpose, Purpose::Abandoned | Purpose::Setup | Purpose::Siprec);
+        self.method == Method::Invite && !is_apart && self.is_needed()
     }
 
     /// Shortens the timeout of a forwarded request. Its originator has the same timeout as we do and would then end its
@@ -298,30 +306,6 @@ impl Client {
         match &mut self.machine {
             ClientMachine::Invite(machine) => machine.prolong(by),
             ClientMachine::Other(machine) => machine.prolong(by),
-        }
-    }
-
-    fn with(id: u32, outline: Outline, side: MediaSide, to: Flow, machine: ClientMachine) -> Self {
-        Self {
-            id,
-            branch: id,
-            method: outline.method,
-            purpose: Purpose::FireAndForget,
-            side,
-            to,
-            attempt: 0,
-            outline,
-            request: None,
-            won: None,
-            acked: SmallVec::new(),
-            cancelling: Cancelling::No,
-            reason: None,
-            roams: false,
-            credentials: None,
-            recovery: None,
-            abandoned: None,
-            machine,
-            answered: false,
         }
     }
 
@@ -443,20 +427,10 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    /// The server transaction that a request belongs to; an ACK belongs to its INVITE.
-    pub(crate) fn server_of(&mut self, request: &Message) -> Option<&mut Server> {
+    /// The server transaction of this `method` to which a request belongs or, as an ACK or CANCEL, refers.
+    pub(crate) fn server_of(&mut self, request: &Message, method: Method) -> Option<&mut Server> {
         let key = key_of(request);
-        let method = if request.method() == Method::Ack { Method::Invite } else { request.method() };
         self.servers.iter_mut().find(|server| server.key == key && server.method == method).map(|server| &mut **server)
-    }
-
-    /// The INVITE transaction that a CANCEL refers to.
-    pub(crate) fn cancelled_by(&mut self, cancel: &Message) -> Option<&mut Server> {
-        let key = key_of(cancel);
-        self.servers
-            .iter_mut()
-            .find(|server| server.key == key && server.method == Method::Invite)
-            .map(|server| &mut **server)
     }
 
     pub(crate) fn server(&mut self, id: u32) -> Option<&mut Server> {
@@ -483,14 +457,10 @@ impl Transactions {
     /// Resends a request with a new branch but the same transaction ID, so the code waiting for the response is
     /// unaffected. The old INVITE transaction is kept under the ID `spare`, to acknowledge retransmissions of its
     /// failure response.
-    pub(crate) fn renew(&mut self, now: Instant, id: u32, (branch, spare): (u32, u32), bytes: Bytes, timers: &Timers) {
+    pub(crate) fn renew(&mut self, env: &Env<'_>, id: u32, (branch, spare): (u32, u32), bytes: Bytes) {
         let Some(former) = self.client(id) else { return };
         let (method, side, to) = (former.method, former.side, former.to);
-        let next = if method == Method::Invite {
-            Client::invite(now, id, side, to, bytes, timers)
-        } else {
-            Client::other(now, id, method, side, to, bytes, timers)
-        };
+        let next = Client::new(env, id, method, side, to, bytes);
         let credentials = former.credentials.take();
         let (purpose, attempt, roams) = (former.purpose, former.attempt, former.roams);
         let outline = Outline { is_within: former.outline.is_within, ..next.outline.proving(true) };

@@ -38,7 +38,7 @@ impl LegRules {
     }
 
     fn of_callee(attempt: &Try) -> Option<Self> {
-        Self::of(crate::core::attempt::trunk_of(&attempt.plan.target), attempt.number.max(1))
+        Self::of(attempt.plan.target.trunk(), attempt.number.max(1))
     }
 
     fn of_caller(core: &Core) -> Option<Self> {

@@ -1,62 +1,55 @@
 //! ACK of a 2xx to an INVITE: sending ours and waiting for the peer's (RFC 3261 §13.2.2.4, §13.3.1.4).
 
 use crate::context::Env;
-use crate::core::Core;
-use crate::core::transactions::{Acked, Answer, Client};
-use crate::core::trunk_rules;
-use crate::effect::MediaSide;
+use crate::core::leg::Leg;
+use crate::core::transactions::{Acked, Answer, Server};
+use crate::core::{Core, trunk_rules};
+use crate::effect::{Effect, MediaSide};
 use bytes::Bytes;
 use sip::transaction::AnswerRetransmit;
-use sip::{Builder, Method, Name, Outline, Sent};
+use sip::{Method, Name, Outline, Sent};
 
 /// Acknowledges the 2xx of an INVITE of ours, with the SDP answer to a late offer if there is one.
-pub(crate) fn acknowledge(core: &mut Core, env: &Env<'_>, client: u32, path: usize, content_type: &str, body: &[u8]) {
+pub(crate) fn acknowledge(core: &mut Core, env: &Env<'_>, client: u32, path: usize, sdp: &[u8]) {
     let number = core.number();
-    let Some(entry) = core.tx.client(client) else { return };
-    let side: MediaSide = entry.side;
-    let seq = entry.request.as_ref().map_or(1, Sent::number);
-    let Some(flow) = core.paths.get(path).map(|path| path.leg(side).flow) else { return };
-    let via = core.via(env, &flow, number);
-    let dialog = &core.paths[path].leg(side).dialog;
-    let tag: Box<str> = dialog.remote_tag().into();
-    let mut ack = dialog.ack(seq, via, env.settings.max_forwards);
-    let proves = core.authorize_ack(client, &mut ack);
-    let ack = ack.finish_with(content_type, body);
+    let Some(side) = core.tx.client(client).map(|client| client.side) else { return };
+    let ack = core.paths.get(path).and_then(|path| build(core, env, (client, number), path.leg(side), sdp));
+    send(core, client, ack);
+}
+
+/// Like [`acknowledge`], on a leg that is not one of the call's own.
+pub(crate) fn acknowledge_on(core: &mut Core, env: &Env<'_>, client: u32, leg: &Leg) {
+    let number = core.number();
+    send(core, client, build(core, env, (client, number), leg, b""));
+}
+
+/// Builds the ACK with the branch `number`. It repeats the INVITE's credentials (RFC 3261 §13.2.2.4).
+fn build(core: &Core, env: &Env<'_>, (client, number): (u32, u32), leg: &Leg, sdp: &[u8]) -> Option<Acked> {
+    let client = core.tx.clients.iter().find(|entry| entry.id == client)?;
+    let seq = client.request.as_ref().map_or(1, Sent::number);
+    let mut ack = leg.dialog.ack(seq, core.via(env, &leg.flow, number), env.settings.max_forwards);
+    let proves = client.credentials.as_ref().is_some_and(|credentials| credentials.is_given());
+    if let Some(invite) = client.request.as_ref().filter(|_| proves).and_then(Sent::message) {
+        ack.copy_ref(&invite, &[Name::Authorization, Name::ProxyAuthorization]);
+    }
+    let ack = ack.finish_with("application/sdp", sdp);
     let outline = Outline::request(Method::Ack, &ack).proving(proves);
-    core.send(outline, ack.clone(), flow, 0);
-    if let Some(entry) = core.tx.client(client) {
-        entry.acked.push(Acked::new(tag, ack, outline, flow));
-    }
+    Some(Acked { tag: leg.dialog.remote_tag().into(), ack, outline, to: leg.flow, repeated: 0 })
 }
 
-impl Core {
-    /// Copies the credentials of the INVITE with transaction ID `invite` into the ACK of its 2xx (RFC 3261 §13.2.2.4).
-    /// Returns whether the INVITE had credentials.
-    pub(crate) fn authorize_ack(&mut self, invite: u32, ack: &mut Builder) -> bool {
-        let given = |client: &&mut Client| client.credentials.as_ref().is_some_and(|given| given.is_given());
-        let invite = self.tx.client(invite).filter(given).and_then(|client| client.request.as_ref()?.message());
-        if let Some(invite) = &invite {
-            ack.copy_ref(invite, &[Name::Authorization, Name::ProxyAuthorization]);
-        }
-        invite.is_some()
-    }
+fn send(core: &mut Core, client: u32, acked: Option<Acked>) {
+    let (Some(client), Some(acked)) = (core.tx.client(client), acked) else { return };
+    core.out.push_back(Effect::Send { bytes: acked.ack.clone(), to: acked.to, mark: 0, outline: acked.outline });
+    client.won.get_or_insert_with(|| acked.tag.clone());
+    client.acked.push(acked);
 }
 
-/// Sends a 2xx to an INVITE and retransmits it until the ACK arrives.
-#[allow(clippy::too_many_arguments, reason = "one call, and every value is another thing")]
-pub(crate) fn await_ack(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    code: u16,
-    bytes: Bytes,
-    cseq: u32,
-    side: MediaSide,
-    late: Option<u32>,
-) {
+/// Sends a 2xx. One to an INVITE is retransmitted until the ACK arrives; `late` is as in [`Answer::late`].
+pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, code: u16, bytes: Bytes, late: Option<u32>) {
+    let cseq = core.tx.server(server).and_then(|server| server.request.as_ref()?.cseq()).map_or(1, |cseq| cseq.number);
     let (code, bytes) = trunk_rules::sent_response(core, server, code, bytes);
     core.respond_as_is(env, server, code, bytes.clone());
-    let Some((outline, to)) = core.tx.server(server).map(|server| (server.outline, server.to)) else { return };
+    let Some(&mut Server { method: Method::Invite, side, outline, to, .. }) = core.tx.server(server) else { return };
     let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
     core.tx.answers.push(Box::new(Answer { side, outline, to, machine, late }));
 }

@@ -1,7 +1,7 @@
 //! Ending a dialog: sends BYE with its reason, and ends the requests still pending between the parties.
 
 use crate::context::Env;
-use crate::core::transactions::{Cancelling, Purpose};
+use crate::core::transactions::{Cancelling, Purpose, Server};
 use crate::core::{Core, Request};
 use crate::effect::MediaSide;
 use crate::message::body;
@@ -58,21 +58,14 @@ impl Core {
         let setup = self.caller.as_ref().map_or(0, |caller| caller.server);
         // Like the caller's INVITE, one that waits to replace it outlasts a failed attempt.
         let waiting = self.replacement.as_ref().filter(|_| self.invite.is_some()).map_or(0, |pending| pending.server);
-        let open = self.tx.servers.iter().filter(|server| server.is_open() && ![setup, waiting].contains(&server.id));
-        let open: SmallVec<[(u32, Method); 4]> = open.map(|server| (server.id, server.method)).collect();
-        for (server, method) in open {
-            self.refuse(env, server, if method == Method::Invite { 487 } else { 481 });
-        }
+        let status = |server: &Server| if server.method == Method::Invite { 487 } else { 481 };
+        self.refuse_each(env, |_, server| (![setup, waiting].contains(&server.id)).then(|| status(server)));
     }
 
     /// Cancels pending re-INVITEs. Their result is no longer needed, and one that has only a provisional response would
     /// never time out.
     pub(crate) fn cancel_reinvites(&mut self, env: &Env<'_>) {
-        let pending = self
-            .tx
-            .clients
-            .iter()
-            .filter(|client| client.method == Method::Invite && client.purpose.is_within() && client.is_needed());
+        let pending = self.tx.clients.iter().filter(|client| client.is_reinviting() && client.purpose.is_within());
         let pending: SmallVec<[u32; 2]> = pending.map(|client| client.id).collect();
         for client in pending {
             crate::dialog::abandoned_invite::send_cancel(self, env, client, None);
@@ -89,8 +82,7 @@ impl Core {
             return crate::dialog::abandoned_invite::send_cancel(self, env, client, None);
         }
         if is_answer && entry.method == Method::Invite {
-            entry.won = Some(message.to_tag().unwrap_or("").into());
-            crate::dialog::ack::acknowledge(self, env, client, 0, "", b"");
+            crate::dialog::ack::acknowledge(self, env, client, 0, b"");
         }
     }
 }

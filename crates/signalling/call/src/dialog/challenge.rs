@@ -32,7 +32,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
         again.add(*name, value);
     }
     let bytes = again.finish_with(former.get(Name::ContentType).unwrap_or(""), &former.body());
-    core.tx.renew(env.now.mono, client, (branch, spare), bytes.clone(), &env.settings.timers);
+    core.tx.renew(env, client, (branch, spare), bytes.clone());
     let Some(outline) = core.tx.client(client).map(|client| client.outline) else { return false };
     core.send(outline, bytes, flow, client);
     true

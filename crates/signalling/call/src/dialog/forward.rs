@@ -6,45 +6,23 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::event::{About, Event};
+use crate::core::event::Event;
+use crate::core::leg::Leg;
 use crate::core::pending::TransferReinvite;
-use crate::core::transactions::{Cancelling, Client, Purpose};
+use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
-use crate::dialog::ack::{self, await_ack};
 use crate::dialog::glare::{glare, refuse_glare};
-use crate::dialog::session_timers::{self, agree_session, session_of};
-use crate::dialog::{abandoned_invite, digits, local, replaces};
+use crate::dialog::{abandoned_invite, ack, digits, local, replaces, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
 use sip::header::RAck;
-use sip::{Builder, Message, Method, Name};
-use std::sync::Arc;
+use sip::{Message, Method, Name};
 
-/// Forwards an in-dialog request to the opposite leg.
-pub(crate) fn request(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    side: MediaSide,
-    path: usize,
-    message: &Arc<Message>,
-) {
-    request_with(core, env, server, side, path, message, None);
-}
-
-/// Forwards an in-dialog request to the opposite leg like [`request`]. If `refer_to` is given, it replaces the Refer-To
-/// of a REFER.
-pub(crate) fn request_with(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    side: MediaSide,
-    path: usize,
-    message: &Arc<Message>,
-    refer_to: Option<String>,
-) {
+/// Forwards an in-dialog request to the opposite leg. If `refer_to` is given, it replaces the Refer-To of a REFER.
+pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer_to: Option<String>) {
+    let Incoming { server, side, path, ref message } = *incoming;
     let method = message.method();
     if let Some(unknown) = capabilities::unsupported(message) {
         return local::refuse_extension(core, env, server, unknown);
@@ -53,24 +31,24 @@ pub(crate) fn request_with(
     if refreshes && let Some(code) = glare(core, side, path, message) {
         return refuse_glare(core, env, server, code);
     }
-    if refreshes && is_too_short(core, env, server, message) {
+    if refreshes && session_timers::refuse_too_short(core, env, server, message) {
         return;
     }
-    if method == Method::Invite
-        && let Some(reply) = core.reply(server, 100, "")
-    {
-        core.respond(env, server, 100, reply.finish());
+    if method == Method::Invite {
+        core.refuse(env, server, 100);
     }
-    if local::answer(core, env, server, side, path, message) {
+    if local::answer(core, env, incoming) {
         return;
-    }
-    if method == Method::Invite && message.to_tag().is_some() && !message.has_sdp() && core.needs_offer(side.other()) {
-        return renew(core, env, server, path, message);
     }
     let Some(forwards) = message.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1) else {
         return core.refuse(env, server, 483);
     };
-    let Ok(sdp) = prepare(core, env, server, side, message) else { return };
+    if message.to_tag().is_none() && !replaces::pair(core, env, incoming) {
+        return core.refuse(env, server, 488);
+    }
+    let Ok(sdp) = describe(core, side, message).map_err(|error| core.refuse_description(env, server, error)) else {
+        return;
+    };
     let (content_type, body) = body::dress(message, sdp.as_deref());
     // RFC 3311 §5.1: a peer that does not allow UPDATE gets the offer in a re-INVITE, once its dialog is confirmed.
     let callee = core.paths[path].leg(side.other());
@@ -90,29 +68,6 @@ pub(crate) fn request_with(
     });
 }
 
-/// Prepares the media for forwarding a request and returns its SDP, or rejects the request.
-fn prepare(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    side: MediaSide,
-    message: &Message,
-) -> Result<Option<Bytes>, ()> {
-    let is_replacing = message.to_tag().is_none();
-    if is_replacing && !replaces::pair(core, env, server, side, message) {
-        core.refuse(env, server, 488);
-    } else {
-        match describe(core, side, message) {
-            Ok(sdp) => return Ok(sdp),
-            Err(error) => core.refuse_description(env, server, error),
-        }
-    }
-    if is_replacing {
-        replaces::finish(core, side);
-    }
-    Err(())
-}
-
 /// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.
 fn describe(core: &mut Core, side: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     let Some(body) = message.sdp() else { return Ok(None) };
@@ -122,20 +77,6 @@ fn describe(core: &mut Core, side: MediaSide, message: &Message) -> Result<Optio
     }
     let codecs = core.codecs_to[side.other().index()].clone();
     core.media.offer(side, &body, &codecs).map(Some)
-}
-
-/// Returns whether the request's session interval is below our minimum, and if so rejects the request with 422 (RFC
-/// 4028 §9).
-fn is_too_short(core: &mut Core, env: &Env<'_>, server: u32, message: &Message) -> bool {
-    let policy = sip::session_timer::Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
-    if message.session_expires().is_none() || policy.answer(env.now.mono, message).is_ok() {
-        return false;
-    }
-    if let Some(mut reply) = core.reply(server, 422, "") {
-        reply.add(Name::MinSe, env.settings.min_se);
-        core.respond(env, server, 422, reply.finish());
-    }
-    true
 }
 
 /// Returns the RAck value for forwarding a PRACK: the received one, with the CSeq number that the INVITE has on the
@@ -148,72 +89,68 @@ fn rack_for(core: &mut Core, path: usize, message: &Message) -> Option<String> {
 }
 
 /// Forwards the response to a forwarded request.
-pub(crate) fn response(core: &mut Core, env: &Env<'_>, about: About, server: u32, message: &Message) {
+pub(crate) fn response(core: &mut Core, env: &Env<'_>, client: u32, server: u32, message: &Message) {
     let code = message.code().unwrap_or(0);
-    if code < 200 {
-        if core.tx.client(about.client).is_some_and(|client| client.cancelling == Cancelling::Wanted) {
-            abandoned_invite::send_cancel(core, env, about.client, None);
-        }
-        return;
-    }
-    let Some((side, method, request)) = core.tx.server(server).map(|s| (s.side, s.method, s.request.clone())) else {
-        return decline_stray(core, env, about, message);
+    let Some(request) = pending(core, server).filter(|_| code >= 200) else {
+        return core.meet_stray(env, client, message);
     };
-    let Some(request) = request else { return decline_stray(core, env, about, message) };
-    let Some(path) = path_at(core, &request) else { return };
-    let other = side.other();
-    let offers = core.media.open_offer() == Some(side) && request.has_sdp();
-    if matches!(code, 405 | 415 | 501) && digits::convert(core, env, server, side, &request, true) {
-        return;
-    }
     if code >= 300 {
-        let refreshes = offers && !matches!(code, 408 | 481 | 487) && is_refresh(core, side, &request);
-        if offers {
-            core.media.close_offer();
-            // The rejected offer has used up an SDP version.
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+        let is_converted =
+            matches!(code, 405 | 415 | 501) && digits::convert(core, env, server, request.side, &request.message, true);
+        if withdraw_offer(core, &request) && !matches!(code, 408 | 481 | 487) {
+            local::renew(core, env, &request);
+        } else if !is_converted {
+            pass(core, env, &request, message, None, None);
         }
-        if refreshes {
-            return renew(core, env, server, path, &request);
-        }
-        return pass(core, env, server, code, message, None, |_, _| {});
+        return;
     }
+    let (other, method) = (request.side.other(), request.message.method());
     if matches!(method, Method::Invite | Method::Update) {
-        session_timers::refreshed_at(core, env, (path, other), message);
+        session_timers::refreshed(core, env, (request.path, other), message);
     }
-    if method == Method::Invite {
-        return accepted(core, env, about, server, path, &request, message);
-    }
-    if core.tx.client(about.client).is_some_and(|client| client.method == Method::Invite) {
-        ack::acknowledge(core, env, about.client, path, "", b"");
-    }
-    let described = if offers { answered(core, other, message) } else { Ok(None) };
-    let sdp = match described {
-        Ok(sdp) => sdp,
-        Err(error) => return refuse_answer(core, env, server, error),
+    let asks = method == Method::Invite && !request.message.has_sdp();
+    let described = if asks {
+        offered(core, other, message)
+    } else if method == Method::Invite || has_open_offer(core, &request) {
+        answered(core, other, message)
+    } else {
+        Ok(None)
     };
-    let running = core.paths[path].leg(side).session(&request, env.settings.min_se);
-    let srtp_policies = session_of(env, running, &request);
-    pass(core, env, server, code, message, sdp, |core, reply| {
-        if method == Method::Update {
-            agree_session(env, reply, &mut core.paths[path], side, srtp_policies.as_ref());
+    // The ACK has to wait if it must carry the SDP answer to a late offer.
+    let late = (asks && matches!(described, Ok(Some(_)))).then_some(client);
+    if message.method() == Method::Invite && late.is_none() {
+        // An unacceptable offer is answered with the current SDP.
+        let held = core.media.last(other).filter(|_| asks && message.has_sdp()).unwrap_or_default();
+        ack::acknowledge(core, env, client, request.path, &held);
+    }
+    match described {
+        Ok(sdp) => pass(core, env, &request, message, sdp, late),
+        // An answer may not match the offer, such as audio for a fax, or lack keys. The previous session stays.
+        Err(error) => {
+            withdraw_offer(core, &request);
+            core.refuse_description(env, server, error);
         }
-    });
-    if method == Method::Update {
-        core.out.push_back(Effect::Checkpoint(Point::C4));
     }
 }
 
-/// Whether the other leg reports that it no longer knows the session (481). The call is then over, regardless of the
-/// response that is forwarded.
-pub(crate) fn is_gone(core: &mut Core, about: About, message: &Message) -> bool {
-    let asks = |client: &mut Client| matches!(client.method, Method::Invite | Method::Update);
-    message.code() == Some(481) && core.tx.client(about.client).is_some_and(asks)
+fn has_open_offer(core: &Core, request: &Incoming) -> bool {
+    core.media.open_offer() == Some(request.side) && request.message.has_sdp()
+}
+
+/// Closes the offer of a request that has failed, if it has one. Returns whether it only refreshes the session.
+fn withdraw_offer(core: &mut Core, request: &Incoming) -> bool {
+    let Some(offer) = request.message.sdp().filter(|_| has_open_offer(core, request)) else { return false };
+    core.media.close_offer();
+    // The offer has used up an SDP version.
+    core.out.push_back(Effect::Checkpoint(Point::C4));
+    matches!(request.message.method(), Method::Invite | Method::Update)
+        && request.message.to_tag().is_some()
+        && core.media.is_no_news(request.side, &offer)
 }
 
 /// Takes the SDP answer from `message`, sent by side `from`, and returns it rewritten for the offerer. If the message
 /// has no SDP, that side's previous SDP is used.
-fn answered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
+pub(crate) fn answered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     match message.sdp() {
         Some(body) => core.media.answer(&mut core.out, from, &body, true, true).map(Some),
         None => core.media.answer_as_before(&mut core.out, from),
@@ -230,161 +167,36 @@ fn offered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option
     }
 }
 
-/// Rejects an answer that does not match the offer (such as audio for a fax offer) or lacks keys. The offerer keeps its
-/// previous session.
-fn refuse_answer(core: &mut Core, env: &Env<'_>, server: u32, error: sip::sdp::Error) {
-    core.media.close_offer();
-    core.out.push_back(Effect::Checkpoint(Point::C4));
-    core.refuse_description(env, server, error);
-}
-
-/// Handles the 2xx to a forwarded re-INVITE. Sends the ACK at once, unless it has to carry the SDP answer to a late
-/// offer.
-fn accepted(
-    core: &mut Core,
-    env: &Env<'_>,
-    about: About,
-    server: u32,
-    path: usize,
-    request: &Message,
-    message: &Message,
-) {
-    let Some(side) = core.tx.server(server).map(|server| server.side) else { return };
-    let other = side.other();
-    let asks = !request.has_sdp();
-    let described = if asks { offered(core, other, message) } else { answered(core, other, message) };
-    let late = asks && matches!(described, Ok(Some(_)));
-    if !late {
-        // An unacceptable offer is answered with the current SDP.
-        let held = core.media.last(other).filter(|_| asks && message.has_sdp()).unwrap_or_default();
-        ack::acknowledge(core, env, about.client, path, "application/sdp", &held);
-    }
-    let sdp = match described {
-        Ok(sdp) => sdp,
-        Err(error) => return refuse_answer(core, env, server, error),
-    };
-    let code = message.code().unwrap_or(200);
-    let Some(mut reply) = accept(core, env, server, path, request, (code, message.reason_phrase())) else { return };
-    core.pass_headers(env, &mut reply, message, side);
-    let bytes = body::finish(reply, message, sdp.as_ref());
-    let cseq = request.cseq().map_or(0, |cseq| cseq.number);
-    await_ack(core, env, server, code, bytes, cseq, side, late.then_some(about.client));
-    core.out.push_back(Effect::Checkpoint(Point::C4));
-}
-
-/// Starts building a 2xx to a re-INVITE, an UPDATE or an INVITE with Replaces, including the leg's session timer.
-fn accept(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    path: usize,
-    request: &Message,
-    (code, phrase): (u16, &[u8]),
-) -> Option<Builder> {
-    let side = core.tx.server(server)?.side;
-    let tag = match request.to_tag() {
-        Some(_) => Arc::default(),
-        None => replaces::take_place(core, env, server, side, request)?,
-    };
-    let mut reply = core.reply_as(server, code, phrase, &tag)?;
-    if !tag.is_empty() {
-        reply.copy_ref(request, &[Name::RecordRoute]);
-    }
-    let flow = core.paths[path].leg(side).flow;
-    reply.add(Name::Contact, core.contact(env, &flow, side));
-    reply.add(Name::Allow, core.allow(side));
-    reply.add(Name::Supported, crate::capabilities::SUPPORTED);
-    let running = core.paths[path].leg(side).session(request, env.settings.min_se);
-    let srtp_policies = session_of(env, running, request);
-    agree_session(env, &mut reply, &mut core.paths[path], side, srtp_policies.as_ref());
-    Some(reply)
-}
-
-/// Whether a request's offer contains no change that affects the other party.
-fn is_refresh(core: &Core, side: MediaSide, request: &Message) -> bool {
-    matches!(request.method(), Method::Invite | Method::Update)
-        && request.to_tag().is_some()
-        && request.sdp().is_some_and(|body| core.media.is_no_news(side, &body))
-}
-
-/// Answers a re-INVITE or UPDATE with 200 locally, after the other party failed to accept its unchanged offer. The
-/// session timer and the media path belong to one leg, so we can confirm both, and the negotiated session stays valid.
-pub(crate) fn renew(core: &mut Core, env: &Env<'_>, server: u32, path: usize, request: &Message) {
-    let Some(side) = core.tx.server(server).map(|server| server.side) else { return };
-    let sdp = match request.sdp() {
-        Some(body) => core.media.renew(&mut core.out, side, &body),
-        None => core.media.last(side),
-    };
-    let sdp = sdp.unwrap_or_default();
-    let Some(reply) = accept(core, env, server, path, request, (200, b"")) else { return };
-    let bytes = reply.finish_with("application/sdp", &sdp);
-    if request.method() == Method::Invite {
-        let cseq = request.cseq().map_or(0, |cseq| cseq.number);
-        await_ack(core, env, server, 200, bytes, cseq, side, None);
-    } else {
-        core.respond(env, server, 200, bytes);
-    }
-    core.out.push_back(Effect::Checkpoint(Point::C4));
-}
-
-/// The index of the pair of legs (path) that a request belongs to. For an INVITE with Replaces, the call has only one.
-fn path_at(core: &Core, request: &Message) -> Option<usize> {
-    let Some(tag) = request.to_tag() else { return Some(0) };
-    core.paths.iter().position(|path| path.legs.iter().any(|leg| leg.dialog.local_tag() == tag))
-}
-
-/// Discards a response that is no longer needed. A 2xx to an INVITE still gets its ACK.
-fn decline_stray(core: &mut Core, env: &Env<'_>, about: About, message: &Message) {
-    let is_invite = core.tx.client(about.client).is_some_and(|client| client.method == Method::Invite);
-    if is_invite && message.code().is_some_and(|code| (200..300).contains(&code)) && !core.paths.is_empty() {
-        ack::acknowledge(core, env, about.client, 0, "", b"");
-    }
+/// The request of transaction `server`, unless it has been answered or its dialog is gone.
+pub(crate) fn pending(core: &mut Core, server: u32) -> Option<Incoming> {
+    let (side, message) = core.tx.server(server).and_then(|server| Some((server.side, server.request.clone()?)))?;
+    // An INVITE with Replaces has no tag, and is for the first pair of legs.
+    let is_its = |leg: &Leg| message.to_tag().is_none_or(|tag| leg.dialog.local_tag() == tag);
+    Some(Incoming { server, side, path: core.paths.iter().position(|path| is_its(path.leg(side)))?, message })
 }
 
 /// Forwards a response with its end-to-end headers and body.
-fn pass(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    code: u16,
-    message: &Message,
-    sdp: Option<Bytes>,
-    fill: impl FnOnce(&mut Core, &mut Builder),
-) {
-    let code = local::relayed_status(message.method(), code);
+fn pass(core: &mut Core, env: &Env<'_>, request: &Incoming, message: &Message, sdp: Option<Bytes>, late: Option<u32>) {
+    let code = local::relayed_status(message.method(), message.code().unwrap_or(0));
     let phrase = if message.code() == Some(code) { message.reason_phrase() } else { b"" };
-    let Some(mut reply) = core.reply_as(server, code, phrase, "") else { return };
-    if code < 300
-        && let Some(request) = core.tx.server(server).filter(|server| server.method == Method::Update)
-    {
-        let (to, side) = (request.to, request.side);
-        reply.add(Name::Contact, core.contact(env, &to, side));
-    }
-    fill(core, &mut reply);
-    if let Some(side) = core.tx.server(server).map(|server| server.side) {
-        core.pass_headers(env, &mut reply, message, side);
-    }
-    match code {
-        420 => reply.copy_ref(message, &[Name::Unsupported]),
-        422 => reply.copy_ref(message, &[Name::MinSe]),
-        _ => {}
-    }
-    let bytes = body::finish(reply, message, sdp.as_ref());
-    core.respond(env, server, code, bytes);
+    local::respond(core, env, request, (code, phrase), late, |core, mut reply| {
+        core.pass_headers(env, &mut reply, message, request.side);
+        match code {
+            420 => reply.copy_ref(message, &[Name::Unsupported]),
+            422 => reply.copy_ref(message, &[Name::MinSe]),
+            _ => {}
+        }
+        body::finish(reply, message, sdp.as_ref())
+    });
 }
 
 /// Handles a forwarded request that got no response.
 pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
-    let Some((side, request)) = core.tx.server(server).and_then(|s| Some((s.side, s.request.clone()?))) else { return };
-    let offers = core.media.open_offer() == Some(side) && request.has_sdp();
-    let refreshes = offers && is_refresh(core, side, &request);
-    if offers {
-        core.media.close_offer();
-        core.out.push_back(Effect::Checkpoint(Point::C4));
-    }
-    match path_at(core, &request).filter(|_| refreshes) {
-        Some(path) => renew(core, env, server, path, &request),
-        None => core.refuse(env, server, local::relayed_status(request.method(), 408)),
+    let Some(request) = pending(core, server) else { return };
+    if withdraw_offer(core, &request) {
+        local::renew(core, env, &request);
+    } else {
+        core.refuse(env, server, local::relayed_status(request.message.method(), 408));
     }
 }
 
@@ -404,7 +216,7 @@ pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, clien
     }
     let body = answered.ok().flatten().filter(|_| !is_settled).unwrap_or_default();
     core.media.close_offer();
-    ack::acknowledge(core, env, client, 0, "application/sdp", &body);
+    ack::acknowledge(core, env, client, 0, &body);
 }
 
 /// Forwards the CANCEL of a re-INVITE to the other leg, whose 487 is then forwarded back.

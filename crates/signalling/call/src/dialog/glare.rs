@@ -2,19 +2,19 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::Event;
+use crate::core::event::{Event, Incoming};
 use crate::core::transactions::{Answer, Purpose};
 use crate::effect::MediaSide;
 use sip::{Message, Method, Name};
+use std::time::Duration;
 
 /// Detects glare: returns 491 or 500 if the request's offer would collide with a pending one, or `None` if it may
 /// proceed (RFC 3261 §14.2, RFC 3311 §5.2).
 pub(crate) fn glare(core: &Core, side: MediaSide, path: usize, message: &Message) -> Option<u16> {
-    // The INVITE of a transfer or to a recorder belongs to another dialog.
-    let invite_pending = core.tx.clients.iter().any(|client| {
-        let apart = matches!(client.purpose, Purpose::Abandoned | Purpose::Setup | Purpose::Siprec);
-        client.method == Method::Invite && !apart && client.is_needed()
-    });
+    let mut reinvites = core.tx.clients.iter().filter(|client| client.is_reinviting());
+    let invite_pending = reinvites.clone().next().is_some();
+    // A session refresh re-INVITE of ours repeats our SDP.
+    let is_refreshing = reinvites.any(|client| matches!(client.purpose, Purpose::Refresh(_)));
     let late_pending = core.tx.answers.iter().any(|answer| !answer.machine.is_over() && answer.late.is_some());
     let is_invite = message.method() == Method::Invite;
     if !is_invite && !message.has_sdp() {
@@ -27,16 +27,16 @@ pub(crate) fn glare(core: &Core, side: MediaSide, path: usize, message: &Message
         Some(from) if from == side => Some(500),
         Some(_) => Some(491),
         None if is_invite && (invite_pending || late_pending) => Some(491),
-        None if refreshing(core) || comes_too_soon(core, side, message) => Some(491),
+        None if is_refreshing || comes_too_soon(core, side, message) => Some(491),
         None => None,
     }
 }
 
-/// Whether a session refresh re-INVITE of ours, which repeats our SDP, is pending.
-fn refreshing(core: &Core) -> bool {
-    core.tx.clients.iter().any(|client| {
-        client.method == Method::Invite && matches!(client.purpose, Purpose::Refresh(_)) && client.is_needed()
-    })
+/// The wait before our request to `side` is repeated after a 491: 2.1–4 s if we chose the Call-ID, and otherwise up to
+/// 2 s (RFC 3261 §14.1).
+pub(crate) fn back_off(core: &mut Core, side: MediaSide) -> Duration {
+    let owns = core.paths.first().is_some_and(|path| path.leg(side).attempt > 0);
+    Duration::from_millis(core.rng.next() % 1_900 + if owns { 2_100 } else { 0 })
 }
 
 pub(crate) fn refuse_glare(core: &mut Core, env: &Env<'_>, server: u32, code: u16) {
@@ -80,7 +80,7 @@ impl Core {
     }
 
     fn is_too_soon(&self, event: &Event) -> bool {
-        let Event::Request { side, message, .. } = event else { return false };
+        let Event::Request(Incoming { side, message, .. }) = event else { return false };
         // An INVITE with Replaces waits until the dialog that it replaces is complete.
         let is_unfinished = || self.invite.is_some() || self.tx.answers.iter().any(|answer| !answer.machine.is_over());
         comes_too_soon(self, *side, message) || (message.to_tag().is_none() && is_unfinished())

@@ -13,11 +13,8 @@ use smallvec::SmallVec;
 impl Core {
     /// Rejects and cancels the requests pending between the parties, because one of them is being replaced.
     pub(crate) fn drop_pending(&mut self, env: &Env<'_>) {
-        let open = self.tx.servers.iter().filter(|server| server.is_open());
-        let open: SmallVec<[(u32, Method); 4]> = open.map(|server| (server.id, server.method)).collect();
-        for (server, method) in open {
-            self.refuse(env, server, if matches!(method, Method::Invite | Method::Update) { 491 } else { 480 });
-        }
+        let status = |method| if matches!(method, Method::Invite | Method::Update) { 491 } else { 480 };
+        self.refuse_each(env, |_, server| server.request.as_ref()?.to_tag().map(|_| status(server.method)));
         self.cancel_reinvites(env);
         if self.reinvite.is_none() {
             self.media.close_offer();
@@ -37,7 +34,7 @@ impl Core {
         let late: SmallVec<[u32; 1]> = dropped.filter_map(|answer| answer.late).collect();
         self.tx.answers.retain(|answer| answer.side != side);
         for client in late {
-            ack::acknowledge(self, env, client, 0, "", b"");
+            ack::acknowledge(self, env, client, 0, b"");
         }
     }
 

@@ -6,7 +6,7 @@
 use crate::context::Env;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::input::LOCAL_FLOW;
 use crate::media::PauseReport;
 use primitives::clock::Instant;
@@ -16,7 +16,6 @@ use std::time::Duration;
 /// The start of a report's body. One account per line follows.
 const HEADING: &str = "paused\n";
 const RETRY: Duration = Duration::from_secs(1);
-const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
 
 /// The state of the report to `side`, if that is a linked call and there has been a pause.
 fn report_to(core: &Core, side: MediaSide) -> Option<PauseReport> {

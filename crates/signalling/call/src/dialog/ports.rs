@@ -1,12 +1,11 @@
 //! Allocates relay ports for a mid-call offer before it is forwarded, including for added streams (RFC 3264 §8.1).
 
 use crate::core::Core;
-use crate::core::event::{About, Event};
+use crate::core::event::{Event, Incoming};
 use crate::effect::{MediaSide, Port};
-use crate::media::Ports;
-use crate::media::place;
+use crate::media::{Ports, place};
 use bytes::Bytes;
-use sip::{Message, Method};
+use sip::Method;
 use std::net::IpAddr;
 
 impl Core {
@@ -51,40 +50,18 @@ impl Core {
 
     /// The SDP offer in an event, and the side that made it.
     fn offer_of(&mut self, event: &Event) -> Option<(MediaSide, Bytes)> {
-        let (side, message): (MediaSide, &Message) = match event {
+        if let Event::Request(Incoming { side, message, .. }) = event {
+            let may_offer = matches!(message.method(), Method::Invite | Method::Update | Method::Prack);
             // SDP that arrives while an offer is open either answers it or is rejected.
-            Event::Request { side, message, .. }
-                if matches!(message.method(), Method::Invite | Method::Update | Method::Prack)
-                    && self.media.open_offer().is_none() =>
-            {
-                (*side, &**message)
-            }
-            // The response to a request without a body may carry an offer.
-            Event::Response { about: About { client, .. }, message } if message.code()? < 300 => {
-                let client = self.tx.client(*client)?;
-                let is_late = client.request.as_ref().is_some_and(|request| request.bytes().ends_with(b"\r\n\r\n"));
-                (client.side, is_late.then_some(&**message)?)
-            }
-            Event::Request { .. }
-            | Event::Response { .. }
-            | Event::Invite { .. }
-            | Event::Lost { .. }
-            | Event::Acknowledged { .. }
-            | Event::Unacknowledged { .. }
-            | Event::Cancelled { .. }
-            | Event::Admitted(_)
-            | Event::EgressAcquired { .. }
-            | Event::Anchored(_)
-            | Event::MediaSilent { .. }
-            | Event::MediaFreed(_)
-            | Event::Hangup { .. }
-            | Event::Timer => return None,
-        };
-        Some((side, message.sdp()?))
+            return Some((*side, message.sdp().filter(|_| may_offer && self.media.open_offer().is_none())?));
+        }
+        // The response to a request without a body may carry an offer.
+        let Event::Response { about, message } = event else { return None };
+        let client = self.tx.client(about.client)?;
+        let is_late = message.code()? < 300 && client.request.as_ref()?.bytes().ends_with(b"\r\n\r\n");
+        Some((client.side, is_late.then(|| message.sdp())??))
     }
-}
 
-impl Core {
     /// Frees ports allocated for a leg that was never established, if the call's media bypasses the relay.
     pub(crate) fn free_spare_ports(&mut self) {
         if self.resources.is_anchored() && self.media.bypasses() {

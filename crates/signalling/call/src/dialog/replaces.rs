@@ -20,7 +20,6 @@ use sip::addr::NameAddr;
 use sip::dialog::Dialog;
 use sip::header::Replaces;
 use sip::{Flow, Message, Method, Name};
-use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Whether `message` is an INVITE whose Replaces header refers to this call.
@@ -55,16 +54,14 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
             AuthOutcome::Refused(code) => return refuse(core, env, &message, flow, code),
             AuthOutcome::Challenge(value) => {
                 let server = core.serve(env, side, flow, &message);
-                let mut reply = core.reply(server, 401, "")?;
-                reply.add(Name::WwwAuthenticate, value);
-                core.respond(env, server, 401, reply.finish());
+                core.refuse_with(env, server, 401, |reply| reply.add(Name::WwwAuthenticate, value));
                 return None;
             }
         }
     }
     let server = core.serve(env, side, flow, &message);
     core.replacement = Some(Box::new(Replacement { server, source, ..Replacement::default() }));
-    let event = Event::Request { server, side, path: 0, message };
+    let event = Event::Request(Incoming { server, side, path: 0, message });
     if !is_ringing {
         return Some(event);
     }
@@ -131,7 +128,8 @@ fn is_replacing(server: &Server) -> bool {
 
 /// Applies the settings of the sender of `request`, an INVITE with Replaces that is about to be forwarded. Returns
 /// `false` if the call cannot meet them.
-pub(crate) fn pair(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide, request: &Message) -> bool {
+pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
+    let Incoming { server, side, message: ref request, .. } = *request;
     let Some(flow) = core.tx.server(server).map(|server| server.to) else { return false };
     let Some(mut pending) = core.replacement.take_if(|pending| pending.server == server) else { return false };
     pending.former = Some((core.media.clone(), core.codecs_to.clone()));
@@ -157,20 +155,13 @@ pub(crate) fn finish(core: &mut Core, side: MediaSide) -> Option<Leg> {
 
 /// Replaces the party on `side` with the sender of `request`, an INVITE with Replaces that the other party has
 /// accepted, and ends the old leg. Returns our tag in the new dialog.
-pub(crate) fn take_place(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    side: MediaSide,
-    request: &Message,
-) -> Option<Arc<str>> {
+pub(crate) fn take_place(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Option<Arc<str>> {
+    let Incoming { server, side, message: ref request, .. } = *request;
     let (tag, flow) = (core.tag(side), core.tx.server(server)?.to);
     let mut dialog = Dialog::uas(request, &tag)?;
     dialog.confirm_as_uas();
     // Reject the requests still pending between the departing and the remaining party.
-    let open = core.tx.servers.iter().filter(|other| other.id != server && other.is_open());
-    let open: SmallVec<[_; 2]> = open.map(|other| (other.id, if other.side == side { 481 } else { 480 })).collect();
-    open.into_iter().for_each(|(other, code)| core.refuse(env, other, code));
+    core.refuse_each(env, |_, other| (other.id != server).then_some(if other.side == side { 481 } else { 480 }));
     core.bye(env, side, &ByeReason::Unspecified);
     let roams = request.get(Name::Authorization).is_some();
     let leg = Leg::new(dialog, flow, roams, request, env.locals).of_attempt(GUEST);

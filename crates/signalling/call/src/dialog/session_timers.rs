@@ -1,17 +1,16 @@
 //! Session timers on both legs (RFC 4028): sends our refreshes and detects expired sessions.
 
 use crate::context::Env;
-use crate::core::leg::Path;
+use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
-use crate::effect::MediaSide;
+use crate::dialog::glare;
+use crate::effect::{MediaSide, SIDES};
 use primitives::clock::Instant;
 use sip::header::Refresher;
-use sip::session_timer::{Agreed, Expiry, Policy, SessionTimer};
+use sip::session_timer::{Expiry, Policy, SessionTimer};
 use sip::{Builder, Message, Name};
 use std::time::Duration;
-
-const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
 
 /// The limit on consecutive unanswered refreshes. Signalling to a party may be blocked for a minute while its media
 /// still flows.
@@ -67,13 +66,8 @@ fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
     core.request(env, side, Request { claims_refresh: true, ..request }, |_| {});
 }
 
-/// Handles a 2xx to our refresh.
-pub(crate) fn refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, message: &Message) {
-    refreshed_at(core, env, (0, side), message);
-}
-
 /// Handles a 2xx to an INVITE or UPDATE by updating that leg's session timer.
-pub(crate) fn refreshed_at(core: &mut Core, env: &Env<'_>, (path, side): (usize, MediaSide), message: &Message) {
+pub(crate) fn refreshed(core: &mut Core, env: &Env<'_>, (path, side): (usize, MediaSide), message: &Message) {
     let Some(path) = core.paths.get_mut(path) else { return };
     let leg = path.leg_mut(side);
     leg.unanswered = 0;
@@ -87,8 +81,7 @@ pub(crate) fn refreshed_at(core: &mut Core, env: &Env<'_>, (path, side): (usize,
 /// Handles a rejected refresh. The peer is alive, so the timer restarts and the refresh is retried shortly.
 pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: &Message) {
     let code = message.code().unwrap_or(0);
-    // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side.
-    let jitter = core.rng.next() % 1_900;
+    let back_off = glare::back_off(core, side);
     let Some(path) = core.paths.first_mut() else { return };
     let leg = path.leg_mut(side);
     leg.unanswered = 0;
@@ -96,10 +89,9 @@ pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: 
     let Some(timer) = leg.timer else { return };
     let policy = Policy { seconds: timer.seconds(), min_seconds: env.settings.min_se };
     let longer = if code == 422 { policy.after_422(message) } else { None };
-    let wait = match (code, leg.attempt) {
+    let wait = match code {
         _ if longer.is_some() || has_no_update => Duration::ZERO,
-        (491, 0) => Duration::from_millis(jitter),
-        (491, _) => Duration::from_millis(2_100 + jitter),
+        491 => back_off,
         _ => PAUSE.max(Duration::from_secs(u64::from(timer.seconds() / 10))),
     };
     let seconds = longer.map_or(timer.seconds(), |policy| policy.seconds);
@@ -120,15 +112,15 @@ pub(crate) fn unanswered(core: &mut Core, env: &Env<'_>, side: MediaSide) -> boo
     leg.unanswered < MOST_UNANSWERED
 }
 
-/// Writes the session timer into a 2xx of ours and starts it (RFC 4028 §9).
-pub(crate) fn agree_session(
-    env: &Env<'_>,
-    reply: &mut Builder,
-    path: &mut Path,
-    side: MediaSide,
-    agreed: Option<&Agreed>,
-) {
-    let Some(agreed) = agreed else { return };
+/// Negotiates the session timer for our 2xx to `request`, writes it into `reply` and starts it (RFC 4028 §9). `own` is
+/// our policy for a new dialog. There is no timer if neither side wants one.
+pub(crate) fn agree_session(env: &Env<'_>, reply: &mut Builder, leg: &mut Leg, request: &Message, own: Option<Policy>) {
+    let min_seconds = env.settings.min_se;
+    let asked = request.session_expires().map(|_| env.settings.session_expires.max(min_seconds));
+    // Without the interval of a running timer, it would stop at the peer but not here (RFC 4028 §7.2).
+    let seconds = asked.or(leg.timer.map(|timer| timer.seconds()));
+    let policy = own.or(seconds.map(|seconds| Policy { seconds, min_seconds }));
+    let Some(agreed) = policy.and_then(|policy| policy.answer(env.now.mono, request).ok()) else { return };
     let refresher = match agreed.session_expires.refresher {
         Some(Refresher::Uac) => ";refresher=uac",
         Some(Refresher::Uas) => ";refresher=uas",
@@ -138,15 +130,15 @@ pub(crate) fn agree_session(
     if agreed.require {
         reply.add(Name::Require, "timer");
     }
-    path.leg_mut(side).start_timer(env.now.mono, Some(agreed.timer));
+    leg.start_timer(env.now.mono, Some(agreed.timer));
 }
 
-/// Negotiates the session timer from a request and our policy. `None` if neither side wants one.
-pub(crate) fn session_of(env: &Env<'_>, srtp_policies: Option<Policy>, request: &Message) -> Option<Agreed> {
-    if srtp_policies.is_none() && request.session_expires().is_none() {
-        return None;
+/// Rejects a request with 422 if its session interval is below our minimum (RFC 4028 §9), and returns whether it is.
+pub(crate) fn refuse_too_short(core: &mut Core, env: &Env<'_>, server: u32, request: &Message) -> bool {
+    let policy = Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
+    let is_too_short = request.session_expires().is_some() && policy.answer(env.now.mono, request).is_err();
+    if is_too_short {
+        core.refuse_with(env, server, 422, |reply| reply.add(Name::MinSe, env.settings.min_se));
     }
-    let seconds = env.settings.session_expires.max(env.settings.min_se);
-    let policy = srtp_policies.unwrap_or(Policy { seconds, min_seconds: env.settings.min_se });
-    policy.answer(env.now.mono, request).ok()
+    is_too_short
 }

@@ -25,10 +25,15 @@ impl Source {
     }
 
     /// The name of the SIP user; `None` for a trunk.
-    pub(crate) fn user_name(&self) -> Option<&str> {
+    pub(crate) fn user_name(&self) -> Option<Arc<str>> {
+        self.trunk().is_none().then(|| self.name().clone())
+    }
+
+    /// The name of the trunk or SIP user.
+    pub(crate) fn name(&self) -> &Arc<str> {
         match self {
-            Self::Trunk(_) => None,
-            Self::User(user) => Some(&user.name),
+            Self::Trunk(trunk) => &trunk.name,
+            Self::User(user) => &user.name,
         }
     }
 

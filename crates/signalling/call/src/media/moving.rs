@@ -46,23 +46,18 @@ impl Media {
         narrowed.or_else(|_| self.write_offer(to, &session, &None)).ok()
     }
 
-    /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. If
-    /// it also answers a pending offer of the other side, returns the SDP for that side.
-    pub(crate) fn repeated(
-        &mut self,
-        out: &mut VecDeque<Effect>,
-        from: MediaSide,
-        body: &Bytes,
-    ) -> Result<Option<Bytes>, Error> {
+    /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. It
+    /// may also answer a pending offer of the other side.
+    pub(crate) fn repeated(&mut self, out: &mut VecDeque<Effect>, from: MediaSide, body: &Bytes) -> Result<(), Error> {
         let Some(offer) = self.received(from.other()) else {
-            return self.answer(out, from, body, true, true).map(Some);
+            return self.answer(out, from, body, true, true).map(drop);
         };
         let answer = self.read_answer(from, &offer, body)?;
         self.check_keys(from, &answer)?;
         self.update_media(out, from.other(), (&offer, &answer));
         self.set_received(from, &answer, true);
         self.offerer = from.other();
-        Ok(None)
+        Ok(())
     }
 
     /// A side's unanswered offer.

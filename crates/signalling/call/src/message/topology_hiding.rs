@@ -2,8 +2,8 @@
 //! other (RFC 3323 §5, RFC 3325 §5). Everything else passes byte for byte.
 
 use crate::context::Env;
+use crate::core::Core;
 use crate::core::caller::Caller;
-use crate::core::{Core, advertised};
 use crate::effect::MediaSide;
 use crate::identity::asserted::{AddressRewrite, assert_identity, asserted, at_host, host_of, wants_privacy};
 use crate::identity::numbers;
@@ -318,7 +318,7 @@ pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow
     if let Some(register) = trunk.and_then(|trunk| trunk.egress.as_ref()?.register.as_ref()) {
         return Cow::Owned(host_of(&register.registrar).to_owned());
     }
-    match advertised(env, flow) {
+    match env.locals.advertised(flow) {
         Cow::Borrowed(here) => Cow::Borrowed(host_of(here)),
         Cow::Owned(here) => Cow::Owned(host_of(&here).to_owned()),
     }

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, account_of, trunk_of, user_of};
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::core::event::About;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
@@ -120,10 +120,8 @@ impl Callee {
             attempt: attempt.number,
             started: attempt.started.wall,
             ringing: attempt.ringing.map(|ringing| ringing.wall),
-            answered: None,
-            answered_mono: None,
-            trunk: trunk_of(&attempt.plan.target).map_or_else(|| Arc::from(""), |trunk| trunk.name.clone()),
-            account: account_of(&attempt.plan.target),
+            trunk: attempt.callee().trunk_name(),
+            account: attempt.callee().account(),
             metric: attempt.metric(),
             caller_out: attempt.caller_out.clone(),
             called_out: attempt.called_out.clone(),
@@ -131,12 +129,10 @@ impl Callee {
             pdd_ms: pdd.map(|pdd| u64::try_from(pdd.as_millis()).unwrap_or(u64::MAX)),
             call_id: attempt.call_id.clone(),
             payer: payer.map(Box::new),
-            deal: None,
-            meters: Meters::default(),
-            user: user_of(&attempt.plan.target),
+            user: attempt.callee().user_name(),
             destination: Destination::of(&attempt.plan),
             signed: attempt.signed.clone(),
-            unrated: [Breakout::NONE; 2],
+            ..Self::default()
         }
     }
 
@@ -342,7 +338,7 @@ pub(crate) fn row(
     let payer = callee.payer.as_deref().cloned().unwrap_or_else(own);
     let destination = destination(env, caller, callee, &payer.account);
     // After a transfer, the ingress columns describe the transferor and not the caller.
-    let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_owned();
+    let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_string();
     let egress_user = callee.user.as_deref().unwrap_or_default().to_owned();
     let headers =
         core.recorded.iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();

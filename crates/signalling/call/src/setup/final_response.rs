@@ -3,8 +3,8 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::encryption::Unfit;
-use crate::dialog::ack::await_ack;
-use crate::dialog::session_timers::{agree_session, session_of};
+use crate::dialog::ack;
+use crate::dialog::session_timers::agree_session;
 use crate::effect::MediaSide;
 use crate::message::body;
 use crate::setup::blocking;
@@ -23,11 +23,8 @@ pub(crate) fn add_cause(builder: &mut Builder, q850: u16) {
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
     let Some((server, tag)) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone())) else { return };
     let blocked = blocking::reason(core, env, code);
-    let reply = match blocked {
-        Some(_) => core.reply_as(server, code, blocking::NETWORK_BLOCKED, &tag),
-        None => core.reply(server, code, &tag),
-    };
-    let Some(mut reply) = reply else { return };
+    let phrase = if blocked.is_some() { blocking::NETWORK_BLOCKED } else { b"" };
+    let Some(mut reply) = core.reply_as(server, code, phrase, &tag) else { return };
     match blocked {
         Some(reason) => reply.add(Name::Reason, reason),
         None => add_cause(&mut reply, q850),
@@ -80,20 +77,19 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Opt
     let code = message.code().unwrap_or(200);
     let Some((server, mut reply)) = core.reply_to_caller(env, (code, message.reason_phrase()), &tag) else { return };
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
-    let agreed = session_of(env, core.caller.as_ref().and_then(|caller| caller.session), &invite);
-    agree_session(env, &mut reply, &mut core.paths[0], MediaSide::A, agreed.as_ref());
+    let own = core.caller.as_ref().and_then(|caller| caller.session);
+    agree_session(env, &mut reply, core.paths[0].leg_mut(MediaSide::A), &invite, own);
     core.pass_headers(env, &mut reply, message, MediaSide::A);
     let bytes = body::finish(reply, message, sdp.as_ref());
     core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
-    let cseq = invite.cseq().map_or(1, |cseq| cseq.number);
-    await_ack(core, env, server, code, bytes, cseq, MediaSide::A, late);
+    ack::accept(core, env, server, code, bytes, late);
     core.forget_invite();
 }
 
 /// After a takeover, resends the 2xx that the call's previous node sent to the caller, changing only the Contact and
 /// SDP.
 pub(crate) fn answer_again(core: &mut Core, env: &Env<'_>, former: &Message, flow: Flow, sdp: Option<Bytes>) {
-    let (code, cseq) = (former.code().unwrap_or(200), former.cseq().map_or(1, |cseq| cseq.number));
+    let code = former.code().unwrap_or(200);
     let server = core.serve(env, MediaSide::A, &flow, &Arc::new(former.clone()));
     let mut reply = Builder::status_as(code, former.reason_phrase());
     let ours = [Name::Contact, Name::ContentType, Name::ContentLength];
@@ -102,5 +98,5 @@ pub(crate) fn answer_again(core: &mut Core, env: &Env<'_>, former: &Message, flo
     }
     reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
     let bytes = body::finish(reply, former, sdp.as_ref());
-    await_ack(core, env, server, code, bytes, cseq, MediaSide::A, None);
+    ack::accept(core, env, server, code, bytes, None);
 }

@@ -15,8 +15,6 @@ use crate::effect::MediaSide;
 use sip::dialog::Dialog;
 use sip::session_timer::SessionTimer;
 use sip::{Message, Method, Name};
-use smallvec::SmallVec;
-use std::sync::Arc;
 
 /// Most early dialogs of one attempt.
 const MAX_PATHS: usize = 8;
@@ -39,7 +37,7 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
     }
     let other =
         if core.invite.is_some() { callers_leg(core, env)? } else { core.paths.first()?.leg(side.other()).clone() };
-    let called = called_leg(core, env, attempt.client, message)?.of_attempt(attempt.number);
+    let called = core.called_leg(env, attempt.client, message)?.of_attempt(attempt.number);
     let legs = if side == MediaSide::B { [other, called] } else { [called, other] };
     let path = Path { legs, early: None, attempt: attempt.number, invite: attempt.client, is_announced: false };
     core.paths.push(Box::new(path));
@@ -58,12 +56,6 @@ pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, attempt: &Try, answer: &Me
     let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
     leg.start_timer(env.now.mono, attempt.session.answered(env.now.mono, answer).or(own));
     Some(path)
-}
-
-/// Creates the leg that a response to the INVITE of transaction `client` establishes.
-pub(crate) fn called_leg(core: &mut Core, env: &Env<'_>, client: u32, response: &Message) -> Option<Leg> {
-    let client = core.tx.client(client)?;
-    Some(Leg::new(Dialog::uac_of(client.request.as_ref()?, response)?, client.to, client.roams, response, env.locals))
 }
 
 fn callers_leg(core: &mut Core, env: &Env<'_>) -> Option<Leg> {
@@ -168,16 +160,13 @@ impl Core {
     pub(crate) fn forget_fork(&mut self, env: &Env<'_>, invite: u32) {
         let caller = self.invite.clone();
         let is_gone = |path: &Path| path.invite == invite;
-        let gone = self.paths.iter().filter(|path| is_gone(path));
-        let is_bound = caller.is_some_and(|caller| gone.clone().any(|path| path.is_bound(&caller)));
-        let waits = |request: &Arc<Message>| {
-            gone.clone().any(|path| path.legs.iter().any(|leg| leg.dialog.is_early() && leg.dialog.matches(request)))
-        };
-        let open = self.tx.servers.iter().filter(|server| server.request.as_ref().is_some_and(waits));
-        let open: SmallVec<[u32; 2]> = open.map(|server| server.id).collect();
-        for server in open {
-            self.refuse(env, server, 481);
-        }
+        let mut gone = self.paths.iter().filter(|path| is_gone(path));
+        let is_bound = caller.is_some_and(|caller| gone.any(|path| path.is_bound(&caller)));
+        self.refuse_each(env, |core, server| {
+            let request = server.request.as_ref()?;
+            let mut legs = core.paths.iter().filter(|path| is_gone(path)).flat_map(|path| &path.legs);
+            legs.any(|leg| leg.dialog.is_early() && leg.dialog.matches(request)).then_some(481)
+        });
         self.paths.retain(|path| !is_gone(path));
         if is_bound {
             let tag = self.tag(MediaSide::A);

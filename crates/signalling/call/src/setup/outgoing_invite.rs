@@ -5,14 +5,13 @@
 //! 3261 §16.6). A trunk's gateways are called in sequence.
 
 use crate::context::Env;
-use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::Try;
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::Unfit;
 use crate::core::event::Loss;
 use crate::core::resources::GrantedHops;
 use crate::core::transactions::Purpose;
-use crate::core::trunk_rules;
+use crate::core::{Core, trunk_rules};
 use crate::dialog::abandoned_invite;
 use crate::effect::{Effect, Outcome};
 use crate::setup::redirect::{self, Followed};
@@ -98,7 +97,7 @@ impl Branch {
     fn called(core: &mut Core, env: &Env<'_>, attempt: Try) -> Self {
         let mut moved_to_tcp = false;
         if let Some(client) = core.tx.client(attempt.client) {
-            client.credentials = attempt.login.clone().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
+            client.credentials = attempt.login.clone().or_else(|| Credentials::of(attempt.plan.target.trunk()));
             client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
             moved_to_tcp = attempt.hops.front().is_some_and(|hop| hop.carrier() != client.to.transport);
         }
@@ -127,7 +126,7 @@ impl Branch {
         let attempt = &mut self.attempt;
         let seed = core.rng.next();
         let request = core.tx.client(attempt.client).and_then(|client| client.request.clone());
-        let login = attempt.login.take().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
+        let login = attempt.login.take().or_else(|| Credentials::of(attempt.plan.target.trunk()));
         let (Some(mut login), Some(request)) = (login, request) else { return false };
         let answers = login.accept(message);
         if answers {
@@ -558,7 +557,7 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
 
 /// Reports a request's outcome for gateway health tracking.
 fn report(core: &mut Core, attempt: &Try, outcome: Outcome) {
-    if let (Some(trunk), Some(gateway)) = (trunk_of(&attempt.plan.target), attempt.gateway()) {
+    if let (Some(trunk), Some(gateway)) = (attempt.plan.target.trunk(), attempt.gateway()) {
         core.out.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });
     }
 }

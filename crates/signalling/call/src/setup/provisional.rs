@@ -5,9 +5,8 @@
 //! A trunk can instead have it per leg ([`crate::setup::reliability`]).
 
 use crate::context::Env;
-use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
-use crate::core::peer;
+use crate::core::attempt::Try;
+use crate::core::{Core, peer};
 use crate::dialog::replaces;
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::body;
@@ -25,7 +24,7 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
     let path = fork::path_of(core, env, attempt, message);
     let Some(caller) = &core.caller else { return };
     let primary = caller.tag.clone();
-    let callee = trunk_of(&attempt.plan.target);
+    let callee = attempt.plan.target.trunk();
     let (is_per_leg, suppresses) =
         (peer::is_prack_per_leg(caller, callee), peer::suppresses_early_media(caller, callee));
     let came_reliably = path.is_some() && message.lists(Name::Require, OPTION) && message.get(Name::RSeq).is_some();

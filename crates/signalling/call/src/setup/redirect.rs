@@ -12,7 +12,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Signature, Try, trunk_of};
+use crate::core::attempt::{Route, Signature, Try};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::setup::{emergency, gate, portability};
@@ -49,7 +49,7 @@ pub(crate) enum Followed {
 /// Decides whether a 3xx is followed with new attempts, forwarded to the caller or refused. The targets of a customer's
 /// 3xx are screened even if it is forwarded, as for a forwarded REFER.
 pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
-    let is_passed = trunk_of(&attempt.plan.target).is_some_and(|trunk| trunk.redirect != Redirect::Follow);
+    let is_passed = attempt.plan.target.trunk().is_some_and(|trunk| trunk.redirect != Redirect::Follow);
     let is_customer = is_customer(env, &attempt.plan, attempt.flags.is_emergency);
     let sender = Source::at(&attempt.plan.target);
     // A carrier would place the new call in its own network, without a CDR of ours.
@@ -170,11 +170,7 @@ fn ported(mut number: String, uri: &Uri<'_>) -> String {
 }
 
 fn is_same(former: &Attempt, next: &Attempt) -> bool {
-    let name = |target: &Target| match target {
-        Target::Trunk(trunk) | Target::Registered(trunk) => (false, trunk.name.clone()),
-        Target::User(user) => (true, user.name.clone()),
-    };
-    former.called == next.called && name(&former.target) == name(&next.target)
+    former.called == next.called && Source::at(&former.target).party() == Source::at(&next.target).party()
 }
 
 /// Whether an attempt's callee is a customer with its own routing plan, rather than a carrier.

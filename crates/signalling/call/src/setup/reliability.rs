@@ -4,12 +4,11 @@
 //! answer its PRACK ([`crate::dialog::local`]).
 
 use crate::context::Env;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::core::peer::{is_prack_per_leg, prack_of};
 use crate::core::transactions::Purpose;
-use crate::core::trunk_rules;
-use crate::core::{Core, Request};
+use crate::core::{Core, Request, trunk_rules};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use schema::Prack;
@@ -26,7 +25,7 @@ const MOST_WAITING: usize = 8;
 /// Whether the callee is offered 100rel on our own initiative. Without an offer in the INVITE, our PRACK would have to
 /// carry an SDP answer that only the caller can give.
 pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &Try) -> bool {
-    let callee = trunk_of(&attempt.plan.target);
+    let callee = attempt.plan.target.trunk();
     // Towards the members of a ring-all group and the target of a transfer, we acknowledge in place of the caller.
     let is_absorbed = core.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION));
     let stands_in = is_absorbed && !is_prack_per_leg(caller, callee);
@@ -97,7 +96,7 @@ impl Reliability {
             return None;
         }
         let last = self.number_of(tag);
-        *last = if *last == 0 { core.last_number().max(1) } else { *last + 1 };
+        *last = if *last == 0 { core.last_number.max(1) } else { *last + 1 };
         Some(*last)
     }
 

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::effect::{Direction, Effect, Event as Count};
 use crate::identity::asserted::{CallerDetails, Carried, asserted, parameters};
@@ -119,7 +119,7 @@ pub(crate) fn sign(
     attempt: &mut Try,
     builder: &mut Builder,
 ) {
-    let Some(trunk) = trunk_of(&attempt.plan.target) else { return };
+    let Some(trunk) = attempt.plan.target.trunk() else { return };
     let Some(name) = trunk.stir().sign.as_deref().filter(|_| details.signature != Carried::Redirected) else { return };
     let called = digits(attempt.plan.called.split(';').next().unwrap_or_default());
     let is_signed =

@@ -3,13 +3,12 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::attempt::{Try, diversion_reason, trunk_of};
+use crate::core::attempt::{Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::encryption::Unfit;
 use crate::core::pairing::Newcomer;
 use crate::core::transactions::{Client, Purpose};
-use crate::core::{Core, is_sips, push_hex};
-use crate::core::{peer, trunk_rules};
+use crate::core::{Core, is_sips, peer, push_hex, trunk_rules};
 use crate::effect::MediaSide;
 use crate::identity::asserted::{CallerDetails, Carried, assert_identity, escaped, host_of, name_before, phone_mark};
 use crate::identity::source::Source;
@@ -35,7 +34,7 @@ use trunk::{Failure, translate};
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
     prepare_for(core, env, &caller, MediaSide::B, attempt);
-    attempt.needs_relay = peer::makes_offer(&caller, trunk_of(&attempt.plan.target));
+    attempt.needs_relay = peer::makes_offer(&caller, attempt.plan.target.trunk());
     let dialled = E164::dialled(&caller.called);
     core.caller = Some(caller);
     prepare_media(core, env, dialled, attempt, None);
@@ -68,7 +67,7 @@ pub(crate) fn prepare_media(
 /// Prepares the numbers, dialog identifiers and session timer of an attempt by `caller` for the leg on `side`.
 pub(crate) fn prepare_for(core: &mut Core, env: &Env<'_>, caller: &Caller, side: MediaSide, attempt: &mut Try) {
     write_numbers(env, caller, attempt);
-    let asked = trunk_of(&attempt.plan.target).map_or(env.settings.session_expires, |trunk| trunk.session_expires);
+    let asked = attempt.plan.target.trunk().map_or(env.settings.session_expires, |trunk| trunk.session_expires);
     attempt.asks_session = asked > 0;
     let seconds = if asked > 0 { asked } else { env.settings.session_expires.max(env.settings.min_se) };
     attempt.session = Policy { seconds, min_seconds: env.settings.min_se };
@@ -139,7 +138,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
         body::dress(&invite, offer.as_deref())
     };
     let content = Content { side: MediaSide::B, forwards, content_type, body: &body };
-    if core.caller.as_ref().is_some_and(|caller| peer::suppresses_early_media(caller, trunk_of(&attempt.plan.target))) {
+    if core.caller.as_ref().is_some_and(|caller| peer::suppresses_early_media(caller, attempt.plan.target.trunk())) {
         core.media.block_early_media();
     }
     forward(core, env, &invite, attempt, &content)
@@ -224,7 +223,7 @@ pub(crate) fn send(
         builder.add(Name::Route, route);
     }
     builder.add(Name::MaxForwards, content.forwards);
-    let host = home(env, &flow, trunk_of(&attempt.plan.target).map(|trunk| &**trunk));
+    let host = home(env, &flow, attempt.plan.target.trunk().map(|trunk| &**trunk));
     write_from(&mut builder, caller, attempt, details.from, &host, &notation);
     write_to(&mut builder, attempt, &host, &hop);
     builder.add_pieces(Name::CallId, &[&attempt.call_id]);
@@ -246,8 +245,7 @@ pub(crate) fn send(
     }
     let bytes = trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content_type, body))?;
     let (flow, bytes) = emergency::over_tcp(core, env, attempt, number, &flow, &bytes).unwrap_or((flow, bytes));
-    let timers = &env.settings.timers;
-    let mut client = Client::invite(env.now.mono, number, content.side, flow, bytes.clone(), timers);
+    let mut client = Client::new(env, number, Method::Invite, content.side, flow, bytes.clone());
     client.purpose = Purpose::Setup;
     client.attempt = attempt.number;
     client.outline = client.outline.proving(!attempt.credentials.is_empty());
@@ -270,7 +268,7 @@ pub(crate) fn flow_to(env: &Env<'_>, attempt: &Try, hop: &Hop) -> Option<Flow> {
 /// The offer for the callee, if the caller makes one or the callee needs one.
 fn offer_for(core: &mut Core, attempt: &Try) -> Result<Option<Bytes>, sip::sdp::Error> {
     let codecs = core.codecs_to[MediaSide::B.index()].clone();
-    if core.caller.as_ref().is_some_and(|caller| peer::makes_offer(caller, trunk_of(&attempt.plan.target))) {
+    if core.caller.as_ref().is_some_and(|caller| peer::makes_offer(caller, attempt.plan.target.trunk())) {
         return core.media.own_offer(&codecs).map(Some);
     }
     core.callers_offer()?.map(|offer| core.media.offer_read(MediaSide::A, offer, &codecs)).transpose()
@@ -386,7 +384,7 @@ fn write_forwarders(
 }
 
 fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, attempt: &Try, offers_prack: bool) {
-    let callee = trunk_of(&attempt.plan.target);
+    let callee = attempt.plan.target.trunk();
     builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
     // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
     let is_per_leg = attempt.is_parallel || peer::is_prack_per_leg(caller, callee);
@@ -415,5 +413,5 @@ pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
             trunk.media == schema::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
         })
     };
-    attempt.needs_relay || !(bypasses(other) && bypasses(trunk_of(&attempt.plan.target)))
+    attempt.needs_relay || !(bypasses(other) && bypasses(attempt.plan.target.trunk()))
 }

@@ -5,17 +5,15 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::credentials::Credentials;
 use crate::core::event::Loss;
-use crate::core::leg::Leg;
 use crate::core::siprec::{Awaited, Origin, Session};
-use crate::core::transactions::{Acked, Client, Purpose};
-use crate::dialog::abandoned_invite;
+use crate::core::transactions::{Client, Purpose};
+use crate::dialog::{abandoned_invite, ack};
 use crate::effect::siprec::{Failure, Request};
 use crate::effect::{Effect, MediaSide, Outcome, Point};
 use crate::message::topology_hiding::home;
 use bytes::Bytes;
 use schema::Egress;
-use sip::dialog::Dialog;
-use sip::{Builder, Flow, Message, Method, Name, Outline, Sent, recording};
+use sip::{Builder, Flow, Message, Method, Name, recording};
 use std::time::Duration;
 
 /// The methods that a recorder may send.
@@ -111,11 +109,7 @@ impl Session {
     }
 
     fn begin(&mut self, core: &mut Core, env: &Env<'_>, (method, number): (Method, u32), to: Flow, bytes: Bytes) {
-        let (now, timers) = (env.now.mono, &env.settings.timers);
-        let mut client = match method == Method::Invite {
-            true => Client::invite(now, number, MediaSide::B, to, bytes.clone(), timers),
-            false => Client::other(now, number, method, MediaSide::B, to, bytes.clone(), timers),
-        };
+        let mut client = Client::new(env, number, method, MediaSide::B, to, bytes.clone());
         client.purpose = Purpose::Siprec;
         client.credentials = Credentials::of(Some(&self.trunk));
         // A node without a lease holds back in-dialog requests, and all that follows them. A probe changes nothing at
@@ -180,16 +174,11 @@ impl Session {
 
     /// Acknowledges the 2xx to an INVITE, and applies its SDP answer.
     fn on_accepted(&mut self, core: &mut Core, env: &Env<'_>, client: u32, response: &Message) -> Result<(), Failure> {
-        let sent = core.tx.client(client).and_then(|client| Some((client.request.clone()?, client.to)));
-        let (request, flow) = sent.ok_or(Failure::Unreachable)?;
         let is_new = self.leg.is_none();
-        if let Some(leg) = &mut self.leg {
-            leg.refresh(response, env.locals);
-        } else {
-            let dialog = Dialog::uac_of(&request, response).ok_or(Failure::Unreachable)?;
-            self.leg = Some(Leg::new(dialog, flow, false, response, env.locals));
-        }
-        self.acknowledge(core, env, client, &request);
+        let leg = self.leg.take().or_else(|| core.called_leg(env, client, response));
+        let leg = self.leg.insert(leg.ok_or(Failure::Unreachable)?);
+        leg.refresh(response, env.locals);
+        ack::acknowledge_on(core, env, client, leg);
         let targets = self.accept(response).ok_or(Failure::Media)?;
         if core.media.is_recorder_required(&self.trunk.name) && targets.iter().any(Option::is_none) {
             return Err(Failure::Media);
@@ -201,19 +190,5 @@ impl Session {
         }
         core.out.push_back(Effect::Checkpoint(Point::C4));
         Ok(())
-    }
-
-    fn acknowledge(&self, core: &mut Core, env: &Env<'_>, client: u32, invite: &Sent) {
-        let Some(Leg { dialog, flow, .. }) = &self.leg else { return };
-        let number = core.number();
-        let mut ack = dialog.ack(invite.number(), core.via(env, flow, number), env.settings.max_forwards);
-        let proves = core.authorize_ack(client, &mut ack);
-        let ack = ack.finish();
-        let outline = Outline::request(Method::Ack, &ack).proving(proves);
-        core.send(outline, ack.clone(), *flow, 0);
-        if let Some(client) = core.tx.client(client) {
-            client.won = Some(dialog.remote_tag().into());
-            client.acked.push(Acked::new(dialog.remote_tag().into(), ack, outline, *flow));
-        }
     }
 }

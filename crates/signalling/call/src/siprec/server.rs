@@ -11,12 +11,6 @@ use sip::transaction::{Action, AnswerRetransmit};
 use sip::{Flow, Message, Method, Name, recording};
 use std::sync::Arc;
 
-impl Answer {
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.machine.poll_timeout()
-    }
-}
-
 impl Session {
     pub(super) fn on_request(&mut self, core: &mut Core, env: &Env<'_>, request: &Arc<Message>, flow: &Flow) {
         let (Some(leg), Some(cseq)) = (&mut self.leg, request.cseq()) else { return };

@@ -1,72 +1,122 @@
-//! Waiting for a channel of the ingress trunk or calling user, and before that for the check of a forwarded caller ID.
+//! The steps before routing: the check of a forwarded caller ID, the ingress channel, and inquiries to external servers.
+//!
+//! Inquiries are made one at a time, each with its own deadline. They follow the channel, so a trunk's CPS limit also
+//! limits them. Emergency calls and their callbacks make none.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::event::Event;
-use crate::effect::{Delivery, Effect};
+use crate::core::{Core, forwarded};
+use crate::effect::{Delivery, Effect, Point};
+use crate::inquiry::{Inquiry, Reply};
 use crate::records::charging::Ending;
-use crate::state::{Calling, Clearing, Inquiring, State};
+use crate::setup::lookups::{self, Rejected};
+use crate::setup::{portability, shaken};
+use crate::state::{Calling, Clearing, State};
+use lookup::{Failure, Outcome};
 use primitives::clock::Instant;
+use std::time::Duration;
 
-/// Waiting for the ingress channel or the caller ID check.
+/// A call that waits for one of those steps.
 #[derive(Clone, Debug)]
 pub(crate) struct Admitting {
     /// When the caller started waiting.
-    since: Instant,
+    pub(crate) since: Instant,
     pub(crate) until: Instant,
-    /// The original caller ID of a forwarded call is still being verified, so the ingress channel has not been
-    /// requested yet.
-    pub(crate) is_checking_delivery: bool,
+    /// The pending inquiry, with its ID.
+    inquiry: Option<Box<(u32, Inquiry)>>,
 }
 
 impl Admitting {
     /// Creates the state for a caller that has been waiting since `since`.
     pub(crate) fn new(env: &Env<'_>, since: Instant) -> Self {
-        Self { since, until: env.now.mono + env.settings.max_wait, is_checking_delivery: false }
+        Self { since, until: env.now.mono + env.settings.max_wait, inquiry: None }
     }
 
-    /// Requests the caller's channel, or routes the call at once if it needs none.
-    pub(super) fn enter(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
-        let caller = core.caller.as_ref().filter(|caller| caller.needs_channel(env));
-        match caller.and_then(|caller| caller.source.place(env.view)) {
-            Some(place) => {
-                core.resources.admit(&mut core.out, place);
-                State::Admitting(Self::new(env, since))
-            }
-            None => Inquiring::enter(core, env, since),
+    /// Asks the cluster to verify the original caller ID of a call that a PBX forwards.
+    pub(super) fn check_delivery(core: &mut Core, env: &Env<'_>, claim: Delivery) -> State {
+        core.out.push_back(Effect::CheckDelivery(claim));
+        State::Admitting(Self::new(env, env.now.mono))
+    }
+
+    /// Requests the caller's channel, unless it needs none or has one from the call's previous node.
+    pub(crate) fn enter(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
+        let caller =
+            core.caller.as_ref().filter(|it| it.needs_channel(env) && core.resources.admitted_trunk().is_none());
+        let state = Self::new(env, since);
+        let Some(place) = caller.and_then(|caller| caller.source.place(env.view)) else {
+            return state.inquire(core, env);
+        };
+        core.resources.admit(&mut core.out, place);
+        State::Admitting(state)
+    }
+
+    fn inquire(self, core: &mut Core, env: &Env<'_>) -> State {
+        let Some(caller) = &core.caller else { return State::Over };
+        if caller.emergency || caller.is_callback() || env.view.may_be_emergency(&caller.called) {
+            return Calling::plan(core, env, Ok(()), self.since);
+        }
+        portability::read_invite(core, env);
+        let missing = shaken::missing_certificates(core, env);
+        if missing.is_empty() {
+            return self.verify(core, env);
+        }
+        self.wait(core, env, shaken::CERTIFICATE_WAIT, Inquiry::Certificates(missing))
+    }
+
+    /// Verifies the caller's signature with the certificates that the node has. This comes before the lookups, which
+    /// may cost money.
+    fn verify(self, core: &mut Core, env: &Env<'_>) -> State {
+        match shaken::verify(core, env) {
+            Ok(()) => self.look_up(core, env),
+            Err(failure) => Clearing::refused(core, env, failure.code(), 21, &failure.to_string()),
         }
     }
 
-    /// Asks the cluster to verify the original caller ID of a call that a PBX forwards, before the ingress channel is
-    /// requested.
-    pub(super) fn check_delivery(core: &mut Core, env: &Env<'_>, claim: Delivery) -> State {
-        core.out.push_back(Effect::CheckDelivery(claim));
-        State::Admitting(Self { is_checking_delivery: true, ..Self::new(env, env.now.mono) })
+    /// Makes the next lookup, or routes the call if there is none. The call's results so far decide which one is next,
+    /// so a node that takes over repeats only the one that was pending.
+    fn look_up(self, core: &mut Core, env: &Env<'_>) -> State {
+        match core.caller.as_deref().and_then(|caller| lookups::next(env, caller)) {
+            Some(request) => self.wait(core, env, request.timeout(), Inquiry::Lookup(request)),
+            None => Calling::plan(core, env, Ok(()), self.since),
+        }
     }
 
-    pub(crate) const fn since(&self) -> Instant {
-        self.since
+    fn wait(self, core: &mut Core, env: &Env<'_>, timeout: Duration, inquiry: Inquiry) -> State {
+        let id = core.number();
+        // After our 100 the caller no longer retransmits, so no other node would learn of the call.
+        core.out.push_back(Effect::Checkpoint(Point::C1));
+        core.out.push_back(Effect::Inquire { id, inquiry: Box::new(inquiry.clone()) });
+        State::Admitting(Self { until: env.now.mono + timeout, inquiry: Some(Box::new((id, inquiry))), ..self })
+    }
+
+    /// Uses the reply to the inquiry, or its absence at the deadline.
+    fn conclude(self, core: &mut Core, env: &Env<'_>, reply: Option<Reply>) -> State {
+        let Some((_, Inquiry::Lookup(request))) = self.inquiry.as_deref() else { return self.verify(core, env) };
+        let outcome =
+            if let Some(Reply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) };
+        match lookups::conclude(core, env, request, outcome) {
+            Ok(()) => self.look_up(core, env),
+            Err(Rejected { code, q850, reason }) => Clearing::refused(core, env, code, q850, reason),
+        }
     }
 
     pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        match event {
-            Event::Admitted(_) if self.is_checking_delivery => Self::enter(core, env, self.since),
-            Event::Admitted(Ok(())) => Inquiring::enter(core, env, self.since),
-            Event::Admitted(result) => Calling::plan(core, env, result, self.since),
-            Event::Cancelled { .. } => Clearing::ended_early(core, env, None, &Ending::cancelled()),
-            Event::Hangup { reason } => Clearing::refused(core, env, 503, 41, reason),
-            Event::Timer if env.now.mono >= self.until => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
-            Event::Timer
-            | Event::Invite { .. }
-            | Event::Request { .. }
-            | Event::Response { .. }
-            | Event::Lost { .. }
-            | Event::Acknowledged { .. }
-            | Event::Unacknowledged { .. }
-            | Event::EgressAcquired { .. }
-            | Event::Anchored(_)
-            | Event::MediaSilent { .. }
-            | Event::MediaFreed(_) => State::Admitting(self),
+        let is_late = env.now.mono >= self.until;
+        match (event, self.inquiry.as_ref().map(|inquiry| inquiry.0)) {
+            (Event::DeliveryChecked(original), None) if !core.resources.is_waiting() => {
+                if let Some((caller, original)) = core.caller.as_deref_mut().zip(original) {
+                    forwarded::show(caller, original);
+                }
+                Self::enter(core, env, self.since)
+            }
+            (Event::Admitted(Ok(())), None) => self.inquire(core, env),
+            (Event::Admitted(result), None) => Calling::plan(core, env, result, self.since),
+            (Event::Replied(id, reply), Some(awaited)) if id == awaited => self.conclude(core, env, Some(*reply)),
+            (Event::Timer, Some(_)) if is_late => self.conclude(core, env, None),
+            (Event::Timer, None) if is_late => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
+            (Event::Cancelled { .. }, _) => Clearing::ended_early(core, env, None, &Ending::cancelled()),
+            (Event::Hangup { reason }, _) => Clearing::refused(core, env, 503, 41, reason),
+            _ => State::Admitting(self),
         }
     }
 }

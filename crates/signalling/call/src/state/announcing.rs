@@ -92,31 +92,17 @@ impl Announcing {
     }
 
     pub(super) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        match event {
-            Event::Anchored(Some(ports)) => {
-                core.media.anchor(ports);
-                self.play(core, env)
-            }
-            // The CDR keeps the reason for the rejection, although the caller did not wait for it.
-            Event::Cancelled { .. } => {
-                core.is_ended_by_party = true;
-                final_response::refuse(core, env, 487, 16);
-                self.rejection.send(core, env)
-            }
-            Event::Anchored(None) | Event::Hangup { .. } => self.rejection.send(core, env),
-            Event::Timer if env.now.mono >= self.until => self.rejection.send(core, env),
-            Event::Timer
-            | Event::Invite { .. }
-            | Event::Request { .. }
-            | Event::Response { .. }
-            | Event::Lost { .. }
-            | Event::Acknowledged { .. }
-            | Event::Unacknowledged { .. }
-            | Event::Admitted(_)
-            | Event::EgressAcquired { .. }
-            | Event::MediaSilent { .. }
-            | Event::MediaFreed(_) => State::Announcing(self),
+        if let Event::Anchored(Some(ports)) = event {
+            core.media.anchor(ports);
+            return self.play(core, env);
         }
+        // The CDR keeps the reason for the rejection, although the caller did not wait for it.
+        if let Event::Cancelled { .. } = event {
+            core.is_ended_by_party = true;
+            final_response::refuse(core, env, 487, 16);
+        }
+        let is_over = matches!(event, Event::Cancelled { .. } | Event::Anchored(None) | Event::Hangup { .. });
+        if is_over || env.now.mono >= self.until { self.rejection.send(core, env) } else { State::Announcing(self) }
     }
 }
 

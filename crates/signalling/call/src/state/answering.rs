@@ -49,7 +49,7 @@ impl Answering {
         let described = describe(core, offered, message);
         core.paths[0].early = None;
         let sdp = described.inspect_err(|_| {
-            ack::acknowledge(core, env, attempt.client, 0, "", b"");
+            ack::acknowledge(core, env, attempt.client, 0, b"");
             core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
         })?;
         let late = (!offered && sdp.is_some()).then_some(attempt.client);
@@ -67,7 +67,7 @@ impl Answering {
         // Send the ACK only after the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
         // whereas an acknowledged one waits for a BYE.
         if late.is_none() {
-            ack::acknowledge(core, env, attempt.client, 0, "", b"");
+            ack::acknowledge(core, env, attempt.client, 0, b"");
         }
         core.tx.answered(attempt.client);
         let has_left = replaces::has_caller_left(core);

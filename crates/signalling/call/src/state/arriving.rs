@@ -2,12 +2,12 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::caller::{self, Caller};
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
-use crate::core::forwarded;
 use crate::core::trunk_rules::{self, TooLarge};
+use crate::core::{Core, forwarded};
+use crate::dialog::{local, session_timers};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
 use crate::identity::authentication::{self, AuthOutcome};
 use crate::identity::source::Source;
@@ -16,8 +16,8 @@ use crate::note::Note;
 use crate::settings::UnknownSource;
 use crate::setup::shaken;
 use crate::state::{Admitting, Clearing, PagerMessage, State};
+use crate::takeover::format;
 use schema::Srtp;
-use sip::session_timer::Policy;
 use sip::{Flow, Message, Method, Name};
 use std::sync::Arc;
 
@@ -25,22 +25,10 @@ use std::sync::Arc;
 const STRANGER: &str = "unknown";
 
 pub(super) fn on_event(core: &mut Core, env: &Env<'_>, event: Event) -> State {
-    match event {
-        Event::Invite { message, flow } => arrive(core, env, &message, &flow),
-        Event::Hangup { .. } => Clearing::silent(core, env),
-        Event::Request { .. }
-        | Event::Response { .. }
-        | Event::Lost { .. }
-        | Event::Acknowledged { .. }
-        | Event::Unacknowledged { .. }
-        | Event::Cancelled { .. }
-        | Event::Admitted(_)
-        | Event::EgressAcquired { .. }
-        | Event::Anchored(_)
-        | Event::MediaSilent { .. }
-        | Event::MediaFreed(_)
-        | Event::Timer => State::Arriving,
+    if let Event::Invite { message, flow } = event {
+        return arrive(core, env, &message, &flow);
     }
+    if let Event::Hangup { .. } = event { Clearing::silent(core, env) } else { State::Arriving }
 }
 
 fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) -> State {
@@ -54,19 +42,15 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
             core.note(Note::TurnedAway { code: 0 });
             return Clearing::silent(core, env);
         }
-        AuthOutcome::Stranger | AuthOutcome::Wrong => return turn_away(core, env, invite, flow, 403),
-        AuthOutcome::Refused(code) => return turn_away(core, env, invite, flow, code),
-        AuthOutcome::Challenge(value) => {
-            return challenge(core, env, invite, flow, value);
-        }
+        AuthOutcome::Stranger | AuthOutcome::Wrong => return turn_away(core, env, invite, flow, 403, None),
+        AuthOutcome::Refused(code) => return turn_away(core, env, invite, flow, code, None),
+        AuthOutcome::Challenge(value) => return turn_away(core, env, invite, flow, 401, Some(value)),
     };
     if invite.method() == Method::Message {
         return PagerMessage::begin(core, env, source, invite, flow);
     }
     let server = core.serve(env, MediaSide::A, flow, invite);
-    if let Some(reply) = core.reply(server, 100, "") {
-        core.respond(env, server, 100, reply.finish());
-    }
+    core.refuse(env, server, 100);
     core.out.push_back(Effect::Event(Count::Attempt { trunk: source.metric(), direction: Direction::Ingress }));
     let Ok(invite) = &adopt(core, env, source, server, invite, flow) else {
         return Clearing::refused(core, env, 513, 127, "too large for the trunk's rules");
@@ -75,7 +59,7 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
         crate::setup::emergency::recognise_callback(env, caller, invite);
     }
     let claim = core.caller.as_ref().and_then(|caller| forwarded::claim(env, caller, invite));
-    if let Some(state) = refuse_unfit(core, env, invite) {
+    if let Some(state) = refuse_unfit(core, env, server, invite) {
         return state;
     }
     match claim {
@@ -113,32 +97,20 @@ pub(crate) fn adopt(
 
 /// Rejects an authenticated INVITE that cannot become a call, for example for an unsupported extension or an invalid
 /// number. Returns the next state if it was rejected.
-fn refuse_unfit(core: &mut Core, env: &Env<'_>, invite: &Message) -> Option<State> {
+fn refuse_unfit(core: &mut Core, env: &Env<'_>, server: u32, invite: &Message) -> Option<State> {
     if invite.max_forwards() == Some(0) {
         return Some(Clearing::refused(core, env, 483, 25, "too many hops"));
     }
     if let Some(tags) = capabilities::unsupported(invite) {
-        let (server, tag) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone()))?;
-        let mut reply = core.reply(server, 420, &tag)?;
-        reply.add(Name::Unsupported, tags);
-        core.respond(env, server, 420, reply.finish());
+        local::refuse_extension(core, env, server, tags);
         return Some(Clearing::refused(core, env, 420, 127, "extension not supported"));
     }
     if let Some(why) = core.caller.as_ref().and_then(|caller| caller::unread(env, caller)) {
-        let (server, tag) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone()))?;
-        let mut reply = core.reply(server, 404, &tag)?;
         // The reason text shows the PBX's administrator the expected number format.
-        reply.add(Name::Reason, format_args!("Q.850;cause=28;text=\"{why}\""));
-        core.respond(env, server, 404, reply.finish());
+        core.refuse_with(env, server, 404, |reply| reply.add(Name::Reason, format!("Q.850;cause=28;text=\"{why}\"")));
         return Some(Clearing::refused(core, env, 404, 28, &why.to_string()));
     }
-    let session = core.caller.as_ref().and_then(|caller| caller.session);
-    let policy = session.unwrap_or(Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se });
-    if invite.session_expires().is_some() && policy.answer(env.now.mono, invite).is_err() {
-        let (server, tag) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone()))?;
-        let mut reply = core.reply(server, 422, &tag)?;
-        reply.add(Name::MinSe, env.settings.min_se);
-        core.respond(env, server, 422, reply.finish());
+    if session_timers::refuse_too_short(core, env, server, invite) {
         return Some(Clearing::refused(core, env, 422, 127, "session interval too small"));
     }
     if invite.contact().is_none() {
@@ -159,29 +131,23 @@ fn lacks_keys(core: &mut Core, env: &Env<'_>) -> bool {
     env.settings.key_secret.is_none() || offer.is_ok_and(|offer| offer.is_some_and(|offer| !is_keyed(&offer)))
 }
 
-/// Rejects an unauthenticated sender, without a CDR or a channel.
-fn turn_away(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow, code: u16) -> State {
-    core.count_failure(STRANGER.into(), Direction::Ingress, code);
+/// Rejects an unauthenticated sender, or sends it a `digest` challenge, without a CDR or a channel.
+fn turn_away(
+    core: &mut Core,
+    env: &Env<'_>,
+    invite: &Arc<Message>,
+    flow: &Flow,
+    code: u16,
+    digest: Option<String>,
+) -> State {
+    if digest.is_none() {
+        core.count_failure(STRANGER.into(), Direction::Ingress, code);
+    }
     core.note(Note::TurnedAway { code });
     let server = core.serve(env, MediaSide::A, flow, invite);
-    let tag = core.tag(MediaSide::A);
-    core.invite = Some(invite.clone());
-    if let Some(mut reply) = core.reply(server, code, &tag) {
-        Core::sign(env, &mut reply, Name::Server);
-        core.respond(env, server, code, reply.finish());
-    }
-    Clearing::silent(core, env)
-}
-
-fn challenge(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow, value: String) -> State {
-    core.note(Note::TurnedAway { code: 401 });
-    let server = core.serve(env, MediaSide::A, flow, invite);
-    let tag = core.tag(MediaSide::A);
-    core.invite = Some(invite.clone());
-    if let Some(mut reply) = core.reply(server, 401, &tag) {
-        reply.add(Name::WwwAuthenticate, value);
-        Core::sign(env, &mut reply, Name::Server);
-        core.respond(env, server, 401, reply.finish());
-    }
+    core.refuse_with(env, server, code, |reply| {
+        digest.into_iter().for_each(|challenge| reply.add(Name::WwwAuthenticate, challenge));
+        Core::sign(env, reply, Name::Server);
+    });
     Clearing::silent(core, env)
 }

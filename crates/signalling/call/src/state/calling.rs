@@ -18,7 +18,7 @@ use crate::setup::{emergency, final_response, fork, gate};
 use crate::state::{Announcing, Answering, Clearing, State};
 use crate::transfer::{passing, refer};
 use primitives::clock::Instant;
-use sip::{Message, Method};
+use sip::Method;
 use std::sync::Arc;
 
 /// The state of a call that has been routed and is waiting for an answer.
@@ -45,19 +45,12 @@ impl Calling {
         if let Err(refused) = admitted
             && !planned.as_ref().is_ok_and(|plan| plan.emergency)
         {
-            let (q850, reason) = match refused {
-                Refused::Rate => (42, "over the rate"),
-                Refused::NoLeader => (41, "the trunk's limits cannot be asked"),
-                Refused::Channels | Refused::NotRegistered | Refused::Gone => (34, "no channel free"),
-                Refused::Unresolvable | Refused::Unanswered | Refused::Down | Refused::NoService => {
-                    (34, "no channel free")
-                }
-                // These concern attempts, not admission.
-                Refused::Credit
-                | Refused::NoBooks
-                | Refused::AccountLimit
-                | Refused::Blocked
-                | Refused::LookupFailed => (34, "no channel free"),
+            let (q850, reason) = if refused == Refused::Rate {
+                (42, "over the rate")
+            } else if refused == Refused::NoLeader {
+                (41, "the trunk's limits cannot be asked")
+            } else {
+                (34, "no channel free")
             };
             return Clearing::refused(core, env, 503, q850, reason);
         }
@@ -98,8 +91,8 @@ impl Calling {
 
     /// Handles an event. The answer is held back while a reliable response with SDP has no PRACK (RFC 3262 §3).
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let is_prack = matches!(&event, Event::Request { message, .. } if message.method() == Method::Prack);
-        if let Event::Request { side: MediaSide::A, message, .. } = &event
+        let is_prack = matches!(&event, Event::Request(Incoming { message, .. }) if message.method() == Method::Prack);
+        if let Event::Request(Incoming { side: MediaSide::A, message, .. }) = &event
             && is_prack
         {
             self.dialling.reliability.on_prack(core, env, message);
@@ -114,8 +107,8 @@ impl Calling {
                 Box::new(event)
             }
             (None, _) => return self.handle(core, env, event),
-            (Some(answer), Event::Request { server, side, path, message }) if is_prack => {
-                forward::request(core, env, *server, *side, *path, message);
+            (Some(answer), Event::Request(request)) if is_prack => {
+                forward::request(core, env, request, None);
                 answer
             }
             (Some(answer), Event::Timer) => answer,
@@ -155,15 +148,13 @@ impl Calling {
                 return self.give_up(core, env, &Ending::new(503, 41, EndedBy::Switch, reason), None);
             }
             // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
-            Event::Request { server, side: MediaSide::A, message, .. } if message.method() == Method::Bye => {
+            Event::Request(Incoming { server, side: MediaSide::A, message, .. }) if message.method() == Method::Bye => {
                 core.refuse(env, server, 200);
                 if !withdraw(core, env, None) {
                     return self.give_up(core, env, &Ending::new(487, 16, EndedBy::Caller, "ended early"), None);
                 }
             }
-            Event::Request { server, side, path, message } => {
-                self.on_request(core, env, (server, side, path), &message)
-            }
+            Event::Request(request) => self.on_request(core, env, &request),
             Event::Response { about: About { purpose: Purpose::StillWaits, .. }, message } => {
                 let code = message.code().unwrap_or(0);
                 if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code)) {
@@ -171,7 +162,7 @@ impl Calling {
                 }
             }
             Event::Response { about: about @ About { purpose: Purpose::Bridge { server }, .. }, message } => {
-                forward::response(core, env, about, server, &message);
+                forward::response(core, env, about.client, server, &message);
             }
             Event::Lost { about: About { purpose: Purpose::Bridge { server }, .. }, .. } => {
                 forward::lost(core, env, server)
@@ -196,20 +187,15 @@ impl Calling {
     }
 
     /// Handles a request in an early dialog.
-    fn on_request(
-        &self,
-        core: &mut Core,
-        env: &Env<'_>,
-        (server, side, path): (u32, MediaSide, usize),
-        message: &Arc<Message>,
-    ) {
+    fn on_request(&self, core: &mut Core, env: &Env<'_>, request: &Incoming) {
+        let Incoming { server, side, ref message, .. } = *request;
         if self.dialling.outgoing().is_none() || replaces::has_caller_left(core) || message.method() == Method::Bye {
             fork::answer_locally(core, env, server, message);
         } else if message.method() != Method::Refer {
-            forward::request(core, env, server, side, path, message);
+            forward::request(core, env, request, None);
         } else if let Some(code) = refer::early_refusal(core, side) {
             core.refuse(env, server, code);
-        } else if !passing::pass(core, env, server, side, path, message) {
+        } else if !passing::pass(core, env, request) {
             // We would have to perform the transfer ourselves, which requires an answered call.
             core.refuse(env, server, 491);
         }

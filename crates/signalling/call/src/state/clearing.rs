@@ -4,7 +4,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
-use crate::core::event::Event;
+use crate::core::event::{Event, Incoming};
 use crate::dialog::bye::ByeReason;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::record::{EndedBy, Record, Row};
@@ -163,12 +163,12 @@ impl Clearing {
             }
             Event::Acknowledged { side: MediaSide::A, late, .. } => {
                 if let Some(client) = late {
-                    crate::dialog::ack::acknowledge(core, env, client, 0, "", b"");
+                    crate::dialog::ack::acknowledge(core, env, client, 0, b"");
                 }
                 self.send_waiting_bye(core, env);
             }
             Event::Unacknowledged { side: MediaSide::A } => self.send_waiting_bye(core, env),
-            Event::Request { server, message, .. } => {
+            Event::Request(Incoming { server, message, .. }) => {
                 let code = if message.method() == Method::Bye { 200 } else { 481 };
                 core.refuse(env, server, code);
             }
@@ -183,6 +183,8 @@ impl Clearing {
             | Event::Acknowledged { .. }
             | Event::Unacknowledged { .. }
             | Event::Invite { .. }
+            | Event::DeliveryChecked(_)
+            | Event::Replied(..)
             | Event::Lost { .. }
             | Event::Cancelled { .. }
             | Event::MediaSilent { .. }

@@ -6,7 +6,7 @@ use crate::core::event::{About, Event};
 use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
 use crate::dialog::bye::ByeReason;
-use crate::dialog::{ack, forward, replaces, session_timers};
+use crate::dialog::{forward, replaces, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
@@ -47,36 +47,9 @@ impl Connected {
 
     pub(crate) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
-            Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, &message),
-            Event::Response { about, message } => {
-                match about.purpose {
-                    Purpose::Bridge { server } => {
-                        let is_gone = forward::is_gone(core, about, &message);
-                        let replaces = replaces::wants(core, server);
-                        forward::response(core, env, about, server, &message);
-                        if is_gone {
-                            return self.end(core, env, 102, "dialog gone");
-                        }
-                        return self.settle(core, env, replaces);
-                    }
-                    Purpose::Setup => {
-                        let joined = attended::on_response(core, env, about.client, &message);
-                        return self.on_joined(core, env, joined);
-                    }
-                    Purpose::Refresh(side) => return self.on_refreshed(core, env, side, about.client, &message),
-                    Purpose::AfterTransfer(side) => {
-                        if let Err(reason) = reinvite::on_response(core, env, side, about.client, &message) {
-                            return self.end(core, env, 88, reason);
-                        }
-                    }
-                    Purpose::Notify => transferor::end(core, env),
-                    Purpose::AfterTakeover(_) => core.meet_stray(env, about.client, &message),
-                    Purpose::Abandoned | Purpose::FireAndForget | Purpose::Digit | Purpose::Page | Purpose::Siprec => {}
-                    Purpose::StillWaits => return self.on_probed(core, env, message.code().unwrap_or(0)),
-                }
-                State::Connected(self)
-            }
-            Event::Lost { about, .. } => self.on_lost(core, env, about),
+            Event::Request(request) => self.on_request(core, env, &request),
+            Event::Response { about, message } => self.on_result(core, env, about, Some(&message)),
+            Event::Lost { about, .. } => self.on_result(core, env, about, None),
             Event::Acknowledged { side, late, message } => {
                 if let Some(client) = late {
                     forward::late_answer(core, env, side, client, &message);
@@ -101,103 +74,92 @@ impl Connected {
             Event::Timer => self.on_timer(core, env),
             Event::Invite { .. }
             | Event::Admitted(_)
+            | Event::DeliveryChecked(_)
+            | Event::Replied(..)
             | Event::EgressAcquired { .. }
             | Event::Anchored(_)
             | Event::MediaFreed(_) => State::Connected(self),
         }
     }
 
-    /// Handles the status of the probe of a silent listener. A proxy may respond for a party that is gone.
-    fn on_probed(self: Box<Self>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
-        match (core.media.last_sign(), code) {
-            (Some(since), 404 | 408 | 410 | 480 | 481 | 502..=504) => {
-                return self.ended_at(since).end(core, env, 102, "no media");
+    /// Handles the response to a request of ours, or the lack of one, which counts as a 408 (RFC 3261 §8.1.3.1).
+    fn on_result(self: Box<Self>, core: &mut Core, env: &Env<'_>, about: About, response: Option<&Message>) -> State {
+        let code = response.map_or(408, |response| response.code().unwrap_or(0));
+        let is_session = response.is_some_and(|response| matches!(response.method(), Method::Invite | Method::Update));
+        match (about.purpose, response) {
+            (Purpose::Bridge { server }, _) => {
+                let replaces = replaces::wants(core, server);
+                match response {
+                    Some(response) => forward::response(core, env, about.client, server, response),
+                    None => forward::lost(core, env, server),
+                }
+                // The other leg no longer knows the session, whatever response was forwarded.
+                let is_gone = code == 481 && is_session;
+                return if is_gone {
+                    self.end(core, env, 102, "dialog gone")
+                } else {
+                    self.settle(core, env, replaces)
+                };
             }
-            (Some(_), 200..) => core.media.note_sign(env.now),
-            (Some(_) | None, _) => {}
+            (Purpose::Setup, _) => {
+                let joined = match response {
+                    Some(response) => attended::on_response(core, env, about.client, response),
+                    None => attended::on_lost(core, env, about.client),
+                };
+                return self.on_joined(core, env, joined);
+            }
+            (Purpose::Refresh(side), _) => match (code, response) {
+                (0..200, _) => {}
+                (200..300, Some(response)) => reinvite::on_refreshed(core, env, side, about.client, response),
+                // RFC 4028 §10 would end the call at once, but a single response may have been lost.
+                (408, _) if session_timers::unanswered(core, env, side) => {}
+                (408, _) | (_, None) => return self.end(core, env, 102, "session refresh unanswered"),
+                (481, _) => return self.end(core, env, 102, "dialog gone"),
+                (_, Some(response)) => session_timers::refused(core, env, side, response),
+            },
+            (Purpose::AfterTransfer(side), Some(response)) => {
+                if let Err(reason) = reinvite::on_response(core, env, side, about.client, response) {
+                    return self.end(core, env, 88, reason);
+                }
+            }
+            (Purpose::AfterTransfer(_), None) if !reinvite::on_lost(core) => {
+                return self.end(core, env, 102, "party does not answer");
+            }
+            (Purpose::Notify, _) => transferor::end(core, env),
+            (Purpose::AfterTakeover(_), Some(response)) => core.meet_stray(env, about.client, response),
+            // The probe of a silent listener. A proxy may respond for a party that is gone.
+            (Purpose::StillWaits, _) if let Some(since) = core.media.last_sign().filter(|_| code >= 200) => {
+                if matches!(code, 404 | 408 | 410 | 480 | 481 | 502..=504) {
+                    return self.ended_at(since).end(core, env, 102, "no media");
+                }
+                core.media.note_sign(env.now);
+            }
+            _ => {}
         }
         State::Connected(self)
     }
 
-    /// Handles an outgoing request that got no response.
-    fn on_lost(self: Box<Self>, core: &mut Core, env: &Env<'_>, about: About) -> State {
-        match about.purpose {
-            Purpose::Bridge { server } => {
-                let replaces = replaces::wants(core, server);
-                forward::lost(core, env, server);
-                self.settle(core, env, replaces)
-            }
-            Purpose::Setup => {
-                let joined = attended::on_lost(core, env, about.client);
-                self.on_joined(core, env, joined)
-            }
-            Purpose::StillWaits => self.on_probed(core, env, 408),
-            Purpose::Refresh(side) => self.on_silence(core, env, side),
-            Purpose::AfterTransfer(_) if reinvite::on_lost(core) => State::Connected(self),
-            Purpose::AfterTransfer(_) => self.end(core, env, 102, "party does not answer"),
-            Purpose::Notify => {
-                transferor::end(core, env);
-                State::Connected(self)
-            }
-            Purpose::Abandoned
-            | Purpose::FireAndForget
-            | Purpose::Digit
-            | Purpose::Siprec
-            | Purpose::Page
-            | Purpose::AfterTakeover(_) => State::Connected(self),
-        }
-    }
-
-    fn on_request(
-        self: Box<Self>,
-        core: &mut Core,
-        env: &Env<'_>,
-        server: u32,
-        side: MediaSide,
-        path: usize,
-        message: &Arc<Message>,
-    ) -> State {
+    fn on_request(self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
+        let Incoming { server, side, ref message, .. } = *request;
         let method = message.method();
-        match method {
-            Method::Bye => return self.on_bye(core, env, server, side, message),
-            Method::Invite if message.to_tag().is_none() && self.left.is_none_or(|(gone, _)| gone == side) => {
-                forward::request(core, env, server, side, path, message);
+        match (method, refer::policy(core, side)) {
+            (Method::Bye, _) => return self.on_bye(core, env, request),
+            (Method::Invite, _) if message.to_tag().is_none() && self.left.is_none_or(|(gone, _)| gone == side) => {
+                forward::request(core, env, request, None);
                 return self.settle(core, env, Some(side));
             }
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
-            Method::Refer if refer::policy(core, side) == Referral::Refuse => core.refuse(env, server, 603),
-            Method::Refer if replaces::names_dialog(message) => attended::begin(core, env, server, side, message),
-            Method::Refer => {
-                let follows = refer::policy(core, side) == Referral::Follow;
-                if follows || !passing::pass(core, env, server, side, path, message) {
-                    return Transferring::begin(self, core, env, server, side, message);
-                }
-            }
-            Method::Invite
-            | Method::Ack
-            | Method::Cancel
-            | Method::Register
-            | Method::Options
-            | Method::Prack
-            | Method::Update
-            | Method::Info
-            | Method::Message
-            | Method::Subscribe
-            | Method::Notify
-            | Method::Publish
-            | Method::Other => forward::request(core, env, server, side, path, message),
+            (Method::Refer, Referral::Refuse) => core.refuse(env, server, 603),
+            (Method::Refer, _) if replaces::names_dialog(message) => attended::begin(core, env, server, side, message),
+            (Method::Refer, Referral::Pass) if passing::pass(core, env, request) => {}
+            (Method::Refer, _) => return Transferring::begin(self, core, env, server, side, message),
+            _ => forward::request(core, env, request, None),
         }
         State::Connected(self)
     }
 
-    fn on_bye(
-        mut self: Box<Self>,
-        core: &mut Core,
-        env: &Env<'_>,
-        server: u32,
-        side: MediaSide,
-        message: &Arc<Message>,
-    ) -> State {
+    fn on_bye(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
+        let Incoming { server, side, ref message, .. } = *request;
         let joins = core.attended.as_ref().is_some_and(|attended| attended.by == side);
         let goes_on = joins || replaces::is_under_way(core, side);
         // `release` determines `ended_by` for each row.
@@ -275,43 +237,6 @@ impl Connected {
             }
             None => State::Connected(self),
         }
-    }
-
-    /// Handles an unanswered session refresh. RFC 4028 §10 would end the call now, but a single response may have been
-    /// lost.
-    fn on_silence(self: Box<Self>, core: &mut Core, env: &Env<'_>, side: MediaSide) -> State {
-        if session_timers::unanswered(core, env, side) {
-            return State::Connected(self);
-        }
-        self.end(core, env, 102, "session refresh unanswered")
-    }
-
-    /// Handles the response to our session refresh.
-    fn on_refreshed(
-        self: Box<Self>,
-        core: &mut Core,
-        env: &Env<'_>,
-        side: MediaSide,
-        client: u32,
-        message: &Message,
-    ) -> State {
-        match message.code().unwrap_or(0) {
-            0..200 => {}
-            200..300 => {
-                session_timers::refreshed(core, env, side, message);
-                if core.tx.client(client).is_some_and(|client| client.method == Method::Invite) {
-                    ack::acknowledge(core, env, client, 0, "", b"");
-                    if let Some(body) = message.sdp() {
-                        reinvite::take_answer(core, env, side, &body);
-                    }
-                }
-                core.out.push_back(Effect::Checkpoint(Point::C4));
-            }
-            408 => return self.on_silence(core, env, side),
-            481 => return self.end(core, env, 102, "dialog gone"),
-            _ => session_timers::refused(core, env, side, message),
-        }
-        State::Connected(self)
     }
 
     fn on_timer(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {

@@ -28,8 +28,6 @@ pub(crate) struct PagerMessage {
     message: Arc<Message>,
     sender: Box<Caller>,
     attempt: Try,
-    /// The number of the recipient's phones that have not responded to the MESSAGE.
-    awaited: usize,
     /// The first failure status received.
     refused: Option<u16>,
     /// The deadline for our response, because the sender gives up after half a minute.
@@ -58,65 +56,29 @@ impl PagerMessage {
         write_numbers(env, &sender, &mut attempt);
         attempt.tag = core.tag(MediaSide::B);
         let until = env.now.mono + env.settings.max_wait;
-        State::PagerMessage(Box::new(Self {
-            message: message.clone(),
-            sender,
-            attempt,
-            awaited: 0,
-            refused: None,
-            until,
-        }))
+        State::PagerMessage(Box::new(Self { message: message.clone(), sender, attempt, refused: None, until }))
     }
 
-    pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        match event {
-            Event::EgressAcquired { result: Ok(hops), .. } => {
-                self.awaited = hops.iter().filter(|hop| self.send(core, env, hop).is_some()).count();
-                self.settle(core, env)
+    pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        if let Event::EgressAcquired { result, .. } = &event {
+            self.refused = result.as_ref().err().map(|refused| failure_of(*refused).reject().code);
+            for hop in result.iter().flat_map(|hops| hops.iter()) {
+                self.send(core, env, hop);
             }
-            Event::EgressAcquired { result: Err(refused), .. } => {
-                answer(core, env, &self.sender, failure_of(refused).reject().code)
+        } else if let Event::Response { message, .. } = &event {
+            match message.code() {
+                Some(code @ 200..300) => return answer(core, env, &self.sender, code),
+                code => self.refused = self.refused.or(code.filter(|code| *code >= 300)),
             }
-            Event::Response { about, message } if about.purpose == Purpose::Page => {
-                match message.code().unwrap_or(0) {
-                    0..200 => return State::PagerMessage(Box::new(self)),
-                    code @ 200..300 => return answer(core, env, &self.sender, code),
-                    code => self.refused = self.refused.or(Some(code)),
-                }
-                self.awaited -= 1;
-                self.settle(core, env)
-            }
-            Event::Lost { about, .. } if about.purpose == Purpose::Page => {
-                self.awaited -= 1;
-                self.settle(core, env)
-            }
-            Event::Timer if env.now.mono >= self.until => {
-                core.resources.forget_acquiring(self.attempt.number);
-                answer(core, env, &self.sender, self.refused.unwrap_or(480))
-            }
-            Event::Hangup { .. } => answer(core, env, &self.sender, 503),
-            Event::Timer
-            | Event::Invite { .. }
-            | Event::Request { .. }
-            | Event::Response { .. }
-            | Event::Lost { .. }
-            | Event::Acknowledged { .. }
-            | Event::Unacknowledged { .. }
-            | Event::Cancelled { .. }
-            | Event::Admitted(_)
-            | Event::Anchored(_)
-            | Event::MediaSilent { .. }
-            | Event::MediaFreed(_) => State::PagerMessage(Box::new(self)),
+        } else if let Event::Hangup { .. } = event {
+            return answer(core, env, &self.sender, 503);
         }
-    }
-
-    /// Responds to the sender with a failure if no phone's response to the MESSAGE is outstanding any more. Otherwise
-    /// keeps waiting.
-    fn settle(self, core: &mut Core, env: &Env<'_>) -> State {
-        match self.awaited {
-            0 => answer(core, env, &self.sender, self.refused.unwrap_or(480)),
-            _ => State::PagerMessage(Box::new(self)),
+        let waits = core.resources.is_waiting() || core.tx.clients.iter().any(|client| client.is_needed());
+        if waits && env.now.mono < self.until {
+            return State::PagerMessage(self);
         }
+        core.resources.forget_acquiring(self.attempt.number);
+        answer(core, env, &self.sender, self.refused.unwrap_or(480))
     }
 
     fn send(&self, core: &mut Core, env: &Env<'_>, hop: &Hop) -> Option<()> {
@@ -141,10 +103,8 @@ impl PagerMessage {
         Core::sign(env, &mut builder, Name::UserAgent);
         let kind = self.message.get(Name::ContentType).unwrap_or("text/plain");
         let bytes = builder.finish_with(kind, &self.message.body());
-        let timers = &env.settings.timers;
-        let mut client =
-            Client::other(env.now.mono, number, Method::Message, MediaSide::B, flow, bytes.clone(), timers);
-        client.purpose = Purpose::Page;
+        let mut client = Client::new(env, number, Method::Message, MediaSide::B, flow, bytes.clone());
+        client.purpose = Purpose::Setup;
         core.begin(client, bytes);
         Some(())
     }
@@ -160,9 +120,6 @@ fn plan(core: &mut Core, env: &Env<'_>, sender: &Caller) -> Result<Route, u16> {
 
 /// Sends the final response to the sender of the MESSAGE. After that, only retransmissions are answered.
 fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, code: u16) -> State {
-    if let Some(mut reply) = core.reply(sender.server, code, &sender.tag) {
-        Core::sign(env, &mut reply, Name::Server);
-        core.respond(env, sender.server, code, reply.finish());
-    }
+    core.refuse_with(env, sender.server, code, |reply| Core::sign(env, reply, Name::Server));
     Clearing::silent(core, env)
 }

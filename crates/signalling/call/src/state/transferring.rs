@@ -3,8 +3,8 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, trunk_of};
-use crate::core::event::Event;
+use crate::core::attempt::Route;
+use crate::core::event::{Event, Incoming};
 use crate::core::peer::suppresses_early_media;
 use crate::dialog::bye::ByeReason;
 use crate::effect::MediaSide;
@@ -83,7 +83,9 @@ impl Transferring {
     pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
             event if self.dialling.awaits(&event) => self.dial(core, env, event),
-            Event::Request { server, side, path, message } => self.on_request(core, env, server, side, path, message),
+            Event::Request(Incoming { server, side, path, message }) => {
+                self.on_request(core, env, server, side, path, message)
+            }
             Event::Timer => match self.dial(core, env, Event::Timer) {
                 // The call's limits and session refreshes keep running during a transfer.
                 State::Transferring(state) => state.pass(core, env, Event::Timer),
@@ -139,7 +141,7 @@ impl Transferring {
             self.call.unheard(side, method).or_else(|| is_another.then_some(491))
         };
         let Some(code) = code else {
-            let event = Event::Request { server, side, path, message };
+            let event = Event::Request(Incoming { server, side, path, message });
             return if method == Method::Bye { self.end_with(core, env, event) } else { self.pass(core, env, event) };
         };
         core.refuse(env, server, code);
@@ -162,7 +164,7 @@ impl Transferring {
         // The keys of a DTLS handshake before the answer would not be stored.
         let is_audible = !attempt.is_parallel
             && !attempt.shakes()
-            && !suppresses_early_media(&transfer.payer, trunk_of(&attempt.plan.target));
+            && !suppresses_early_media(&transfer.payer, attempt.plan.target.trunk());
         let paths = core.paths.iter().filter(|path| is_audible && path.invite == attempt.client);
         let early = paths.rev().find_map(|path| path.early.clone());
         if early != self.early {

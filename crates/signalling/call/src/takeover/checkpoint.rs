@@ -7,7 +7,6 @@ use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
 use crate::effect::MediaSide;
 use crate::error::Error;
-use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::record::{DealTerms, StoredCharge};
 use crate::records::answered::Connected;
@@ -104,7 +103,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let caller = core.caller.as_deref()?;
     let progress = match state {
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
-        State::Admitting(_) | State::Inquiring(_) | State::Calling(_) | State::Announcing(_) => {
+        State::Admitting(_) | State::Calling(_) | State::Announcing(_) => {
             Progress::Setup(Box::new(setup(core, state, now)?))
         }
         State::Answering(state) => {
@@ -130,7 +129,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         version: VERSION,
         id: core.id,
         rng: core.rng.clone(),
-        last_number: core.last_number(),
+        last_number: core.last_number,
         takeovers: core.takeovers,
         attempts: core.attempts,
         caller: caller_part(core, caller),
@@ -166,13 +165,9 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
 }
 
 fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
-    let (is_user, name) = match &caller.source {
-        Source::Trunk(trunk) => (false, trunk.name.clone()),
-        Source::User(user) => (true, user.name.clone()),
-    };
     CallerPart {
-        is_user,
-        name,
+        is_user: caller.source.trunk().is_none(),
+        name: caller.source.name().clone(),
         flow: caller.flow,
         pinned: caller.roams,
         started: caller.started,
@@ -227,21 +222,9 @@ fn leg_charges(progress: &Progress) -> Vec<LegCharges> {
 /// checkpoint.
 fn invites(core: &Core) -> Vec<Out> {
     let out = core.tx.clients.iter().filter_map(|client| {
-        let given_up = match client.purpose {
-            Purpose::Setup => false,
-            Purpose::Abandoned => true,
-            Purpose::FireAndForget
-            | Purpose::Bridge { .. }
-            | Purpose::Refresh(_)
-            | Purpose::Notify
-            | Purpose::Digit
-            | Purpose::Siprec
-            | Purpose::Page
-            | Purpose::StillWaits
-            | Purpose::AfterTransfer(_)
-            | Purpose::AfterTakeover(_) => return None,
-        };
-        let bytes = client.request.as_ref().filter(|_| client.is_needed())?.bytes().clone();
+        let given_up = client.purpose == Purpose::Abandoned;
+        let is_initial = given_up || client.purpose == Purpose::Setup;
+        let bytes = client.request.as_ref().filter(|_| is_initial && client.is_needed())?.bytes().clone();
         let (branch, flow, side, attempt) = (client.branch, client.to, client.side, client.attempt);
         Some(Out { branch, given_up, bytes, flow, side, attempt })
     });
@@ -252,10 +235,10 @@ fn invites(core: &Core) -> Vec<Out> {
 /// whether or not this node has resent it yet. Outside a takeover, see [`answer_out`].
 fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
     let repeated = answer_out(core).and_then(|answer| {
-        let (invite, late) = moving.owed()?;
+        let (invite, late) = moving.owed?;
         Some(AnswerPart { invite, late, ..answer })
     });
-    repeated.or_else(|| moving.answer().cloned())
+    repeated.or_else(|| moving.answer.as_deref().cloned())
 }
 
 /// The 2xx sent to the caller, while it waits for its ACK.

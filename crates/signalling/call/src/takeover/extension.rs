@@ -163,8 +163,7 @@ impl StoredGuest {
         let legs = core.paths.iter().flat_map(|path| &path.legs).zip([false, true]);
         let guests = legs.filter_map(|(leg, is_leg_b)| {
             let guest = leg.guest.as_deref()?;
-            let name = guest.user_name().map_or_else(|| guest.trunk_name().to_string(), str::to_owned);
-            Some(Self { is_leg_b, name, is_user: guest.trunk().is_none() })
+            Some(Self { is_leg_b, name: guest.name().to_string(), is_user: guest.trunk().is_none() })
         });
         guests.collect()
     }

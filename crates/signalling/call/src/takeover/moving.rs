@@ -4,28 +4,23 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::Event;
-use crate::core::pending::TransferReinvite;
-use crate::core::transactions::Purpose;
 use crate::dialog::bye::ByeReason;
-use crate::dialog::{ack, forward, replaces};
-use crate::effect::{Effect, Event as Count, MediaSide, Point};
+use crate::dialog::{ack, local, replaces};
+use crate::effect::{Effect, Event as Count, MediaSide, Point, SIDES};
 use crate::record::EndedBy;
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::setup::final_response;
 use crate::state::{Clearing, State};
 use crate::takeover::format::AnswerPart;
-use crate::takeover::reinvite::{ReinviteOutcome, TakeoverReinvite};
+use crate::takeover::reinvite::{NotMoved, Stage, TakeoverReinvite};
 use crate::takeover::undo::{Restored, Undone};
 use crate::transfer::{refer, transferor};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now, Wall};
 use schema::Referral;
 use sip::{Message, Method};
-use std::sync::Arc;
 use std::time::Duration;
-
-const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
 
 /// How long to wait for the ACK of a resent 200 before re-inviting the caller.
 const GRACE: Duration = Duration::from_millis(500);
@@ -42,10 +37,10 @@ pub(crate) struct Moving {
     heard: Now,
     legs: [TakeoverReinvite; 2],
     /// The 200 that the call's previous node sent, which the caller may not have received.
-    answer: Option<Box<AnswerPart>>,
+    pub(super) answer: Option<Box<AnswerPart>>,
     /// Set if the 200 to the caller was unacknowledged at the checkpoint, so that we may still owe the callee an ACK.
     /// Holds the CSeq of the INVITE to the callee, and whether that ACK must wait for the caller's SDP answer.
-    owed: Option<(u32, bool)>,
+    pub(super) owed: Option<(u32, bool)>,
 }
 
 impl Moving {
@@ -89,9 +84,9 @@ impl Moving {
         let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, env.now.mono));
         if let Some((invite, late)) = owed {
             let callee = &mut legs[MediaSide::B.index()];
-            callee.owe(invite, Bytes::new());
+            callee.owed = Some((invite, Bytes::new()));
             if late {
-                callee.wait();
+                callee.stage = Stage::Waiting;
             }
         }
         let mut moving = Self { ports_until: None, heard, legs, answer: answer.map(Box::new), owed };
@@ -115,21 +110,6 @@ impl Moving {
         // If the caller does not move, the call ends at its answer time, because no audio has flowed.
         let heard = Now { mono: Instant::ORIGIN, wall: Wall(0) };
         Box::new(Self { ports_until: None, heard, legs, answer: None, owed: None })
-    }
-
-    /// The 200 that the call's previous node sent to the caller, if this node has not resent it yet.
-    pub(crate) fn answer(&self) -> Option<&AnswerPart> {
-        self.answer.as_deref()
-    }
-
-    /// The ACK that we may still owe the callee: the CSeq of its INVITE, and whether the ACK must wait for the caller's
-    /// SDP answer.
-    pub(crate) const fn owed(&self) -> Option<(u32, bool)> {
-        self.owed
-    }
-
-    fn is_late(&self) -> bool {
-        self.owed.is_some_and(|(_, late)| late)
     }
 
     /// Whether both legs have moved to this node.
@@ -159,32 +139,25 @@ impl Moving {
                 }
                 None => self.end(core, env, call, 47, "no media port free"),
             },
-            Event::Response { about, message } if self.leg(about.purpose, about.client).is_some() => {
-                let step = self.leg(about.purpose, about.client).map(|leg| leg.on_response(core, env, &message));
-                self.follow(core, env, call, about.purpose, step)
+            Event::Response { about, message } if let Some(side) = self.side_of(about.client) => {
+                let result = self.legs[side.index()].on_response(core, env, &message);
+                self.follow(core, env, call, result.map_err(|why| (side, why)))
             }
-            Event::Lost { about, loss } if self.leg(about.purpose, about.client).is_some() => {
-                let step = self.leg(about.purpose, about.client).map(|leg| leg.on_lost(core, env, loss));
-                self.follow(core, env, call, about.purpose, step)
-            }
-            // A response to an abandoned re-INVITE.
-            Event::Response { about, message } if matches!(about.purpose, Purpose::AfterTakeover(_)) => {
-                core.meet_stray(env, about.client, &message);
-                State::Connected(call)
+            Event::Lost { about, loss } if let Some(side) = self.side_of(about.client) => {
+                let result = self.legs[side.index()].on_lost(core, env, loss);
+                self.follow(core, env, call, result.map_err(|why| (side, why)))
             }
             Event::Acknowledged { side: MediaSide::A, message, .. } => {
                 let has_read = ack::is_for_this_node(core, env, &message);
                 self.legs[MediaSide::A.index()].acknowledged(core, env.now.mono, has_read);
-                if self.is_late() {
-                    let answer = message.sdp().map(|body| core.media.repeated(&mut core.out, MediaSide::A, &body));
-                    self.pass_answer(env, answer.and_then(Result::ok).flatten().unwrap_or_default());
+                if let (Some((_, true)), Some(body)) = (self.owed, message.sdp()) {
+                    let _ = core.media.repeated(&mut core.out, MediaSide::A, &body);
                 }
+                self.pass_answer(core, env);
                 core.out.push_back(Effect::Checkpoint(Point::C4));
                 self.on_timer(core, env, call)
             }
-            Event::Request { server, side, path, message } => {
-                self.on_request(core, env, call, (server, side, path), message)
-            }
+            Event::Request(request) => self.on_request(core, env, call, request),
             Event::Timer => self.on_timer(core, env, call),
             other => call.on_event(core, env, other),
         }
@@ -203,40 +176,33 @@ impl Moving {
         }
     }
 
-    /// Passes the caller's SDP answer to the callee in the ACK.
-    fn pass_answer(&mut self, env: &Env<'_>, body: Bytes) {
-        if let Some((invite, late)) = &mut self.owed {
-            *late = false;
+    /// Passes the caller's SDP answer to the callee, if its ACK has waited for that.
+    fn pass_answer(&mut self, core: &mut Core, env: &Env<'_>) {
+        if let Some((invite, true)) = self.owed {
+            self.owed = Some((invite, false));
             let callee = &mut self.legs[MediaSide::B.index()];
-            callee.owe(*invite, body);
-            callee.go_on(env.now.mono);
+            callee.owed = Some((invite, core.media.last(MediaSide::B).unwrap_or_default()));
+            callee.stage = Stage::Due(env.now.mono);
+            core.events.push_back(Event::Timer);
         }
     }
 
-    /// The takeover re-INVITE that transaction `client` belongs to; `None` if it is not the outstanding one of either
-    /// leg.
-    fn leg(&mut self, purpose: Purpose, client: u32) -> Option<&mut TakeoverReinvite> {
-        let Purpose::AfterTakeover(side) = purpose else { return None };
-        Some(&mut self.legs[side.index()]).filter(|leg| leg.awaits(client))
+    /// The side whose outstanding re-INVITE is the transaction `client`.
+    fn side_of(&self, client: u32) -> Option<MediaSide> {
+        SIDES.into_iter().find(|side| self.legs[side.index()].awaits(client))
     }
 
-    fn on_request(
-        &self,
-        core: &mut Core,
-        env: &Env<'_>,
-        call: Box<Connected>,
-        (server, side, path): (u32, MediaSide, usize),
-        message: Arc<Message>,
-    ) -> State {
+    fn on_request(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, request: Incoming) -> State {
+        let Incoming { server, side, path, ref message } = request;
         let method = message.method();
         let offers = method == Method::Invite || (method != Method::Ack && message.has_sdp());
         let is_joined = core.paths.get(path).is_some_and(|path| path.leg(side).flow.is_between_calls());
         if method == Method::Invite && is_joined && self.ports_until.is_none() && message.to_tag().is_some() {
             // The other call is being taken over too. Answer locally, or each would wait for the other.
-            forward::renew(core, env, server, path, &message);
+            local::renew(core, env, &request);
             return State::Connected(call);
         }
-        let transfers = refer::policy(core, side) == Referral::Follow || replaces::names_dialog(&message);
+        let transfers = refer::policy(core, side) == Referral::Follow || replaces::names_dialog(message);
         // Both legs have our own offer open, or soon will. A transfer can be requested again later.
         if offers || (method == Method::Refer && transfers) {
             core.refuse(env, server, 491);
@@ -246,8 +212,8 @@ impl Moving {
         let is_silent = self.legs[side.other().index()].is_missing(env.now.mono)
             && core.registrant(0, side.other()).is_some()
             && core.resources.is_anchored();
-        let call = if method == Method::Bye && is_silent { self.over_since(call) } else { call };
-        call.on_event(core, env, Event::Request { server, side, path, message })
+        let call = if method == Method::Bye && is_silent { call.ended_at(self.heard) } else { call };
+        call.on_event(core, env, Event::Request(request))
     }
 
     /// Processes timers during a takeover. Session timers are suspended: a leg that moves restarts its timer, and one
@@ -263,91 +229,40 @@ impl Moving {
                 State::Connected(call)
             };
         }
-        for side in SIDES {
-            let step = self.legs[side.index()].on_timer(core, env);
-            if matches!(step, ReinviteOutcome::Gone | ReinviteOutcome::Silent | ReinviteOutcome::Refused) {
-                return self.lose(core, env, call, side, step);
-            }
-        }
-        self.settle(core, call)
+        let mut advance = |side: MediaSide| self.legs[side.index()].on_timer(core, env).map_err(|why| (side, why));
+        let result = advance(MediaSide::A).and_then(|()| advance(MediaSide::B));
+        self.follow(core, env, call, result)
     }
 
+    /// Goes on after a step of a leg. If its party did not move, the call ends when its media was last seen.
     fn follow(
         &mut self,
         core: &mut Core,
         env: &Env<'_>,
         call: Box<Connected>,
-        purpose: Purpose,
-        step: Option<ReinviteOutcome>,
+        result: Result<(), (MediaSide, NotMoved)>,
     ) -> State {
-        if step == Some(ReinviteOutcome::Done) && self.is_late() {
-            let answer = self.legs[MediaSide::A.index()].answered.take();
-            self.pass_answer(env, answer.unwrap_or_default());
-            return self.on_timer(core, env, call);
-        }
-        match (purpose, step) {
-            (
-                Purpose::AfterTakeover(side),
-                Some(step @ (ReinviteOutcome::Gone | ReinviteOutcome::Silent | ReinviteOutcome::Refused)),
-            ) => self.lose(core, env, call, side, step),
-            _ => self.settle(core, call),
-        }
-    }
-
-    /// Once both legs have moved, re-invites one party if the other's answer changed the session.
-    fn settle(&self, core: &mut Core, call: Box<Connected>) -> State {
-        let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).zip(&self.legs);
-        legs.filter(|(_, reinvite)| reinvite.is_done()).for_each(|(leg, _)| leg.previous = None);
-        if self.is_done()
-            && let Some(side) = SIDES.into_iter().find(|side| self.legs[side.index()].turned)
-        {
-            core.reinvite = Some(TransferReinvite::news(side.other(), Instant::ORIGIN));
-        }
-        State::Connected(call)
-    }
-
-    /// Ends the call because a party did not move. Its end time is when its media was last seen.
-    fn lose(
-        &self,
-        core: &mut Core,
-        env: &Env<'_>,
-        call: Box<Connected>,
-        side: MediaSide,
-        step: ReinviteOutcome,
-    ) -> State {
-        let call = self.over_since(call);
-        let outcome = match step {
-            ReinviteOutcome::Gone => "gone",
-            ReinviteOutcome::Refused => "refused",
-            ReinviteOutcome::Silent | ReinviteOutcome::Wait | ReinviteOutcome::Done => "silent",
+        let Err((side, why)) = result else {
+            if self.legs[MediaSide::A.index()].is_done() {
+                self.pass_answer(core, env);
+            }
+            let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).zip(&self.legs);
+            legs.filter(|(_, reinvite)| reinvite.is_done()).for_each(|(leg, _)| leg.previous = None);
+            return State::Connected(call);
+        };
+        let (outcome, ending) = match why {
+            NotMoved::Gone => ("gone", Ending::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN)),
+            NotMoved::Silent => ("silent", Ending::new(200, 102, EndedBy::Switch, ENDED_WHILE_DOWN)),
+            NotMoved::Refused => ("refused", Ending::new(200, 41, EndedBy::Switch, "party does not follow")),
         };
         let leg = answered_legs(core, &call).find(|(of, ..)| *of == side);
         core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
-        let why = ByeReason::cause(41);
-        match step {
-            // The party no longer knows the dialog, so it has hung up.
-            ReinviteOutcome::Gone => {
-                let ending = Ending::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN);
-                Clearing::release(core, env, &call, Some(side), &ending, why)
-            }
-            ReinviteOutcome::Silent | ReinviteOutcome::Wait | ReinviteOutcome::Done => {
-                let ending = Ending::new(200, 102, EndedBy::Switch, ENDED_WHILE_DOWN);
-                Clearing::release(core, env, &call, None, &ending, why)
-            }
-            ReinviteOutcome::Refused => {
-                let ending = Ending::new(200, 41, EndedBy::Switch, "party does not follow");
-                Clearing::release(core, env, &call, None, &ending, why)
-            }
-        }
+        let from = (why == NotMoved::Gone).then_some(side);
+        Clearing::release(core, env, &call.ended_at(self.heard), from, &ending, ByeReason::cause(41))
     }
 
     /// Ends a call that cannot continue on this node.
     fn end(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, q850: u16, reason: &str) -> State {
-        self.over_since(call).end(core, env, q850, reason)
-    }
-
-    /// Sets the call's end time to when its media was last seen, but not before the answer.
-    fn over_since(&self, call: Box<Connected>) -> Box<Connected> {
-        call.ended_at(self.heard)
+        call.ended_at(self.heard).end(core, env, q850, reason)
     }
 }

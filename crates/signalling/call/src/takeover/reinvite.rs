@@ -8,8 +8,8 @@ use crate::context::Env;
 use crate::core::event::Loss;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
-use crate::dialog::{abandoned_invite, ack, session_timers};
-use crate::effect::{Effect, Event as Count, MediaSide, Moved, Point};
+use crate::dialog::{abandoned_invite, glare};
+use crate::effect::{Effect, Event as Count, MediaSide, Moved};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::session_timer::{Policy, SessionTimer};
@@ -35,7 +35,7 @@ const MISSING: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(crate) struct TakeoverReinvite {
     side: MediaSide,
-    stage: Stage,
+    pub(super) stage: Stage,
     began: Instant,
     tries: u8,
     unreachable: u8,
@@ -46,15 +46,11 @@ pub(crate) struct TakeoverReinvite {
     broad: bool,
     /// An ACK that the party may have missed: the CSeq of its INVITE, and its body. It is sent before each takeover
     /// re-INVITE, because a party still waiting for the ACK accepts no other INVITE.
-    owed: Option<(u32, Bytes)>,
-    /// The party's answer to the other side's offer.
-    pub(crate) answered: Option<Bytes>,
-    /// The party's answer changed the session for the other side.
-    pub(crate) turned: bool,
+    pub(super) owed: Option<(u32, Bytes)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+pub(super) enum Stage {
     /// The re-INVITE must wait until the other party has answered this party's SDP offer.
     Waiting,
     /// The re-INVITE is due at this time.
@@ -65,18 +61,14 @@ enum Stage {
     Done,
 }
 
-/// The result of a response to a takeover re-INVITE, or of its timeout.
+/// Why a leg has not moved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ReinviteOutcome {
-    /// The re-INVITE is still pending, or will be retried later.
-    Wait,
-    /// The leg has moved, or needed no re-INVITE.
-    Done,
-    /// The party has ended the call meanwhile.
+pub(crate) enum NotMoved {
+    /// The party no longer knows the dialog, so it has hung up.
     Gone,
     /// The party does not respond.
     Silent,
-    /// The party rejects the re-INVITE that would move its leg to this node.
+    /// The party rejects the re-INVITE.
     Refused,
 }
 
@@ -91,30 +83,12 @@ impl TakeoverReinvite {
             interval: None,
             broad: false,
             owed: None,
-            answered: None,
-            turned: false,
         }
     }
 
     /// The state for a leg that already uses this node.
     pub(crate) fn done(side: MediaSide) -> Self {
         Self { stage: Stage::Done, ..Self::new(side, Instant::ORIGIN) }
-    }
-
-    /// Records an ACK that the call's previous node may not have sent, so that it is sent before the re-INVITE.
-    /// `invite` is its CSeq number.
-    pub(crate) fn owe(&mut self, invite: u32, body: Bytes) {
-        self.owed = Some((invite, body));
-    }
-
-    /// Suspends the re-INVITE until the other party has answered this party's offer.
-    pub(crate) const fn wait(&mut self) {
-        self.stage = Stage::Waiting;
-    }
-
-    /// Makes the re-INVITE due now, because the other party has answered this party's SDP offer.
-    pub(crate) const fn go_on(&mut self, now: Instant) {
-        self.stage = Stage::Due(now);
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -154,23 +128,24 @@ impl TakeoverReinvite {
     }
 
     /// Processes expired timers.
-    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> ReinviteOutcome {
+    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), NotMoved> {
         match self.stage {
             Stage::Due(at) if env.now.mono >= at => self.send(core, env),
             Stage::Out { client, until, .. } if env.now.mono >= until => {
                 abandoned_invite::send_cancel(core, env, client, None);
-                self.settle(core, Moved::Silent, ReinviteOutcome::Silent)
+                return self.fail(core, NotMoved::Silent);
             }
-            Stage::Waiting | Stage::Due(_) | Stage::Out { .. } | Stage::Done => ReinviteOutcome::Wait,
+            Stage::Waiting | Stage::Due(_) | Stage::Out { .. } | Stage::Done => {}
         }
+        Ok(())
     }
 
-    fn send(&mut self, core: &mut Core, env: &Env<'_>) -> ReinviteOutcome {
+    fn send(&mut self, core: &mut Core, env: &Env<'_>) {
         let allowed = core.codecs_to[self.side.index()].clone();
         let Some(body) = core.media.repeat(self.side, !self.broad, &allowed) else {
             // No SDP was ever sent to this party.
             self.stage = Stage::Done;
-            return ReinviteOutcome::Done;
+            return;
         };
         self.tries += 1;
         self.acknowledge_owed(core, env);
@@ -180,7 +155,6 @@ impl TakeoverReinvite {
         let recovery = sent.and_then(|client| core.tx.client(client)?.recovery.as_deref());
         let until = recovery.map_or(env.now.mono + env.settings.timers.give_up(), |recovery| recovery.until);
         self.stage = sent.map_or(Stage::Done, |client| Stage::Out { client, until, heard: false });
-        ReinviteOutcome::Wait
     }
 
     fn acknowledge_owed(&self, core: &mut Core, env: &Env<'_>) {
@@ -194,28 +168,34 @@ impl TakeoverReinvite {
     }
 
     /// Handles a response to the outstanding re-INVITE.
-    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> ReinviteOutcome {
+    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Result<(), NotMoved> {
+        let Stage::Out { client, heard, .. } = self.stage else { return Ok(()) };
         let code = message.code().unwrap_or(0);
-        match code {
-            0..200 => {
-                // Extend the timeout only once, however many provisional responses follow.
-                if let Stage::Out { client, heard: false, .. } = self.stage {
-                    let until = env.now.mono + env.settings.timers.give_up();
-                    self.stage = Stage::Out { client, until, heard: true };
-                }
-                ReinviteOutcome::Wait
-            }
-            200..300 => self.accepted(core, env, message),
-            422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
-            415 | 488 | 606 if !self.broad => {
-                self.broad = true;
-                self.send(core, env)
-            }
-            491 | 500 | 503 => self.postpone(core, env, message, code),
-            _ if self.turn_to_previous_node(core) => self.send(core, env),
-            408 | 481 => self.settle(core, Moved::Gone, ReinviteOutcome::Gone),
-            _ => self.settle(core, Moved::Gone, ReinviteOutcome::Refused),
+        if code == 503 {
+            self.count(core, Moved::Busy);
         }
+        match code {
+            // Extend the timeout only once, however many provisional responses follow.
+            0..200 if heard => {}
+            0..200 => {
+                self.stage = Stage::Out { client, until: env.now.mono + env.settings.timers.give_up(), heard: true }
+            }
+            200..300 => {
+                self.count(core, Moved::Answered);
+                // A party that accepts the re-INVITE has received the previous owner's 200.
+                core.tx.answers.retain(|answer| answer.side != self.side);
+                crate::transfer::reinvite::on_refreshed(core, env, self.side, client, message);
+                self.stage = Stage::Done;
+            }
+            422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
+            415 | 488 | 606 if !std::mem::replace(&mut self.broad, true) => self.send(core, env),
+            491 | 500 | 503 if self.tries < MAX_TRIES => self.postpone(core, env, message, code),
+            503 => return Err(NotMoved::Refused),
+            _ if !matches!(code, 491 | 500) && self.turn_to_previous_node(core) => self.send(core, env),
+            408 | 481 => return self.fail(core, NotMoved::Gone),
+            _ => return self.fail(core, NotMoved::Refused),
+        }
+        Ok(())
     }
 
     /// Falls back to the flow through the call's previous node, and returns whether there was one. A party that knows
@@ -225,24 +205,6 @@ impl TakeoverReinvite {
         let Some(previous) = leg.previous.take() else { return false };
         leg.flow = *previous;
         true
-    }
-
-    fn accepted(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> ReinviteOutcome {
-        let Stage::Out { client, .. } = self.stage else { return ReinviteOutcome::Wait };
-        self.count(core, Moved::Answered);
-        // A party that accepts the re-INVITE has received the previous owner's 200.
-        core.tx.answers.retain(|answer| answer.side != self.side);
-        session_timers::refreshed(core, env, self.side, message);
-        ack::acknowledge(core, env, client, 0, "", b"");
-        if let Some(body) = message.sdp() {
-            let before = core.media.terms();
-            // An incompatible answer changes nothing; the session continues as before.
-            self.answered = core.media.repeated(&mut core.out, self.side, &body).ok().flatten();
-            self.turned |= !before.is_empty() && core.media.terms() != before;
-        }
-        core.out.push_back(Effect::Checkpoint(Point::C4));
-        self.stage = Stage::Done;
-        ReinviteOutcome::Done
     }
 
     /// Adopts the session interval that a 422 response requests (RFC 4028 §7.3). Returns whether the response had a
@@ -258,52 +220,30 @@ impl TakeoverReinvite {
         self.interval.is_some()
     }
 
-    /// Schedules a retry after a temporary rejection, up to the retry limit.
-    fn postpone(&mut self, core: &mut Core, env: &Env<'_>, message: &Message, code: u16) -> ReinviteOutcome {
-        if code == 503 {
-            self.count(core, Moved::Busy);
-        }
-        if self.tries >= MAX_TRIES {
-            return if code == 503 {
-                ReinviteOutcome::Refused
-            } else {
-                self.settle(core, Moved::Gone, ReinviteOutcome::Refused)
-            };
-        }
-        let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else {
-            return ReinviteOutcome::Refused;
-        };
+    /// Schedules a retry after a temporary rejection.
+    fn postpone(&mut self, core: &mut Core, env: &Env<'_>, message: &Message, code: u16) {
         if code == 500 {
             // Another node may have taken over before us and used higher CSeq numbers.
-            leg.dialog.take_over(0);
+            core.paths[0].leg_mut(self.side).dialog.take_over(0);
         }
-        let owns = leg.attempt > 0;
-        let jitter = Duration::from_millis(core.rng.next() % 1_900);
-        let asked = message.retry_after().map(|seconds| Duration::from_secs(u64::from(seconds)));
-        let wait = match code {
-            // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side.
-            491 if owns => Duration::from_millis(2_100) + jitter,
-            491 => jitter,
-            _ => asked.unwrap_or(PAUSE).min(LONGEST_PAUSE) + jitter / 4,
-        };
-        self.stage = Stage::Due(env.now.mono + wait);
-        ReinviteOutcome::Wait
+        let asked = message.retry_after().map_or(PAUSE, |seconds| Duration::from_secs(seconds.into()));
+        let pause = asked.min(LONGEST_PAUSE) + Duration::from_millis(core.rng.next() % 475);
+        self.stage = Stage::Due(env.now.mono + if code == 491 { glare::back_off(core, self.side) } else { pause });
     }
 
     /// Handles a re-INVITE that got no response.
-    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: Loss) -> ReinviteOutcome {
+    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: Loss) -> Result<(), NotMoved> {
         self.unreachable += u8::from(loss != Loss::Timeout);
         if loss != Loss::Timeout && self.unreachable < MAX_UNREACHABLE {
             self.stage = Stage::Due(env.now.mono + PAUSE);
-            return ReinviteOutcome::Wait;
+            return Ok(());
         }
-        self.settle(core, Moved::Silent, ReinviteOutcome::Silent)
+        self.fail(core, NotMoved::Silent)
     }
 
-    fn settle(&mut self, core: &mut Core, outcome: Moved, step: ReinviteOutcome) -> ReinviteOutcome {
-        self.count(core, outcome);
-        self.stage = Stage::Done;
-        step
+    fn fail(&self, core: &mut Core, why: NotMoved) -> Result<(), NotMoved> {
+        self.count(core, if why == NotMoved::Silent { Moved::Silent } else { Moved::Gone });
+        Err(why)
     }
 
     fn count(&self, core: &mut Core, outcome: Moved) {

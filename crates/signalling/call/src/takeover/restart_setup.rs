@@ -10,7 +10,7 @@ use crate::core::transactions::Purpose;
 use crate::core::{Core, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::setup::{early_media, emergency, lookups};
-use crate::state::{Admitting, Calling, Inquiring, State};
+use crate::state::{Admitting, Calling, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress};
@@ -46,28 +46,15 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part, caller)).collect();
     let (made, redirects, signatures) = (setup.route.made, setup.route.redirects, setup.signatures);
     if setup.attempt.is_none() && !setup.is_group_ringing {
-        return admit(core, env, state);
+        return Admitting::enter(core, env, state.since);
     }
-    let since = state.since();
+    let since = state.since;
     let is_stored = |missed: &Missed| setup.missed.as_deref() == Some(diversion_reason(*missed));
     let missed = [Missed::Busy, Missed::NoAnswer, Missed::Unreachable].into_iter().find(is_stored);
     core.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
     match setup.attempt {
         Some(part) => Calling::resume(core, env, restore_try(env, part, caller, since)),
-        None => Calling::begin(core, env).unwrap_or_else(|| admit(core, env, state)),
-    }
-}
-
-/// Admits a call for which no attempt had started, like a new call.
-fn admit(core: &mut Core, env: &Env<'_>, state: Admitting) -> State {
-    let caller = core.caller.as_ref().filter(|caller| caller.needs_channel(env));
-    let place = caller.and_then(|caller| caller.source.place(env.view));
-    match place.filter(|_| core.resources.admitted_trunk().is_none()) {
-        Some(place) => {
-            core.resources.admit(&mut core.out, place);
-            State::Admitting(state)
-        }
-        None => Inquiring::enter(core, env, state.since()),
+        None => Calling::begin(core, env).unwrap_or_else(|| Admitting::enter(core, env, state.since)),
     }
 }
 
@@ -120,10 +107,7 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     let server = caller.server;
     let rang = setup.attempt.as_ref().is_some_and(|attempt| attempt.ringing.is_some());
     if !rang || caller.required.contains(&"100rel") {
-        if let Some(reply) = core.reply(server, 100, "") {
-            core.respond(env, server, 100, reply.finish());
-        }
-        return;
+        return core.refuse(env, server, 100);
     }
     early_media::send_ringing(core, env);
 }

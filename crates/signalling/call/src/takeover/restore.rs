@@ -41,7 +41,7 @@ pub(crate) struct Parts {
 pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts {
     let mut core = Core::new(snapshot.id, 0);
     core.rng = snapshot.rng;
-    core.continue_numbers(snapshot.last_number);
+    core.last_number = snapshot.last_number;
     core.takeovers = snapshot.takeovers;
     core.note_age(age);
     core.attempts = snapshot.attempts;

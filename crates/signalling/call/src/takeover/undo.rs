@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::core::transactions::{Cancelling, Client, Purpose};
 use crate::dialog::abandoned_invite;
 use crate::takeover::format::{AnswerPart, Out, Setup, TransferPart};
-use sip::{Builder, Flow, Message};
+use sip::{Builder, Flow, Message, Method};
 use smallvec::SmallVec;
 
 /// The operations that were in progress at the checkpoint, which a restored call must roll back or restart.
@@ -70,7 +70,7 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) 
         Restored::Here => out.flow,
         Restored::Elsewhere => moved(out.flow, env.locals),
     };
-    let mut client = Client::invite(env.now.mono, out.branch, out.side, flow, out.bytes, &env.settings.timers);
+    let mut client = Client::new(env, out.branch, Method::Invite, out.side, flow, out.bytes);
     client.purpose = Purpose::Abandoned;
     client.attempt = out.attempt;
     client.cancelling = Cancelling::Wanted;

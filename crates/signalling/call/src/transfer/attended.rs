@@ -4,16 +4,15 @@
 //! as if its own phone had bridged them.
 
 use crate::context::Env;
+use crate::core::Core;
 use crate::core::leg::{GUEST, Leg};
 use crate::core::pending::{AttendedTransfer, Subscription, TransferReinvite};
 use crate::core::transactions::{Client, Purpose};
-use crate::core::{Core, advertised};
 use crate::dialog::abandoned_invite;
 use crate::effect::MediaSide;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
 use crate::media::LinkSecurity;
-use crate::setup::fork;
 use crate::transfer::blind::number_of;
 use crate::transfer::refer::{self, Asked, Refused};
 use crate::transfer::reinvite;
@@ -73,7 +72,7 @@ fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Mes
 /// Sends the INVITE with Replaces. From and To have each party's number as the other party knows it.
 fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &Asked, offer: &Bytes) -> u32 {
     let (flow, number) = (Flow::between_calls(), core.number());
-    let here = advertised(env, &flow);
+    let here = env.locals.advertised(&flow);
     let is_hidden = core.caller.as_ref().is_some_and(|caller| caller.hidden);
     let [from, to] = [by.other(), by].map(|side| {
         let known = number_of(core, env, side).filter(|_| !is_hidden);
@@ -93,7 +92,7 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
         .header(Name::Replaces, asked.replaces.as_deref().unwrap_or(""));
     Core::sign(env, &mut invite, Name::UserAgent);
     let bytes = invite.finish_with("application/sdp", offer);
-    let mut client = Client::invite(env.now.mono, number, by, flow, bytes.clone(), &env.settings.timers);
+    let mut client = Client::new(env, number, Method::Invite, by, flow, bytes.clone());
     (client.purpose, client.attempt) = (Purpose::Setup, GUEST);
     core.begin(client, bytes);
     number
@@ -168,7 +167,7 @@ fn fail(core: &mut Core, env: &Env<'_>, attended: AttendedTransfer, code: u16) -
 
 /// Creates the leg to the other call of an attended transfer. We refresh its session, to detect the loss of that call.
 fn new_leg(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Option<Leg> {
-    let mut leg = fork::called_leg(core, env, client, message)?.of_attempt(GUEST);
+    let mut leg = core.called_leg(env, client, message)?.of_attempt(GUEST);
     let seconds = env.settings.session_expires.max(env.settings.min_se);
     leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, seconds, true)));
     Some(leg)

@@ -6,7 +6,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::onward::Origin;
@@ -283,7 +283,7 @@ fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
     let to = sip::addr::NameAddr::parse(leg.dialog.remote())?;
     let number = to.parsed_uri()?.number()?;
     let target = core.resources.acquired_target(leg.attempt);
-    let prefix = target.and_then(|target| Some(&*trunk_of(target)?.egress.as_ref()?.tech_prefix)).unwrap_or("");
+    let prefix = target.and_then(|target| Some(&*target.trunk()?.egress.as_ref()?.tech_prefix)).unwrap_or("");
     let notation = target.map(|target| env.view.notation(target.as_origin())).unwrap_or_default();
     Some(trunk::translate::sent(&number, prefix, &notation))
 }
@@ -316,7 +316,7 @@ impl Core {
         }
         let credentials = self.credentials_for(self.paths[0].leg(side));
         let old = self.join(env, side, leg, None);
-        ack::acknowledge(self, env, client, 0, "", b"");
+        ack::acknowledge(self, env, client, 0, b"");
         if subscription.is_some() && !old.gone {
             self.transferor = Some(Box::new(Transferor { side, leg: old.clone(), credentials }));
         }

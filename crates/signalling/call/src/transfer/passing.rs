@@ -6,6 +6,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::event::Incoming;
 use crate::dialog::{forward, replaces};
 use crate::effect::MediaSide;
 use crate::identity::numbers;
@@ -13,7 +14,6 @@ use crate::setup::gate::{dials_through_us, is_metered, plan_target};
 use crate::transfer::refer::{self, Refused};
 use routing::Refusal;
 use sip::Message;
-use std::sync::Arc;
 
 /// How to handle the REFER.
 enum Verdict {
@@ -26,18 +26,11 @@ enum Verdict {
 /// Forwards the REFER to the other leg or rejects it. Returns `false`, with nothing done, if the switch must perform
 /// the transfer itself.
 #[must_use]
-pub(crate) fn pass(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    side: MediaSide,
-    path: usize,
-    message: &Arc<Message>,
-) -> bool {
-    match judge(core, env, side, path, message) {
+pub(crate) fn pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
+    match judge(core, env, request.side, request.path, &request.message) {
         Ok(Verdict::Follow) => return false,
-        Ok(Verdict::Pass(refer_to)) => forward::request_with(core, env, server, side, path, message, refer_to),
-        Err(refused) => refer::refuse(core, env, server, refused),
+        Ok(Verdict::Pass(refer_to)) => forward::request(core, env, request, refer_to),
+        Err(refused) => refer::refuse(core, env, request.server, refused),
     }
     true
 }

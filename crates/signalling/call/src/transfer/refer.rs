@@ -6,6 +6,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::dialog::local;
 use crate::dialog::replaces::replacement;
 use crate::effect::MediaSide;
 use schema::Referral;
@@ -80,11 +81,7 @@ pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide,
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, server: u32, refused: Refused) {
     match refused {
         Refused::Code(code) => core.refuse(env, server, code),
-        Refused::Unsupported(options) => {
-            let Some(mut reply) = core.reply(server, 420, "") else { return };
-            reply.add(Name::Unsupported, options);
-            core.respond(env, server, 420, reply.finish());
-        }
+        Refused::Unsupported(options) => local::refuse_extension(core, env, server, options),
     }
 }
 

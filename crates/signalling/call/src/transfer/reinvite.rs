@@ -6,9 +6,8 @@ use crate::context::Env;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
-use crate::dialog::{ack, session_timers};
+use crate::dialog::{ack, forward, glare, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
-use bytes::Bytes;
 use sip::{Message, Method};
 use std::time::Duration;
 
@@ -18,14 +17,20 @@ const MAX_TRIES: u8 = 6;
 /// How long to wait before checking again whether a pending offer/answer exchange has ended.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Applies the SDP answer from `side` to an offer that we repeated, as in a session refresh (RFC 3264 §8). Updates the
-/// relay, and re-invites the other party if the session changed for it.
-pub(crate) fn take_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, body: &Bytes) {
-    let before = core.media.terms();
-    let is_taken = core.media.repeated(&mut core.out, side, body).is_ok();
-    if is_taken && core.reinvite.is_none() && core.media.terms() != before {
-        core.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
+/// Handles the 2xx to a session refresh. Applies any answer to the offer that we repeated (RFC 3264 §8), and re-invites
+/// the other party if that changed the session for it.
+pub(crate) fn on_refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, response: &Message) {
+    session_timers::refreshed(core, env, (0, side), response);
+    if response.method() == Method::Invite {
+        ack::acknowledge(core, env, client, 0, b"");
+        let before = core.media.terms();
+        // An incompatible answer changes nothing; the session continues as before.
+        let is_taken = response.sdp().is_some_and(|body| core.media.repeated(&mut core.out, side, &body).is_ok());
+        if is_taken && core.reinvite.is_none() && !before.is_empty() && core.media.terms() != before {
+            core.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
+        }
     }
+    core.out.push_back(Effect::Checkpoint(Point::C4));
 }
 
 /// Handles a re-INVITE that got no response. Returns whether the call can continue.
@@ -62,10 +67,7 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
 
 /// Whether an offer is open or an INVITE with this leg is pending.
 fn is_busy(core: &Core, side: MediaSide) -> bool {
-    let sent = core.tx.clients.iter().any(|client| {
-        let apart = matches!(client.purpose, Purpose::Abandoned | Purpose::Setup | Purpose::Siprec);
-        client.method == Method::Invite && client.side == side && !apart && client.is_needed()
-    });
+    let sent = core.tx.clients.iter().any(|client| client.side == side && client.is_reinviting());
     let came = core.tx.servers.iter().any(|server| server.method == Method::Invite && server.is_open());
     let late = core.tx.answers.iter().any(|answer| answer.late.is_some());
     core.media.open_offer().is_some() || sent || came || late
@@ -85,16 +87,13 @@ pub(crate) fn on_response(
     }
     let Some(mut reinvite) = core.reinvite.filter(|reinvite| reinvite.side == side) else { return Ok(()) };
     if code < 300 {
-        ack::acknowledge(core, env, client, 0, "", b"");
-        session_timers::refreshed(core, env, side, message);
+        ack::acknowledge(core, env, client, 0, b"");
+        session_timers::refreshed(core, env, (0, side), message);
         let body = message.sdp();
         // The new party's address is the one that this party had before. That only matters if the media bypasses the
         // relay.
         let moved = core.media.bypasses() && body.as_ref().is_some_and(|body| core.media.moves(side, body));
-        let answered = match body {
-            Some(body) => core.media.answer(&mut core.out, side, &body, true, true).map(Some),
-            None => core.media.answer_as_before(&mut core.out, side),
-        };
+        let answered = forward::answered(core, side, message);
         core.media.close_offer();
         core.reinvite = (moved && !reinvite.answers).then(|| reinvite.back(env.now.mono));
         on_timer(core, env);
@@ -110,13 +109,8 @@ pub(crate) fn on_response(
             !matches!(code, 408 | 481) && (reinvite.may_be_rejected || reinvite.former_codec.is_some_and(keeps));
         return if reinvite.vital && !goes_on { Err("parties cannot be joined") } else { Ok(()) };
     }
-    // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side. After a 500, honour its
-    // Retry-After.
-    let jitter = Duration::from_millis(core.rng.next() % 1_900);
-    let owns = core.paths.first().is_some_and(|path| path.leg(side).attempt > 0);
-    let least = if owns { Duration::from_millis(2_100) } else { Duration::ZERO };
     let asked = Duration::from_secs(u64::from(message.retry_after().unwrap_or(0).min(10)));
-    reinvite.at = Some(env.now.mono + (least + jitter).max(asked));
+    reinvite.at = Some(env.now.mono + glare::back_off(core, side).max(asked));
     core.reinvite = Some(reinvite);
     Ok(())
 }

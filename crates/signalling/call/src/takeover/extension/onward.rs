@@ -91,7 +91,7 @@ impl Onward {
     pub(crate) fn stored(&self) -> StoredOnward {
         let Origin { source, identity, is_hidden, name, forwards, menus } = &self.origin;
         let origin = StoredOrigin {
-            source: source.user_name().map_or_else(|| source.trunk_name().to_string(), str::to_owned),
+            source: source.name().to_string(),
             is_user: matches!(source, Source::User(_)),
             from: identity.from.clone(),
             asserted: identity.asserted.clone(),
