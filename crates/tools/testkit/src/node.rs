@@ -378,11 +378,11 @@ impl Node {
                 self.books.admitted += i64::from(self.policy.admit.is_none());
                 return Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)));
             }
-            Effect::AcquireEgress { attempt, target, flags, payers, wants, lookups, .. } => {
-                let is_paid = wants.iter().all(|wants| self.credit(wants).is_none_or(|credit| wants.least <= credit));
+            Effect::AcquireEgress { attempt, target, flags, payers, wants, .. } => {
+                let legs = 1 + self.calls.iter().flat_map(Call::chargeable_abandoned).map(|_| 1).sum::<i64>();
+                let is_paid = wants.iter().all(|it| self.credit(it).is_none_or(|credit| it.least.0 * legs <= credit.0));
                 let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(Refused::Credit) };
-                let result =
-                    self.acquire_accounts(&payers, flags).and(result).and_then(|hops| self.screen(&lookups, hops));
+                let result = self.acquire_accounts(&payers, flags).and(result);
                 self.books.acquired += i64::from(result.is_ok() && is_counted(&target));
                 return Some(Input::EgressAcquired { attempt, result });
             }

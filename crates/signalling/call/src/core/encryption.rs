@@ -6,7 +6,6 @@ use crate::core::rng::CallRng;
 use crate::id::CallId;
 use crate::identity::source::Source;
 use crate::media::{KeyMaker, LinkSecurity, is_shaken};
-use crate::takeover::format;
 use bytes::Bytes;
 use schema::Srtp;
 use sip::sdp::{Error, Session};

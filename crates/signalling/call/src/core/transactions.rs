@@ -2,7 +2,7 @@
 //! only reports events to the state machine.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::Abandoned;
 use crate::core::credentials::Credentials;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
@@ -14,7 +14,7 @@ use sip::transaction::{
 };
 use sip::{Flow, Message, Method, Outline, Sent};
 use smallvec::SmallVec;
-use std::hash::Hasher as _;
+use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -242,7 +242,7 @@ pub(crate) struct Client {
     pub(crate) recovery: Option<Box<Recovery>>,
     /// For an abandoned INVITE to a carrier that charges us: its attempt, kept until the final response so that a late
     /// answer still gets a CDR.
-    pub(crate) abandoned: Option<Box<Try>>,
+    pub(crate) abandoned: Option<Box<Abandoned>>,
     machine: ClientMachine,
     answered: bool,
 }

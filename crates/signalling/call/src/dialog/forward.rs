@@ -6,7 +6,7 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::event::Event;
+use crate::core::event::{Event, Incoming};
 use crate::core::leg::Leg;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::Purpose;

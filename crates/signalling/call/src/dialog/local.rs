@@ -3,6 +3,7 @@
 
 use crate::capabilities::TRANSPARENT_OPTIONS;
 use crate::context::Env;
+use crate::core::event::Incoming;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
 use crate::dialog::session_timers::agree_session;

@@ -6,7 +6,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::encryption::link_of;
-use crate::core::event::Event;
+use crate::core::event::{Event, Incoming};
 use crate::core::leg::{GUEST, Leg};
 use crate::core::pending::Replacement;
 use crate::core::transactions::Server;

@@ -5,7 +5,7 @@
 //! 3261 §16.6). A trunk's gateways are called in sequence.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::{Abandoned, Try};
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::Unfit;
 use crate::core::event::Loss;
@@ -191,7 +191,7 @@ impl Try {
     }
 
     /// Whether the attempt goes to registered contacts.
-    const fn is_registered(&self) -> bool {
+    fn is_registered(&self) -> bool {
         !matches!(self.plan.target, Target::Trunk(_))
     }
 
@@ -499,11 +499,14 @@ impl OutgoingInvite {
         AttemptAction::Wait
     }
 
-    /// Abandons all INVITEs of the attempt.
+    /// Abandons all INVITEs of the attempt. Unlike after a timeout of the carrier, a late answer is charged.
     pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
-        let current = self.attempt().client;
+        let (current, payer) = (self.attempt().client, core.orderer_of(self.attempt()));
         for attempt in self.branches.iter().map(|branch| &branch.attempt) {
             leave(core, env, attempt, attempt.client != current, reason);
+        }
+        if let Some(abandoned) = core.tx.client(current).and_then(|client| client.abandoned.as_mut()) {
+            abandoned.payer = payer;
         }
     }
 
@@ -549,7 +552,7 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
             client.attempt = 0;
         }
         if attempt.egress().is_some_and(|egress| egress.buy_deck.is_some()) {
-            client.abandoned = Some(Box::new(attempt.clone()));
+            client.abandoned = Some(Box::new(Abandoned { attempt: attempt.clone(), payer: None }));
         }
     }
     abandoned_invite::give_up(core, env, attempt.client, reason);

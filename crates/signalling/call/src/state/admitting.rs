@@ -12,7 +12,6 @@ use crate::records::charging::Ending;
 use crate::setup::lookups::{self, Rejected};
 use crate::setup::{portability, shaken};
 use crate::state::{Calling, Clearing, State};
-use lookup::{Failure, Outcome};
 use primitives::clock::Instant;
 use std::time::Duration;
 
@@ -92,9 +91,7 @@ impl Admitting {
     /// Uses the reply to the inquiry, or its absence at the deadline.
     fn conclude(self, core: &mut Core, env: &Env<'_>, reply: Option<Reply>) -> State {
         let Some((_, Inquiry::Lookup(request))) = self.inquiry.as_deref() else { return self.verify(core, env) };
-        let outcome =
-            if let Some(Reply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) };
-        match lookups::conclude(core, env, request, outcome) {
+        match lookups::conclude(core, env, request, reply) {
             Ok(()) => self.look_up(core, env),
             Err(Rejected { code, q850, reason }) => Clearing::refused(core, env, code, q850, reason),
         }

@@ -16,7 +16,6 @@ use crate::note::Note;
 use crate::settings::UnknownSource;
 use crate::setup::shaken;
 use crate::state::{Admitting, Clearing, PagerMessage, State};
-use crate::takeover::format;
 use schema::Srtp;
 use sip::{Flow, Message, Method, Name};
 use std::sync::Arc;

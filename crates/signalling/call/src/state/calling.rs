@@ -3,7 +3,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Try};
-use crate::core::event::{About, Event};
+use crate::core::event::{About, Event, Incoming};
 use crate::core::transactions::Purpose;
 use crate::dialog::{forward, replaces};
 use crate::effect::MediaSide;

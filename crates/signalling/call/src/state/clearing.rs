@@ -184,9 +184,9 @@ impl Clearing {
             | Event::Unacknowledged { .. }
             | Event::Invite { .. }
             | Event::DeliveryChecked(_)
-            | Event::Replied(..)
             | Event::Lost { .. }
             | Event::Cancelled { .. }
+            | Event::Replied(..)
             | Event::MediaSilent { .. }
             | Event::Hangup { .. } => {}
         }

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::{About, Event};
+use crate::core::event::{About, Event, Incoming};
 use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
 use crate::dialog::bye::ByeReason;
@@ -10,7 +10,7 @@ use crate::dialog::{forward, replaces, session_timers};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
-use crate::records::charging::Ending;
+use crate::records::charging::{Callee, Ending};
 use crate::setup::caller_probe;
 use crate::state::{Clearing, State, Transferring};
 use crate::transfer::attended::{self, Joined};
@@ -75,9 +75,9 @@ impl Connected {
             Event::Invite { .. }
             | Event::Admitted(_)
             | Event::DeliveryChecked(_)
-            | Event::Replied(..)
             | Event::EgressAcquired { .. }
             | Event::Anchored(_)
+            | Event::Replied(..)
             | Event::MediaFreed(_) => State::Connected(self),
         }
     }
@@ -149,7 +149,12 @@ impl Connected {
                 return self.settle(core, env, Some(side));
             }
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
-            (Method::Refer, Referral::Refuse) => core.refuse(env, server, 603),
+            (Method::Refer, policy) if policy == Referral::Refuse || self.callees().any(Callee::has_most_charges) => {
+                if refer::is_emergency(core, env, side, message) {
+                    return Transferring::begin(self, core, env, server, side, message);
+                }
+                core.refuse(env, server, 603);
+            }
             (Method::Refer, _) if replaces::names_dialog(message) => attended::begin(core, env, server, side, message),
             (Method::Refer, Referral::Pass) if passing::pass(core, env, request) => {}
             (Method::Refer, _) => return Transferring::begin(self, core, env, server, side, message),

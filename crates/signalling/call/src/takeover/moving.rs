@@ -3,7 +3,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::Event;
+use crate::core::event::{Event, Incoming};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, local, replaces};
 use crate::effect::{Effect, Event as Count, MediaSide, Point, SIDES};
