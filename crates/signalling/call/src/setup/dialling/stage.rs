@@ -1,6 +1,5 @@
 //! The stages of one attempt: its lookups, its egress channel, its relay ports and its INVITE.
 
-use lookup::Request;
 use crate::context::Env;
 use crate::core::attempt::{Try, failure_of, reason_of};
 use crate::core::encryption::Unfit;
@@ -15,6 +14,7 @@ use crate::records::charging::Ending;
 use crate::setup::dialling::Dialler;
 use crate::setup::outgoing_invite::{AttemptAction, OutgoingInvite};
 use crate::setup::{blocking, lookups};
+use lookup::Request;
 use primitives::clock::Instant;
 use sip::Message;
 use trunk::Failure;
