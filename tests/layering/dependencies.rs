@@ -9,7 +9,7 @@ use crate::source::all_crates;
 
 /// The crates of each layer, from the bottom. A crate may depend on its own layer and on lower ones.
 const LAYERS: [&str; 7] = [
-    "primitives dtls transcoder prompts srtp stir placement sheets rules sip",
+    "primitives dtls transcoder prompts srtp stir placement proto sheets rules sip",
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
      registrar call",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
@@ -32,7 +32,7 @@ const UNWANTED: [(&str, &str); 7] = [
 ];
 
 /// The crates that may use `rsip`.
-pub(crate) const RSIP_USERS: &[&str] = &["sip", "sip-agent"];
+pub(crate) const RSIP_USERS: &[&str] = &["sip", "sip-agent", "control"];
 
 /// The crates without I/O, threads or a clock, which lets a call be tested in virtual time and moved to another site.
 pub(crate) fn pure_crates() -> impl Iterator<Item = &'static str> {
@@ -143,10 +143,10 @@ fn pure_crates_reach_no_io() {
 }
 
 #[test]
-fn only_sip_names_rsip() {
+fn only_sip_and_test_agents_depend_on_rsip() {
     for (name, dependencies) in graph() {
         let may = RSIP_USERS.contains(&name.as_str());
-        assert!(may || !dependencies.contains("rsip"), "{name} depends on rsip; only `sip` may, behind its own types");
+        assert!(may || !dependencies.contains("rsip"), "{name} depends on rsip; only {RSIP_USERS:?} may");
     }
 }
 

@@ -80,7 +80,7 @@ fn find(code: &Code, word: &str) -> Option<usize> {
     Some(code.lines[code.text.find(word)?])
 }
 
-fn is_test_file(path: &Path) -> bool {
+pub(crate) fn is_test_file(path: &Path) -> bool {
     path.file_stem().is_some_and(|stem| stem == "tests" || stem.to_string_lossy().ends_with("_tests"))
         || path.components().any(|part| part.as_os_str() == "tests")
 }
@@ -133,11 +133,21 @@ fn no_crate_has_a_queue_without_limit_or_a_global_name() {
 }
 
 #[test]
-fn only_sip_uses_rsip() {
+fn http_clients_are_configured_in_one_place() {
+    let words =
+        ["config_builder(", "ureq::agent(", "ureq::get(", "ureq::post("].map(|word| (word, "use `net::http::client`"));
+    // The launcher only polls its own nodes.
+    let others = all_crates().into_iter().filter(|name| name != "net" && name != "local-cluster");
+    let found: Vec<String> = others.flat_map(|name| breaches(&name, &words)).collect();
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
+}
+
+#[test]
+fn only_sip_and_test_agents_use_rsip() {
     let found: Vec<String> = all_crates()
         .iter()
         .filter(|name| !RSIP_USERS.contains(&name.as_str()))
-        .flat_map(|name| breaches(name, &[("rsip::", "only `sip` may, behind its own types")]))
+        .flat_map(|name| breaches(name, &[("rsip::", "use the types of `sip`")]))
         .collect();
     assert!(found.is_empty(), "\n{}", found.join("\n"));
 }

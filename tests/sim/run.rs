@@ -2,9 +2,11 @@
 
 mod actions;
 mod health;
+mod services;
 
 use crate::channels::Channels;
 use crate::disks;
+use crate::durations;
 use crate::event_log::{self, EventLog};
 use crate::faults::{self, Script};
 use crate::fleet::{Fleet, NodeSlot, Setup};
@@ -12,7 +14,7 @@ use crate::ledger::Ledger;
 use crate::network::Network;
 use crate::owners::Owners;
 use crate::parties::{Parties, STRANDED};
-use crate::partners::{self, ACCOUNT, CARRIER, CHANNELS, Load, OFFICE, PBX};
+use crate::partners::{self, CARRIER, CHANNELS, Load, OFFICE, PBX, THIEF};
 use crate::phones::{self, PHONES, Phones};
 use crate::records;
 use crate::rng::Seed;
@@ -23,6 +25,7 @@ use local_cluster::{Topology, bundled};
 use mesh::times::Waits;
 use placement::shard_of;
 use raft_rand::SeedableRng;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +44,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const SILENCE: Duration = Duration::from_secs(40);
 /// The timeout for CDRs to reach a file. Those that wait for a failed node are excluded.
 const WRITTEN: Duration = Duration::from_secs(15);
+/// This long after a failure, new calls are replicated again.
+const REPLICATED: Duration = Duration::from_secs(3);
 /// The interval for checking shard owners. Two nodes that serve one shard would do so for longer.
 const GLANCE: Duration = Duration::from_millis(10);
 /// The interval for the more expensive checks.
@@ -168,10 +173,12 @@ impl Run<'_> {
         sim.host(partner(CARRIER), move || partners::carrier(seed.clone(), offers.clone(), talking.clone()));
         let (called, _, offers, talking) = shared();
         sim.host(partner(OFFICE), move || partners::office(called.clone(), offers.clone(), talking.clone()));
+        let (called, _, offers, talking) = shared();
+        sim.host(partner(THIEF), move || partners::thief(called.clone(), offers.clone(), talking.clone()));
         let phones = Rc::new(Phones::default());
         let (seed, reported) = (setup.seed.clone(), Rc::clone(&phones));
         sim.host(partner(PHONES), move || phones::live(nodes.clone(), seed.clone(), Rc::clone(&reported)));
-        let outside = [PBX, CARRIER, OFFICE, PHONES].map(partner).to_vec();
+        let outside = [PBX, CARRIER, OFFICE, PHONES, THIEF].map(partner).to_vec();
         let network = Network::new(fleet.seats.iter().map(|seat| seat.host).collect(), outside);
         let (owners, channels, affected, faults) = Default::default();
         let (looked, glanced) = (Duration::ZERO, Duration::ZERO);
@@ -215,16 +222,17 @@ impl Run<'_> {
         if faults::is_long(order.seed) {
             self.load.prolong();
         }
-        if self.faults.is_empty() {
-            self.all(&script);
-        }
         // A lost disk may have held a call's only CDR. Otherwise a failed node returns with its CDRs.
         let keeps_all = !about_disks && !order.most_put_back;
         // Of the drawn runs each eighth looks for them, also of those with five nodes and of those that go on for longer.
         let is_drawn_for_it = order.plan.is_none() && order.seed.is_multiple_of(8);
         let finds_all = keeps_all && (order.records || scenario.is_some() || is_drawn_for_it);
+        let calls_without_events = if finds_all { self.engage_services() } else { 0 };
+        if self.faults.is_empty() {
+            self.all(&script);
+        }
         // No new calls are placed, but messages that had not reached that node arrive now.
-        let answered = self.load.connected.borrow().clone();
+        let expected = self.calls_with_cdr(scenario);
         if finds_all {
             self.restart();
         }
@@ -235,17 +243,32 @@ impl Run<'_> {
             let rows = records::rows(&folder);
             self.faults.extend(rows.is_empty().then(|| "there are no records".to_owned()));
             if finds_all {
-                self.faults.extend(records::missing(&rows, &answered));
-                let charged = records::charged(&rows);
-                let agrees = |run: &mut Self| run.fleet.up().all(|(_, running)| running.charged(ACCOUNT) == charged);
-                self.until("the ledger has charged what the records say", agrees);
+                self.faults.extend(records::missing(&rows, &expected));
+                self.check_services(&rows, calls_without_events);
             }
         }
         let rows = records::rows(&folder);
         self.faults.extend(records::duplicates(&rows, keeps_all));
         self.faults.extend(records::backwards(&rows));
+        let (compared, misbilled) = durations::compare(&rows, &self.parties);
+        self.faults.extend(misbilled);
+        self.faults.extend((finds_all && compared == 0).then(|| "no billed duration was compared".to_owned()));
         let _ = std::fs::remove_dir_all(folder);
-        Verdict { faults: std::mem::take(&mut self.faults), figures: self.figures() }
+        Verdict {
+            faults: std::mem::take(&mut self.faults),
+            figures: format!("{}; {compared} durations compared", self.figures()),
+        }
+    }
+
+    /// The calls that need a final CDR: all answered ones and, in scenarios, those that rang while they could be
+    /// replicated. Random faults may also destroy the replica.
+    fn calls_with_cdr(&self, scenario: Option<Scenario>) -> BTreeSet<String> {
+        let mut calls = self.load.connected.borrow().clone();
+        if scenario.is_some() {
+            let is_calm = |at: Duration| self.parties.trouble_within(at.saturating_sub(REPLICATED)..at).is_zero();
+            calls.extend(self.load.rang.borrow().iter().filter(|(_, at)| is_calm(**at)).map(|(call, _)| call.clone()));
+        }
+        calls
     }
 
     fn figures(&self) -> String {
@@ -270,7 +293,7 @@ impl Run<'_> {
         self.restart();
         let before = self.done();
         let recovered = |run: &mut Self| run.is_whole() && run.has_taken_changes(&before);
-        let mut well = self.until("all is well again", recovered);
+        let mut well = self.until("all is well again", recovered) && self.detects_fraud();
         self.load.rings_long.set(false);
         if self.load.long_calls.get() {
             // Before a node is killed, which would excuse a silence.
@@ -325,7 +348,7 @@ impl Run<'_> {
     /// Whether every call comes to its end, at the nodes and at its parties, and leaves nothing behind.
     fn rests(&mut self) -> bool {
         self.within(STRANDED + SILENCE, "no call has left anything behind", |run| {
-            run.parties.talking.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest())
+            run.parties.talking.up.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest())
         })
     }
 
@@ -361,6 +384,9 @@ impl Run<'_> {
 
     fn step(&mut self) {
         self.network.apply_pending(&self.sim);
+        if self.network.is_impaired() || self.fleet.seats.iter().any(|seat| seat.running.borrow().is_none()) {
+            self.parties.note_trouble(self.sim.elapsed()..self.sim.elapsed() + TICK);
+        }
         if let Err(error) = self.sim.step() {
             self.faults.push(format!("a node has ended: {error}"));
         }
@@ -429,7 +455,7 @@ impl Run<'_> {
             format!("{phone}: at {contact:?}, known: {known:?}, shard {shard}: {place:?}")
         };
         let phones = (0..phones::COUNT).map(phones::name).map(phone);
-        let parties = format!("parties whose call is up: {:?}", self.parties.talking.borrow().values());
+        let parties = format!("parties whose call is up: {:?}", self.parties.talking.up.borrow().values());
         self.fleet.up().map(line).chain(phones).chain([parties]).collect::<Vec<_>>().join("\n")
     }
 }

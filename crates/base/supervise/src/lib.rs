@@ -4,23 +4,41 @@
 //! [`Strategy`]. After more than [`INTENSITY`] restarts within [`WINDOW`], the supervisor itself fails and escalates to
 //! its own supervisor. The root supervisor ends the process, which systemd restarts.
 //!
+//! A [`Service`] is a loop beside the call path. It is restarted with backoff and never escalates. A node's [`Tree`]
+//! holds its services and its root supervisor.
+//!
 //! A [`Task`] is a background loop owned by an actor, and [`tasked`] creates an actor that only runs one. An [`ActorHandle`] is
 //! a handle to an actor that may be restarted.
 
 mod actor_handle;
+mod backlog;
+mod backoff;
 mod now;
+mod service;
 mod spawn;
+mod status;
 mod task;
+mod threads;
+mod tree;
+mod workers;
 
 pub use actor_handle::ActorHandle;
+pub use backlog::Backlog;
+pub use backoff::Backoff;
 pub use now::{now, see_clocks_through, until_tick};
+pub use service::{Service, Shutdown, Sleeper, State};
 pub use spawn::spawn;
+pub use status::{Activity, Inspect, Status};
 pub use task::{Task, Work, tasked};
+pub use threads::{Threads, blocking, simulate_threads, wait_for};
+pub use tree::{Group, Tree};
+pub use workers::{catch_panic, worker_failed};
 
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Maximum restarts within [`WINDOW`].
@@ -29,6 +47,11 @@ pub const INTENSITY: usize = 3;
 pub const WINDOW: Duration = Duration::from_secs(60);
 /// How long a child may take to stop before it is killed.
 const STOP: Duration = Duration::from_secs(5);
+
+/// An actor's series of `tandem_actor_restarts_total`.
+fn restarts(actor: &str) -> metrics::Counter {
+    metrics::counter!("tandem_actor_restarts_total", "actor" => actor.to_owned())
+}
 
 /// What is restarted when a child fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,6 +68,9 @@ type Starting = Pin<Box<dyn Future<Output = Result<ActorCell, ActorProcessingErr
 pub struct Child {
     name: &'static str,
     start: Box<dyn Fn(ActorCell) -> Starting + Send + Sync>,
+    restarts: u64,
+    workers: &'static [&'static str],
+    queued: Option<Arc<dyn Fn() -> u64 + Send + Sync>>,
 }
 
 impl Child {
@@ -59,7 +85,26 @@ impl Child {
             let starting = start(supervisor);
             Box::pin(async move { starting.await.map_err(Into::into) })
         };
-        Self { name, start: Box::new(start) }
+        Self { name, start: Box::new(start), restarts: 0, workers: &[], queued: None }
+    }
+
+    /// Declares the kinds of workers whose [failures](worker_failed) count in this child's [`Status::restarts`].
+    #[must_use]
+    pub fn with_workers(self, workers: &'static [&'static str]) -> Self {
+        Self { workers, ..self }
+    }
+
+    /// Reports the messages that wait for the child or its workers in [`Status::queued`]. ractor does not count them.
+    /// `length` runs only when the tree is inspected, and must not wait for I/O.
+    #[must_use]
+    pub fn with_queue(self, length: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { queued: Some(Arc::new(length)), ..self }
+    }
+
+    fn status(&self, cell: ActorCell, timeout: Duration) -> impl Future<Output = Status> + Send + use<> {
+        let restarts = self.restarts + self.workers.iter().copied().map(workers::failures).sum::<u64>();
+        let (name, queued) = (self.name, self.queued.clone());
+        async move { Status { restarts, queued: queued.map(|length| length()), ..Status::of(name, &cell, timeout).await } }
     }
 }
 
@@ -83,18 +128,15 @@ pub struct Supervision {
     restarts: VecDeque<Instant>,
 }
 
-/// The supervisor's message type. It has no values, because a supervisor takes no messages.
-pub enum Never {}
-
 impl Actor for Supervisor {
-    type Msg = Never;
+    type Msg = Inspect;
     type State = Supervision;
     type Arguments = Plan;
 
-    async fn pre_start(&self, myself: ActorRef<Never>, plan: Plan) -> Result<Supervision, ActorProcessingErr> {
+    async fn pre_start(&self, myself: ActorRef<Inspect>, plan: Plan) -> Result<Supervision, ActorProcessingErr> {
         for child in &plan.children {
             // Export 0 from the start, because Prometheus does not see the first increase of a new series.
-            metrics::counter!("tandem_actor_restarts_total", "actor" => child.name).increment(0);
+            child.workers.iter().chain([&child.name]).for_each(|name| restarts(name).increment(0));
         }
         let mut state = Supervision { running: Vec::new(), restarts: VecDeque::new(), plan };
         state.running.resize(state.plan.children.len(), None);
@@ -107,9 +149,32 @@ impl Actor for Supervisor {
         Ok(state)
     }
 
+    async fn handle(
+        &self,
+        _: ActorRef<Inspect>,
+        inspect: Inspect,
+        state: &mut Supervision,
+    ) -> Result<(), ActorProcessingErr> {
+        let mut status = Status::new(state.plan.name, Activity::Running);
+        let children = state.plan.children.iter().zip(&state.running);
+        let children: Vec<_> = children
+            .filter_map(|(child, cell)| Some(spawn(child.status(cell.clone()?, inspect.child_timeout()))))
+            .collect();
+        // In a task, so that waiting for a child never delays a restart.
+        spawn(async move {
+            for child in children {
+                if let Ok(child) = child.await {
+                    status.add_child(child);
+                }
+            }
+            inspect.reply(status);
+        });
+        Ok(())
+    }
+
     async fn handle_supervisor_evt(
         &self,
-        myself: ActorRef<Never>,
+        myself: ActorRef<Inspect>,
         event: SupervisionEvent,
         state: &mut Supervision,
     ) -> Result<(), ActorProcessingErr> {
@@ -122,7 +187,8 @@ impl Actor for Supervisor {
         let Some(index) = state.index_of(who) else { return Ok(()) };
         let name = state.plan.children[index].name;
         tracing::error!(actor = name, supervisor = state.plan.name, reason = %why, "supervisor: an actor exited unexpectedly; restarting it");
-        metrics::counter!("tandem_actor_restarts_total", "actor" => name).increment(1);
+        restarts(name).increment(1);
+        state.plan.children[index].restarts += 1;
         state.running[index] = None;
         if state.too_many_restarts() {
             return Err(format!("{}: {name} keeps failing", state.plan.name).into());
@@ -130,14 +196,14 @@ impl Actor for Supervisor {
         state.restart(index, &myself).await
     }
 
-    async fn post_stop(&self, _: ActorRef<Never>, state: &mut Supervision) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<Inspect>, state: &mut Supervision) -> Result<(), ActorProcessingErr> {
         state.stop_from(0).await;
         Ok(())
     }
 }
 
 impl Supervision {
-    async fn start(&mut self, index: usize, myself: &ActorRef<Never>) -> Result<(), ActorProcessingErr> {
+    async fn start(&mut self, index: usize, myself: &ActorRef<Inspect>) -> Result<(), ActorProcessingErr> {
         let child = &self.plan.children[index];
         let cell = (child.start)(myself.get_cell()).await?;
         self.running[index] = Some(cell);
@@ -157,7 +223,7 @@ impl Supervision {
         self.restarts.len() > INTENSITY
     }
 
-    async fn restart(&mut self, index: usize, myself: &ActorRef<Never>) -> Result<(), ActorProcessingErr> {
+    async fn restart(&mut self, index: usize, myself: &ActorRef<Inspect>) -> Result<(), ActorProcessingErr> {
         let last = match self.plan.strategy {
             Strategy::OneForOne => index,
             Strategy::RestForOne => {
@@ -187,7 +253,6 @@ impl Supervision {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::sync::mpsc;
 
@@ -211,7 +276,7 @@ mod tests {
 
     async fn tree(
         strategy: Strategy,
-    ) -> (ActorRef<Never>, mpsc::Receiver<(&'static str, ActorRef<Fail>)>, Arc<AtomicUsize>) {
+    ) -> (ActorRef<Inspect>, mpsc::Receiver<(&'static str, ActorRef<Fail>)>, Arc<AtomicUsize>) {
         let (starts, started) = mpsc::channel(64);
         let count = Arc::new(AtomicUsize::new(0));
         let child = |name: &'static str| {
@@ -247,6 +312,9 @@ mod tests {
         assert_eq!(next(&mut started).await.0, "b");
         assert_eq!(next(&mut started).await.0, "c");
         assert_eq!(cells[0].get_status(), ActorStatus::Running);
+        let status = Status::of("test", &supervisor.get_cell(), status::TIMEOUT).await;
+        let restarts: Vec<_> = status.children.iter().map(|child| (child.name.as_str(), child.restarts)).collect();
+        assert_eq!(restarts, [("a", 0), ("b", 1), ("c", 0)]);
         supervisor.stop_and_wait(None, None).await.expect("stops");
     }
 

@@ -6,13 +6,16 @@ mod maintenance;
 use crate::cluster::{COPIES, Cluster, Member, by_priority};
 use crate::database::{Database, TOTALS_TIME};
 use crate::day::day_of;
+use crate::engine::Memory;
 use crate::error::{Result, failed};
 use crate::files::{forget_loaded_files, is_storable};
 use crate::privacy::Erasure;
-use crate::wire::{DayCopy, LongReplies, Reply, Request, Rows, Status, encode};
+use crate::wire::legacy::{self, LongReplies};
+use crate::wire::{DayCopy, Reply, Request, Rows, Status};
 use cdr::{Cdr, Error, Page, Rejected, Search, Sink, Store, Totals, TotalsQuery};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
+use proto::{AccessHistoryReply, AccessHistoryRequest, Convert as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,6 +33,8 @@ const APPEND_BYTES: usize = 400 << 10;
 pub struct Options {
     /// The directory of the database.
     pub folder: PathBuf,
+    /// Replaces the database on disk in a simulation.
+    pub memory: Option<Memory>,
     /// Whether the node takes part in the history.
     pub is_on: bool,
     /// How many days before the current UTC day are kept; all if `None`.
@@ -72,7 +77,7 @@ struct Progress {
 }
 
 impl History {
-    /// Creates a node's history. It stays incomplete until [`History::start`].
+    /// Creates a node's history. It stays incomplete until its [`History::jobs`] run.
     #[must_use]
     pub fn new(options: Options, cluster: Box<dyn Cluster>) -> Self {
         if !options.is_on {
@@ -90,17 +95,23 @@ impl History {
 
     /// Answers a request from [`Cluster::ask`] on another node.
     #[must_use]
-    pub fn answer(&self, request: &str) -> String {
-        let reply = match serde_json::from_str(request) {
-            Ok(Request::More(ticket)) => return self.0.long_replies.lock().next(ticket),
-            Ok(request) => self.0.handle(&request),
-            Err(_) => Err(Error::Unavailable("the node does not support the request".to_owned())),
-        };
-        let reply = encode(&reply.unwrap_or_else(|error| match error {
-            Error::Invalid(why) => Reply::Invalid(why),
-            Error::Unavailable(why) => Reply::Unavailable(why),
-        }));
-        self.0.long_replies.lock().first(reply)
+    pub fn answer(&self, request: AccessHistoryRequest) -> AccessHistoryReply {
+        self.reply(Request::from_wire(request)).into_wire()
+    }
+
+    /// Answers a request from [`Cluster::ask_legacy`] on another node.
+    #[must_use]
+    pub fn answer_legacy(&self, request: &str) -> String {
+        legacy::answer(request, &self.0.long_replies, |request| self.reply(request))
+    }
+
+    fn reply(&self, request: Option<Request>) -> Reply {
+        match request.map(|request| self.0.handle(&request)) {
+            Some(Ok(reply)) => reply,
+            Some(Err(Error::Invalid(why))) => Reply::Invalid(why),
+            Some(Err(Error::Unavailable(why))) => Reply::Unavailable(why),
+            None => Reply::Unavailable("the node does not support the request".to_owned()),
+        }
     }
 }
 
@@ -162,7 +173,10 @@ impl Node {
         if let Some(open) = &*database {
             return Ok(Arc::clone(open));
         }
-        let open = Database::open(&self.options.folder)?;
+        let open = match &self.options.memory {
+            Some(memory) => Database::in_memory(memory, &self.options.folder)?,
+            None => Database::open(&self.options.folder)?,
+        };
         Ok(Arc::clone(database.insert(Arc::new(open))))
     }
 
@@ -202,7 +216,9 @@ impl Node {
         loop {
             let is_starting = self.progress.lock().starting_until.is_some_and(|until| Instant::now() < until);
             match self.ask_holders(request, timeout) {
-                Err(Error::Unavailable(_)) if is_starting => std::thread::sleep(POLL),
+                Err(Error::Unavailable(_)) if is_starting => {
+                    _ = supervise::wait_for(POLL, std::future::pending::<()>())
+                }
                 result => return result,
             }
         }
@@ -228,18 +244,12 @@ impl Node {
         if node == self.cluster.me() {
             return self.handle(request);
         }
-        let send = |request: &Request| -> Result<Reply> {
-            let reply = self.cluster.ask(node, encode(request), timeout).map_err(Error::Unavailable)?;
-            serde_json::from_str(&reply).map_err(failed)
+        let reply = if self.cluster.is_legacy(node) {
+            legacy::ask(request, |message| self.cluster.ask_legacy(node, message, timeout))?
+        } else {
+            let reply = self.cluster.ask(node, request.clone().into_wire(), timeout).map_err(Error::Unavailable)?;
+            Reply::from_wire(reply).ok_or_else(unexpected)?
         };
-        let (mut reply, mut text) = (send(request)?, String::new());
-        while let Reply::Part(part, ticket) = &reply {
-            text.push_str(part);
-            reply = match ticket {
-                Some(ticket) => send(&Request::More(*ticket))?,
-                None => serde_json::from_str(&text).map_err(failed)?,
-            };
-        }
         let switched_off = &mut self.progress.lock().switched_off;
         if matches!(reply, Reply::Off) {
             switched_off.insert(node);
@@ -281,7 +291,6 @@ impl Node {
             }
             Request::Totals(query) => Reply::Totals(ready().and_then(|_| database.totals(query))?),
             Request::CompleteUntil => Reply::CompleteUntil(ready()?),
-            Request::More(_) => return Err(unexpected()),
         })
     }
 

@@ -1,6 +1,7 @@
-//! Connections to other nodes: one per node, dialled on first use and again after a failure, over TLS if configured.
+//! Connections to other nodes: two per node, dialled on first use and again after a failure, over TLS if configured.
 //!
-//! Links, joins and Raft share the same connection. This module does not depend on the tables, so they can own it.
+//! Links, joins and Raft share one connection, and bulk data has the other. This module does not depend on the tables,
+//! so they can own it.
 
 use crate::Error;
 use crate::net::{Net, Stream};
@@ -8,13 +9,14 @@ use crate::options::Options;
 use crate::proto::mesh_client::MeshClient;
 use crate::proto::{Identity, Neighbour, OLDEST_PROTOCOL, PROTOCOL, RaftRequest};
 use crate::tls::{Certificates as Own, Tls, explain, server_name};
+use ::proto::Encoding;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use placement::{Cluster, NodeId};
 use raft_store::{Answering, RaftCall, Transport, Unreachable};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -31,7 +33,7 @@ const CONNECT: Duration = Duration::from_secs(2);
 /// An idle connection is pinged at this interval, and closed if it does not respond.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The flow control windows of a stream and of a whole connection. A snapshot transfer leaves room for other traffic.
+/// The flow control windows of a stream and of a whole connection. A busy stream leaves room for the others.
 pub(crate) const STREAM_WINDOW: u32 = 1 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
 /// The HTTP/2 frame size between nodes. Each frame costs a system call, and most batches of replicated call state fit
@@ -55,6 +57,16 @@ pub(crate) struct LocalIdentity {
 
 pub(crate) type Client = MeshClient<Channel>;
 
+/// Selects one of the two connections to a node. Separate streams would not suffice, because they share TCP's send
+/// buffer and wait for each other's retransmissions.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Traffic {
+    /// Everything that calls or failure detection wait for.
+    Urgent,
+    /// Stored data: Raft snapshots, imports, recordings, the CDR history and events.
+    Bulk,
+}
+
 /// All connections of this node.
 pub(crate) struct Connections {
     net: Arc<dyn Net>,
@@ -66,14 +78,26 @@ pub(crate) struct Connections {
     /// The members that are reachable at a different address from the one in the tables, each with the address in the
     /// tables and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
-    connections: Mutex<BTreeMap<(NodeId, String), Connection>>,
+    connections: Mutex<BTreeMap<(NodeId, String, Traffic), Connection>>,
+    /// The nodes whose link is up, and has a protocol version with `raft.proto`.
+    protobuf_readers: Mutex<BTreeSet<NodeId>>,
     runtime: Option<tokio::runtime::Handle>,
+}
+
+/// Lasts for one session of a link, because the node may come back with an older release.
+pub(crate) struct ProtobufReader<'a>(&'a Connections, NodeId);
+
+impl Drop for ProtobufReader<'_> {
+    fn drop(&mut self) {
+        self.0.protobuf_readers.lock().remove(&self.1);
+    }
 }
 
 /// One connection. Cheap to clone, and closed when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) client: Client,
+    pub(crate) channel: Channel,
     /// The name of the node that must be at the other end; `None` accepts any.
     expected: Option<String>,
     certificates: Certificates,
@@ -94,6 +118,7 @@ impl Connections {
             known: ArcSwap::default(),
             moved: Mutex::default(),
             connections: Mutex::default(),
+            protobuf_readers: Mutex::default(),
             runtime: options.runtime.clone(),
         })
     }
@@ -161,7 +186,7 @@ impl Connections {
             let advertised = known.get(node).map(|known| known.mesh.as_str());
             moved.get(node).map(|(_, there)| there.as_str()).or(advertised) == Some(address)
         };
-        self.connections.lock().retain(|(node, address), _| is_there(node, address));
+        self.connections.lock().retain(|(node, address, _), _| is_there(node, address));
         self.known.store(Arc::new(known));
     }
 
@@ -205,15 +230,26 @@ impl Connections {
         self.known.store(Arc::new(members.into_iter().map(|member| (member.node, member)).collect()));
     }
 
+    /// Sends Raft messages to a node in protobuf until the result is dropped.
+    pub(crate) fn protobuf_reader(&self, node: NodeId) -> ProtobufReader<'_> {
+        self.protobuf_readers.lock().insert(node);
+        ProtobufReader(self, node)
+    }
+
+    /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
+    pub(crate) fn reset_bulk(&self, node: NodeId) {
+        self.connections.lock().retain(|(to, _, traffic), _| (*to, *traffic) != (node, Traffic::Bulk));
+    }
+
     /// The connection to a node, at its known address or else at the given one.
-    pub(crate) fn to(&self, node: NodeId, address: &str) -> Result<Connection, Error> {
+    pub(crate) fn to(&self, node: NodeId, address: &str, traffic: Traffic) -> Result<Connection, Error> {
         let known = self.known.load();
         let known = known.get(&node);
         let moved = self.moved.lock().get(&node).map(|(_, there)| there.clone());
         let address = moved.as_deref().unwrap_or_else(|| known.map_or(address, |known| &known.mesh));
         let expected = known.map(|known| known.name.clone());
         let mut connections = self.connections.lock();
-        let key = (node, address.to_owned());
+        let key = (node, address.to_owned(), traffic);
         if let Some(connection) = connections.get(&key).filter(|connection| connection.expected == expected) {
             return Ok(connection.clone());
         }
@@ -260,8 +296,9 @@ impl Connections {
             .initial_connection_window_size(CONNECTION_WINDOW)
             .buffer_size(WAITING)
             .connect_with_connector_lazy(connector);
-        let client = MeshClient::new(channel).max_decoding_message_size(MESSAGE).max_encoding_message_size(MESSAGE);
-        Ok(Connection { client, expected, certificates })
+        let client =
+            MeshClient::new(channel.clone()).max_decoding_message_size(MESSAGE).max_encoding_message_size(MESSAGE);
+        Ok(Connection { client, channel, expected, certificates })
     }
 }
 
@@ -329,8 +366,14 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 pub(crate) struct Carrier(pub(crate) Arc<Connections>);
 
 impl Transport for Carrier {
+    fn encoding(&self, to: NodeId) -> Encoding {
+        if self.0.protobuf_readers.lock().contains(&to) { Encoding::Protobuf } else { Encoding::Legacy }
+    }
+
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
-        let connection = self.0.to(to, address);
+        // A message of more than one frame is a chunk of an import, or the backlog of a node that is catching up.
+        let is_bulk = call == RaftCall::Snapshot || body.len() > FRAME as usize;
+        let connection = self.0.to(to, address, if is_bulk { Traffic::Bulk } else { Traffic::Urgent });
         let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body };
         Box::pin(async move {
             let mut connection = connection.map_err(|error| Unreachable(error.to_string()))?;

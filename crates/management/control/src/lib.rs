@@ -3,15 +3,16 @@
 //! The HTTP server is its client. It makes no call decisions, and no call ever waits for it.
 
 pub mod accounts;
-pub mod balances;
+pub mod advice;
+mod balances;
 pub mod cdr_search;
-pub mod columns;
 pub mod decks;
 pub mod degradation;
 pub mod entries;
 pub mod explain;
 pub mod exposure;
 mod fees;
+mod forecast;
 mod imports;
 pub mod incidents;
 mod invite_preview;
@@ -29,15 +30,16 @@ pub mod recordings;
 pub mod reports;
 pub mod rows;
 pub mod sample;
-pub mod schedules;
+mod schedules;
 mod simulate;
 mod vendors;
 pub mod visible;
 pub mod workbook;
 
 pub use cdr_store::Options as HistoryOptions;
+pub use events::Storage as EventStorage;
 pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
-pub use live::{Control, TraceWriter, publish};
+pub use live::{Control, ServiceOptions, Services};
 pub use machine::Machine;
 pub use memory::{address_space, upload_memory};
 pub use plane::{Answer, ControlPlane, Recording, RunningCosts};

@@ -140,7 +140,12 @@ impl Listener {
         let (opened, open) = watch::channel(None);
         let opening = PendingServer { opened, recorder: recorder.clone(), guard: Arc::clone(&guard) };
         let front = Front { open, guard, https, requests: Arc::new(Semaphore::new(REQUESTS)) };
-        (Server { listener, listen, front, recorder }, opening)
+        let listening = Some(Listening {
+            listener: BoundedListener::new(listener, IDLE),
+            connections: JoinSet::new(),
+            ending: GracefulShutdown::new(),
+        });
+        (Server { listening, listen, front, recorder }, opening)
     }
 }
 
@@ -176,10 +181,18 @@ struct Routers {
 
 /// An HTTP server that is ready to serve.
 pub struct Server {
-    listener: TcpListener,
+    /// `None` once the server has stopped.
+    listening: Option<Listening>,
     listen: SocketAddr,
     front: Front,
     recorder: Recorder,
+}
+
+/// The port and the open connections.
+struct Listening {
+    listener: BoundedListener,
+    connections: JoinSet<()>,
+    ending: GracefulShutdown,
 }
 
 impl Server {
@@ -190,19 +203,21 @@ impl Server {
     }
 
     /// Serves until `stop` completes, then allows in-flight responses up to two seconds.
-    pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) {
-        let Self { listener, front, recorder, .. } = self;
-        let (listener, mut connections, ending) =
-            (BoundedListener::new(listener, IDLE), JoinSet::new(), GracefulShutdown::new());
+    ///
+    /// After a panic it can be called again: the port stays bound, and open connections are served meanwhile.
+    pub async fn serve(&mut self, stop: impl Future<Output = ()> + Send + 'static) {
+        let Some(Listening { listener, connections, ending }) = &mut self.listening else { return };
         tokio::select! {
-            () = welcome(&listener, &mut connections, &front, &ending) => {}
-            () = upkeep(recorder) => {}
+            () = welcome(listener, connections, &self.front, ending) => {}
+            () = upkeep(self.recorder.clone()) => {}
             () = stop => {}
         }
+        let Some(Listening { listener, connections, ending }) = self.listening.take() else { return };
         drop(listener);
         if timeout(LAST_ANSWERS, ending.shutdown()).await.is_err() {
             tracing::debug!("http: the node is shutting down; aborting the responses that are still in progress");
         }
+        drop(connections);
     }
 }
 
@@ -303,7 +318,10 @@ impl Front {
         let (address, is_trusted) = (guest.address(), self.guard.trusts(request.headers()));
         request.extensions_mut().insert(Peer { address, is_https: self.https.is_some(), is_trusted });
         let response = match router.map(|Routers { api, pages }| pages.filter(|_| !is_api).unwrap_or(api)) {
-            Some(router) => router.oneshot(request).await.unwrap_or_else(|never| match never {}),
+            Some(router) => match supervise::catch_panic("http", router.oneshot(request)).await {
+                Some(Ok(response)) => response,
+                None => Problem::new(500, "internal error").hint("see the node's log").into_response(),
+            },
             None => Problem::new(503, "the node is starting").into_response(),
         };
         if let Some(held) = held.as_mut().filter(|_| response.extensions().get::<LongLived>().is_some()) {

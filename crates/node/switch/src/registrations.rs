@@ -21,7 +21,7 @@ mod tests;
 mod wire;
 mod work;
 
-use crate::cluster::{Carried, Cluster, ShardOwner};
+use crate::cluster::{Carried, Cluster, ShardOwner, Wire as _};
 use crate::contexts::Contexts;
 use crate::error::Error;
 use crate::outlet::Outlet;
@@ -125,11 +125,7 @@ impl Registrations {
                 ShardOwner::Of(owner)
                     if cluster.replicated().member(owner).is_some_and(|owner| owner.protocol >= 8) =>
                 {
-                    cluster.cast(
-                        owner,
-                        Kind::Registration,
-                        wire::Message::Closed((&*aor).into(), flow.connection).encode(),
-                    );
+                    cluster.cast(owner, Kind::Registration, wire::Message::Closed((&*aor).into(), flow.connection));
                 }
                 ShardOwner::Of(_) | ShardOwner::Unavailable => {}
             }
@@ -162,7 +158,7 @@ impl Registrations {
             ShardOwner::Of(owner) => {
                 let flow = placed::absolute(cluster, pending.flow);
                 let carried = Carried { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
-                let is_sent = cluster.cast(owner, Kind::Registration, wire::Message::Register(carried).encode());
+                let is_sent = cluster.cast(owner, Kind::Registration, wire::Message::Register(carried));
                 self.keep(Pending { with: is_sent.then_some(owner), flow, ..pending });
             }
             ShardOwner::Unavailable => self.keep(Pending { with: None, ..pending }),
@@ -210,6 +206,7 @@ impl Registrations {
     pub(crate) fn receive(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         let Some(message) = wire::Message::decode(body) else { return false };
         let (contacts, now) = (&self.registrar.contacts, supervise::now());
+        let encoding = proto::Encoding::of(body);
         match (message, reply) {
             (wire::Message::Register(carried), _) => return self.carried(carried),
             (wire::Message::Closed(aor, connection), _) => self.take_closed(aor.into(), from, connection),
@@ -221,17 +218,17 @@ impl Registrations {
                 }
             }
             (wire::Message::Fetch { shards, after }, Some(reply)) => {
-                reply.send(contacts.page(&shards, after.as_deref(), now).encode());
+                reply.send(contacts.page(&shards, after.as_deref(), now).encode(encoding));
             }
             (wire::Message::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
                     placed::gather(&registrar, &aor).await;
-                    reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode());
+                    reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode(encoding));
                 });
             }
             (wire::Message::Lookup(aor) | wire::Message::Held(aor), Some(reply)) => {
-                reply.send(contacts.copies([&*aor], now).encode())
+                reply.send(contacts.copies([&*aor], now).encode(encoding))
             }
             (
                 wire::Message::Copy(_)
@@ -278,11 +275,12 @@ impl Registrations {
 /// The supervision plan: the registration supervisors and the disk writer.
 pub(crate) fn plan(registrations: &Registrations) -> Plan {
     let shards = (0..SHARDS).map(|index| {
-        let shared = registrations.clone();
+        let (shared, waiting) = (registrations.clone(), Arc::clone(&registrations.mailboxes[index].1));
         Child::new("registrations", move |up| {
             let shared = shared.clone();
             async move { shard::spawn(shared.registrar, shared.mailboxes[index].0.clone(), index, up).await }
         })
+        .with_queue(move || waiting.load(Ordering::Relaxed) as u64)
     });
     let registrar = Arc::clone(&registrations.registrar);
     let disk = registrar.contacts.disk().cloned().map(|disk| {

@@ -6,6 +6,7 @@
 
 mod claim;
 mod drain;
+mod overdue;
 pub(crate) mod reclaim;
 mod records;
 mod secondary_replicas;
@@ -14,14 +15,16 @@ mod successors;
 use crate::calls::Calls;
 use crate::calls::call_ref::DirectoryEntry;
 use crate::calls::slot::CallSlot;
+use crate::cluster::Wire as _;
 use crate::credit::settling;
-use crate::replication::store::Entry;
+use crate::replication::store::{Entry, before, millis};
 use crate::replication::wire::{Kept, Known, Located, Message, NodeIncarnation, Piece};
 use ::call::CallId;
 use ::call::effect::Moved;
 use claim::Claims;
 use drain::Drain;
 use mesh::{Kind, Reply};
+use overdue::Overdue;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -36,19 +39,19 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The most attempts to notify the other nodes that a party has hung up a call on this node.
 const OVER_TRIES: usize = 15;
-/// How long after its last message a node stops counting as up. Used to estimate when a failed node last served its
-/// calls.
-const UNHEARD: Duration = Duration::from_millis(600);
+/// How old the mesh's report on its peers may be.
+const REPORT_AGE: Duration = Duration::from_millis(100);
 
 /// This node's takeover and drain state.
 #[derive(Default)]
 pub(crate) struct Takeover {
     claims: Claims,
+    overdue: Overdue,
     records: Records,
     drain: Drain,
     pub(crate) reclaim: Reclaim,
-    /// When each peer was last up.
-    heard: Mutex<BTreeMap<NodeId, Instant>>,
+    /// When the last heartbeat of each peer's current and previous incarnation arrived.
+    heard: Mutex<BTreeMap<NodeIncarnation, Instant>>,
 }
 
 impl Takeover {
@@ -59,7 +62,7 @@ impl Takeover {
     pub(crate) fn announce_hangup(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            let message = Message::Over { calls: vec![id] }.encode();
+            let message = Message::Over { calls: vec![id] };
             let (me, mut reported) = (here.cluster.me(), BTreeSet::new());
             for _ in 0..OVER_TRIES {
                 let not = if has_left { here.takeover.claims.end(&here, &[id]) } else { Vec::new() };
@@ -121,43 +124,48 @@ impl Takeover {
     /// Handles a replication or takeover message from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         let Some(message) = Message::decode(body) else { return false };
+        let encoding = proto::Encoding::of(body);
         let is_over = |incarnation: NodeIncarnation| incarnation.is_over(&here.cluster.replicated());
         let answer = match message {
             Message::Keep { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
-                Kept { not: here.replication.kept.take(supervise::now().mono, incarnation, pieces) }.encode()
+                Kept { not: here.replication.kept.take(supervise::now().mono, incarnation, pieces) }.encode(encoding)
             }
             Message::Inherit { incarnation, pieces } if is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, false).encode()
+                self.inherit(here, incarnation, pieces, false).encode(encoding)
             }
             Message::Hand { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, false).encode()
+                self.inherit(here, incarnation, pieces, false).encode(encoding)
             }
             Message::Substitute { incarnation, pieces } if (incarnation.node == from) != is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, true).encode()
+                self.inherit(here, incarnation, pieces, true).encode(encoding)
             }
             Message::Keep { pieces, .. }
             | Message::Inherit { pieces, .. }
             | Message::Hand { pieces, .. }
             | Message::Substitute { pieces, .. } => {
-                Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode()
+                Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode(encoding)
             }
-            Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(),
+            Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(encoding),
             Message::Ask { incarnation, calls } => {
-                let (mut known, replicated) = (self.known(here, incarnation, &calls), here.cluster.replicated());
-                known
-                    .undecided
-                    .extend(calls.iter().copied().filter(|call| here.effects.records.is_undecided(&replicated, *call)));
-                known.owes = calls.is_empty() && settling::owes(here);
-                known.encode()
+                self.overdue.leave(&calls);
+                self.reply_to_ask(here, incarnation, &calls).encode(encoding)
             }
             Message::Locate { incarnation, calls } => {
-                Located(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect()).encode()
+                Located(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect())
+                    .encode(encoding)
             }
         };
         if let Some(reply) = reply {
             reply.send(answer);
         }
         true
+    }
+
+    fn reply_to_ask(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> Known {
+        let (mut known, replicated) = (self.known(here, asker, calls), here.cluster.replicated());
+        known.undecided.extend(calls.iter().filter(|call| here.effects.records.is_undecided(&replicated, **call)));
+        known.owes = if calls.is_empty() { settling::owes(here) } else { overdue::may_have_rows(here, calls) };
+        known
     }
 
     fn inherit(
@@ -208,13 +216,14 @@ impl Takeover {
     pub(crate) fn follow(&self, here: &Arc<Calls>) {
         let now = supervise::now().mono;
         if let Some(mesh) = here.cluster.mesh() {
-            let (peers, mut heard) = (mesh.peers(), self.heard.lock());
-            heard.retain(|node, _| peers.iter().any(|peer| peer.id == *node));
-            heard.extend(
-                peers.iter().filter(|peer| peer.is_heard() && peer.silent < UNHEARD).map(|peer| (peer.id, now)),
-            );
-            drop(heard);
-            self.claims.follow(here);
+            self.note_heartbeats(&mesh.peers(), now);
+            // A fenced node may have missed the end of the calls whose checkpoints it holds.
+            if NodeIncarnation::of(&here.cluster).is_over(&here.cluster.replicated()) {
+                self.overdue.clear();
+            } else {
+                self.claims.follow(here);
+                self.overdue.follow(here);
+            }
             self.reclaim.follow(here, now);
             self.drain.follow(here);
         }
@@ -224,10 +233,19 @@ impl Takeover {
         metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
     }
 
-    /// Estimates when the last message from a failed node arrived.
-    fn last_heard(&self, node: NodeId) -> Instant {
-        let heard = self.heard.lock().get(&node).copied().unwrap_or(Instant::ORIGIN);
-        Instant::from_micros(heard.as_micros().saturating_sub(u64::try_from(UNHEARD.as_micros()).unwrap_or(0)))
+    fn note_heartbeats(&self, peers: &[mesh::Peer], now: Instant) {
+        let mut heard = self.heard.lock();
+        heard.retain(|of, _| peers.iter().any(|peer| peer.id == of.node && peer.incarnation <= of.incarnation + 1));
+        for peer in peers.iter().filter(|peer| peer.is_heard()) {
+            let at = before(now, millis(peer.silent + REPORT_AGE));
+            let last = heard.entry(NodeIncarnation { node: peer.id, incarnation: peer.incarnation }).or_insert(at);
+            *last = at.max(*last);
+        }
+    }
+
+    /// When the last heartbeat of the selected incarnations arrived, at the earliest.
+    fn last_heard(&self, is_selected: impl Fn(NodeIncarnation) -> bool) -> Instant {
+        self.heard.lock().iter().filter(|(of, _)| is_selected(**of)).map(|(_, at)| *at).max().unwrap_or(Instant::ORIGIN)
     }
 }
 

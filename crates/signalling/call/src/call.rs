@@ -95,7 +95,6 @@ impl Call {
                 core.resources.anchored(ports.is_some());
                 core.room_made(ports)
             }
-            Input::MediaHeard(_) => None,
             Input::MediaUnheard { heard } => {
                 self.count_unheard(heard);
                 None
@@ -123,7 +122,7 @@ impl Call {
             Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
             Input::FraudBlock => self.enforce(FRAUD),
             Input::RecordingLost if core.media.is_recording_required() => self.enforce(NOT_RECORDED),
-            Input::RecordingLost => None,
+            Input::RecordingLost | Input::MediaHeard(_) => None,
             Input::Siprec(reply) => {
                 siprec::on_reply(core, &env, *reply);
                 None
@@ -208,6 +207,11 @@ impl Call {
             core.resources.free_media(&mut core.out);
         }
         core.has_run_dry
+    }
+
+    /// Makes [`Self::take_over`] reject an unanswered call and cancel its INVITEs, instead of routing it again.
+    pub fn mark_overdue(&mut self) {
+        self.undone.iter_mut().for_each(|undone| undone.is_overdue = true);
     }
 
     /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels

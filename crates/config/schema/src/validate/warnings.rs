@@ -7,13 +7,10 @@ use crate::country::has_usual_length;
 use crate::digits::Prefix;
 use crate::document::{Document, nearest};
 use crate::row::{Row, RowKey};
-use crate::rows::{
-    Account, Billing, Cidr, Currency, Exchange, Ingress, Name, Number, Screen, Srtp, Transport, Trunk, User,
-};
+use crate::rows::{Account, Billing, Cidr, Currency, Exchange, Ingress, Number, Screen, Srtp, Transport, Trunk, User};
 use crate::tables::Tables;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// Maximum number of DIDs whose length is checked.
@@ -40,16 +37,15 @@ struct WarningKind {
 struct WarningKinds<'t> {
     after: &'t Tables,
     document: &'t Document,
-    /// Accounts with SIP users or trunks that place calls.
-    callers: BTreeSet<&'t Name>,
     found: Vec<WarningKind>,
 }
 
 impl Tables {
     /// Returns the warnings for a document, one line per kind. `self` must already include the document.
     #[must_use]
+    #[allow(clippy::wildcard_enum_match_arm, reason = "other tables have no warnings")]
     pub fn doubts(&self, document: &Document) -> Vec<String> {
-        let mut doubts = WarningKinds { after: self, document, callers: self.callers(), found: Vec::new() };
+        let mut doubts = WarningKinds { after: self, document, found: Vec::new() };
         let mut numbers = 0;
         for row in document.rows() {
             match row {
@@ -66,9 +62,7 @@ impl Tables {
                     doubts.number(row);
                 }
                 Row::Exchange(row) => doubts.exchange(row),
-                Row::Number(_) | Row::Ported(_) | Row::Dno(_) | Row::Lookup(_) | Row::Webhook(_) => {}
-                Row::Stream(_) | Row::Group(_) | Row::Menu(_) => {}
-                Row::Zone(_) | Row::State(_) | Row::Band(_) | Row::Announcement(_) | Row::Schedule(_) => {}
+                _ => {}
             }
         }
         let describe = |WarningKind { text, more, .. }: WarningKind| match more {
@@ -76,12 +70,6 @@ impl Tables {
             more => format!("{text} (and {more} more)"),
         };
         doubts.found.into_iter().map(describe).collect()
-    }
-
-    fn callers(&self) -> BTreeSet<&Name> {
-        let lines = self.users().values().filter_map(|line| line.account.as_ref());
-        let trunks = self.trunks().values().filter(|trunk| trunk.ingress.is_some());
-        lines.chain(trunks.filter_map(|trunk| trunk.account.as_ref())).collect()
     }
 }
 
@@ -97,11 +85,13 @@ impl WarningKinds<'_> {
 
     fn account(&mut self, row: &Account) {
         let key = RowKey::Account(row.name.clone());
+        self.callback(&key, row.location.as_deref());
         self.currency(&key, row.currency);
         let is_held = row.billing == Billing::Prepaid || row.credit_limit.is_some() || row.daily_spend_limit.is_some();
         let of_trunks = || self.after.trunks().find(crate::tables::Term::Account(&row.name));
         let is_priced = || row.sell_deck.is_some() || of_trunks().any(|trunk| trunk.sell_deck().is_some());
-        if !is_held && self.callers.contains(&row.name) && is_priced() {
+        let has_users = self.after.users().find(crate::tables::Term::Account(&row.name)).next().is_some();
+        if !is_held && (has_users || of_trunks().any(|trunk| trunk.ingress.is_some())) && is_priced() {
             self.doubt("no limit", &key, "sell_deck", || {
                 "a stolen password or a compromised PBX could run up unlimited charges; set `daily_spend_limit` above its spend on a busy day".to_owned()
             });
@@ -185,6 +175,7 @@ impl WarningKinds<'_> {
 
     fn trunk(&mut self, row: &Trunk) {
         let key = RowKey::Trunk(row.name.clone());
+        self.callback(&key, row.location.as_deref());
         if (1..30).contains(&row.max_call_seconds) {
             let text = format!(
                 "every call ends after {} seconds; write the maximum duration in seconds, or 0 for no limit",
@@ -271,9 +262,18 @@ impl WarningKinds<'_> {
     fn location(&mut self, row: &Number) {
         let (key, after) = (RowKey::Number(row.number), self.after);
         self.callback(&key, row.location.as_deref());
+        let has_default = |account: Option<&crate::Name>| {
+            account.and_then(|name| after.accounts().get(name)).is_some_and(|account| account.location.is_some())
+        };
         let lacks_address = match &row.to {
-            crate::Destination::User(name) => after.users().get(name).is_some_and(|user| user.location.is_none()),
-            crate::Destination::Trunk(_) => true,
+            crate::Destination::User(name) => after
+                .users()
+                .get(name)
+                .is_some_and(|user| user.location.is_none() && !has_default(user.account.as_ref())),
+            crate::Destination::Trunk(name) => after
+                .trunks()
+                .get(name)
+                .is_some_and(|trunk| trunk.location.is_none() && !has_default(trunk.account.as_ref())),
             crate::Destination::Number(_)
             | crate::Destination::Plan(_)
             | crate::Destination::Announcement(_)

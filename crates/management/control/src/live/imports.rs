@@ -1,17 +1,18 @@
 //! Imports a CSV file as one revision: parses it as it streams in, compares it with the tables, and commits it.
 
-mod forecast;
 mod rates;
 
 use super::restore;
+use crate::advice::Difference;
+use crate::forecast::{Forecast, LOOKUPS};
 use crate::{Import, ImportOf, Past, Progress, Upload};
 use api::Problem;
 use importer::{
     Dno, DnoList, List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, UserList,
     Users, ZoneList, Zones,
 };
-use raft_store::{Handle, Proposal, Signature};
-use routing::{Touched, View};
+use raft_store::{Handle, Proposal, Rebase};
+use routing::View;
 use schema::{Change, Deck, Error, Row, RowKey, Withheld};
 use std::path::Path;
 use std::sync::Arc;
@@ -42,16 +43,32 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     if matches!(import.what, ImportOf::Backup) {
         return restore::run(tables, import).await;
     }
-    let Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress } = import;
+    let Import { what, file, sheet, profile, replace, dry_run, expect, since, by, upload, progress } = import;
     let view = tables.view();
-    // The file is compared with the current tables, so the import must be repeated if they change meanwhile.
-    let expect = expect.unwrap_or(view.revision);
+    let seen = since.map_or(view.revision, |since| since.min(view.revision));
+    let deck = if let ImportOf::Rates { deck, .. } = &what { Some(RowKey::Deck(deck.as_str().into())) } else { None };
+    let rebase = expect.is_none().then(|| Rebase {
+        depends_on: Vec::from_iter(deck),
+        sources: Vec::new(),
+        permits: what.permits(),
+    });
+    let commit = raft_store::Import { by, expect: expect.or(Some(seen)), rebase, ..raft_store::Import::default() };
     let reading = Arc::clone(&progress);
     let withheld = Withheld::from(&tables.cluster());
+    let handle = tables.clone();
     let job = move || {
         let _low = raft_store::LowPriority::begin();
         let (past, permits) = (what.past(), what.permits());
-        let weigher = ImpactEstimator { view: &view, progress: &reading, replace, dry_run, withheld, past, permits };
+        let weigher = ImpactEstimator {
+            handle: &handle,
+            view: &view,
+            progress: &reading,
+            replace,
+            dry_run,
+            withheld,
+            past,
+            permits,
+        };
         let memory = crate::upload_memory();
         let parse = move |bytes| crate::workbook::parse(bytes, memory);
         let how = Reading { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
@@ -62,7 +79,8 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
         Err(error) => return Err(Problem::new(500, format!("internal error: {error}"))),
     };
     answer.dry_run = dry_run;
-    answer.revision = put(&tables, rows, by, expect, &progress).await?;
+    answer.since = dry_run.then_some(seen);
+    answer.revision = put(&tables, rows, commit, &progress).await?;
     Ok(answer)
 }
 
@@ -80,13 +98,13 @@ fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + S
 }
 
 /// Commits the rows as one revision and returns its number.
-async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: &Progress) -> Result<u64, Problem> {
+async fn put(tables: &Handle, rows: Rows, mut import: raft_store::Import, progress: &Progress) -> Result<u64, Problem> {
     let report = |state: raft_store::Progress| progress.written(state.staged);
-    let mut import = raft_store::Import { replace: Vec::new(), by, expect: Some(expect) };
     let revision = match rows {
         Rows::Nothing => return Ok(tables.revision()),
         Rows::Rates(list, deck) => {
             import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
+            import.delete.extend(list.superseded());
             let deck = deck.map(|deck| vec![Row::Deck(deck)]);
             tables.import(deck.into_iter().chain(apart(*list)), import, report).await
         }
@@ -95,9 +113,11 @@ async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: 
         Rows::Dno(list) => tables.import(apart(list), import, report).await,
         Rows::Zones(list) => tables.import(apart(list), import, report).await,
         Rows::Users(list) => tables.import(apart(list), import, report).await,
-        Rows::Change(change) => tables.propose(Proposal { change, by: import.by, expect: import.expect }).await,
+        Rows::Change(change) => {
+            tables.propose_rebased(Proposal { change, by: import.by, expect: import.expect }, import.rebase).await
+        }
     };
-    Ok(revision?)
+    revision.map_err(|error| crate::imports::failure(tables, error))
 }
 
 fn read(
@@ -168,6 +188,7 @@ pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) ->
 
 /// Computes the effect of imported rows on the tables.
 struct ImpactEstimator<'a> {
+    handle: &'a Handle,
     view: &'a View,
     progress: &'a Progress,
     replace: bool,
@@ -198,13 +219,7 @@ impl ImpactEstimator<'_> {
             let hint = "check the file; to delete all rows, apply tables without them";
             return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").hint(hint));
         }
-        if let Some(permits) = self.permits {
-            let mut after = tables.clone();
-            list.put_into(&mut after);
-            // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
-            tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
-        }
-        let foreseen = self.foresee(&list, &summary);
+        let foreseen = self.foresee(&list, &summary)?;
         let count = |rows: usize| rows as u64;
         self.progress.checking(count(summary.rows));
         let Report { columns, notes, warnings } = list.report().clone();
@@ -221,7 +236,7 @@ impl ImpactEstimator<'_> {
             columns: columns.into_iter().map(column).collect(),
             samples: list.samples().into_iter().map(sample).collect(),
             notes: [notes, foreseen.notes].concat(),
-            warnings,
+            warnings: [warnings, foreseen.warnings].concat(),
             ..foreseen
         };
         let change = || list.change(tables).map_err(|errors| Problem::of_tables(&errors));
@@ -241,28 +256,36 @@ impl ImpactEstimator<'_> {
         Ok((rows, answer))
     }
 
-    /// Forecasts the effect once all new rates are in effect: prefixes with price increases, customers sold below cost,
-    /// and the simulated effect on past calls.
-    fn foresee(&self, list: &impl List, summary: &Summary) -> api::Imported {
+    /// Checks ownership, and collects the warnings. For rates, forecasts the effect once all are in effect: prefixes
+    /// with price increases, customers sold below cost, and the simulated effect on past calls.
+    fn foresee(&self, list: &impl List, summary: &Summary) -> Result<api::Imported, Problem> {
         let is_new = summary.added + summary.changed + summary.removed > 0;
-        let Some(deck) = list.prices_of().filter(|_| is_new || self.past.is_some()) else {
-            return api::Imported::default();
-        };
-        let mut after = self.view.tables().clone();
-        list.put_into(&mut after);
-        let view = View::rebuild(self.view, &after, &Touched::default(), self.view.revision);
-        let begun = summary.begins.map(|(_, latest)| latest).unwrap_or_default();
-        let simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, &view, begun));
-        let then = begun.max(supervise::now().wall);
-        let notes = routing::plan::repriced(self.view, &view, deck, then);
-        let mut foreseen = api::Imported { simulated, ..api::Imported::default() };
-        if self.dry_run {
-            let forecast = forecast::Forecast::new(self.view, &view, deck, then);
-            // The other note counts the changed prefixes.
-            let always = notes.iter().filter(|line| !line.starts_with("codes ")).cloned();
-            foreseen.below_cost = always.chain(forecast.routed_losses()).collect();
-            foreseen.price_changes = forecast.price_changes();
+        // No warning concerns these lists, which may have many millions of rows.
+        let is_plain = matches!(list.rows().next(), Some(Row::Ported(_) | Row::Dno(_)));
+        if is_plain || (!is_new && self.past.is_none()) {
+            return Ok(api::Imported::default());
         }
-        api::Imported { notes, ..foreseen }
+        let (tables, mut answer) = (self.view.tables(), api::Imported::default());
+        let mut after = tables.clone();
+        list.put_into(&mut after);
+        if let Some(permits) = self.permits {
+            // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
+            tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
+        }
+        let (difference, mut losses) = (Difference::between(self.view, &after), Vec::new());
+        if let Some(deck) = list.prices_of() {
+            let (view, begun) = (difference.view(), summary.begins.map(|(_, latest)| latest).unwrap_or_default());
+            answer.simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, view, begun));
+            let then = begun.max(supervise::now().wall);
+            let repricing = routing::plan::repriced(self.view, view, deck, then, LOOKUPS);
+            let forecast = Forecast::new(self.view, view, deck, then);
+            losses = forecast.losses(&repricing, self.dry_run);
+            answer.below_cost = losses.iter().map(|loss| loss.text.clone()).chain(repricing.coverage.clone()).collect();
+            answer.price_changes = if self.dry_run { forecast.price_changes() } else { Vec::new() };
+            let always = repricing.losses.into_iter().map(|loss| loss.text);
+            answer.notes = repricing.summary.into_iter().chain(always).chain(repricing.coverage).collect();
+        }
+        answer.warnings = difference.advice(self.handle, None, Some(&losses)).warnings;
+        Ok(answer)
     }
 }

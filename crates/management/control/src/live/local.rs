@@ -14,6 +14,7 @@ use placement::Liveness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+pub(super) use supervise::blocking;
 use switch::Node;
 use switch::Parts;
 use switch::registrations::Listed;
@@ -42,6 +43,7 @@ pub(super) struct Local {
     pub(super) history: cdr_store::History,
     /// The counts of fraud control for the whole cluster.
     pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
+    pub(super) tree: supervise::Tree,
     pub(super) name: String,
     pub(super) site: String,
     started: String,
@@ -57,6 +59,7 @@ impl Local {
             events,
             history,
             fraud: parking_lot::Mutex::default(),
+            tree: node.tree().clone(),
             name: options.name.clone(),
             site: options.site.clone(),
             started: show_time(supervise::now().wall),
@@ -68,6 +71,7 @@ impl Local {
     pub(super) async fn answer(&self, question: Question) -> Answer {
         match question {
             Question::Node => Answer::Node { node: Box::new(self.node().await) },
+            Question::Actors => Answer::Actors { actors: self.actors().await.actors },
             Question::Calls { trunk, account, after, limit } => {
                 match after.map(|id| parse(&id).ok_or(id)).transpose() {
                     Ok(after) => Answer::Calls(self.calls(trunk.as_deref(), account.as_deref(), after, limit).await),
@@ -90,14 +94,18 @@ impl Local {
                 activity.into_iter().for_each(|activity| monitor.add(now, node, activity));
                 Answer::Fraud
             }
-            Question::History { request } => {
+            Question::History(request) => {
                 let history = self.history.clone();
-                Answer::History { reply: blocking(move || history.answer(&request)).await }
+                Answer::History(blocking(move || history.answer(*request)).await)
+            }
+            Question::LegacyHistory { request } => {
+                let history = self.history.clone();
+                Answer::LegacyHistory { reply: blocking(move || history.answer_legacy(&request)).await }
             }
             Question::RecordingNames { call, after } => recording_disk::names(&self.parts, call, after).await,
             Question::ReadRecording { call, name } => recording_disk::read(&self.parts, call, &name).await,
             Question::StoreRecording { call, name, content } => {
-                recording_disk::write(&self.parts, call, &name, &content).await
+                recording_disk::write(&self.parts, call, &name, content).await
             }
             Question::PauseRecording { call, paused, account } => match parse(&call) {
                 Some(id) => {
@@ -434,18 +442,6 @@ fn traffic(way: &Traffic) -> api::Traffic {
 
 fn seconds_since(then: primitives::clock::Wall) -> u64 {
     supervise::now().wall.0.saturating_sub(then.0) / 1000
-}
-
-/// Runs a long scan on a blocking thread.
-pub(super) async fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(job).await {
-        Ok(done) => done,
-        Err(error) => match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is shutting down, so the result is not needed.
-            Err(_) => std::future::pending().await,
-        },
-    }
 }
 
 /// The sorted call IDs above `after`, and whether there are more.

@@ -14,7 +14,7 @@ use axum::Extension;
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use control::columns::Section;
+use schema::column::Section;
 use schema::resource::{Audience, Refusal};
 use schema::{Kind, RowKey};
 use schemars::json_schema;
@@ -35,12 +35,12 @@ struct Table {
 }
 
 impl Table {
-    fn of(kind: Kind) -> Option<Self> {
-        Section::of(kind).map(|columns| Self { kind, columns })
+    fn of(kind: Kind) -> Self {
+        Self { kind, columns: kind.section() }
     }
 
     fn all() -> impl Iterator<Item = Self> {
-        Kind::WORDS.iter().filter_map(|word| Self::of(Kind::of_word(word)?))
+        Kind::all().map(Self::of)
     }
 
     /// The URL of the collection, with `parent` as the deck or plan.
@@ -152,7 +152,9 @@ fn of_table(table: Table) -> Vec<Route> {
 
 fn writing(route: Route) -> Route {
     let route = route.header(IDEMPOTENCY_KEY).scope(Scope::Tables).body_max(ROWS_MAX).query::<write::Options>();
-    route.response_header(write::REVISION, "The resulting revision of the tables")
+    route
+        .response_header(write::REVISION, "The resulting revision of the tables")
+        .response_header(write::WARNING, "A warning about the change; repeated for each")
 }
 
 fn page(table: Table) -> Content {

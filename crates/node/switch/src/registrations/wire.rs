@@ -1,8 +1,9 @@
 //! Inter-node messages about registrations.
 
-use crate::cluster::{Carried, body};
+mod protobuf;
+
+use crate::cluster::Carried;
 use ::registrar::{Row, Stamp};
-use bytes::Bytes;
 use primitives::clock::Wall;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -39,7 +40,7 @@ pub(super) enum Message {
 }
 
 /// AoRs with their rows. The times in a row are on the sender's clock.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Copies {
     /// The sender's wall clock time when it built this message.
     pub(super) at: Wall,
@@ -59,21 +60,6 @@ fn or_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Ve
     Ok(Vec::deserialize(from).unwrap_or_default())
 }
 
-impl Message {
-    pub(super) fn encode(&self) -> Bytes {
-        body::encode(self)
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        match body::decode(bytes)? {
-            Self::Copy(copies) => Some(Self::Copy(copies.complete())),
-            message @ (Self::Register(_) | Self::Fetch { .. } | Self::Lookup(_) | Self::Held(_) | Self::Closed(..)) => {
-                Some(message)
-            }
-        }
-    }
-}
-
 impl Copies {
     /// Appends a row.
     pub(super) fn push(&mut self, name: &str, row: Option<Row>, stamp: Stamp) {
@@ -86,14 +72,6 @@ impl Copies {
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, Option<&Row>, Stamp)> {
         let stamps = self.stamps.iter().copied().chain(std::iter::repeat(UNSTAMPED));
         self.rows.iter().zip(stamps).map(|((name, row), stamp)| (&**name, row.as_ref(), stamp))
-    }
-
-    pub(super) fn encode(&self) -> Bytes {
-        body::encode(self)
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        body::decode(bytes).map(Self::complete)
     }
 
     /// Copies the credential hashes, which are sent separately in `grants`, into their rows.

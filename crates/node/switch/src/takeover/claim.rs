@@ -11,6 +11,7 @@ use super::successors::{Choices, Chooser, Successor};
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
+use crate::cluster::Wire as _;
 use crate::replication::store::Entry;
 use crate::replication::wire::{Kept, Known, Message, NodeIncarnation, Piece};
 use crate::transport::Handling;
@@ -43,9 +44,12 @@ const PACE: Duration = Duration::from_millis(10);
 /// message. The call has then presumably ended, and the request to delete its checkpoint was lost. In doubtful cases
 /// the parties' responses decide.
 const STALE: Duration = Duration::from_secs(15);
-/// A failed node's unanswered call is not taken over if it has had no update for this long. It may have continued
-/// elsewhere or ended meanwhile, and a takeover would make the callee ring again.
+/// A failed node's unanswered call is not routed again if it has had no update for this long, because it may have been
+/// answered or cancelled meanwhile. [`super::overdue`] ends it.
 const STALE_SETUP: Duration = Duration::from_secs(6);
+
+/// The interval of a call's keepalives to its standby.
+const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The result of trying to take over a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,6 +70,8 @@ struct Orphan {
     call: Box<Call>,
     slot: Arc<CallSlot>,
     alive: Instant,
+    /// The call is unanswered, and will be routed again.
+    is_ringing: bool,
 }
 
 /// A failed node's call whose replica on this node may be redundant, and the nodes to ask whether they have
@@ -153,8 +159,11 @@ impl Claims {
         if !doubtful.is_empty() && self.asking.lock().insert(incarnation) {
             let here = Arc::clone(here);
             supervise::spawn(async move {
-                let last = last_copies(&here, incarnation, doubtful).await;
-                here.takeover.claims.give(&here, &here.cluster.replicated(), incarnation, last);
+                let claim = async {
+                    let last = last_copies(&here, incarnation, doubtful).await;
+                    here.takeover.claims.give(&here, &here.cluster.replicated(), incarnation, last);
+                };
+                supervise::catch_panic("takeover", claim).await;
                 here.takeover.claims.asking.lock().remove(&incarnation);
             });
         }
@@ -192,7 +201,7 @@ impl Claims {
             let here = Arc::clone(here);
             supervise::spawn(async move {
                 for (successor, calls) in others {
-                    hand_on(&here, incarnation, successor, calls).await;
+                    supervise::catch_panic("takeover", hand_on(&here, incarnation, successor, calls)).await;
                 }
                 here.takeover.claims.handing.lock().remove(&incarnation);
             });
@@ -260,7 +269,7 @@ impl Claims {
         if self.has(id) || records.is_deferred(id) || records.has_retaken(id) {
             return ClaimOutcome::Before;
         }
-        let mut call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
+        let call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
             Ok(call) => Box::new(call),
             Err(error) => {
                 tracing::error!(call = %id, %error, "takeover: a checkpoint from a failed node is unreadable; the call is lost");
@@ -268,12 +277,39 @@ impl Claims {
                 return ClaimOutcome::Never;
             }
         };
-        let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
+        let silent = here.takeover.last_heard(|of| of.node == incarnation.node).since(entry.alive);
         if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
+            if !call.is_answered() {
+                here.takeover.overdue.insert(id, incarnation, entry);
+            }
             return ClaimOutcome::Never;
         }
+        let is_ringing = !call.is_answered();
+        self.enqueue(here, incarnation, call, entry, is_ringing);
+        ClaimOutcome::Now
+    }
+
+    /// Takes over an unanswered call only to reject it and write its CDR.
+    pub(super) fn end_overdue(&self, here: &Arc<Calls>, incarnation: NodeIncarnation, entry: &Entry) {
+        let now = supervise::now();
+        // The checkpoint was readable when it became overdue.
+        let Ok(mut call) = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) else { return };
+        call.mark_overdue();
+        self.enqueue(here, incarnation, Box::new(call), entry, false);
+    }
+
+    /// Counts a restored call's channels, replicates it, and queues it for the pacer.
+    fn enqueue(
+        &self,
+        here: &Arc<Calls>,
+        incarnation: NodeIncarnation,
+        mut call: Box<Call>,
+        entry: &Entry,
+        is_ringing: bool,
+    ) {
+        let (id, now) = (call.id(), supervise::now());
         let key = call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek));
         let slot = Arc::new(CallSlot::new(key));
         for trunk in call.channels() {
@@ -290,16 +326,17 @@ impl Claims {
         here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (incarnation.node, why));
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &slot, entry);
-        let alive = entry.alive.max(here.takeover.last_heard(incarnation.node)).min(now.mono);
+        // A node that has restarted, or has stopped sending the call's keepalives, no longer carries the call.
+        let heard = here.takeover.last_heard(|of| of == incarnation);
+        let alive = heard.clamp(entry.alive, entry.alive + KEEPALIVE).min(now.mono);
         // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
         let alive = here.cluster.reach.unreachable_since(incarnation.node).map_or(alive, |since| since.min(alive));
         slot.replica(|replica| replica.came(alive));
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
         let (peers, is_emergency) = (call.peers(), call.is_emergency());
         self.names.lock().insert(id);
-        self.waiting.lock().push(Orphan { id, call, slot, alive }, peers, is_emergency, not_before);
+        self.waiting.lock().push(Orphan { id, call, slot, alive, is_ringing }, peers, is_emergency, not_before);
         self.pace(here);
-        ClaimOutcome::Now
     }
 
     /// Handles calls that the parties have ended on the former owner: drops their replicas and hangs up those already
@@ -329,9 +366,9 @@ impl Claims {
                 let now = supervise::now().mono;
                 let due = claims.waiting.lock().due(now);
                 for orphan in due {
-                    let Orphan { id, call, slot, alive } = orphan;
-                    let is_ringing = !call.is_answered();
-                    if let Err(slot) = here.adopt(id, slot, call, alive) {
+                    let Orphan { id, call, slot, alive, is_ringing } = orphan;
+                    let adopt = async { here.adopt(id, Arc::clone(&slot), call, alive).is_ok() };
+                    if supervise::catch_panic("takeover", adopt).await != Some(true) {
                         metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
                         if here.directory.find(id).is_some() {
                             // The call is already running here, so leave it in place.
@@ -388,7 +425,7 @@ async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: 
     for (node, calls) in questions {
         for calls in calls.chunks(ASKED) {
             let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-            let answer = here.cluster.ask(node, Kind::Checkpoint, message.encode(), TIMEOUT).await;
+            let answer = here.cluster.ask(node, Kind::Checkpoint, message, TIMEOUT).await;
             let Some(Known { taken, .. }) = answer.as_deref().and_then(Known::decode) else {
                 stay.extend(calls.iter().copied());
                 continue;
@@ -426,7 +463,7 @@ async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Suc
         } else {
             Message::Inherit { incarnation, pieces }
         };
-        let answer = here.cluster.ask(successor.node, Kind::Checkpoint, response.encode(), TIMEOUT).await;
+        let answer = here.cluster.ask(successor.node, Kind::Checkpoint, response, TIMEOUT).await;
         let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else { return };
         for call in sent.into_iter().filter(|call| !not.contains(call)) {
             here.replication.kept.remove(incarnation, call);

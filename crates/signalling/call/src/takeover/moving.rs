@@ -26,7 +26,7 @@ use std::time::Duration;
 const GRACE: Duration = Duration::from_millis(500);
 
 /// The CDR reason for a call that ended while its node was down.
-const ENDED_WHILE_DOWN: &str = "ended_while_down";
+pub(super) const ENDED_WHILE_DOWN: &str = "ended_while_down";
 
 /// The progress of moving both legs to this node.
 #[derive(Clone, Debug)]
