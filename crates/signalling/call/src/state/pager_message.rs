@@ -53,6 +53,7 @@ impl PagerMessage {
         };
         core.route = Some(Box::new(attempts));
         let Some(mut attempt) = core.begin_attempt(env, None) else { return answer(core, env, &sender, 404) };
+        core.reserve(env, None, &attempt);
         write_numbers(env, &sender, &mut attempt);
         attempt.tag = core.tag(MediaSide::B);
         let until = env.now.mono + env.settings.max_wait;

@@ -118,7 +118,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: 
     let Ok(old) = core.take_place(env, &attended.handover, (client, message), answer, attended.subscription) else {
         return fail(core, env, *attended, 488);
     };
-    ack::acknowledge(core, env, client, 0, "", b"");
+    ack::acknowledge(core, env, client, 0, b"");
     core.reinvite = Some(TransferReinvite::new(by.other(), env.now.mono));
     reinvite::on_timer(core, env);
     Joined::Done(by, Box::new(old))

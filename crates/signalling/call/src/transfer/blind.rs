@@ -151,7 +151,7 @@ impl Transfer {
         core.count_end(&call.end_of(self.by, env), &old, self.by, call);
         *call = Connected::join(core, env, attempt, (&self.payer.source, self.cdr_payer()), Some((&*call, self.by)));
         // The CDR comes first, because a callee without an ACK hangs up by itself if this node fails.
-        ack::acknowledge(core, env, attempt.client, 0, "", b"");
+        ack::acknowledge(core, env, attempt.client, 0, b"");
         if self.is_onward() || attempt.plan.target.is_local_party() {
             let origin =
                 self.continued.clone().map_or_else(|| Origin::of(env, &self.payer, None), |continued| continued.origin);
@@ -318,7 +318,6 @@ impl Core {
         }
         let credentials = self.credentials_for(self.paths[0].leg(side));
         let old = self.join(env, side, leg, None);
-        ack::acknowledge(self, env, client, 0, b"");
         if subscription.is_some() && !old.gone {
             self.transferor = Some(Box::new(Transferor { side, leg: old.clone(), credentials }));
         }
