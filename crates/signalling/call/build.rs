@@ -16,6 +16,8 @@ const BOXED: &[&str] = &[
     "CheckpointExtension.other_signed",
     "CheckpointExtension.onward",
     "CheckpointExtension.siprec",
+    "CheckpointExtension.transfer",
+    "CheckpointExtension.waiting",
     "CheckpointExtension.findings",
     "LegCharges.terms",
 ];

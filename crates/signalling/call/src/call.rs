@@ -3,20 +3,17 @@
 use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::event::Event;
-use crate::core::pending::TransferReinvite;
+use crate::core::onward::Onward;
+use crate::core::pending::{Transfer, TransferReinvite};
 use crate::dialog::{digits, linked_pause, streaming};
 use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Input;
-use crate::local_party;
 use crate::media::NOT_RECORDED;
-use crate::menu;
-use crate::receive;
 use crate::record::{EndedBy, FRAUD, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
-use crate::siprec;
 use crate::state::{Clearing, State, Transferring};
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
@@ -25,6 +22,7 @@ use crate::takeover::restore::{Parts, restore};
 use crate::takeover::undo::{Restored, Undone};
 use crate::takeover::{ago, restart_setup};
 use crate::transfer::refer;
+use crate::{menu, receive, siprec};
 use primitives::clock::{Instant, Now};
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -230,11 +228,9 @@ impl Call {
         // A checkpoint has the address of the last node only, and the call may be returning to an earlier one.
         self.core.has_same_address = had_this_address || self.core.takeovers > 1;
         let undone = self.undone.take();
-        if let Some(call) = self.state.answered_mut() {
-            call.pay_here(now.mono);
-        }
         let state = std::mem::replace(&mut self.state, State::Over);
-        self.state = if let State::Connected(call) = state {
+        self.state = if let State::Connected(mut call) = state {
+            call.pay_here(now.mono);
             self.moving = Moving::begin(&mut self.core, &env, &call, undone, ago(now, silent_for));
             State::Connected(call)
         } else if let State::Admitting(state) = state {
@@ -324,40 +320,40 @@ impl Call {
         }
         let event = core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
             digits::send_next(core, env);
-            local_party::respond(core, env).or_else(|| {
-                if core.media.update_recording(&mut core.out, env, is_connected) && !core.has_emergency_service() {
-                    return Some(Event::Hangup { reason: NOT_RECORDED });
-                }
-                streaming::update(core, call);
-                let is_over = core.media.update_playback(&mut core.out, env, is_connected);
-                is_over.then_some(Event::Hangup { reason: "announcement ended" })
-            })
+            if core.media.update_recording(&mut core.out, env, is_connected) && !core.has_emergency_service() {
+                return Some(Event::Hangup { reason: NOT_RECORDED });
+            }
+            streaming::update(core, call);
+            let is_over = core.media.update_playback(&mut core.out, env, is_connected);
+            is_over.then_some(Event::Hangup { reason: "announcement ended" })
         });
         event.or_else(|| self.go_onward(env))
     }
 
-    /// Whether the local party could be replaced now.
+    /// Whether the next step of a menu or a transfer could be taken now.
     fn may_go_onward(&self) -> bool {
-        matches!(&self.state, State::Connected(call) if call.left.is_none())
+        matches!(&self.state, State::Connected(call) if call.left.is_none() || self.core.transfer.is_some())
             && self.moving.is_none()
             && !refer::is_busy(&self.core)
     }
 
     /// Calls the chosen destination, or lets the menu take its next step. Returns an event if anything has changed.
     fn go_onward(&mut self, env: &Env<'_>) -> Option<Event> {
-        let onward = self.core.onward.as_deref()?;
-        if self.core.paths.first().is_none_or(|path| path.leg(onward.side).attempt != onward.attempt) {
-            self.core.onward = None;
-            return None;
-        }
+        let is_replaced =
+            |it: &Onward| self.core.paths.first().is_none_or(|path| path.leg(it.side).attempt != it.attempt);
+        self.core.onward.take_if(|onward| is_replaced(onward));
         if !self.may_go_onward() {
             return None;
         }
-        if !onward.is_under_way() {
-            return menu::advance(&mut self.core, env).then_some(Event::Timer);
+        if self.core.transfer.is_none() {
+            let onward = self.core.onward.as_deref()?;
+            if !onward.is_under_way() {
+                return menu::advance(&mut self.core, env).then_some(Event::Timer);
+            }
+            self.core.transfer = Some(Transfer::new(onward.side, None, None));
         }
         if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
-            self.state = Transferring::begin_onward(call, &mut self.core, env);
+            self.state = Transferring::begin(call, &mut self.core, env);
         }
         Some(Event::Timer)
     }
@@ -387,6 +383,7 @@ impl Call {
             .chain(undone)
             .chain(own)
             .chain(pays)
+            .chain(self.core.reliability.as_ref().and_then(|own| Some(own.resend?.0)))
             .chain(self.onward_timeout())
             .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
             .chain(self.state.answered().and_then(|_| linked_pause::poll_timeout(&self.core)))

@@ -13,7 +13,9 @@ pub(crate) mod pairing;
 pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod recovery;
+pub(crate) mod reliability;
 mod request;
+pub(crate) mod requester;
 pub(crate) mod resources;
 pub(crate) mod rng;
 pub(crate) mod siprec;
@@ -29,14 +31,15 @@ use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::leg::Path;
 use crate::core::onward::Onward;
-use crate::core::pending::{AttendedTransfer, Replacement, TransferReinvite, Transferor};
+use crate::core::pending::{Replacement, Transfer, TransferReinvite, Transferor};
+use crate::core::reliability::Reliability;
 use crate::core::resources::Resources;
 use crate::core::rng::CallRng;
 use crate::core::transactions::{Client, Server, Transactions};
 use crate::effect::{Effect, MediaSide};
 use crate::id::{CallId, hex};
 use crate::identity::source::Source;
-use crate::media::{Codecs, Media};
+use crate::media::Media;
 use crate::note::Note;
 use crate::record::RecordedHeader;
 use bytes::Bytes;
@@ -96,8 +99,8 @@ pub(crate) struct Core {
     /// others are the early dialogs of a transfer.
     pub(crate) paths: SmallVec<[Box<Path>; 1]>,
     pub(crate) media: Media,
-    /// The codecs that may be offered to each side.
-    pub(crate) codecs_to: [Codecs; 2],
+    /// Our own reliable provisional responses to the caller, if there have been any.
+    pub(crate) reliability: Option<Box<Reliability>>,
     /// Why no destination with compatible media could be called.
     pub(crate) unfit: Option<Unfit>,
     /// The headers that trunk rules have copied for the CDR.
@@ -110,8 +113,8 @@ pub(crate) struct Core {
     pub(crate) transferor: Option<Box<Transferor>>,
     /// The pending re-INVITE that sends one party the SDP of its new peer, for example after a transfer.
     pub(crate) reinvite: Option<TransferReinvite>,
-    /// The attended transfer in progress, which asks another call for one of its parties.
-    pub(crate) attended: Option<Box<AttendedTransfer>>,
+    /// The transfer in progress, or the one that a restored call is about to resume.
+    pub(crate) transfer: Option<Box<Transfer>>,
     /// What is needed to send the call onward, while one party is a menu or a stream.
     pub(crate) onward: Option<Box<Onward>>,
     /// The session with an external recorder.
@@ -157,14 +160,14 @@ impl Core {
             attempts: 0,
             paths: SmallVec::new(),
             media,
-            codecs_to: [None, None],
+            reliability: None,
             unfit: None,
             recorded: Vec::new(),
             takeovers: 0,
             staleness: 0,
             transferor: None,
             reinvite: None,
-            attended: None,
+            transfer: None,
             onward: None,
             siprec: None,
             replacement: None,
@@ -292,6 +295,7 @@ impl Core {
     pub(crate) fn forget_invite(&mut self) {
         self.invite = None;
         self.offer = None;
+        self.reliability = None;
     }
 
     /// Frees the unused capacity of the event queue and the transaction lists. The queue is freed without waiting for
@@ -322,7 +326,6 @@ impl Core {
         self.route = None;
         self.held = None;
         self.onward = None;
-        self.codecs_to = [None, None];
         self.media.set_stream(&mut self.out, None);
         self.media = Media::new([0, 0]);
     }

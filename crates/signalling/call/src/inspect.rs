@@ -70,7 +70,7 @@ impl Call {
         let core = &self.core;
         let settled = core.reinvite.is_none()
             && core.transferor.is_none()
-            && core.attended.is_none()
+            && core.transfer.is_none()
             && core.media.open_offer().is_none();
         self.is_connected() && settled && !core.tx.is_needed()
     }

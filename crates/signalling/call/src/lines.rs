@@ -2,7 +2,8 @@
 
 use crate::call::Call;
 use crate::core::attempt::Try;
-use crate::effect::MediaSide;
+use crate::effect::SIDES;
+use crate::identity::source::Source;
 use crate::state::State;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -19,31 +20,38 @@ pub enum Engaged {
     Talks,
 }
 
-/// SIP user names, each with its state.
-pub type Lines = SmallVec<[(Arc<str>, Engaged); 2]>;
+/// A SIP user's part in a call.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Line {
+    /// The user's name.
+    pub user: Arc<str>,
+    /// Its state.
+    pub engaged: Engaged,
+    /// While it rings: the Call-ID and our tag, with which an INVITE with Replaces picks the call up.
+    pub pickup: Option<[Arc<str>; 2]>,
+}
+
+/// The SIP users in one call.
+pub type Lines = SmallVec<[Line; 2]>;
 
 impl Call {
     /// The SIP users in this call. Trunks are not included.
     #[must_use]
     pub fn lines(&self) -> Lines {
+        let of = |party: &Source, engaged| Some(Line { user: party.user_name()?, engaged, pickup: None });
+        let rings = |attempt: &Try| {
+            let line = of(&attempt.callee(), Engaged::Rings).filter(|_| attempt.ringing.is_some())?;
+            Some(Line { pickup: Some([attempt.call_id.clone(), attempt.tag.clone()]), ..line })
+        };
+        let calls = self.core.caller.iter().filter_map(|caller| of(&caller.source, Engaged::Calls));
+        let present = SIDES.into_iter().filter(|side| !self.core.paths[0].leg(*side).gone);
+        let talk = present.filter_map(|side| of(&self.core.party(side)?, Engaged::Talks));
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => Lines::new(),
-            State::Admitting(_) | State::Announcing(_) => self.calling(None.into_iter()),
-            State::Calling(state) => self.calling(state.dialling.attempts()),
-            State::Answering(_) | State::Connected(_) | State::Transferring(_) => {
-                let parties = [MediaSide::A, MediaSide::B].map(|side| self.core.party(side));
-                parties.into_iter().flatten().filter_map(|party| Some((party.user_name()?, Engaged::Talks))).collect()
-            }
+            State::Admitting(_) | State::Announcing(_) => calls.collect(),
+            State::Calling(state) => calls.chain(state.dialling.attempts().filter_map(rings)).collect(),
+            State::Answering(_) | State::Connected(_) => talk.collect(),
+            State::Transferring(state) => talk.chain(state.attempts().filter_map(rings)).collect(),
         }
-    }
-
-    /// The BLF states of a call that is not answered yet: the caller if it is a SIP user, and the SIP users that
-    /// the `attempts` are ringing.
-    fn calling<'t>(&self, attempts: impl Iterator<Item = &'t Try>) -> Lines {
-        let caller = self.core.caller.as_ref().and_then(|caller| caller.source.user_name());
-        let rings =
-            attempts.filter(|attempt| attempt.ringing.is_some()).filter_map(|attempt| attempt.callee().user_name());
-        let caller = caller.map(|line| (line, Engaged::Calls));
-        caller.into_iter().chain(rings.map(|line| (line, Engaged::Rings))).collect()
     }
 }

@@ -13,6 +13,7 @@ mod key_lines;
 mod key_maker;
 mod keying;
 mod layout;
+mod leg;
 pub(crate) mod local_sdp;
 mod moving;
 mod pause;
@@ -24,7 +25,6 @@ mod recording;
 mod relay_config;
 mod services;
 
-pub(crate) use handover::Handover;
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
 pub(crate) use pause::PauseReport;
@@ -36,6 +36,7 @@ pub(crate) use services::{Profile, Services, codecs_of};
 
 use crate::effect::{Effect, MediaSide, MediaUpdate};
 use crate::media::keying::Keyed;
+use crate::media::leg::LegMedia;
 use crate::media::recoding::History;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -87,11 +88,10 @@ impl Offer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Media {
     /// The relay's addresses for each stream; empty if the media bypasses the relay.
-    ports: Ports,
-    /// The last SDP sent to each side.
-    local: [LocalDescription; 2],
-    /// The last negotiated SDP received from each side.
-    remote: [Option<Bytes>; 2],
+    pub(crate) ports: Ports,
+    /// Legs A and B.
+    #[serde(with = "leg")]
+    pub(crate) legs: [LegMedia; 2],
     offer: Option<Offer>,
     /// The side that made the last negotiated offer.
     offerer: MediaSide,
@@ -106,9 +106,6 @@ pub(crate) struct Media {
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,
-    /// For each side, the bits of [`dropped_codecs`]. A checkpoint stores them in its extension block.
-    #[serde(skip)]
-    pub(crate) dropped_codecs: [u8; 2],
     /// The SRTP state; `None` if keys pass end to end. A checkpoint stores it after the other fields.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
@@ -126,15 +123,13 @@ impl Media {
     pub(crate) fn new(seeds: [u64; 2]) -> Self {
         Self {
             ports: SmallVec::new(),
-            local: seeds.map(LocalDescription::new),
-            remote: [None, None],
+            legs: seeds.map(LegMedia::new),
             offer: None,
             offerer: MediaSide::A,
             codec: Arc::default(),
             read: None,
             early: Vec::new(),
             resumes: false,
-            dropped_codecs: [0; 2],
             security: None,
             services: None,
         }
@@ -145,19 +140,24 @@ impl Media {
         self.ports = ports;
     }
 
+    /// Sets the codecs that may be offered to legs A and B.
+    pub(crate) fn allow(&mut self, codecs: [Codecs; 2]) {
+        [self.legs[0].codecs, self.legs[1].codecs] = codecs;
+    }
+
     /// Whether the media bypasses the relay.
     pub(crate) fn bypasses(&self) -> bool {
         self.ports.is_empty()
     }
 
-    /// Whether an SDP body has different addresses from that side's previous one.
+    /// Whether a side's SDP has an address or a key that its previous one lacked, and that passes end to end.
     pub(crate) fn moves(&self, side: MediaSide, body: &Bytes) -> bool {
-        let addresses = |body: &Bytes| -> SmallVec<[Option<SocketAddr>; 2]> {
-            let session = Session::from_bytes(body.clone());
-            session
-                .map_or_else(|_| SmallVec::new(), |session| session.medias().map(|media| media.rtp_address()).collect())
-        };
-        self.remote[side.index()].as_ref().is_some_and(|last| addresses(last) != addresses(body))
+        let (Some(before), Ok(now)) = (self.received(side), Session::from_bytes(body.clone())) else { return false };
+        before.medias().zip(now.medias()).any(|(before, now)| {
+            let has_new_key =
+                key_lines::lines(&now).any(|new| key_lines::lines(&before).all(|old| old.keys != new.keys));
+            (self.bypasses() && before.rtp_address() != now.rtp_address()) || (has_new_key && !self.is_secured())
+        })
     }
 
     pub(crate) const fn codec(&self) -> &Arc<str> {
@@ -166,9 +166,7 @@ impl Media {
 
     /// Resets the SDP state for a new dialog with the callee.
     pub(crate) fn renew_callee(&mut self, seed: u64) {
-        self.local[MediaSide::B.index()] = LocalDescription::new(seed);
-        self.remote[MediaSide::B.index()] = None;
-        self.dropped_codecs[MediaSide::B.index()] = 0;
+        self.legs[MediaSide::B.index()] = LegMedia::new(seed);
         if let Some(offer) = &mut self.offer {
             (offer.settled, offer.former) = (false, None);
             if offer.from == MediaSide::B {
@@ -179,9 +177,9 @@ impl Media {
 
     /// Makes a new offer from the last SDP received from side `from`, and returns it rewritten for the other side.
     /// `None` if `from` has sent no SDP or the rewrite fails.
-    pub(crate) fn offer_again(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
+    pub(crate) fn offer_again(&mut self, from: MediaSide) -> Option<Bytes> {
         let received = self.received(from)?;
-        self.offer_read(from, Arc::new(received), codecs).ok()
+        self.offer_read(from, Arc::new(received)).ok()
     }
 
     /// The side whose offer is waiting for an answer.
@@ -191,8 +189,8 @@ impl Media {
 
     /// The last SDP sent to a side.
     pub(crate) fn last(&self, side: MediaSide) -> Option<Bytes> {
-        let sent = self.local[side.index()].last().cloned();
-        sent.or_else(|| Some(self.passing().pass(self.remote[side.other().index()].as_ref()?)))
+        let sent = self.legs[side.index()].local.last().cloned();
+        sent.or_else(|| Some(self.passing().pass(self.legs[side.other().index()].remote.as_ref()?)))
     }
 
     /// Parses SDP and caches the result, in case it is the next offer.
@@ -209,11 +207,11 @@ impl Media {
     }
 
     /// Processes an offer from `from` and returns the SDP for the other side.
-    pub(crate) fn offer(&mut self, from: MediaSide, body: &Bytes, codecs: &Codecs) -> Result<Bytes, Error> {
+    pub(crate) fn offer(&mut self, from: MediaSide, body: &Bytes) -> Result<Bytes, Error> {
         let session = self.read(body.clone())?;
         self.put_away();
         let aligned = self.align_offer(from, &session).map_or_else(|| Arc::clone(&session), Arc::new);
-        let out = self.offer_read(from, aligned, codecs)?;
+        let out = self.offer_read(from, aligned)?;
         if let (Some(offer), Some(security)) = (&mut self.offer, &mut self.security) {
             (offer.is_received, security.received) = (true, Some(session));
         }
@@ -222,14 +220,9 @@ impl Media {
 
     /// Processes an offer like [`Self::offer`], for SDP that is already parsed and whose `m=` lines match the call's
     /// streams.
-    pub(crate) fn offer_read(
-        &mut self,
-        from: MediaSide,
-        session: Arc<Session>,
-        codecs: &Codecs,
-    ) -> Result<Bytes, Error> {
-        let former = self.local[from.other().index()].last().cloned();
-        let out = self.write_offer(from.other(), &session, codecs)?;
+    pub(crate) fn offer_read(&mut self, from: MediaSide, session: Arc<Session>) -> Result<Bytes, Error> {
+        let former = self.legs[from.other().index()].local.last().cloned();
+        let out = self.offer_to(from.other(), &session)?;
         self.expect(from, &session);
         self.offer = Some(Offer::new(from, session, former));
         Ok(out)
@@ -247,11 +240,13 @@ impl Media {
     ) -> Result<Bytes, Error> {
         let offer = self.offer.as_ref().filter(|offer| offer.from != from).ok_or(Error::NoOffer)?;
         let (offerer, offered, answered) = (offer.from, offer.session.clone(), offer.answered);
+        // The relay must see an offer before its answer, which a local party gives at once.
+        out.extend(std::iter::from_fn(|| self.poll_early()));
         // A new offer updates the relay even if it repeats the last one, because its sender may now be behind another
         // NAT.
         let is_repeated = answered
-            && self.remote[from.index()].as_ref() == Some(body)
-            && self.remote[offerer.index()].as_ref() == Some(offered.body());
+            && self.legs[from.index()].remote.as_ref() == Some(body)
+            && self.legs[offerer.index()].remote.as_ref() == Some(offered.body());
         let description = if is_repeated {
             self.last(offerer).ok_or(Error::NoOffer)?
         } else {
@@ -288,7 +283,7 @@ impl Media {
     /// previous session applies again.
     pub(crate) fn close_offer(&mut self) {
         if let Some(Offer { from, settled: false, former: Some(former), .. }) = self.take_offer() {
-            self.local[from.other().index()].take_back(&former);
+            self.legs[from.other().index()].local.take_back(&former);
         }
     }
 
@@ -312,7 +307,7 @@ impl Media {
 
     /// Whether SDP has been negotiated with both sides.
     pub(crate) fn is_agreed(&self) -> bool {
-        self.remote.iter().all(Option::is_some)
+        self.legs.iter().all(|leg| leg.remote.is_some())
     }
 
     /// Rewrites one side's answer for the side that made `offer`.
@@ -326,11 +321,16 @@ impl Media {
         }
         let recoded = self.recoding().and_then(|services| services.answer(to, offer, answer, &self.history(to)));
         let recoded = self.with_music(to.other(), recoded.as_ref().unwrap_or(answer)).or(recoded);
-        write(&mut self.local[to.index()], &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
+        write(&mut self.legs[to.index()].local, &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 
     fn history(&self, side: MediaSide) -> History {
         History { sent: self.sent(side), received: self.received(side) }
+    }
+
+    /// Writes an offer for the party on `to`, with the codecs that it may be offered.
+    pub(crate) fn offer_to(&mut self, to: MediaSide, session: &Session) -> Result<Bytes, Error> {
+        self.write_offer(to, session, &self.legs[to.index()].codecs.clone())
     }
 
     /// Rewrites one side's offer for the other side, with the formats that the call's services can convert.
@@ -352,7 +352,7 @@ impl Media {
         let with_music = self.with_music(to.other(), session);
         let session = with_music.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;
-        let local = &mut self.local[to.index()];
+        let local = &mut self.legs[to.index()].local;
         let plan = Rewrite { codecs: codecs.as_deref(), ..Rewrite::default() };
         let former = local.last().filter(|last| media_count(last) > session.media_count()).cloned();
         match former.map(Session::from_bytes) {
@@ -412,10 +412,10 @@ mod tests {
         let mut media = Media::new([1, 2]);
         let offered = |media: &Media| media.offer.as_ref().map(|offer| Arc::clone(&offer.session));
         let read = media.read(body(4000)).expect("it reads");
-        media.offer(MediaSide::A, &body(4000), &None).expect("it is passed on");
+        media.offer(MediaSide::A, &body(4000)).expect("it is passed on");
         assert!(offered(&media).is_some_and(|session| Arc::ptr_eq(&session, &read)));
         media.read(body(4000)).expect("it reads");
-        media.offer(MediaSide::A, &body(5000), &None).expect("it is passed on");
+        media.offer(MediaSide::A, &body(5000)).expect("it is passed on");
         assert_eq!(offered(&media).map(|session| session.body().clone()), Some(body(5000)));
     }
 }

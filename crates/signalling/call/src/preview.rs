@@ -4,7 +4,7 @@ use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::resources::GrantedHops;
-use crate::effect::{Effect, MediaSide};
+use crate::effect::Effect;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
 use crate::identity::source::Source;
@@ -61,14 +61,13 @@ impl Sample<'_> {
         if self.is_emergency {
             crate::setup::emergency::prepare(&mut core, &env, &routing::Plan::default());
         }
-        let (invite, mut caller) = (core.invite.clone()?, core.caller.take()?);
+        let (invite, caller) = (core.invite.clone()?, core.caller.as_mut()?);
         caller.emergency = self.is_emergency;
         let mut attempt = Try::new(1, attempt.clone(), now, now.mono);
         attempt.hops = GrantedHops::unchecked(vec![hop(&attempt)]);
-        write_invite::prepare_for(&mut core, &env, &caller, MediaSide::B, &mut attempt);
-        core.caller = Some(caller);
+        write_invite::prepare(&mut core, &env, &mut attempt);
         let forwards = env.settings.max_forwards.saturating_sub(1);
-        let content = Content { side: MediaSide::B, forwards, content_type: "", body: b"" };
+        let content = Content { forwards, content_type: "", body: b"" };
         let _ = write_invite::forward(&mut core, &env, &invite, &mut attempt, &content);
         let mut preview = Preview::default();
         for effect in core.out {

@@ -1,9 +1,9 @@
 //! Turns messages into events: matches transactions, answers retransmissions and rejects invalid requests.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::event::{Event, Incoming, Loss};
-use crate::core::transactions::{Due, Purpose};
+use crate::core::transactions::Purpose;
+use crate::core::{Core, reliability};
 use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
 use crate::effect::MediaSide;
 use crate::setup::fork;
@@ -134,6 +134,7 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         core.refuse(env, server, code);
         return None;
     };
+    reliability::on_request(core, env, &message);
     let found = find_dialog(core, tag, &message);
     let side = found.map_or(MediaSide::A, |(_, side)| side);
     let server = core.serve(env, side, flow, &message);
@@ -146,9 +147,13 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         let code = if heard || crate::transfer::transferor::takes(core, &message) { 200 } else { 481 };
         core.refuse(env, server, code);
         // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
-        let setup =
-            core.caller.as_ref().map(|caller| caller.server).filter(|_| is_ended && message.method() == Method::Bye)?;
-        return Some(Event::Cancelled { server: setup, reason: None });
+        let setup = core.caller.as_ref().filter(|_| is_ended)?.server;
+        // After a PRACK, the answer that has waited for it may proceed.
+        return Some(if message.method() == Method::Bye {
+            Event::Cancelled { server: setup, reason: None }
+        } else {
+            Event::Timer
+        });
     };
     let cseq = message.cseq()?;
     let leg = core.paths[path].leg_mut(side);
@@ -207,15 +212,10 @@ fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> O
 
 /// Processes the timers of all transactions.
 pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
-    let mut deadlines = Vec::new();
-    core.tx.handle_timeout(env.now.mono, |due| deadlines.push(due));
-    for due in deadlines {
-        match due {
-            Due::Send(outline, bytes, to, mark) => core.send(outline, bytes, to, mark),
-            Due::Silence(client) => lost(core, env, client, Loss::Timeout),
-            Due::Unacknowledged(side) => core.events.push_back(Event::Unacknowledged { side }),
-        }
-    }
+    let (silent, sides) = core.tx.handle_timeout(env.now.mono, &mut core.out);
+    silent.into_iter().for_each(|client| lost(core, env, client, Loss::Timeout));
+    core.events.extend(sides.into_iter().map(|side| Event::Unacknowledged { side }));
+    reliability::on_timer(core, env);
     core.recover_due(env.now.mono);
     core.tx.sweep();
 }

@@ -70,7 +70,7 @@ impl State {
     /// The state of the answered call; `None` until the caller has sent its ACK.
     pub(crate) fn connected(&self) -> Option<&Connected> {
         if let Self::Transferring(state) = self {
-            return Some(state.call());
+            return Some(&state.call);
         }
         if let Self::Connected(call) = self { Some(call) } else { None }
     }
@@ -85,7 +85,7 @@ impl State {
         match self {
             Self::Answering(state) => Some(&mut state.call),
             Self::Connected(call) => Some(call),
-            Self::Transferring(state) => Some(state.call_mut()),
+            Self::Transferring(state) => Some(&mut state.call),
             Self::Arriving
             | Self::PagerMessage(_)
             | Self::Admitting(_)

@@ -1,8 +1,10 @@
 //! One attempt to reach the callee, and the routes left to try.
 
 use crate::context::Env;
+use crate::core::caller::Caller;
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::{Unfit, is_read};
+use crate::core::requester::Requester;
 use crate::core::resources::GrantedHops;
 use crate::effect::{AttemptFlags, MediaSide};
 use crate::identity::source::Source;
@@ -10,7 +12,8 @@ use crate::input::{Hop, Refused};
 use crate::media::{LinkSecurity, Media};
 use crate::record::{Findings, NO_CREDIT};
 use primitives::clock::{Instant, Now};
-use routing::{Attempt, Missed};
+use rating::Role;
+use routing::{Attempt, BillTo, Missed};
 use schema::{E164, Egress, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
@@ -47,8 +50,8 @@ pub(crate) struct Route {
     pub(crate) refusal: Option<(Failure, Box<Message>)>,
     /// When the caller started waiting.
     pub(crate) since: Instant,
-    /// The party that requested these attempts with a REFER; `None` if they serve the caller's original INVITE.
-    pub(crate) transferor: Option<Source>,
+    /// The party that requested these attempts; `None` if they serve the caller's INVITE.
+    pub(crate) requester: Option<Arc<Requester>>,
     /// Why the call last went to a fallback of a DID or group.
     pub(crate) missed: Option<Missed>,
     /// The lookups for the number to which the call was last forwarded or transferred. They are repeated after a takeover.
@@ -76,7 +79,7 @@ impl Route {
             signatures: Vec::new(),
             refusal: None,
             since,
-            transferor: None,
+            requester: None,
             missed: None,
             looked_up: None,
         }
@@ -99,7 +102,7 @@ impl Route {
     /// The route of a group member with these attempts.
     pub(crate) fn of_member(&self, attempts: &[Attempt]) -> Self {
         let own = Self::new(attempts.iter().cloned(), self.since);
-        Self { redirects: self.redirects, missed: self.missed, transferor: self.transferor.clone(), ..own }
+        Self { redirects: self.redirects, missed: self.missed, requester: self.requester.clone(), ..own }
     }
 
     /// What lookups have found for the number of a forwarded or transferred attempt.
@@ -138,6 +141,11 @@ pub(crate) struct Try {
     /// The attempt number, starting at 1.
     pub(crate) number: u32,
     pub(crate) plan: Attempt,
+    /// As in its [`Route`].
+    pub(crate) requester: Option<Arc<Requester>>,
+    /// The call's media with this leg's offer, codecs and keys, which the call adopts if it answers. `None` for the
+    /// only callee of an unanswered call, which negotiates on the call's own.
+    pub(crate) media: Option<Box<Media>>,
     /// The next hops, best first. The first is in use.
     pub(crate) hops: GrantedHops,
     /// When the attempt started: when its INVITE was sent or, for the first attempt, when the caller's INVITE arrived.
@@ -153,8 +161,6 @@ pub(crate) struct Try {
     pub(crate) is_parallel: bool,
     /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
-    /// The call is to be recorded or has an offer of ours, so its media cannot bypass the relay.
-    pub(crate) needs_relay: bool,
     pub(crate) caller_out: Arc<str>,
     pub(crate) called_out: Arc<str>,
     /// Parameters of the called number in the Request-URI, each with its `;`.
@@ -225,7 +231,8 @@ impl Try {
             flags: AttemptFlags::default(),
             is_parallel: false,
             is_counted: false,
-            needs_relay: false,
+            requester: None,
+            media: None,
             caller_out: Arc::default(),
             called_out: Arc::default(),
             ported: Arc::default(),
@@ -253,6 +260,22 @@ impl Try {
     pub(crate) fn lrn(&self) -> Option<E164> {
         let ported = self.plan.ported.filter(|ported| routing::plan::is_domestic_lrn(*ported))?;
         (self.plan.called.parse().ok() == Some(ported.number)).then_some(ported.lrn)
+    }
+
+    /// The side of the call that the new leg takes.
+    pub(crate) fn side(&self) -> MediaSide {
+        self.requester.as_ref().map_or(MediaSide::B, |requester| requester.side)
+    }
+
+    /// The caller of this leg, unless that is the call's own.
+    pub(crate) fn payer(&self) -> Option<&Caller> {
+        Some(&self.requester.as_ref()?.caller)
+    }
+
+    /// The accounts that pay for a forwarded or transferred leg; `None` for one that the caller has dialled.
+    pub(crate) fn bill_to(&self) -> Option<Arc<BillTo>> {
+        let of_transfer = self.payer().map(|payer| Arc::new(self.plan.payer(&payer.source.account())));
+        of_transfer.or_else(|| self.plan.bill_to.clone().filter(|bill_to| bill_to.role == Role::Forwarder))
     }
 
     /// Whether the current hop is offered DTLS-SRTP.
@@ -285,8 +308,7 @@ impl Try {
 
     /// Gives the party on `side` the SRTP policy and the connection properties of the current hop.
     pub(crate) fn secure_hop(&self, env: &Env<'_>, media: &mut Media, side: MediaSide) {
-        media.set_srtp_policy(side, if self.insists { Srtp::Required } else { self.srtp });
-        media.reach(side, self.way(env));
+        media.reach(side, if self.insists { Srtp::Required } else { self.srtp }, self.way(env));
     }
 
     /// The value of the `trunk` metrics label for this attempt: the trunk's name, or `user` for a SIP user.

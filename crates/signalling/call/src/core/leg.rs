@@ -3,6 +3,7 @@
 use crate::context::Locals;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
+use crate::input::LOCAL_FLOW;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::dialog::Dialog;
@@ -35,7 +36,7 @@ pub(crate) struct Leg {
     pub(crate) unanswered: u8,
     /// The attempt that created the leg: 0 for the caller, and [`GUEST`] for a party that joined through Replaces.
     pub(crate) attempt: u32,
-    /// The trunk or SIP user that joined through Replaces. A caller or callee is found by `attempt`.
+    /// The trunk or SIP user that joined through Replaces, or has left. Any other is found by `attempt`.
     pub(crate) guest: Option<Box<Source>>,
     /// The peer has sent BYE, but the call continues because its transfer is in progress.
     pub(crate) gone: bool,
@@ -69,6 +70,25 @@ impl Leg {
     pub(crate) const fn of_attempt(mut self, attempt: u32) -> Self {
         self.attempt = attempt;
         self
+    }
+
+    /// The confirmed leg of a party that joins with this INVITE, which is answered with our `tag`.
+    pub(crate) fn of_guest(
+        invite: &Message,
+        tag: &str,
+        flow: Flow,
+        source: Option<Source>,
+        locals: &Locals,
+    ) -> Option<Self> {
+        let mut dialog = Dialog::uas(invite, tag)?;
+        dialog.confirm_as_uas();
+        let leg = Self::new(dialog, flow, invite.has(Name::Authorization), invite, locals);
+        Some(Self { attempt: GUEST, guest: source.map(Box::new), ..leg })
+    }
+
+    /// Whether the party is a player or a stream of ours, to which no SIP message is sent.
+    pub(crate) fn is_local(&self) -> bool {
+        self.flow == LOCAL_FLOW
     }
 
     /// Starts or clears the session timer.
@@ -251,6 +271,8 @@ pub(crate) struct Path {
     pub(crate) invite: u32,
     /// The caller has received a response in this dialog.
     pub(crate) is_announced: bool,
+    /// The RSeq of the callee's last response for which we have sent the PRACK ourselves; 0 if there is none.
+    pub(crate) rseq: u32,
 }
 
 impl Path {

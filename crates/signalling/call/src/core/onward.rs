@@ -34,6 +34,8 @@ pub(crate) struct Origin {
     pub(crate) source: Source,
     pub(crate) identity: Identity,
     pub(crate) is_hidden: bool,
+    /// The party that hears the local party has never listed its codecs in an offer.
+    pub(crate) is_late_offer: bool,
     /// The display name, as written in From.
     pub(crate) name: Box<str>,
     /// The Max-Forwards of onward legs.

@@ -8,7 +8,7 @@ use crate::core::encryption::{key_maker, link_of, srtp_policy_of};
 use crate::effect::MediaSide;
 use crate::identity::numbers::origin;
 use crate::identity::source::Source;
-use crate::media::{Codecs, Handover, LinkSecurity, Recording, Services, codecs_of, is_keyed, is_shaken};
+use crate::media::{Codecs, LinkSecurity, Media, Recording, Services, codecs_of, is_keyed, is_shaken};
 use schema::{Number, Srtp};
 use sip::sdp::Session;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ pub(crate) struct Newcomer<'a> {
     pub(crate) dids: [Option<&'a Arc<Number>>; 2],
     /// The call gets relay ports for it, if it has none yet.
     pub(crate) needs_relay: bool,
+    /// It cannot answer the other party's keys, for example because it has made an offer itself.
+    pub(crate) needs_own_keys: bool,
     pub(crate) is_emergency: bool,
 }
 
@@ -30,7 +32,7 @@ impl Core {
     /// Describes a party that enters through Replaces.
     pub(crate) fn guest(&self, side: MediaSide, source: Option<Source>, link: LinkSecurity) -> Newcomer<'static> {
         let is_emergency = self.is_emergency();
-        Newcomer { side, source, link, dids: [None; 2], needs_relay: false, is_emergency }
+        Newcomer { side, source, link, dids: [None; 2], needs_relay: false, needs_own_keys: false, is_emergency }
     }
 
     /// The party that a new one on `side` would meet.
@@ -44,18 +46,16 @@ impl Core {
         &mut self,
         env: &Env<'_>,
         new: &Newcomer<'_>,
-        handover: Option<&mut Handover>,
+        handover: Option<&mut Media>,
     ) -> (Srtp, Option<Recording>) {
         let Newcomer { side, is_emergency, .. } = *new;
         let (other, callers_offer) = (self.opposite(side), self.callers_offer().ok().flatten());
+        let is_exempt = handover.is_some() || self.invite.is_some() || self.has_emergency_service();
         let unanswered = self.caller.as_deref().filter(|_| self.invite.is_some());
-        let (media, codecs) = match handover {
-            Some(handover) => (&mut handover.media, &mut handover.codecs),
-            None => (&mut self.media, &mut self.codecs_to),
-        };
+        let media = handover.unwrap_or(&mut self.media);
         let parties = [other.as_ref(), new.source.as_ref()];
         // Codec lists do not restrict emergency calls.
-        *codecs = if is_emergency { [None, None] } else { codecs_between(by_side(side, parties)) };
+        media.allow(if is_emergency { [None, None] } else { codecs_between(by_side(side, parties)) });
 
         let origins = parties.map(|party| party.map(origin));
         let recording = Recording::of(origins, new.dids, is_emergency);
@@ -68,7 +68,8 @@ impl Core {
             media.change_services(side, services, by_side(side, parties.map(|party| party.is_some())));
         }
 
-        if is_emergency {
+        // A test number must not lift the rules of a recording that has already begun.
+        if is_emergency && is_exempt {
             media.exempt_from_recording_rules();
         }
 
@@ -82,7 +83,7 @@ impl Core {
         });
         let shakes = (others_link.shakes || new.link.shakes) && env.settings.fingerprint.is_some();
         let could_pass = [configured, srtp] == [Srtp::Off; 2] && !shakes && env.settings.clear_keys;
-        let needs_clear_audio = recording.is_some() || media.needs_clear_audio();
+        let needs_clear_audio = recording.is_some() || media.needs_clear_audio() || new.needs_own_keys;
         if could_pass && !needs_clear_audio && in_force.is_none() {
             return (srtp, recording);
         }

@@ -4,9 +4,12 @@ use crate::core::credentials::Credentials;
 use crate::core::leg::Leg;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
-use crate::media::{Codecs, Handover, Media, Recording};
+use crate::media::{Media, Ports, Recording};
+use bytes::Bytes;
 use primitives::clock::Instant;
 use serde::{Deserialize, Serialize};
+use sip::Message;
+use std::sync::Arc;
 
 /// The transferor's leg, detached from the call.
 #[derive(Clone, Debug)]
@@ -58,27 +61,36 @@ impl TransferReinvite {
     }
 }
 
-/// An attended transfer that is waiting for the transferor's other call to accept our INVITE with Replaces.
+/// The step of an answered call that replaces one party with a new one.
 #[derive(Clone, Debug)]
-pub(crate) struct AttendedTransfer {
-    /// The transferor's side, which will be replaced.
+pub(crate) struct Transfer {
+    /// The side of the party that is replaced.
     pub(crate) by: MediaSide,
-    pub(crate) client: u32,
-    pub(crate) handover: Handover,
+    /// That party's request; `None` for a local party, which has chosen a destination.
+    pub(crate) refer: Option<Arc<Message>>,
     pub(crate) subscription: Option<Subscription>,
-    pub(crate) until: Instant,
-    /// The other call's callee has not answered yet.
+    /// The new party is ringing, or has been.
     pub(crate) rings: bool,
+    /// The relay's ports, if they have been changed or configured for the new party.
+    pub(crate) ports: Option<Ports>,
+    /// The new party's SDP, while the remaining party hears its early media.
+    pub(crate) early: Option<Bytes>,
 }
 
-/// An authenticated INVITE with Replaces. Like any forwarded request, it does not survive a takeover.
+impl Transfer {
+    pub(crate) fn new(by: MediaSide, refer: Option<Arc<Message>>, subscription: Option<Subscription>) -> Box<Self> {
+        Box::new(Self { by, refer, subscription, rings: false, ports: None, early: None })
+    }
+}
+
+/// An authenticated INVITE with Replaces. It survives a takeover only while it waits for the answer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Replacement {
     pub(crate) server: u32,
     /// Its sender; `None` for another call of ours.
     pub(crate) source: Option<Source>,
     /// The settings to return to if it fails, once it has been forwarded.
-    pub(crate) former: Option<(Media, [Codecs; 2])>,
+    pub(crate) former: Option<Media>,
     /// The recording to add if it succeeds.
     pub(crate) recording: Option<Recording>,
     /// The leg that it has replaced.
@@ -92,10 +104,4 @@ pub(crate) struct Subscription {
     /// The REFER's CSeq number, which distinguishes several REFERs in one dialog.
     pub(crate) id: u32,
     pub(crate) notified: u16,
-}
-
-impl Subscription {
-    pub(crate) const fn new(side: MediaSide, id: u32) -> Self {
-        Self { side, id, notified: 0 }
-    }
 }

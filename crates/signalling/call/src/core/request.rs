@@ -43,7 +43,7 @@ impl Core {
         fill: impl FnOnce(&mut Builder),
     ) -> Option<u32> {
         let number = self.number();
-        let path = self.paths.get(request.path)?;
+        let path = self.paths.get(request.path).filter(|path| !path.leg(side).is_local())?;
         let flow = path.leg(side).flow;
         let via = self.via(env, &flow, number);
         let targets = matches!(request.method, "INVITE" | "UPDATE" | "REFER" | "SUBSCRIBE" | "NOTIFY");

@@ -4,7 +4,7 @@
 use crate::context::Env;
 use crate::core::attempt::Abandoned;
 use crate::core::credentials::Credentials;
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide};
 use crate::identity::source::Source;
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -14,6 +14,7 @@ use sip::transaction::{
 };
 use sip::{Flow, Message, Method, Outline, Sent};
 use smallvec::SmallVec;
+use std::collections::VecDeque;
 use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -343,9 +344,9 @@ impl Client {
     }
 
     /// Builds the CANCEL, if it may be sent now.
-    pub(crate) fn cancel(&mut self, now: Instant, reason: Option<&str>) -> Option<Bytes> {
+    pub(crate) fn cancel(&mut self, now: Instant) -> Option<Bytes> {
         match &mut self.machine {
-            ClientMachine::Invite(machine) => machine.cancel(now, reason),
+            ClientMachine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
             ClientMachine::Other(_) => None,
         }
     }
@@ -405,17 +406,6 @@ pub(crate) struct Answer {
     /// For a late offer: the ID of our INVITE transaction on the other leg. Its ACK must wait for the ACK of this 2xx,
     /// which carries the SDP answer.
     pub(crate) late: Option<u32>,
-}
-
-/// The result of an expired transaction timer.
-#[derive(Debug)]
-pub(crate) enum Due {
-    /// Retransmit this message.
-    Send(Outline, Bytes, Flow, u32),
-    /// The client transaction with this ID timed out without a final response.
-    Silence(u32),
-    /// A 2xx of ours was never acknowledged by this leg.
-    Unacknowledged(MediaSide),
 }
 
 /// All transactions of a call.
@@ -478,27 +468,25 @@ impl Transactions {
         servers.chain(clients).chain(answers).min()
     }
 
-    /// Processes the expired timers of all transactions.
-    pub(crate) fn handle_timeout(&mut self, now: Instant, mut due: impl FnMut(Due)) {
-        for server in &mut self.servers {
-            if let Action::Send(bytes) = server.handle_timeout(now) {
-                due(Due::Send(server.outline, bytes, server.to, 0));
-            }
+    /// Processes the expired timers of all transactions. Returns the client transactions that have timed out, and the
+    /// sides that have never acknowledged our 2xx.
+    pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut VecDeque<Effect>) -> (Vec<u32>, Vec<MediaSide>) {
+        let mut has_expired = |action, outline, to, mark| {
+            let Action::Send(bytes) = action else { return action == Action::Timeout };
+            out.push_back(Effect::Send { bytes, to, mark, outline });
+            false
+        };
+        let (mut silent, mut sides) = (Vec::new(), Vec::new());
+        for it in &mut self.servers {
+            has_expired(it.handle_timeout(now), it.outline, it.to, 0);
         }
-        for client in &mut self.clients {
-            match client.handle_timeout(now) {
-                Action::Send(bytes) => due(Due::Send(client.outline, bytes, client.to, client.id)),
-                Action::Timeout => due(Due::Silence(client.id)),
-                Action::Nothing | Action::Deliver | Action::SendAndDeliver(_) | Action::Over => {}
-            }
+        for it in &mut self.clients {
+            silent.extend(has_expired(it.handle_timeout(now), it.outline, it.to, it.id).then_some(it.id));
         }
-        for answer in &mut self.answers {
-            match answer.machine.handle_timeout(now) {
-                Action::Send(bytes) => due(Due::Send(answer.outline, bytes, answer.to, 0)),
-                Action::Timeout => due(Due::Unacknowledged(answer.side)),
-                Action::Nothing | Action::Deliver | Action::SendAndDeliver(_) | Action::Over => {}
-            }
+        for it in &mut self.answers {
+            sides.extend(has_expired(it.machine.handle_timeout(now), it.outline, it.to, 0).then_some(it.side));
         }
+        (silent, sides)
     }
 
     /// Removes terminated transactions.

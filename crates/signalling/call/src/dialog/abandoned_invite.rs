@@ -30,11 +30,7 @@ pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: O
     }
     entry.cancelling = Cancelling::Wanted;
     entry.reason = reason.map(Box::from).or_else(|| entry.reason.take());
-    let reason = entry.reason.take();
-    let Some(bytes) = entry.cancel(env.now.mono, reason.as_deref()) else {
-        entry.reason = reason;
-        return;
-    };
+    let Some(bytes) = entry.cancel(env.now.mono) else { return };
     entry.cancelling = Cancelling::Sent;
     let (to, side, branch) = (entry.to, entry.side, entry.branch);
     let mut cancel = Client::new(env, id, Method::Cancel, side, to, bytes.clone());

@@ -49,6 +49,9 @@ pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer
     let Ok(sdp) = describe(core, side, message).map_err(|error| core.refuse_description(env, server, error)) else {
         return;
     };
+    if core.paths[path].leg(side.other()).is_local() {
+        return local::answer_for_player(core, env, incoming, sdp);
+    }
     let (content_type, body) = body::dress(message, sdp.as_deref());
     // RFC 3311 §5.1: a peer that does not allow UPDATE gets the offer in a re-INVITE, once its dialog is confirmed.
     let callee = core.paths[path].leg(side.other());
@@ -75,8 +78,7 @@ fn describe(core: &mut Core, side: MediaSide, message: &Message) -> Result<Optio
     if message.method() == Method::Prack && core.media.open_offer() == Some(side.other()) {
         return core.media.answer(&mut core.out, side, &body, true, true).map(Some);
     }
-    let codecs = core.codecs_to[side.other().index()].clone();
-    core.media.offer(side, &body, &codecs).map(Some)
+    core.media.offer(side, &body).map(Some)
 }
 
 /// Returns the RAck value for forwarding a PRACK: the received one, with the CSeq number that the INVITE has on the
@@ -160,10 +162,9 @@ pub(crate) fn answered(core: &mut Core, from: MediaSide, message: &Message) -> R
 /// Takes the SDP offer from the response to an offerless re-INVITE, and returns it rewritten for the other side. If the
 /// response has no SDP, the previous SDP of side `from` is used.
 fn offered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
-    let codecs = core.codecs_to[from.other().index()].clone();
     match message.sdp() {
-        Some(body) => core.media.offer(from, &body, &codecs).map(Some),
-        None => Ok(core.media.offer_as_before(from, &codecs)),
+        Some(body) => core.media.offer(from, &body).map(Some),
+        None => Ok(core.media.offer_as_before(from)),
     }
 }
 
@@ -216,7 +217,15 @@ pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, clien
     }
     let body = answered.ok().flatten().filter(|_| !is_settled).unwrap_or_default();
     core.media.close_offer();
-    ack::acknowledge(core, env, client, 0, &body);
+    confirm(core, env, client, &body);
+}
+
+/// Completes the INVITE `transaction` of a leg: ours with an ACK that carries `sdp`, or that of a pickup with our 200.
+pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, transaction: u32, sdp: &[u8]) {
+    match pending(core, transaction) {
+        Some(pickup) => local::accept(core, env, &pickup, &core.media.last(pickup.side).unwrap_or_default(), None),
+        None => ack::acknowledge(core, env, transaction, 0, sdp),
+    }
 }
 
 /// Forwards the CANCEL of a re-INVITE to the other leg, whose 487 is then forwarded back.

@@ -60,21 +60,16 @@ impl Core {
         }
     }
 
-    /// Handles the transferor on `side` hanging up before its transfer completed: ends the pending requests and marks
-    /// its leg as gone.
-    pub(crate) fn left(&mut self, env: &Env<'_>, side: MediaSide) {
-        self.drop_pending(env);
-        self.depart(env, side);
-    }
-
     /// Marks a party that is about to be replaced as gone.
     pub(crate) fn depart(&mut self, env: &Env<'_>, side: MediaSide) {
         self.forget_leg(env, side);
+        let party = self.party(side);
         let leg = self.paths[0].leg_mut(side);
-        leg.gone = true;
+        (leg.gone, leg.guest) = (true, party.map(Box::new));
         leg.timer = None;
         let leg = leg.clone();
         self.give_back(&leg);
         self.media.make_way(side);
+        self.out.push_back(Effect::Checkpoint(Point::C4));
     }
 }

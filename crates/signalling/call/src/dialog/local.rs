@@ -9,6 +9,7 @@ use crate::core::{Core, Request};
 use crate::dialog::session_timers::agree_session;
 use crate::dialog::{ack, digits, replaces};
 use crate::effect::{Effect, MediaSide, Point};
+use crate::media::local_sdp;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
 use sip::{Builder, Message, Method, Name};
@@ -59,6 +60,21 @@ pub(crate) fn renew(core: &mut Core, env: &Env<'_>, request: &Incoming) {
         None => core.media.last(request.side),
     };
     accept(core, env, request, &sdp.unwrap_or_default(), None);
+}
+
+/// Answers a request for a player or stream of ours. `offer` is its SDP as it was rewritten for that side.
+pub(crate) fn answer_for_player(core: &mut Core, env: &Env<'_>, request: &Incoming, offer: Option<Bytes>) {
+    let (own, method) = (request.side.other(), request.message.method());
+    let (sdp, late) = match offer {
+        Some(offer) => (core.media.answer_locally(&mut core.out, own, offer), None),
+        // No transaction of ours waits for the answer in the ACK.
+        None if method == Method::Invite => (core.media.offer(own, &local_sdp::offer()), Some(0)),
+        None => return core.refuse(env, request.server, if method == Method::Info { 200 } else { 403 }),
+    };
+    match sdp {
+        Ok(sdp) => accept(core, env, request, &sdp, late),
+        Err(error) => core.refuse_description(env, request.server, error),
+    }
 }
 
 /// Answers a request with a 200 of our own.

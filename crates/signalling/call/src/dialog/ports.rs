@@ -40,7 +40,10 @@ impl Core {
 
     /// The IP address of a party's SIP signalling, if the party on that side is unambiguous.
     pub(crate) fn host_of(&self, side: MediaSide) -> Option<IpAddr> {
+        let early = self.transfer.as_ref().and_then(|transfer| transfer.early.as_ref());
+        let heard = early.and_then(|sdp| self.paths.iter().find(|path| path.early.as_ref() == Some(sdp)));
         let flow = match (&*self.paths, side) {
+            _ if let Some(path) = heard => Some(path.leg(side).flow),
             ([path, others @ ..], _) if others.is_empty() || self.invite.is_none() => Some(path.leg(side).flow),
             (_, MediaSide::A) => self.caller.as_ref().map(|caller| caller.flow),
             (_, MediaSide::B) => None,
@@ -52,8 +55,9 @@ impl Core {
     fn offer_of(&mut self, event: &Event) -> Option<(MediaSide, Bytes)> {
         if let Event::Request(Incoming { side, message, .. }) = event {
             let may_offer = matches!(message.method(), Method::Invite | Method::Update | Method::Prack);
-            // SDP that arrives while an offer is open either answers it or is rejected.
-            return Some((*side, message.sdp().filter(|_| may_offer && self.media.open_offer().is_none())?));
+            // SDP that arrives while an offer is open either answers it or is rejected, except in a pickup.
+            let is_free = self.media.open_offer().is_none() || message.to_tag().is_none();
+            return Some((*side, message.sdp().filter(|_| may_offer && is_free)?));
         }
         // The response to a request without a body may carry an offer.
         let Event::Response { about, message } = event else { return None };

@@ -7,19 +7,19 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::encryption::link_of;
 use crate::core::event::{Event, Incoming};
-use crate::core::leg::{GUEST, Leg};
+use crate::core::leg::Leg;
 use crate::core::pending::Replacement;
-use crate::core::transactions::Server;
+use crate::core::transactions::{Purpose, Server};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::glare;
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide, Point};
 use crate::identity::authentication::{self, AuthOutcome};
+use crate::identity::source::Source;
 use crate::media::Recording;
 use schema::Srtp;
 use sip::addr::NameAddr;
-use sip::dialog::Dialog;
 use sip::header::Replaces;
-use sip::{Flow, Message, Method, Name};
+use sip::{Flow, Message, Method, Name, Sent};
 use std::sync::Arc;
 
 /// Whether `message` is an INVITE whose Replaces header refers to this call.
@@ -33,17 +33,20 @@ pub(crate) fn is_meant(core: &Core, message: &Message) -> bool {
 pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
     // Without a Contact the new party would be unreachable.
     let replaces = message.get(Name::Replaces).and_then(Replaces::parse).filter(|_| message.contact().is_some());
-    let found = replaces.map(|replaces| find(core, &replaces, flow));
+    let rung = replaces.as_ref().and_then(|replaces| ringing(core, replaces));
+    let found =
+        replaces.map(|replaces| rung.as_ref().map_or_else(|| find(core, &replaces, flow), |(side, _)| Ok(*side)));
     let side = match found.unwrap_or(Err(400)) {
         Ok(side) => side,
         Err(code) => return refuse(core, env, &message, flow, code),
     };
-    let is_ringing = core.invite.is_some();
-    if core.attended.is_some() || is_waiting(core) {
+    let waits = core.invite.is_some() && rung.is_none();
+    let is_busy = if rung.is_some() { is_waiting(core) } else { core.transfer.is_some() };
+    if is_busy {
         return refuse(core, env, &message, flow, 491);
     }
     // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
-    if let Some(code) = glare::glare(core, side, 0, &message).filter(|_| !is_ringing) {
+    if let Some(code) = glare::glare(core, side, 0, &message).filter(|_| !waits && rung.is_none()) {
         return if flow.transport.is_reliable() { refuse(core, env, &message, flow, code) } else { None };
     }
     let mut source = None;
@@ -59,14 +62,37 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
             }
         }
     }
+    if rung.is_some_and(|(_, account)| account.is_empty() || source.as_ref().map(Source::account) != Some(account)) {
+        return refuse(core, env, &message, flow, 403);
+    }
+    // The call that was waiting has been taken over, and asks again from its new node.
+    if let Some(former) = core.replacement.take_if(|_| waits) {
+        core.held = None;
+        core.refuse(env, former.server, 487);
+    }
     let server = core.serve(env, side, flow, &message);
     core.replacement = Some(Box::new(Replacement { server, source, ..Replacement::default() }));
     let event = Event::Request(Incoming { server, side, path: 0, message });
-    if !is_ringing {
+    if !waits {
         return Some(event);
     }
+    core.out.push_back(Effect::Checkpoint(Point::C1));
     core.refuse(env, server, 180);
     core.hold_back(event)
+}
+
+/// The side and the called account of the unanswered INVITE that `replaces` names. Only that account may pick it up.
+fn ringing(core: &Core, replaces: &Replaces<'_>) -> Option<(MediaSide, Arc<str>)> {
+    let is_named = |invite: Message| (invite.call_id(), invite.from_tag()) == (replaces.call_id, Some(replaces.to_tag));
+    let mut invites = core.tx.clients.iter().filter(|client| client.purpose == Purpose::Setup && client.is_needed());
+    let client = invites.find(|client| client.request.as_ref().and_then(Sent::message).is_some_and(is_named))?;
+    Some((client.side, Source::at(core.resources.acquired_target(client.attempt)?).account()))
+}
+
+/// The INVITE with Replaces that has not been answered yet.
+pub(crate) fn pending_invite(core: &Core) -> Option<Arc<Message>> {
+    let id = core.replacement.as_ref()?.server;
+    core.tx.servers.iter().find(|server| server.id == id)?.request.clone()
 }
 
 /// Whether another call is waiting to take the caller's place once the callee has answered.
@@ -94,9 +120,8 @@ fn find(core: &Core, replaces: &Replaces<'_>, flow: &Flow) -> Result<MediaSide, 
             == (replaces.call_id, replaces.to_tag, replaces.from_tag)
     });
     // The caller transfers its other call to our callee, which is still ringing (RFC 5589 §7.6).
-    if let (Some(caller), Some(invite)) = (&core.caller, &core.invite)
+    if let Some(caller) = core.caller.as_ref().filter(|_| core.invite.is_some())
         && flow.is_between_calls()
-        && invite.has_sdp()
         && *caller.call_id == *replaces.call_id
         && (leg.is_some() || caller.early_tags.iter().any(|tag| **tag == *replaces.to_tag))
     {
@@ -106,7 +131,6 @@ fn find(core: &Core, replaces: &Replaces<'_>, flow: &Flow) -> Result<MediaSide, 
         Some((leg, _)) if leg.gone => Err(603),
         Some((leg, _)) if !leg.dialog.is_early() && replaces.early_only => Err(486),
         Some((leg, side)) if !leg.dialog.is_early() => Ok(side),
-        // A ringing call cannot be picked up.
         Some(_) | None => Err(481),
     }
 }
@@ -132,7 +156,7 @@ pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
     let Incoming { server, side, message: ref request, .. } = *request;
     let Some(flow) = core.tx.server(server).map(|server| server.to) else { return false };
     let Some(mut pending) = core.replacement.take_if(|pending| pending.server == server) else { return false };
-    pending.former = Some((core.media.clone(), core.codecs_to.clone()));
+    pending.former = Some(core.media.clone());
     let offer = request.sdp().and_then(|body| core.media.read(body).ok());
     let guest = core.guest(side, pending.source.clone(), link_of(env, offer.as_deref(), &flow));
     let (_, recording) = core.pair(env, &guest, None);
@@ -146,9 +170,8 @@ pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
 /// Ends an INVITE with Replaces for `side`. Returns the replaced leg, or else restores the settings of its party.
 pub(crate) fn finish(core: &mut Core, side: MediaSide) -> Option<Leg> {
     let Replacement { former, replaced, .. } = *core.replacement.take()?;
-    if let Some((media, codecs)) = former.filter(|_| replaced.is_none()) {
+    if let Some(media) = former.filter(|_| replaced.is_none()) {
         core.media.revert(side, &media);
-        core.codecs_to = codecs;
     }
     replaced
 }
@@ -157,16 +180,15 @@ pub(crate) fn finish(core: &mut Core, side: MediaSide) -> Option<Leg> {
 /// accepted, and ends the old leg. Returns our tag in the new dialog.
 pub(crate) fn take_place(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Option<Arc<str>> {
     let Incoming { server, side, message: ref request, .. } = *request;
+    // A party that has picked the call up is in its place already.
+    let Some(mut pending) = core.replacement.take() else {
+        return Some(core.paths[0].leg(side).dialog.local_tag().into());
+    };
     let (tag, flow) = (core.tag(side), core.tx.server(server)?.to);
-    let mut dialog = Dialog::uas(request, &tag)?;
-    dialog.confirm_as_uas();
+    let leg = Leg::of_guest(request, &tag, flow, pending.source.take(), env.locals)?;
     // Reject the requests still pending between the departing and the remaining party.
     core.refuse_each(env, |_, other| (other.id != server).then_some(if other.side == side { 481 } else { 480 }));
     core.bye(env, side, &ByeReason::Unspecified);
-    let roams = request.get(Name::Authorization).is_some();
-    let leg = Leg::new(dialog, flow, roams, request, env.locals).of_attempt(GUEST);
-    let mut pending = core.replacement.take().unwrap_or_default();
-    let leg = Leg { guest: pending.source.take().map(Box::new), ..leg };
     pending.replaced = Some(core.join(env, side, leg, pending.recording.take()));
     core.replacement = Some(pending);
     Some(tag)

@@ -2,8 +2,8 @@
 //! forwarded to it.
 
 use crate::effect::{Effect, MediaSide};
+use crate::media::Media;
 use crate::media::services::same_format;
-use crate::media::{Codecs, Media};
 use bytes::Bytes;
 use sip::sdp::{Error, Media as Description, Session, negotiated, resumed};
 use std::collections::VecDeque;
@@ -95,10 +95,10 @@ impl Media {
 
     /// Offers `from`'s current SDP to a party that sent an offerless re-INVITE. If `from` had only accepted that
     /// party's hold, the offer resumes the call (RFC 6337 §5.3).
-    pub(crate) fn offer_as_before(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
+    pub(crate) fn offer_as_before(&mut self, from: MediaSide) -> Option<Bytes> {
         let received = self.received(from)?;
         let received = if self.offerer == from { received } else { resumed(received) };
-        self.offer_read(from, Arc::new(received), codecs).ok()
+        self.offer_read(from, Arc::new(received)).ok()
     }
 
     /// Builds the SDP answer when `from` accepts an offer without sending SDP (RFC 3261 §13.2.1). It uses `from`'s last

@@ -19,21 +19,21 @@ fn listed(sdp: &Session) -> u8 {
 impl Media {
     /// Stores the SDP of a side, while `offerer` is still that of the previous negotiation.
     pub(super) fn set_received(&mut self, side: MediaSide, sdp: &Session, is_compact: bool) {
-        if self.remote[side.index()].as_ref() == Some(sdp.body()) {
+        if self.legs[side.index()].remote.as_ref() == Some(sdp.body()) {
             return;
         }
         if self.offerer == side
             && let Some(offer) = self.received(side)
         {
-            self.dropped_codecs[side.index()] |= listed(&offer) & !listed(sdp);
+            self.legs[side.index()].dropped_codecs |= listed(&offer) & !listed(sdp);
         }
-        self.remote[side.index()] = Some(if is_compact { sdp.body().clone() } else { compact(sdp.body()) });
+        self.legs[side.index()].remote = Some(if is_compact { sdp.body().clone() } else { compact(sdp.body()) });
     }
 
     /// A side's last SDP, with the dropped codecs after its current ones.
     pub(super) fn capabilities(&self, side: MediaSide) -> Option<Session> {
         let sdp = self.received(side)?;
-        let missing = self.dropped_codecs[side.index()] & !listed(&sdp);
+        let missing = self.legs[side.index()].dropped_codecs & !listed(&sdp);
         if missing == 0 {
             return Some(sdp);
         }

@@ -9,8 +9,8 @@ impl Media {
     /// Prepares the relay for an offer from `from`. A mid-call offer needs no update unless it ends the sender's own
     /// hold.
     pub(super) fn expect(&mut self, from: MediaSide, offer: &Session) {
-        let to_new = self.remote[from.other().index()].is_none();
-        let former = self.remote[from.index()].clone().filter(|_| !to_new);
+        let to_new = self.legs[from.other().index()].remote.is_none();
+        let former = self.legs[from.index()].remote.clone().filter(|_| !to_new);
         let resumes =
             || former.is_some_and(|received| Session::from_bytes(received).is_ok_and(|received| hold(&received)));
         if to_new || (!hold(offer) && resumes()) {
@@ -22,7 +22,7 @@ impl Media {
     /// on `side`.
     pub(crate) fn make_way(&mut self, side: MediaSide) {
         let stays = side.other();
-        let received = self.remote[stays.index()].clone().and_then(|received| Session::from_bytes(received).ok());
+        let received = self.legs[stays.index()].remote.clone().and_then(|received| Session::from_bytes(received).ok());
         self.early = received.map(|received| self.offering(stays, &received, true)).unwrap_or_default();
     }
 

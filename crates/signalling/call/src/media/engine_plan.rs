@@ -157,7 +157,7 @@ impl Media {
         let held = [MediaSide::A, MediaSide::B].into_iter().find(hears_music);
         let plays = held.is_some() || services.has_local_party() || services.player.is_warning();
         let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));
-        let needs_engine = !is_passive || services.is_tapped();
+        let needs_engine = !is_passive || services.is_recorded();
         let pause = services.pause();
         let (is_paused, unpaused) = (pause.is_some(), pause.unwrap_or_default());
         let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused };

@@ -374,22 +374,15 @@ impl Media {
     /// Makes `offer` the last SDP sent to `side`, so that an answer is matched against it. Needed when several offers
     /// to that side are outstanding, as with forking.
     pub(crate) fn recall(&mut self, side: MediaSide, offer: &Bytes) {
-        if self.local[side.index()].last() != Some(offer) {
-            self.local[side.index()].recall(compact(offer));
+        if self.legs[side.index()].local.last() != Some(offer) {
+            self.legs[side.index()].local.recall(compact(offer));
         }
     }
 
-    /// Sets a side's SRTP policy.
-    pub(crate) fn set_srtp_policy(&mut self, side: MediaSide, srtp_policy: Srtp) {
+    /// Sets a side's SRTP policy, and the properties of its connection that determine its key exchange.
+    pub(crate) fn reach(&mut self, side: MediaSide, policy: Srtp, way: LinkSecurity) {
         if let Some(security) = &mut self.security {
-            security.srtp_policies[side.index()] = srtp_policy;
-        }
-    }
-
-    /// Sets the properties of a side's connection that determine its SRTP key exchange.
-    pub(crate) fn reach(&mut self, side: MediaSide, way: LinkSecurity) {
-        if let Some(security) = &mut self.security {
-            security.ways[side.index()] = way;
+            (security.srtp_policies[side.index()], security.ways[side.index()]) = (policy, way);
         }
     }
 
@@ -441,13 +434,7 @@ impl Media {
 
     /// The last SDP sent to a side.
     pub(super) fn sent(&self, side: MediaSide) -> Option<Session> {
-        Session::from_bytes(self.local[side.index()].last()?.clone()).ok()
-    }
-
-    /// The last SDP sent to each side, from which our SRTP keys are read. Both are `None` if keys pass end to end.
-    pub(super) fn sent_keys(&self) -> [Option<Session>; 2] {
-        let sent = |side| self.security.as_ref().and_then(|_| self.sent(side));
-        [sent(MediaSide::A), sent(MediaSide::B)]
+        Session::from_bytes(self.legs[side.index()].local.last()?.clone()).ok()
     }
 
     /// The SDP last sent to `side` and the SDP last received from it, which hold the SRTP keys in use. Both are `None`

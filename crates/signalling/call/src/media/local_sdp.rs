@@ -2,20 +2,22 @@
 //!
 //! Its address is a placeholder that never reaches the relay or a peer.
 
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide};
+use crate::media::Media;
 use crate::media::recoding::{events_at, is_live_audio, payload_of};
 use crate::media::services::{convertible, is_event};
-use crate::media::{Codecs, Media};
 use bytes::Bytes;
 use schema::Srtp;
 use sip::sdp::{Direction, Error, Payload, Session};
+use std::collections::VecDeque;
 use std::fmt::Write as _;
 use transcoder::Codec;
 
 const SESSION: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.0\r\ns=-\r\nc=IN IP4 192.0.2.0\r\nt=0 0\r\n";
 
-/// Accepts the first audio stream that has a codec the engine supports; `None` if there is none.
-pub(crate) fn answer(offer: &Session) -> Option<Bytes> {
+/// Accepts the first audio stream that has a codec the engine supports. Fails if there is none.
+pub(crate) fn answer(offer: Bytes) -> Result<Bytes, Error> {
+    let offer = Session::from_bytes(offer)?;
     let (mut body, mut has_audio) = (SESSION.to_owned(), false);
     for stream in offer.medias() {
         let codec = stream.payloads().find(|payload| convertible(payload).is_some());
@@ -29,7 +31,7 @@ pub(crate) fn answer(offer: &Session) -> Option<Bytes> {
                 write!(body, "m={} 0 {} {}\r\n", stream.kind(), stream.proto(), stream.formats().next().unwrap_or("0"));
         }
     }
-    has_audio.then(|| body.into())
+    has_audio.then(|| body.into()).ok_or(Error::NoCommonCodec)
 }
 
 /// Offers all codecs that the engine supports.
@@ -38,23 +40,34 @@ pub(crate) fn offer() -> Bytes {
 }
 
 impl Media {
+    /// Answers the open `offer`, as it was written for the local party on `side`. Returns the SDP for the offerer.
+    pub(crate) fn answer_locally(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        side: MediaSide,
+        offer: Bytes,
+    ) -> Result<Bytes, Error> {
+        answer(offer).and_then(|sdp| self.answer(out, side, &sdp, true, true)).inspect_err(|_| self.close_offer())
+    }
+
     /// An offer to the callee in place of the caller's: of the trunks' `codecs`, or else of G.711.
-    pub(crate) fn own_offer(&mut self, codecs: &Codecs) -> Result<Bytes, Error> {
+    pub(crate) fn own_offer(&mut self) -> Result<Bytes, Error> {
+        let codecs = &self.legs[MediaSide::B.index()].codecs;
         let known = Codec::STANDARD.into_iter().chain([Codec::G729]);
         let offer = Session::from_bytes(offer_of(
             known.filter(|codec| codecs.is_some() || matches!(codec, Codec::Pcma | Codec::Pcmu)),
         ))?;
         // The caller's keys are checked in its answer.
-        let policy = self.security_of(MediaSide::A).map_or(Srtp::Off, |(policy, _)| policy);
-        self.set_srtp_policy(MediaSide::A, policy.min(Srtp::Optional));
-        let written = self.write_offer(MediaSide::B, &offer, codecs);
-        self.set_srtp_policy(MediaSide::A, policy);
+        let (policy, link) = self.security_of(MediaSide::A).unwrap_or_default();
+        self.reach(MediaSide::A, policy.min(Srtp::Optional), link);
+        let written = self.offer_to(MediaSide::B, &offer);
+        self.reach(MediaSide::A, policy, link);
         written
     }
 
     /// Notes that the open offer is also the callee's answer to [`Self::own_offer`], so that its keys stay in force.
     pub(crate) fn settle_own_offer(&mut self) {
-        self.remote[MediaSide::B.index()] = self.offer.as_ref().map(|offer| super::compact(offer.session.body()));
+        self.legs[MediaSide::B.index()].remote = self.offer.as_ref().map(|offer| super::compact(offer.session.body()));
     }
 }
 

@@ -13,7 +13,7 @@ impl Media {
     /// so far. SDP versions skip past those of the call's previous node. An unanswered offer is discarded unless
     /// `waits` is set, which means that it is the callee's offer and its answer is still expected.
     pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> Wanted {
-        self.local.iter_mut().for_each(|local| local.take_over(spare));
+        self.legs.iter_mut().for_each(|leg| leg.local.take_over(spare));
         self.offer.take_if(|_| !waits);
         self.resumes = true;
         self.ports.iter().map(|sides| sides.map(|former| Port { peer: former.ip(), held: None })).collect()
@@ -21,7 +21,7 @@ impl Media {
 
     /// Raises the version of the next SDP to a side above any that a previous owner may have sent.
     pub(crate) fn renumber(&mut self, side: MediaSide, spare: u32) {
-        self.local[side.index()].take_over(spare);
+        self.legs[side.index()].local.take_over(spare);
     }
 
     /// Configures the new node's relay from the negotiated session, so that audio flows as soon as a party sends to it.
@@ -34,9 +34,10 @@ impl Media {
     }
 
     /// Repeats the SDP last sent to a side, negotiated or still unanswered, as our own offer. `narrow` restricts it to
-    /// the negotiated codecs; otherwise the `allowed` ones are used. `None` if the other side never sent SDP.
-    pub(crate) fn repeat(&mut self, to: MediaSide, narrow: bool, allowed: &Codecs) -> Option<Bytes> {
-        let session = self.received(to.other()).or_else(|| self.waiting(to.other()))?;
+    /// the negotiated codecs; otherwise the allowed ones are used. `None` if the other side never sent SDP.
+    pub(crate) fn repeat(&mut self, to: MediaSide, narrow: bool) -> Option<Bytes> {
+        let allowed = &self.legs[to.index()].codecs.clone();
+        let session = self.received(to.other()).map(Arc::new).or_else(|| self.waiting(to.other()))?;
         if let Some(recoded) = self.recoding().and_then(|_| self.history(to).repeat(&session, narrow)) {
             return self.write_formats(to, &recoded, &recoding::widened(allowed, &recoded)).ok();
         }
@@ -61,14 +62,13 @@ impl Media {
     }
 
     /// A side's unanswered offer.
-    fn waiting(&self, side: MediaSide) -> Option<Session> {
-        let offer = self.offer.as_ref().filter(|offer| offer.from == side)?;
-        Some((*offer.session).clone())
+    pub(crate) fn waiting(&self, side: MediaSide) -> Option<Arc<Session>> {
+        self.offer.as_ref().filter(|offer| offer.from == side).map(|offer| offer.session.clone())
     }
 
     /// The last negotiated SDP received from a side.
     pub(crate) fn received(&self, side: MediaSide) -> Option<Session> {
-        Session::from_bytes(self.remote[side.index()].clone()?).ok()
+        Session::from_bytes(self.legs[side.index()].remote.clone()?).ok()
     }
 
     /// The names of the negotiated codecs of all streams, in the order of the last answer.

@@ -2,9 +2,10 @@
 
 use crate::context::Env;
 use crate::effect::{Effect, MediaSide, Point, StreamRequest};
+use crate::media::leg::LegMedia;
 use crate::media::player::{Cue, MARGIN};
 use crate::media::services::{Profile, Services};
-use crate::media::{Codecs, LinkSecurity, Media, local_sdp};
+use crate::media::{Codecs, LinkSecurity, Media};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use prompts::Sound;
@@ -174,7 +175,7 @@ impl Media {
     /// Whether the caller's offer was answered by an earlier callee but not by this one, and nothing is playing.
     pub(crate) fn has_lost_early_media(&self) -> bool {
         let is_playing = self.services.as_ref().is_some_and(|services| services.player.playing.is_some());
-        matches!(self.remote, [Some(_), None]) && !is_playing && !self.bypasses()
+        self.legs[0].remote.is_some() && !self.is_agreed() && !is_playing && !self.bypasses()
     }
 
     /// Answers the caller's `offer` without a callee and plays `sound` as early media. Returns the SDP answer; `None`,
@@ -195,14 +196,13 @@ impl Media {
             (caller.codecs, caller.licensed) = (codecs.clone(), trunk.licensed_codecs.clone());
             services.transcodes = true;
         }
-        local.set_srtp_policy(MediaSide::B, Srtp::Off);
-        local.reach(MediaSide::B, LinkSecurity::default());
-        let forwarded = Session::from_bytes(local.offer_read(MediaSide::A, offer, codecs).ok()?).ok()?;
-        effects.extend(std::iter::from_fn(|| local.poll_early()));
-        let answer = local.answer(&mut effects, MediaSide::B, &local_sdp::answer(&forwarded)?, false, false).ok()?;
+        local.reach(MediaSide::B, Srtp::Off, LinkSecurity::default());
+        local.allow([None, codecs.clone()]);
+        let forwarded = local.offer_read(MediaSide::A, offer).ok()?;
+        let answer = local.answer_locally(&mut effects, MediaSide::B, forwarded).ok()?;
         local.services.filter(|services| services.player.has_audio)?;
-        let ([sent, _], [received, _]) = (local.local, local.remote);
-        (self.local[0], self.remote[0], self.security) = (sent, received, local.security);
+        let [LegMedia { local: sent, remote: received, .. }, _] = local.legs;
+        (self.legs[0].local, self.legs[0].remote, self.security) = (sent, received, local.security);
         out.extend(effects);
         let player = &mut self.services.get_or_insert_default().player;
         player.has_audio = true;

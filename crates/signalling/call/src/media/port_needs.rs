@@ -1,7 +1,7 @@
 //! Determines the relay ports that an SDP body needs: one per stream and side, on an address that the party can reach.
 
-use crate::effect::{MediaSide, Port, Wanted};
-use crate::media::{MAX_STREAMS, Media, Ports};
+use crate::effect::{Port, Wanted};
+use crate::media::{MAX_STREAMS, Media};
 use primitives::ip::Realm;
 use sip::sdp::Session;
 use std::net::IpAddr;
@@ -14,18 +14,12 @@ impl Media {
 
     /// The ports needed for `streams` streams between parties at these addresses.
     pub(crate) fn wanted(&self, streams: usize, peers: [IpAddr; 2]) -> Wanted {
-        wanted(&self.ports, streams, peers)
+        let port = |stream, side: usize| Port {
+            peer: peers[side],
+            held: self.ports.iter().map(|sides| sides[side]).nth(stream),
+        };
+        (0..streams.max(self.ports.len()).min(MAX_STREAMS)).map(|stream| [port(stream, 0), port(stream, 1)]).collect()
     }
-}
-
-/// The ports needed for `streams` streams between parties at these addresses, given those already `held`.
-pub(super) fn wanted(held: &Ports, streams: usize, peers: [IpAddr; 2]) -> Wanted {
-    let port = |stream: usize, side: MediaSide| Port {
-        peer: peers[side.index()],
-        held: held.get(stream).map(|sides| sides[side.index()]),
-    };
-    let streams = streams.max(held.len()).min(MAX_STREAMS);
-    (0..streams).map(|stream| [port(stream, MediaSide::A), port(stream, MediaSide::B)]).collect()
 }
 
 /// A party's media address as seen from this node: the address in its SDP or, behind NAT, its SIP source address

@@ -70,6 +70,15 @@ fn recode<'a>(session: &'a Session, choose: impl Fn(usize, Stream<'a>) -> Option
     recoded(session, &session.medias().enumerate().map(live).collect::<Vec<_>>()).ok()
 }
 
+/// `sdp` with the first of the `other` SDP's codecs that it has, and with the auxiliary formats of both.
+pub(super) fn narrowed(sdp: &Session, other: &Session) -> Option<Session> {
+    let (own, others) =
+        (Vec::from_iter(sdp.live_audio()?.1.payloads()), Vec::from_iter(other.live_audio()?.1.payloads()));
+    let codec = others.iter().find(|it| !it.is_auxiliary() && lists(&own, it))?;
+    let is_kept = |it: &Payload<'_>| same_format(it, codec) || (it.is_auxiliary() && lists(&others, it));
+    recode(sdp, |_, stream| Some(Recoding { payloads: stream.payloads().filter(is_kept).collect(), ptime: None }))
+}
+
 pub(super) fn is_live_audio(stream: &Stream<'_>) -> bool {
     stream.is_audio() && !stream.is_rejected()
 }
@@ -106,11 +115,6 @@ impl Media {
     /// The audio codec in use with the party on `side`.
     pub(crate) fn codec_of(&self, side: MediaSide) -> Option<Codec> {
         self.history(side).codec(self.received(side)?.live_audio()?.0)
-    }
-
-    /// Whether all that is known of a party's codecs is its answer to our offer.
-    pub(crate) fn has_only_answered(&self, side: MediaSide) -> bool {
-        self.offerer != side && self.dropped_codecs[side.index()] == 0
     }
 
     /// Enables transcoding although no trunk asks for it, if the engine has the capacity.

@@ -1,6 +1,6 @@
 //! Builds the relay configuration from offer and answer: each side's address, payload types and protocol.
 
-use crate::effect::{Effect, MediaSide, MediaUpdate, Payload, Protection, Stage, Unknown};
+use crate::effect::{Effect, MediaSide, MediaUpdate, Payload, Protection, SIDES, Stage, Unknown};
 use crate::media::keying::Protected;
 use crate::media::{Media, handshake};
 use sip::sdp::{self, Common, Media as Description, Negotiated, Protocol, Session, common_codec, negotiated};
@@ -33,7 +33,8 @@ impl Media {
         if *self.codec != *codec {
             self.codec = codec.into();
         }
-        let (sent, resumes) = (self.sent_keys(), std::mem::take(&mut self.resumes));
+        let sent = SIDES.map(|side| self.security.as_ref().and_then(|_| self.sent(side)));
+        let resumes = std::mem::take(&mut self.resumes);
         let is_audio = |stream: &usize| {
             [offer, answer]
                 .iter()
@@ -141,19 +142,14 @@ pub(super) fn offering(
         stream,
         side,
         stage: Stage::Offered { to_new },
-        host: None,
         remote: media.rtp_address(),
         unknown: unknown(media),
         rtcp: media.rtcp_address(false),
-        rtcp_mux: false,
         receives: media.direction().receives(),
-        sends: false,
         protocol,
         protection,
         handshake,
-        resumes: false,
-        progress: None,
-        payloads: SmallVec::new(),
+        ..side_of(None, None, true, false)
     }
 }
 

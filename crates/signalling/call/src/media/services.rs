@@ -186,13 +186,8 @@ impl Services {
         self.recording.as_ref()?.unpaused(self.pauses.as_deref()?)
     }
 
-    /// Whether anything listens to the engine's tap.
-    pub(super) fn is_tapped(&self) -> bool {
-        self.is_recorded()
-    }
-
     fn needs_clear_audio(&self) -> bool {
-        self.recodes() || self.is_tapped() || self.profiles.iter().any(Profile::plays)
+        self.recodes() || self.is_recorded() || self.profiles.iter().any(Profile::plays)
     }
 
     pub(super) fn profile(&self, side: MediaSide) -> &Profile {
@@ -286,7 +281,7 @@ impl Media {
         let (mut services, wanted) = (self.services.take(), earlier.services.take());
         replace(&mut services, wanted.map(|wanted| *wanted));
         // The SDP version must advance past that of any ringback (RFC 3264 §8).
-        std::mem::swap(&mut earlier.local[0], &mut self.local[0]);
+        std::mem::swap(&mut earlier.legs[0].local, &mut self.legs[0].local);
         *self = Self { services, ..earlier };
     }
 

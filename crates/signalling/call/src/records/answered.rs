@@ -5,9 +5,8 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::leg::{GUEST, Leg};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
-use crate::identity::source::Source;
 use crate::record::{CallDirection, EndedBy, Record};
-use crate::records::charging::{self, Callee, Ending, Payer};
+use crate::records::charging::{self, Callee, Ending};
 use primitives::clock::{Instant, Now};
 use std::sync::Arc;
 
@@ -40,17 +39,11 @@ impl Connected {
         if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
     }
 
-    /// Starts the CDR row, the charges and the duration limit of an answered attempt, which `requester` has asked for.
-    /// `payer` is absent if that is the caller. Unless this is the first answer, `former` is the call so far and the
-    /// side that the attempt takes.
-    pub(crate) fn join(
-        core: &mut Core,
-        env: &Env<'_>,
-        attempt: &Try,
-        (requester, payer): (&Source, Option<Payer>),
-        former: Option<(&Self, MediaSide)>,
-    ) -> Self {
-        let mut call = Self::new(Callee::paid_by(attempt, payer), env.now.mono, env.now.mono + env.settings.max_call);
+    /// Starts the CDR row, the charges and the duration limit of an answered attempt. Unless this is the first answer,
+    /// `former` is the call so far.
+    pub(crate) fn join(core: &mut Core, env: &Env<'_>, attempt: &Try, former: Option<&Self>) -> Self {
+        let former = former.map(|former| (former, attempt.side()));
+        let mut call = Self::new(Callee::of(attempt), env.now.mono, env.now.mono + env.settings.max_call);
         let leaving = former.and_then(|(former, side)| Some((former.callee_of(side)?, former.end_of(side, env))));
         call.callee.answer(core, env, attempt, leaving.as_ref().map(|(old, then)| (*old, then.now.mono)));
         if let Some((old, then)) = leaving {
@@ -68,7 +61,8 @@ impl Connected {
         if core.has_emergency_service() {
             core.media.exempt_from_recording_rules();
         }
-        call.until = attempt.deadline(env, requester.trunk(), call.until);
+        let from = attempt.payer().or(core.caller.as_deref()).and_then(|caller| caller.source.trunk());
+        call.until = attempt.deadline(env, from, call.until);
         call.open_rows(core, env);
         core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
         call

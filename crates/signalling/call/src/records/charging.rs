@@ -4,6 +4,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Abandoned, Try};
 use crate::core::caller::Caller;
+use crate::core::requester::Payer;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::identity::numbers;
 use crate::input::MediaStats;
@@ -37,31 +38,6 @@ impl Ending {
     /// The caller has given up before the answer.
     pub(crate) fn cancelled() -> Self {
         Self::new(487, 16, EndedBy::Caller, "cancelled")
-    }
-}
-
-/// The ingress fields of a CDR row, which identify the party that pays. After a transfer this is the transferor, which
-/// originates the attempts to the transfer target.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct Payer {
-    trunk: Arc<str>,
-    account: Arc<str>,
-    caller_in: Arc<str>,
-    pub(crate) called_in: Arc<str>,
-    pub(crate) lrn: Arc<str>,
-    call_id: Arc<str>,
-}
-
-impl Payer {
-    pub(crate) fn of(caller: &Caller) -> Self {
-        Self {
-            trunk: caller.source.trunk_name(),
-            account: caller.source.account(),
-            caller_in: caller.caller_in.clone(),
-            called_in: caller.called_in.clone(),
-            lrn: caller.lrn.clone(),
-            call_id: caller.call_id.clone(),
-        }
     }
 }
 
@@ -108,11 +84,6 @@ pub(crate) struct Callee {
 impl Callee {
     /// Builds the callee's CDR fields from an attempt.
     pub(crate) fn of(attempt: &Try) -> Self {
-        Self::paid_by(attempt, None)
-    }
-
-    /// Builds the callee's CDR fields from an attempt, optionally paid by a party other than the caller.
-    pub(crate) fn paid_by(attempt: &Try, payer: Option<Payer>) -> Self {
         // The PDD includes all earlier attempts.
         let pdd = attempt.ringing.map(|ringing| ringing.mono.since(attempt.since));
         Self {
@@ -127,7 +98,7 @@ impl Callee {
             prefix: attempt.plan.prefix.to_string().into(),
             pdd_ms: pdd.map(|pdd| u64::try_from(pdd.as_millis()).unwrap_or(u64::MAX)),
             call_id: attempt.call_id.clone(),
-            payer: payer.map(Box::new),
+            payer: attempt.requester.as_ref().and_then(|requester| requester.payer.clone()),
             user: attempt.callee().user_name(),
             destination: Destination::of(&attempt.plan),
             signed: attempt.signed.clone(),
@@ -421,16 +392,18 @@ fn attempted(attempt: &Try) -> Effect {
 impl Core {
     /// Closes the CDR row of an attempt that is followed by another.
     pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+        // Checkpoint first, so that this row's attempt number is never reused.
+        self.out.push_back(Effect::Checkpoint(if attempt.requester.is_some() { Point::C4 } else { Point::C1 }));
         let callee = Callee::of(attempt).unanswered(self, env, Some(attempt));
         self.close_row(env, &callee, ending);
     }
 
     /// The account that dialled, forwarded or transferred to an attempt's number; `None` if the leg is free for it.
     pub(crate) fn orderer_of(&self, attempt: &Try) -> Option<Arc<str>> {
-        let payer = self.resources.payers().iter().find(|leg| leg.attempt == attempt.number).map(|leg| &leg.bill_to);
+        let payer = attempt.bill_to();
         // A DID without an account forwards at the operator's cost.
         let is_ordered =
-            attempt.plan.forwarded_by.is_none() || payer.is_some_and(|payer| payer.role == Role::Forwarder);
+            attempt.plan.forwarded_by.is_none() || payer.as_ref().is_some_and(|payer| payer.role == Role::Forwarder);
         let caller = self.caller.as_ref().filter(|_| is_ordered && !attempt.flags.is_emergency)?;
         Some(payer.map_or_else(|| caller.source.account(), |payer| payer.account.clone()))
     }
@@ -438,6 +411,12 @@ impl Core {
     /// Gives up the charges for late answers, which frees their credit. Returns whether there were any.
     pub(crate) fn waive_late_answers(&mut self) -> bool {
         self.tx.clients.iter_mut().filter_map(|client| client.abandoned.as_mut()?.payer.take()).count() > 0
+    }
+
+    /// Like [`Self::close_attempt`], and counts the attempt as failed.
+    pub(crate) fn fail_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+        self.close_attempt(env, attempt, ending);
+        self.count_failed_attempt(attempt, ending.code);
     }
 
     /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once, but the

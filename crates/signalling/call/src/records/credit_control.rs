@@ -44,7 +44,7 @@ impl Callee {
 
 impl Connected {
     /// The CDR rows of the legs whose INVITE we sent.
-    pub(crate) fn callees(&self) -> impl Iterator<Item = &Callee> {
+    pub(crate) fn callees(&self) -> impl Iterator<Item = &Callee> + Clone {
         std::iter::once(&self.callee).chain(self.other.as_deref())
     }
 

@@ -3,7 +3,6 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
-use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
 use crate::setup::emergency;
@@ -12,8 +11,10 @@ use sip::Message;
 use trunk::Failure;
 
 impl Core {
-    /// Takes the next attempt from the route. `payer` is the transferor; without one, the caller pays.
-    pub(crate) fn begin_attempt(&mut self, env: &Env<'_>, payer: Option<&Caller>) -> Option<Try> {
+    /// Takes the next attempt from the route.
+    pub(crate) fn begin_attempt(&mut self, env: &Env<'_>) -> Option<Try> {
+        let requester = self.route.as_ref()?.requester.clone();
+        let payer = requester.as_ref().map(|requester| &requester.caller);
         // The emergency service may pass its caller on to an ordinary number.
         let is_by_service = payer.is_none_or(|payer| emergency::takes_emergency_calls(env.view, &payer.source));
         if !self.has_attempt_left(env) {
@@ -39,7 +40,7 @@ impl Core {
         }
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));
-        Some(Try { flags, ..Try::new(number, plan, env.now, since) })
+        Some(Try { flags, requester, ..Try::new(number, plan, env.now, since) })
     }
 
     /// Whether [`Self::begin_attempt`] would begin one.

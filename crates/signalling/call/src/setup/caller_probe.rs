@@ -61,10 +61,7 @@ impl CallerProbe {
             self.at = Some(env.now.mono + FIRST);
             return;
         };
-        if responded.next().is_some() {
-            return;
-        }
-        if is_out {
+        if responded.next().is_some() || is_out {
             return;
         }
         self.asked = 0;

@@ -11,105 +11,65 @@ pub(crate) use stage::Failed;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Try};
-use crate::core::caller::Caller;
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
-use crate::effect::Wanted;
-use crate::media::{Ports, is_certified};
+use crate::media::is_certified;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
+use crate::setup::fork::Answer;
 use crate::setup::outgoing_invite::{ELSEWHERE, OutgoingInvite};
-use crate::setup::reliability::Reliability;
-use crate::setup::{early_media, fork, lookups, provisional};
+use crate::setup::{early_media, lookups};
 use primitives::clock::Instant;
 use routing::{Attempt, Missed, Target};
-use sip::Message;
 use sip::sdp::{Error, Session};
 use smallvec::SmallVec;
 use stage::{Failover, Stage, Turn};
 use trunk::Failure;
 
-/// The party on whose behalf the destinations are called. Each destination has its own copy, which holds the media
-/// state of its offer.
-pub(crate) trait Dialler: Clone {
-    /// The party that requested the attempts, unless it is the caller with its INVITE.
-    fn payer(&self) -> Option<&Caller>;
-    /// Prepares an attempt whose hops are known. Returns the relay ports that it needs, if they may change.
-    fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted>;
-    /// Takes the ports that [`Self::prepare`] has requested.
-    fn anchor(&mut self, core: &mut Core, ports: Ports);
-    /// Sends the attempt's INVITE to its first hop.
-    fn invite(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure>;
-    /// Closes the CDR row of an unanswered attempt.
-    fn close_row(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending);
-
-    /// Closes the CDR row of a failed attempt and counts it in the metrics.
-    fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
-        self.close_row(core, env, attempt, ending);
-        core.count_failed_attempt(attempt, ending.code);
-    }
-}
-
 /// The destinations that are being called. Never empty until a method returns a final [`Progress`].
-#[derive(Clone, Debug)]
-pub(crate) struct Dialling<D> {
-    destinations: SmallVec<[Destination<D>; 1]>,
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Dialling {
+    destinations: SmallVec<[Destination; 1]>,
     /// All attempts of the ring-all group that is being called, with which a node that takes over begins again.
     pub(crate) group: Vec<Attempt>,
     /// The most telling failure of its members so far, and whether that member rang.
     failure: Option<(Failure, bool)>,
     /// The caller has been sent the group's 180.
     is_announced: bool,
-    pub(crate) reliability: Reliability,
 }
 
 /// One destination, with its current attempt.
 #[derive(Clone, Debug)]
-struct Destination<D> {
-    dialler: D,
+struct Destination {
     /// The attempts that a group member has left. They stand in for [`Core::route`] while it handles an event.
     route: Option<Box<Route>>,
     stage: Stage,
 }
 
 /// The result of an event.
-pub(crate) enum Progress<D> {
+pub(crate) enum Progress {
     /// The call goes on waiting.
     Pending,
     /// A provisional response with this status has arrived.
     Rings(u16),
     /// The other destinations have been cancelled.
-    Answered(Answer<D>),
+    Answered(Answer),
     /// No attempt is left.
     Failed(Box<Failed>),
 }
 
-/// A 2xx that has not been acknowledged yet.
-pub(crate) struct Answer<D> {
-    pub(crate) dialler: D,
-    pub(crate) attempt: Box<Try>,
-    /// The index of its confirmed dialog in [`Core::paths`].
-    pub(crate) path: usize,
-    pub(crate) message: Box<Message>,
-}
-
-impl<D: Dialler> Dialling<D> {
-    fn new(group: Vec<Attempt>) -> Self {
-        let reliability = Reliability::default();
-        Self { destinations: SmallVec::new(), group, failure: None, is_announced: false, reliability }
-    }
-
+impl Dialling {
     /// Begins the next attempt of the call's route, or its next ring-all group; `None` if nothing is left.
-    pub(crate) fn begin(core: &mut Core, env: &Env<'_>, dialler: &D) -> Option<Self> {
-        let mut dialling = Self::new(core.route.as_mut()?.take_group());
+    pub(crate) fn begin(core: &mut Core, env: &Env<'_>) -> Option<Self> {
+        let mut dialling = Self { group: core.route.as_mut()?.take_group(), ..Self::default() };
         if dialling.group.is_empty() {
-            let stage = Stage::begin(core.begin_attempt(env, dialler.payer())?, core, env, dialler);
-            dialling.destinations.push(Destination { dialler: dialler.clone(), route: None, stage });
+            let stage = Stage::begin(core.begin_attempt(env)?, core, env);
+            dialling.destinations.push(Destination { route: None, stage });
         }
         for member in dialling.group.chunk_by(|one, next| one.member == next.member) {
             let mut route = Some(Box::new(core.route.as_ref()?.of_member(member)));
-            if let Some(stage) = on_route(core, &mut route, |core| begin_member(core, env, dialler)) {
-                dialling.destinations.push(Destination { dialler: dialler.clone(), route, stage });
+            if let Some(stage) = on_route(core, &mut route, |core| begin_member(core, env)) {
+                dialling.destinations.push(Destination { route, stage });
             }
         }
         (!dialling.destinations.is_empty()).then_some(dialling)
@@ -117,29 +77,24 @@ impl<D: Dialler> Dialling<D> {
 
     /// Resumes the attempt that was in progress on the call's previous node. Any channel that it held there is already
     /// acquired here. Hops that used that node's connections, and a SIP user's contacts, must be looked up again.
-    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut dialler: D, mut attempt: Try) -> (Self, Progress<D>) {
+    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> (Self, Progress) {
         attempt.flags = core.flags(&attempt.plan);
         let is_acquired = matches!(core.resources.acquired_target(attempt.number), Some(Target::Trunk(_)))
-            && lookups::next_for(core, env, dialler.payer(), &attempt.plan).is_none();
+            && lookups::next_for(core, env, attempt.payer(), &attempt.plan).is_none();
         let turn = if is_acquired && !attempt.hops.is_empty() && attempt.hops.iter().all(|hop| hop.flow.is_none()) {
-            stage::prepare(core, env, &mut dialler, Box::new(attempt))
+            stage::prepare(core, env, Box::new(attempt))
         } else {
             core.resources.release_egress(&mut core.out, attempt.number);
-            Turn::Pending(Stage::begin(attempt, core, env, &dialler))
+            Turn::Pending(Stage::begin(attempt, core, env))
         };
-        let mut dialling = Self::new(Vec::new());
-        let progress = dialling.follow(core, env, (0, dialler, None), turn, None);
+        let mut dialling = Self::default();
+        let progress = dialling.follow(core, env, (0, None), turn);
         (dialling, progress)
     }
 
     /// The current attempt of each destination.
     pub(crate) fn attempts(&self) -> impl Iterator<Item = &Try> {
         self.destinations.iter().map(|destination| destination.stage.attempt())
-    }
-
-    /// The dialler of each destination.
-    pub(crate) fn diallers(&self) -> impl Iterator<Item = &D> {
-        self.destinations.iter().map(|destination| &destination.dialler)
     }
 
     /// The outstanding INVITE, unless a ring-all group is being called.
@@ -160,9 +115,13 @@ impl<D: Dialler> Dialling<D> {
     }
 
     /// Handles a timer, or an event for which [`Self::awaits`] is true.
-    pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, mut event: Event) -> Progress<D> {
+    pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, event: Event) -> Progress {
         if let Event::Anchored(Some(ports)) = &event {
-            self.destinations.iter_mut().for_each(|destination| destination.dialler.anchor(core, ports.clone()));
+            match &mut core.transfer {
+                Some(transfer) if transfer.ports.is_none() && *ports == core.media.ports => {}
+                Some(transfer) => transfer.ports = Some(ports.clone()),
+                None => core.media.anchor(ports.clone()),
+            }
         }
         // Counted from the end, which stays valid when a member drops out.
         for left in (1..=self.destinations.len()).rev() {
@@ -172,71 +131,58 @@ impl<D: Dialler> Dialling<D> {
             if !is_due && !stage.awaits(&event) {
                 continue;
             }
-            let Destination { mut dialler, mut route, stage } = self.destinations.remove(at);
-            let turn = on_route(core, &mut route, |core| stage.on_event(core, env, &mut dialler, &mut event));
-            if let Event::Response { message, .. } = event {
-                return self.follow(core, env, (at, dialler, route), turn, Some(message));
+            if !matches!(event, Event::Timer | Event::Anchored(_)) {
+                return self.step(core, env, at, event);
             }
-            if let failed @ Progress::Failed(_) = self.follow(core, env, (at, dialler, route), turn, None) {
-                return failed;
+            if let last @ (Progress::Failed(_) | Progress::Answered(_)) = self.step(core, env, at, event.clone()) {
+                return last;
             }
         }
         Progress::Pending
     }
 
-    /// Continues with the destination that was taken from index `at`. `response` is the cause of the `turn`, if any.
+    fn step(&mut self, core: &mut Core, env: &Env<'_>, at: usize, event: Event) -> Progress {
+        let Destination { mut route, stage } = self.destinations.remove(at);
+        let turn = on_route(core, &mut route, |core| stage.on_event(core, env, event));
+        self.follow(core, env, (at, route), turn)
+    }
+
+    /// Continues with the destination that was taken from index `at`.
     fn follow(
         &mut self,
         core: &mut Core,
         env: &Env<'_>,
-        (at, dialler, mut route): (usize, D, Option<Box<Route>>),
+        (at, mut route): (usize, Option<Box<Route>>),
         turn: Turn,
-        response: Option<Box<Message>>,
-    ) -> Progress<D> {
-        let (stage, progress) = match (turn, response) {
-            (Turn::Rings(stage), Some(message)) => {
-                let progress = self.on_provisional(core, env, stage.attempt(), &message);
-                (stage, progress)
+    ) -> Progress {
+        let (stage, progress) = match turn {
+            Turn::Rings(stage, code) => {
+                let is_group_ringing = core.invite.is_some() && route.is_some() && stage.attempt().ringing.is_some();
+                if is_group_ringing && !std::mem::replace(&mut self.is_announced, true) {
+                    early_media::alert(core, env);
+                    early_media::ring(core, env);
+                }
+                (stage, Progress::Rings(code))
             }
-            (Turn::Pending(stage) | Turn::Rings(stage), _) => (stage, Progress::Pending),
-            (Turn::Answered(attempt), message) => return self.answered(core, env, (dialler, route), attempt, message),
-            (Turn::Failed(failed), _) if route.is_none() => return self.failed(core, env, &dialler, failed),
-            (Turn::Failed(failed), _) => {
+            Turn::Pending(stage) => (stage, Progress::Pending),
+            Turn::Answered(answer) => return self.answered(core, env, route, answer),
+            Turn::Failed(failed) if route.is_none() => return self.failed(core, env, failed),
+            Turn::Failed(failed) => {
                 // The group's fallback may need the channel before a cancelled INVITE has ended.
                 core.resources.release_egress(&mut core.out, failed.attempt.number);
                 let next = on_route(core, &mut route, |core| {
-                    if fail_over(core, env, &dialler, &failed) { begin_member(core, env, &dialler) } else { None }
+                    if fail_over(core, env, &failed) { begin_member(core, env) } else { None }
                 });
-                let Some(stage) = next else { return self.member_failed(core, env, &dialler, failed) };
+                let Some(stage) = next else { return self.member_failed(core, env, failed) };
                 (stage, Progress::Pending)
             }
         };
-        self.destinations.insert(at, Destination { dialler, route, stage });
+        self.destinations.insert(at, Destination { route, stage });
         progress
     }
 
-    fn on_provisional(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Progress<D> {
-        if core.invite.is_some() && !attempt.is_parallel {
-            core.recall_offer(env, attempt);
-            provisional::relay(core, env, attempt, &mut self.reliability, message);
-        } else {
-            provisional::absorb(core, env, attempt, &mut self.reliability, message);
-            if core.invite.is_some() && attempt.ringing.is_some() && !std::mem::replace(&mut self.is_announced, true) {
-                early_media::alert(core, env);
-            }
-        }
-        Progress::Rings(message.code().unwrap_or(0))
-    }
-
-    /// Cancels the other destinations, and confirms the dialog of an attempt's 2xx.
-    fn answered(
-        &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        (dialler, route): (D, Option<Box<Route>>),
-        attempt: Box<Try>,
-        message: Option<Box<Message>>,
-    ) -> Progress<D> {
+    /// Cancels the other destinations.
+    fn answered(&mut self, core: &mut Core, env: &Env<'_>, route: Option<Box<Route>>, answer: Answer) -> Progress {
         if let Some(own) = route {
             self.give_up(core, env, Some(ELSEWHERE));
             self.close(core, env, &Ending::new(487, 26, EndedBy::Switch, "answered elsewhere"));
@@ -245,21 +191,14 @@ impl<D: Dialler> Dialling<D> {
                 own.attempts.into_iter().rev().for_each(|attempt| rest.attempts.push_front(attempt));
             }
         }
-        *self = Self::new(Vec::new());
-        if let Some(message) = message
-            && let Some(path) = fork::confirm(core, env, &attempt, &message)
-        {
-            return Progress::Answered(Answer { dialler, attempt, path, message });
-        }
-        let failure = Failure::Response { code: 502, q850: Some(111) };
-        let turn = stage::abort(core, *attempt, failure, "answer forms no dialog", Failover::ByCause);
-        self.follow(core, env, (0, dialler, None), turn, None)
+        *self = Self::default();
+        Progress::Answered(answer)
     }
 
     /// Goes on dialling after an answer whose SDP has this `error`. Its dialog has been ended.
-    pub(crate) fn reject(&mut self, core: &mut Core, env: &Env<'_>, answer: Answer<D>, error: Error) -> Progress<D> {
-        let Answer { mut dialler, mut attempt, message, .. } = answer;
-        let sdp = message.sdp().and_then(|received| Session::from_bytes(received).ok());
+    pub(crate) fn reject(&mut self, core: &mut Core, env: &Env<'_>, answer: Answer, error: Error) -> Progress {
+        let Answer { mut attempt, sdp, .. } = answer;
+        let sdp = sdp.and_then(|received| Session::from_bytes(received).ok());
         let turn = if error != Error::NoKeys {
             let failure = Failure::Response { code: error.status().max(488), q850: Some(88) };
             stage::abort(core, *attempt, failure, "answer cannot be used", Failover::ByCause)
@@ -267,34 +206,32 @@ impl<D: Dialler> Dialling<D> {
             // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
             (attempt.offers_handshake, attempt.is_parallel) = (true, false);
             core.forget_paths(env);
-            stage::prepare(core, env, &mut dialler, attempt)
+            stage::prepare(core, env, attempt)
         } else {
             // Another carrier may support SRTP.
             core.unfit = Some(Unfit::Called);
             stage::abort(core, *attempt, Failure::Unfit, Unfit::Called.reason(), Failover::ByCause)
         };
-        self.follow(core, env, (0, dialler, None), turn, None)
+        self.follow(core, env, (0, None), turn)
     }
 
     /// Handles a member that has no attempt left. With the last one, the group has failed.
-    fn member_failed(&mut self, core: &mut Core, env: &Env<'_>, dialler: &D, mut failed: Box<Failed>) -> Progress<D> {
+    fn member_failed(&mut self, core: &mut Core, env: &Env<'_>, mut failed: Box<Failed>) -> Progress {
         let outcomes = self.failure.into_iter().chain([(failed.failure, failed.attempt.rang)]);
         self.failure = outcomes.min_by_key(|(failure, rang)| rank(*failure, *rang));
         let Some(outcome) = self.failure.filter(|_| self.destinations.is_empty()) else {
-            dialler.close_attempt(core, env, &failed.attempt, &failed.ending);
+            core.fail_attempt(env, &failed.attempt, &failed.ending);
             return Progress::Pending;
         };
         (failed.failure, failed.attempt.rang) = outcome;
         (failed.message, failed.failover) = (None, Failover::ByCause);
-        self.failed(core, env, dialler, failed)
+        self.failed(core, env, failed)
     }
 
     /// Calls what is left of the route, once nothing else is ringing.
-    fn failed(&mut self, core: &mut Core, env: &Env<'_>, dialler: &D, mut failed: Box<Failed>) -> Progress<D> {
-        if fail_over(core, env, dialler, &failed)
-            && let Some(next) = Self::begin(core, env, dialler)
-        {
-            *self = next;
+    fn failed(&mut self, core: &mut Core, env: &Env<'_>, mut failed: Box<Failed>) -> Progress {
+        if fail_over(core, env, &failed) {
+            *self = Self::begin(core, env).expect("the route has an attempt left");
             core.forget_paths(env);
             core.keep_refusal(failed.failure, failed.message.as_deref());
             return Progress::Pending;
@@ -309,9 +246,7 @@ impl<D: Dialler> Dialling<D> {
 
     /// Closes the CDR rows of the current attempts.
     pub(crate) fn close(&self, core: &mut Core, env: &Env<'_>, ending: &Ending) {
-        for destination in &self.destinations {
-            destination.dialler.close_attempt(core, env, destination.stage.attempt(), ending);
-        }
+        self.attempts().for_each(|attempt| core.fail_attempt(env, attempt, ending));
     }
 
     /// Abandons the current attempts. `reason` is the Reason header of their CANCELs.
@@ -328,24 +263,24 @@ impl<D: Dialler> Dialling<D> {
 }
 
 /// Advances the route past a failed attempt. If another one is left, closes the CDR row and returns `true`.
-fn fail_over(core: &mut Core, env: &Env<'_>, dialler: &impl Dialler, failed: &Failed) -> bool {
-    let (attempt, requester) = (&failed.attempt, dialler.payer().or(core.caller.as_deref()));
+fn fail_over(core: &mut Core, env: &Env<'_>, failed: &Failed) -> bool {
+    let (attempt, requester) = (&failed.attempt, failed.attempt.payer().or(core.caller.as_deref()));
     let dialled = requester.map(|caller| caller.called.clone()).unwrap_or_default();
     match failed.failover {
         Failover::Deferred => core.put_off(attempt),
         Failover::Redirected(code) if core.has_attempt_left(env) => {
-            dialler.close_row(core, env, attempt, &Ending::new(code, 0, EndedBy::Callee, "redirected"));
+            core.close_attempt(env, attempt, &Ending::new(code, 0, EndedBy::Callee, "redirected"));
         }
         Failover::ByCause if core.reroute(env, &dialled, attempt, failed.failure) && core.has_attempt_left(env) => {
-            dialler.close_attempt(core, env, attempt, &failed.ending);
+            core.fail_attempt(env, attempt, &failed.ending);
         }
         Failover::Redirected(_) | Failover::ByCause | Failover::Never => return false,
     }
     true
 }
 
-fn begin_member(core: &mut Core, env: &Env<'_>, dialler: &impl Dialler) -> Option<Stage> {
-    Some(Stage::begin(Try { is_parallel: true, ..core.begin_attempt(env, dialler.payer())? }, core, env, dialler))
+fn begin_member(core: &mut Core, env: &Env<'_>) -> Option<Stage> {
+    Some(Stage::begin(Try { is_parallel: true, ..core.begin_attempt(env)? }, core, env))
 }
 
 /// Runs `step` with a member's `own` route, if there is one, in place of the call's.

@@ -21,10 +21,10 @@ pub(crate) fn add_cause(builder: &mut Builder, q850: u16) {
 
 /// Rejects the caller's INVITE with a response of our own, with status `code` and Q.850 cause `q850`.
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
-    let Some((server, tag)) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone())) else { return };
+    let Some(server) = core.caller.as_ref().map(|caller| caller.server) else { return };
     let blocked = blocking::reason(core, env, code);
     let phrase = if blocked.is_some() { blocking::NETWORK_BLOCKED } else { b"" };
-    let Some(mut reply) = core.reply_as(server, code, phrase, &tag) else { return };
+    let Some(mut reply) = core.reply_as(server, code, phrase, "") else { return };
     match blocked {
         Some(reason) => reply.add(Name::Reason, reason),
         None => add_cause(&mut reply, q850),
@@ -69,18 +69,23 @@ pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, co
 
 /// Sends the 200 to the caller and waits for its ACK. With a late offer, `late` is the INVITE on leg B whose own ACK
 /// must wait for the caller's.
-pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Option<Bytes>, late: Option<u32>) {
+pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: Option<&Message>, sdp: Option<Bytes>, late: Option<u32>) {
     let Some(invite) = core.invite.clone() else { return };
     let Some(tag) = core.paths.first().map(|path| Box::<str>::from(path.leg(MediaSide::A).dialog.local_tag())) else {
         return;
     };
-    let code = message.code().unwrap_or(200);
-    let Some((server, mut reply)) = core.reply_to_caller(env, (code, message.reason_phrase()), &tag) else { return };
+    let (code, phrase) = message.map_or((200, &b""[..]), |it| (it.code().unwrap_or(200), it.reason_phrase()));
+    let Some((server, mut reply)) = core.reply_to_caller(env, (code, phrase), &tag) else { return };
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
     let own = core.caller.as_ref().and_then(|caller| caller.session);
     agree_session(env, &mut reply, core.paths[0].leg_mut(MediaSide::A), &invite, own);
-    core.pass_headers(env, &mut reply, message, MediaSide::A);
-    let bytes = body::finish(reply, message, sdp.as_ref());
+    let bytes = match message {
+        Some(message) => {
+            core.pass_headers(env, &mut reply, message, MediaSide::A);
+            body::finish(reply, message, sdp.as_ref())
+        }
+        None => reply.finish_with("application/sdp", &sdp.unwrap_or_default()),
+    };
     core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
     ack::accept(core, env, server, code, bytes, late);
     core.forget_invite();

@@ -12,12 +12,49 @@ use crate::core::attempt::Try;
 use crate::core::leg::{Leg, Path};
 use crate::dialog::glare::refuse_glare;
 use crate::effect::MediaSide;
+use crate::identity::asserted::escaped;
+use crate::input::{LOCAL_FLOW, LOCAL_HOST};
+use crate::media::local_sdp;
+use bytes::Bytes;
 use sip::dialog::Dialog;
 use sip::session_timer::SessionTimer;
-use sip::{Message, Method, Name};
+use sip::{Builder, Message, Method, Name};
 
 /// Most early dialogs of one attempt.
 const MAX_PATHS: usize = 8;
+
+/// An attempt that has been answered. Its party has not been sent our ACK, or our 200, yet.
+pub(crate) struct Answer {
+    pub(crate) attempt: Box<Try>,
+    /// The index of its confirmed dialog in [`Core::paths`].
+    pub(crate) path: usize,
+    pub(crate) sdp: Option<Bytes>,
+    /// The callee's 2xx; `None` for a local party, and for a phone that has picked the call up.
+    pub(crate) message: Option<Box<Message>>,
+}
+
+impl Answer {
+    /// The answer of a party that has had no INVITE from us.
+    pub(crate) fn of_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, leg: Leg, sdp: Bytes) -> Option<Self> {
+        let path = add_path(core, env, attempt, leg)?;
+        Some(Self { attempt: Box::new(attempt.clone()), path, sdp: Some(sdp), message: None })
+    }
+
+    /// The answer of a player or stream to `offer`; `None` if the engine has none of its codecs. Its leg has a dialog
+    /// only because checkpoints and recording metadata identify every party by one.
+    pub(crate) fn of_local_party(core: &mut Core, env: &Env<'_>, attempt: &Try, offer: Option<Bytes>) -> Option<Self> {
+        let sdp = offer.map_or_else(|| Ok(local_sdp::offer()), local_sdp::answer).ok()?;
+        let uri = format!("sip:{}@{LOCAL_HOST}", escaped(&attempt.called_out));
+        let names = Builder::request(Method::Invite, &uri)
+            .header(Name::From, format_args!("<{uri}>;tag=local"))
+            .header(Name::To, format_args!("<{uri}>"))
+            .header(Name::CallId, &attempt.call_id)
+            .header(Name::CSeq, "1 INVITE")
+            .header(Name::Contact, format_args!("<{uri}>"));
+        let leg = Leg::of_guest(&Message::parse(names.finish()).ok()?, &attempt.tag, LOCAL_FLOW, None, env.locals)?;
+        Self::of_leg(core, env, attempt, leg, sdp)
+    }
+}
 
 /// Finds or creates the pair of legs (path) for a response's dialog, and returns its index. `None` if the response has
 /// no dialog, or the call has too many early dialogs.
@@ -27,7 +64,7 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
     if tag.is_empty() && !is_2xx {
         return None;
     }
-    let side = core.tx.client(attempt.client)?.side;
+    let side = attempt.side();
     let known = |path: &Path| path.invite == attempt.client && path.leg(side).dialog.remote_tag() == tag;
     if let Some(at) = core.paths.iter().position(|path| known(path)) {
         return Some(at);
@@ -35,11 +72,18 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
     if !is_2xx && core.paths.iter().filter(|path| path.attempt == attempt.number).count() >= MAX_PATHS {
         return None;
     }
+    let called = core.called_leg(env, attempt.client, message)?;
+    add_path(core, env, attempt, called)
+}
+
+/// Pairs a leg of an attempt with one to the other party, and returns the pair's index.
+fn add_path(core: &mut Core, env: &Env<'_>, attempt: &Try, called: Leg) -> Option<usize> {
+    let (side, called) = (attempt.side(), called.of_attempt(attempt.number));
     let other =
         if core.invite.is_some() { callers_leg(core, env)? } else { core.paths.first()?.leg(side.other()).clone() };
-    let called = core.called_leg(env, attempt.client, message)?.of_attempt(attempt.number);
     let legs = if side == MediaSide::B { [other, called] } else { [called, other] };
-    let path = Path { legs, early: None, attempt: attempt.number, invite: attempt.client, is_announced: false };
+    let path =
+        Path { legs, early: None, attempt: attempt.number, invite: attempt.client, is_announced: false, rseq: 0 };
     core.paths.push(Box::new(path));
     Some(core.paths.len() - 1)
 }

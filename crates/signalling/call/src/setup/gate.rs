@@ -11,27 +11,21 @@ use crate::effect::{Effect, Reservations};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::records::credit_control;
-use rating::Role;
 use routing::{CallerId, Hints, Origin, Plan, Query, Refusal};
 use schema::country::is_american_alone;
 use sip::param::Params;
 use sip::uri::unescape;
-use std::sync::Arc;
 
 impl Core {
     /// Counts an attempt for fraud control, and requests its trunk's channel and its payers' channels, CPS and credit.
-    /// `payer` is the transferor; without one, the caller pays.
-    pub(crate) fn reserve(&mut self, env: &Env<'_>, payer: Option<&Caller>, attempt: &Try) {
+    pub(crate) fn reserve(&mut self, env: &Env<'_>, attempt: &Try) {
+        let (payer, bill_to) = (attempt.payer(), attempt.bill_to());
         let (plan, flags, attempt) = (&attempt.plan, attempt.flags, attempt.number);
         if let Some(caller) = payer.or(self.caller.as_deref()).filter(|_| !flags.is_emergency)
             && let Some(leg) = env.view.fraud_leg(&plan.sale(&caller.source.account(), env.now.wall))
         {
             self.out.push_back(Effect::Watch { attempt, leg: Box::new(leg) });
         }
-        let bill_to = match payer {
-            Some(payer) => Some(Arc::new(plan.payer(&payer.source.account()))),
-            None => plan.bill_to.clone().filter(|bill_to| bill_to.role == Role::Forwarder),
-        };
         // The caller's account got its channel at admission, which an emergency call skips.
         let own = self.caller.as_ref().and_then(|caller| numbers::origin(&caller.source).account());
         let others = bill_to.iter().flat_map(|bill_to| bill_to.requesters()).filter(|account| Some(*account) != own);

@@ -107,14 +107,15 @@ pub(crate) fn conclude(
 pub(crate) fn conclude_for(
     core: &mut Core,
     env: &Env<'_>,
-    payer: Option<&Caller>,
     attempt: &mut Try,
     (request, reply): (&Request, Option<Reply>),
 ) -> Result<(), Rejected> {
     let mut known = core.route.as_ref().and_then(|route| route.findings_of(&attempt.plan)).cloned().unwrap_or_default();
     let (was_dipped, verdict) = (known.is_dipped, record(core, env, &mut known, request, reply));
     let ported = known.lrn().filter(|_| !was_dipped).map(|lrn| Ported { number: request.called, lrn });
-    let (Some(route), Some(caller)) = (&mut core.route, payer.or(core.caller.as_deref())) else { return Ok(()) };
+    let (Some(route), Some(caller)) = (&mut core.route, attempt.payer().or(core.caller.as_deref())) else {
+        return Ok(());
+    };
     let query = gate::query(env, numbers::origin(&caller.source), &attempt.plan.called, core.rng.next());
     let planned =
         verdict.and_then(|_| match ported.map(|ported| env.view.plan_ported(&query, &attempt.plan, ported)) {

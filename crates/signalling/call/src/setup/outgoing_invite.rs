@@ -15,6 +15,7 @@ use crate::core::{Core, trunk_rules};
 use crate::dialog::abandoned_invite;
 use crate::effect::{Effect, Outcome};
 use crate::setup::redirect::{self, Followed};
+use crate::setup::write_invite;
 use primitives::clock::{Instant, Now};
 use routing::Target;
 use schema::Srtp;
@@ -203,20 +204,15 @@ impl Try {
 }
 
 impl OutgoingInvite {
-    /// Starts tracking an attempt whose INVITE to the first hop was just sent. `send` sends an INVITE to another hop.
-    pub(crate) fn new(
-        core: &mut Core,
-        env: &Env<'_>,
-        mut attempt: Try,
-        send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
-    ) -> Self {
+    /// Starts tracking an attempt whose INVITE to the first hop was just sent.
+    pub(crate) fn new(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Self {
         core.count_attempt(&mut attempt);
         let rest = attempt.hops.split_rest();
         let ring_until = env.now.mono + attempt.ring_time(env);
         let branches = SmallVec::from_iter([Branch::called(core, env, attempt)]);
         let latest = env.now.mono + env.settings.max_call;
         let mut outgoing = Self { branches, current: 0, rest, ring_until, latest, refusal: None };
-        outgoing.call_beside(core, env, send);
+        outgoing.call_beside(core, env);
         outgoing
     }
 
@@ -254,12 +250,7 @@ impl OutgoingInvite {
     }
 
     /// Sends the INVITE in parallel to all remaining registered contacts with the same q-value as the current one.
-    fn call_beside(
-        &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        mut send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
-    ) {
+    fn call_beside(&mut self, core: &mut Core, env: &Env<'_>) {
         if self.rest.is_empty() || !self.attempt().is_registered() {
             return;
         }
@@ -268,7 +259,7 @@ impl OutgoingInvite {
         while let Some(hop) = self.rest.take_first_if(|hop| Some(hop.q) == q) {
             let mut attempt = first.clone();
             attempt.turn_to(hop);
-            if send(core, &mut attempt).is_ok() {
+            if write_invite::invite(core, env, &mut attempt).is_ok() {
                 self.branches.push(Branch::called(core, env, attempt));
             }
         }
@@ -276,20 +267,15 @@ impl OutgoingInvite {
 
     /// Sends a new INVITE for the current branch, as requested by [`AttemptAction::Again`]: for example with credentials, or to
     /// the next hop.
-    pub(crate) fn again(
-        &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        mut send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+    pub(crate) fn again(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
         let mut attempt = self.attempt().clone();
         core.forget_fork(env, attempt.client);
         attempt.seq += 1;
-        send(core, &mut attempt)?;
+        write_invite::invite(core, env, &mut attempt)?;
         self.ring_until = env.now.mono + attempt.ring_time(env);
         let absent = self.branches[self.current].absent.take();
         self.branches[self.current] = Branch { absent, ..Branch::called(core, env, attempt) };
-        self.call_beside(core, env, send);
+        self.call_beside(core, env);
         Ok(())
     }
 
@@ -508,6 +494,11 @@ impl OutgoingInvite {
         if let Some(abandoned) = core.tx.client(current).and_then(|client| client.abandoned.as_mut()) {
             abandoned.payer = payer;
         }
+    }
+
+    /// Abandons all INVITEs, because another phone has picked the call up. The attempt keeps its channel.
+    pub(crate) fn picked_up(&self, core: &mut Core, env: &Env<'_>) {
+        self.branches.iter().for_each(|branch| leave(core, env, &branch.attempt, true, Some(ELSEWHERE)));
     }
 
     /// Abandons all branches except the current one.

@@ -49,7 +49,7 @@ pub(crate) fn read_redirect(
     let (Target::Trunk(trunk), Ok(called)) = (&attempt.plan.target, caller.called.parse()) else { return Ok(()) };
     // By default, a carrier that we pay is not trusted.
     let is_trusted = trunk.trust_rn.unwrap_or_else(|| trunk.egress.as_ref().is_none_or(|to| to.buy_deck.is_none()));
-    let is_as_dialled = route.transferor.is_none() && attempt.plan.forwarded_by.is_none();
+    let is_as_dialled = route.requester.is_none() && attempt.plan.forwarded_by.is_none();
     if !is_trusted || !is_as_dialled || attempt.plan.plan.is_none() {
         return Ok(());
     }

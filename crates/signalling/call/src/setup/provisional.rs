@@ -2,25 +2,26 @@
 //!
 //! Reliability (RFC 3262) works end to end. Each early dialog of the callee has its own towards the caller, so RSeq is
 //! unchanged, the callee's retransmissions drive ours, and PRACK goes back through [`crate::dialog::forward`].
-//! A trunk can instead have it per leg ([`crate::setup::reliability`]).
+//! A trunk can instead have it per leg ([`crate::core::reliability`]).
 
 use crate::context::Env;
 use crate::core::attempt::Try;
+use crate::core::reliability::{self, OPTION};
 use crate::core::{Core, peer};
 use crate::dialog::replaces;
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
-use crate::setup::reliability::{self, OPTION, Reliability};
 use crate::setup::{early_media, fork};
 use bytes::Bytes;
 use sip::{Message, Name};
 
-/// Forwards the callee's provisional response (18x) to the caller.
-pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Reliability, message: &Message) {
-    if replaces::has_caller_left(core) {
-        return absorb(core, env, attempt, own, message);
+/// Forwards the callee's provisional response (18x) to the caller, unless it comes from a group or a transfer.
+pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
+    if attempt.media.is_some() || replaces::has_caller_left(core) {
+        return absorb(core, env, attempt, message);
     }
+    core.recall_offer(env, attempt);
     let path = fork::path_of(core, env, attempt, message);
     let Some(caller) = &core.caller else { return };
     let primary = caller.tag.clone();
@@ -33,7 +34,7 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
     let is_own = is_per_leg && path.is_some() && reliability::is_wanted(caller) && reliability::has_offer(core);
     let is_unsendable = is_per_leg && !is_own && caller.required.contains(&OPTION);
     if let Some(path) = path.filter(|_| is_per_leg && came_reliably)
-        && !own.acknowledge(core, env, path, message)
+        && !reliability::acknowledge(core, env, (path, attempt.side()), message)
     {
         return;
     }
@@ -56,28 +57,20 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
         code => (code.unwrap_or(180), message.reason_phrase()),
     };
     let tag: Box<str> = path.map_or(&*primary, |path| core.paths[path].leg(MediaSide::A).dialog.local_tag()).into();
-    let Some((server, mut reply)) = core.reply_to_caller(env, (code, phrase), &tag) else { return };
-    let rseq = if is_own { own.next_number(core, &tag) } else { None };
-    match rseq {
-        Some(rseq) => reply.add_number(Name::RSeq, rseq),
-        None if is_own => return,
-        None if is_passed => reply.copy_ref(message, &[Name::RSeq]),
-        None => {}
-    }
-    if is_own || is_passed {
-        reply.add(Name::Require, OPTION);
-    }
     // The header would make the caller wait for early media instead of playing a ringing tone (RFC 5009).
     let omitted: &[&str] = if suppresses { &["P-Early-Media"] } else { &[] };
-    TopologyHiding::new(core, env, message, MediaSide::A).without(omitted).copy_all(&mut reply, message);
-    let bytes = body::finish(reply, message, sdp.as_ref());
+    let hiding = TopologyHiding::new(core, env, message, MediaSide::A).without(omitted);
     if path.is_some() || sdp.is_some() {
         core.out.push_back(Effect::Checkpoint(Point::C1));
     }
-    match rseq {
-        Some(rseq) => own.send(core, env, (tag, rseq), code, bytes, sdp.is_some()),
-        None => core.respond(env, server, code, bytes),
-    }
+    reliability::send(core, env, (code, phrase), (&tag, is_own), |mut reply| {
+        if is_passed {
+            reply.copy_ref(message, &[Name::RSeq]);
+            reply.add(Name::Require, OPTION);
+        }
+        hiding.copy_all(&mut reply, message);
+        body::finish(reply, message, sdp.as_ref())
+    });
     if code == 180 {
         early_media::ring(core, env);
         if attempt.plan.member.is_some() {
@@ -87,10 +80,10 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Rel
 }
 
 /// Acknowledges a provisional response that is not forwarded, and keeps its SDP, which a 2xx need not repeat.
-pub(crate) fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, own: &mut Reliability, message: &Message) {
+fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
     let Some(path) = fork::path_of(core, env, attempt, message) else { return };
     let needs_prack = message.lists(Name::Require, OPTION) && reliability::has_offer(core);
-    if (!needs_prack || own.acknowledge(core, env, path, message)) && message.has_sdp() {
+    if (!needs_prack || reliability::acknowledge(core, env, (path, attempt.side()), message)) && message.has_sdp() {
         core.paths[path].early = message.sdp();
     }
 }
@@ -103,6 +96,5 @@ fn describe(core: &mut Core, message: &Message, reliable: bool) -> Option<Bytes>
         return core.media.answer(&mut core.out, MediaSide::B, &body, reliable, false).ok();
     }
     // Only a reliable response may carry an offer (RFC 3262 §5).
-    let codecs = core.codecs_to[MediaSide::A.index()].clone();
-    reliable.then(|| core.media.offer(MediaSide::B, &body, &codecs).ok()).flatten()
+    reliable.then(|| core.media.offer(MediaSide::B, &body).ok()).flatten()
 }

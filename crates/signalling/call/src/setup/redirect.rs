@@ -82,7 +82,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
     if route.redirects >= env.settings.max_redirects {
         return Followed::No;
     }
-    let originator = route.transferor.as_ref().unwrap_or(&caller.source).clone();
+    let originator = attempt.payer().unwrap_or(caller).source.clone();
     let (redirected, is_emergency) = (&attempt.plan, attempt.flags.is_emergency);
     let is_customer = is_customer(env, redirected, is_emergency);
     let (mut found, mut signed, mut refused) = (Vec::new(), Vec::new(), None);

@@ -5,67 +5,33 @@ use crate::capabilities;
 use crate::context::Env;
 use crate::core::attempt::{Try, diversion_reason};
 use crate::core::caller::Caller;
-use crate::core::encryption::Unfit;
-use crate::core::pairing::Newcomer;
+use crate::core::requester::Requester;
 use crate::core::transactions::{Client, Purpose};
-use crate::core::{Core, is_sips, peer, push_hex, trunk_rules};
-use crate::effect::MediaSide;
-use crate::identity::asserted::{CallerDetails, Carried, assert_identity, escaped, host_of, name_before, phone_mark};
+use crate::core::{Core, is_sips, peer, push_hex, reliability, trunk_rules};
+use crate::identity::asserted::{
+    AddressRewrite, CallerDetails, Carried, assert_identity, at_host, escaped, host_of, name_before, phone_mark,
+};
+use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::media::{Handover, LinkSecurity};
 use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
 use crate::note::Note;
-use crate::setup::{emergency, gate, lookups, portability, redirect, reliability, shaken};
-use bytes::Bytes;
+use crate::setup::{emergency, gate, lookups, offer, portability, redirect, shaken};
 use routing::{Missed, Target};
 use rules::Number;
-use schema::{E164, Egress, Identity, Notation, RequestUri, Srtp, Trunk};
+use schema::{Egress, Identity, Notation, RequestUri};
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::session_timer::Policy;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::borrow::Cow;
-use std::sync::Arc;
 use trunk::{Failure, translate};
 
-/// Prepares an attempt whose hops are known, for the caller's INVITE.
+/// Prepares the numbers, dialog identifiers and session timer of an attempt.
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
-    let Some(caller) = core.caller.take() else { return };
-    prepare_for(core, env, &caller, MediaSide::B, attempt);
-    attempt.needs_relay = peer::makes_offer(&caller, attempt.plan.target.trunk());
-    let dialled = E164::dialled(&caller.called);
-    core.caller = Some(caller);
-    prepare_media(core, env, dialled, attempt, None);
-    let seed = core.rng.next();
-    core.media.renew_callee(seed);
-}
-
-/// Pairs an attempt's target with the caller or, in a `handover`, with the remaining party.
-pub(crate) fn prepare_media(
-    core: &mut Core,
-    env: &Env<'_>,
-    dialled: Option<E164>,
-    attempt: &mut Try,
-    mut handover: Option<&mut Handover>,
-) {
-    let side = handover.as_ref().map_or(MediaSide::B, |handover| handover.side);
-    let target = Newcomer {
-        side,
-        source: Some(Source::at(&attempt.plan.target)),
-        link: LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) },
-        dids: [dialled.and_then(|number| env.view.number(number)), attempt.plan.forwarded_by.as_ref()],
-        needs_relay: is_relayed(core.opposite(side).as_ref().and_then(Source::trunk), attempt),
-        is_emergency: attempt.flags.is_emergency,
-    };
-    let (srtp, recording) = core.pair(env, &target, handover.as_deref_mut());
-    (attempt.srtp, attempt.needs_relay) = (srtp, attempt.needs_relay || recording.is_some());
-    handover.map_or(&mut core.media, |handover| &mut handover.media).add_recording(recording);
-}
-
-/// Prepares the numbers, dialog identifiers and session timer of an attempt by `caller` for the leg on `side`.
-pub(crate) fn prepare_for(core: &mut Core, env: &Env<'_>, caller: &Caller, side: MediaSide, attempt: &mut Try) {
+    let requester = attempt.requester.clone();
+    let Some(caller) = requester.as_ref().map(|it| &it.caller).or(core.caller.as_deref()) else { return };
     write_numbers(env, &emergency::presented(core, caller, attempt), attempt);
     portability::add_looked_up(core, attempt);
     let asked = attempt.plan.target.trunk().map_or(env.settings.session_expires, |trunk| trunk.session_expires);
@@ -77,7 +43,7 @@ pub(crate) fn prepare_for(core: &mut Core, env: &Env<'_>, caller: &Caller, side:
     push_hex(&mut call_id, core.rng.next() | 1 << 63);
     push_hex(&mut call_id, core.rng.next() >> 32 | 1 << 31);
     attempt.call_id = call_id.into();
-    attempt.tag = core.tag(side);
+    attempt.tag = core.tag(attempt.side());
 }
 
 /// Formats an attempt's numbers in its target's notation.
@@ -114,35 +80,36 @@ fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
     caller.identity.shown_to(&caller.source.account(), &attempt.plan)
 }
 
-/// Sends an attempt's INVITE to its first hop, based on the caller's INVITE.
+/// Sends an attempt's INVITE to its first hop.
 pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
-    let refused = |code| Failure::Response { code, q850: None };
-    let (Some(invite), Some(_)) = (core.invite.clone(), attempt.hops.front()) else { return Err(Failure::Transport) };
-    let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1).ok_or(refused(483))?;
-    attempt.secure_hop(env, &mut core.media, MediaSide::B);
-    if let Some(unfit) = attempt.unfit(env, core.media.is_secured()) {
-        core.unfit = Some(unfit);
-        return Err(Failure::Unfit);
+    let offer = offer::write(core, env, attempt)?;
+    if let Some(requester) = attempt.requester.clone() {
+        return originate(core, env, &requester, attempt, &offer.unwrap_or_default());
     }
-    let offer = offer_for(core, attempt).map_err(|error| {
-        if error == sip::sdp::Error::NoCommonCodec && core.media.lacks_budget() {
-            core.unfit = Some(Unfit::NoBudget);
-            return Failure::Capacity;
-        }
-        core.unfit = Some(Unfit::BadSdp(error));
-        failure_of(&error)
-    })?;
+    let invite = core.invite.clone().ok_or(Failure::Transport)?;
+    let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
     let (content_type, body) = if core.caller.as_ref().is_some_and(|caller| emergency::omits_location(caller, attempt))
     {
         ("application/sdp", Cow::Borrowed(offer.as_deref().unwrap_or_default()))
     } else {
         body::dress(&invite, offer.as_deref())
     };
-    let content = Content { side: MediaSide::B, forwards, content_type, body: &body };
-    if core.caller.as_ref().is_some_and(|caller| peer::suppresses_early_media(caller, attempt.plan.target.trunk())) {
-        core.media.block_early_media();
-    }
-    forward(core, env, &invite, attempt, &content)
+    forward(core, env, &invite, attempt, &Content { forwards, content_type, body: &body })
+}
+
+/// Sends the INVITE for a new leg of an answered call.
+fn originate(core: &mut Core, env: &Env<'_>, by: &Requester, attempt: &mut Try, body: &[u8]) -> Result<(), Failure> {
+    let (name, forwards) = by.origin.as_ref().map_or(("", env.settings.max_forwards), |it| (&it.name, it.forwards));
+    let details =
+        CallerDetails { from: name, asserted: if by.caller.hidden { "" } else { name }, ..CallerDetails::default() };
+    let (from, to) = (numbers::notation(env, &by.caller.source), notation_of(env, attempt));
+    let content = Content { forwards, content_type: "application/sdp", body };
+    send(core, env, &by.caller, &details, attempt, &content, |builder, host| {
+        let referred_by = by.referred_by.as_deref().and_then(NameAddr::parse);
+        if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &AddressRewrite { host, from, to })) {
+            builder.add(Name::ReferredBy, referred_by);
+        }
+    })
 }
 
 /// Sends an attempt's INVITE with the headers of the caller's `invite`.
@@ -181,18 +148,8 @@ pub(crate) fn forward(
     sent
 }
 
-/// The failure for an offer that cannot be forwarded. Another trunk may support its codecs.
-pub(crate) const fn failure_of(error: &sip::sdp::Error) -> Failure {
-    if let sip::sdp::Error::NoCommonCodec = error {
-        return Failure::Unfit;
-    }
-    Failure::Response { code: error.status(), q850: None }
-}
-
-/// The parts of an outgoing INVITE that do not describe caller or callee: its leg, Max-Forwards and body.
+/// The parts of an outgoing INVITE that do not describe caller or callee: its Max-Forwards and body.
 pub(crate) struct Content<'a> {
-    /// The side of the leg that the INVITE creates.
-    pub(crate) side: MediaSide,
     /// The Max-Forwards value.
     pub(crate) forwards: u8,
     pub(crate) content_type: &'a str,
@@ -247,7 +204,7 @@ pub(crate) fn send(
     }
     let bytes = trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content_type, body))?;
     let (flow, bytes) = emergency::over_tcp(core, env, attempt, number, &flow, &bytes).unwrap_or((flow, bytes));
-    let mut client = Client::new(env, number, Method::Invite, content.side, flow, bytes.clone());
+    let mut client = Client::new(env, number, Method::Invite, attempt.side(), flow, bytes.clone());
     client.purpose = Purpose::Setup;
     client.attempt = attempt.number;
     client.outline = client.outline.proving(!attempt.credentials.is_empty());
@@ -265,15 +222,6 @@ pub(crate) fn flow_to(env: &Env<'_>, attempt: &Try, hop: &Hop) -> Option<Flow> {
     let locals = env.locals.for_trunk(attempt.plan.target.as_origin().trunk());
     let local = locals.pick(hop.transport, hop.remote)?;
     Some(Flow::new(hop.transport, local.bound, hop.remote))
-}
-
-/// The offer for the callee, if the caller makes one or the callee needs one.
-fn offer_for(core: &mut Core, attempt: &Try) -> Result<Option<Bytes>, sip::sdp::Error> {
-    let codecs = core.codecs_to[MediaSide::B.index()].clone();
-    if core.caller.as_ref().is_some_and(|caller| peer::makes_offer(caller, attempt.plan.target.trunk())) {
-        return core.media.own_offer(&codecs).map(Some);
-    }
-    core.callers_offer()?.map(|offer| core.media.offer_read(MediaSide::A, offer, &codecs)).transpose()
 }
 
 /// Builds the Request-URI for a hop. `parameters` are appended to the called number.
@@ -405,15 +353,4 @@ fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, att
         builder.add(Name::SessionExpires, expires.seconds);
         builder.add(Name::MinSe, min.max(env.settings.min_se));
     }
-}
-
-/// Whether media between an attempt's target and the `other` party's trunk goes through the relay. It does, unless both
-/// allow bypass and neither requires SRTP or has a media service.
-pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
-    let bypasses = |trunk: Option<&Arc<Trunk>>| {
-        trunk.is_some_and(|trunk| {
-            trunk.media == schema::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
-        })
-    };
-    attempt.needs_relay || !(bypasses(other) && bypasses(attempt.plan.target.trunk()))
 }

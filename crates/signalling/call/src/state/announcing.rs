@@ -2,9 +2,9 @@
 //! it is not charged. A node that takes it over routes it again.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::encryption::{link_of, srtp_policy_of};
 use crate::core::event::Event;
+use crate::core::{Core, reliability};
 use crate::effect::Port;
 use crate::media::{LinkSecurity, MARGIN, Profile, Services, place};
 use crate::record::NO_CREDIT;
@@ -107,7 +107,7 @@ impl Announcing {
 }
 
 /// The announcement of the caller's account for a rejection with this status, if it can be played.
-fn sound_for(core: &mut Core, env: &Env<'_>, code: u16, is_forbidden: bool, lacks_credit: bool) -> Option<Sound> {
+fn sound_for(core: &Core, env: &Env<'_>, code: u16, is_forbidden: bool, lacks_credit: bool) -> Option<Sound> {
     let account = env.view.account(&core.caller.as_ref()?.source.account())?;
     let occasions = account.announcements.as_deref()?;
     let name = match code {
@@ -117,5 +117,5 @@ fn sound_for(core: &mut Core, env: &Env<'_>, code: u16, is_forbidden: bool, lack
         _ => return None,
     };
     let sound = env.view.tables().sound(name.as_ref()?)?;
-    (early_media::is_possible(core) && !env.settings.engine_budget.is_spent()).then_some(sound)
+    (reliability::has_offer(core) && !env.settings.engine_budget.is_spent()).then_some(sound)
 }

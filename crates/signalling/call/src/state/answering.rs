@@ -2,23 +2,21 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
 use crate::core::event::Event;
-use crate::core::onward::Origin;
 use crate::dialog::bye::ByeReason;
-use crate::dialog::{ack, replaces};
+use crate::dialog::{ack, forward, replaces};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
 use crate::rejection::SetupResult;
 use crate::setup::caller_probe::AckCheck;
-use crate::setup::{final_response, fork};
+use crate::setup::final_response;
+use crate::setup::fork::{self, Answer};
 use crate::state::{Clearing, State};
 use crate::transfer::onward;
 use bytes::Bytes;
 use primitives::clock::Instant;
-use sip::Message;
 use sip::sdp::Error;
 
 /// Waiting for the caller's ACK.
@@ -32,21 +30,19 @@ pub(crate) struct Answering {
 }
 
 impl Answering {
-    /// Handles the callee's 2xx in the dialog with index `path`. If its SDP is unusable, it gets ACK and BYE.
-    pub(super) fn enter(
-        core: &mut Core,
-        env: &Env<'_>,
-        attempt: &Try,
-        path: usize,
-        message: &Message,
-    ) -> Result<State, Error> {
-        core.recall_offer(env, attempt);
+    /// Joins the party that has answered. If its SDP is unusable, it gets ACK and BYE.
+    pub(super) fn enter(core: &mut Core, env: &Env<'_>, answer: &mut Answer) -> Result<State, Error> {
+        match answer.attempt.media.take() {
+            Some(media) => core.media.resume(*media),
+            None => core.recall_offer(env, &answer.attempt),
+        }
+        let (attempt, path) = (&*answer.attempt, answer.path);
         fork::reveal(core, path);
         let kept = core.paths.swap_remove(path);
         core.paths.clear();
         core.paths.push(kept);
         let offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
-        let described = describe(core, offered, message);
+        let described = describe(core, offered, answer.sdp.clone());
         core.paths[0].early = None;
         let sdp = described.inspect_err(|_| {
             ack::acknowledge(core, env, attempt.client, 0, b"");
@@ -58,24 +54,26 @@ impl Answering {
         let (trunk, customer, result) = (source.metric(), source.customer(), SetupResult::Answered);
         core.out.push_back(Effect::Event(Count::Answered { trunk, direction: Direction::Ingress }));
         core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected: None }));
-        let mut call = Box::new(Connected::join(core, env, attempt, (&source, None), None));
+        let mut call = Box::new(Connected::join(core, env, attempt, None));
         core.out.push_back(Effect::Checkpoint(Point::C2));
-        if let Some(caller) = core.caller.as_ref().filter(|_| attempt.plan.target.is_local_party()) {
-            let origin = Origin::of(env, caller, core.invite.as_deref());
-            onward::begin(core, env, MediaSide::B, attempt, origin);
-        }
+        onward::begin(core, env, attempt);
         // Send the ACK only after the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
         // whereas an acknowledged one waits for a BYE.
         if late.is_none() {
-            ack::acknowledge(core, env, attempt.client, 0, b"");
+            forward::confirm(core, env, attempt.client, b"");
         }
         core.tx.answered(attempt.client);
         let has_left = replaces::has_caller_left(core);
-        final_response::answer(core, env, message, sdp, late);
+        final_response::answer(core, env, answer.message.as_deref(), sdp, late);
         if let Some(caller) = &mut core.caller {
             caller.forget_setup();
         }
         if has_left {
+            // The call that takes the caller's place answers a late offer in its stead.
+            if let Some((client, invite)) = late.zip(replaces::pending_invite(core)) {
+                forward::late_answer(core, env, MediaSide::A, client, &invite);
+                core.reinvite = None;
+            }
             core.forget_invite();
             core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
             core.depart(env, MediaSide::A);
@@ -113,7 +111,7 @@ impl Answering {
                     || core.resources.acquired_targets().len() != self.channels;
                 let mut point = if has_changed { Point::C4 } else { Point::C3 };
                 if let Some(client) = late {
-                    crate::dialog::forward::late_answer(core, env, MediaSide::A, client, &message);
+                    forward::late_answer(core, env, MediaSide::A, client, &message);
                     point = Point::C4;
                 }
                 core.out.push_back(Effect::Checkpoint(point));
@@ -129,8 +127,7 @@ impl Answering {
                 // The caller does not know the call, so expect no ACK and send no BYE.
                 core.tx.answers.clear();
                 core.paths[0].leg_mut(MediaSide::A).gone = true;
-                let ending = Ending::new(200, 102, EndedBy::Switch, "no ack");
-                Clearing::release(core, env, &self.call, None, &ending, ByeReason::Unspecified)
+                self.on_event(core, env, Event::Unacknowledged { side: MediaSide::A })
             }
             other => match self.call.on_event(core, env, other) {
                 // Stay in this state until the ACK, whatever else happens in the dialog.
@@ -142,7 +139,7 @@ impl Answering {
 }
 
 /// Rewrites the callee's SDP for the caller.
-fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<Bytes>, Error> {
+fn describe(core: &mut Core, offered: bool, sdp: Option<Bytes>) -> Result<Option<Bytes>, Error> {
     let offer = core.callers_offer().ok().flatten();
     if let Some(offer) = offer.filter(|offer| !core.media.awaits_answer(MediaSide::A, offer)) {
         // An UPDATE followed a fork's reliable answer. If it was this fork, ignore any SDP in its 2xx (RFC 3261
@@ -152,7 +149,7 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
         }
         core.media.reopen(MediaSide::A, offer);
     }
-    let Some(body) = message.sdp().or_else(|| core.paths[0].early.clone().filter(|_| core.has_made_offer())) else {
+    let Some(body) = sdp.or_else(|| core.paths[0].early.clone().filter(|_| core.has_made_offer())) else {
         // RFC 3261 §13.2.1: the 2xx need not repeat this fork's early SDP. Apply it again, because the caller may have
         // missed it and another fork may have reconfigured the relay since.
         let early = core.paths[0].early.take().filter(|_| offered);
@@ -165,6 +162,5 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
     if offered {
         return core.media.answer(&mut core.out, MediaSide::B, &body, true, true).map(Some);
     }
-    let codecs = core.codecs_to[MediaSide::A.index()].clone();
-    core.media.offer(MediaSide::B, &body, &codecs).map(Some)
+    core.media.offer(MediaSide::B, &body).map(Some)
 }

@@ -1,19 +1,18 @@
 //! The caller waits while its route is dialled: handles its early dialogs, its CANCEL and the dialler's result.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::attempt::{Route, Try};
 use crate::core::event::{About, Event, Incoming};
 use crate::core::transactions::Purpose;
+use crate::core::{Core, reliability};
 use crate::dialog::{forward, replaces};
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide, Point};
 use crate::input::Refused;
 use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::setup::caller_probe::CallerProbe;
-use crate::setup::callers_offer::CallersOffer;
-use crate::setup::dialling::{Dialler, Dialling, Progress};
+use crate::setup::dialling::{Dialling, Progress};
 use crate::setup::{emergency, final_response, fork, gate};
 use crate::state::{Announcing, Answering, Clearing, State};
 use crate::transfer::{passing, refer};
@@ -24,7 +23,7 @@ use std::sync::Arc;
 /// The state of a call that has been routed and is waiting for an answer.
 #[derive(Clone, Debug)]
 pub(crate) struct Calling {
-    pub(crate) dialling: Dialling<CallersOffer>,
+    pub(crate) dialling: Dialling,
     /// Periodically probes whether the caller is still waiting. Only set after a takeover.
     caller_probe: Option<Box<CallerProbe>>,
     /// The callee's 2xx, while it waits for the caller's PRACK.
@@ -32,7 +31,7 @@ pub(crate) struct Calling {
 }
 
 impl Calling {
-    fn new(core: &Core, env: &Env<'_>, dialling: Dialling<CallersOffer>) -> Box<Self> {
+    fn new(core: &Core, env: &Env<'_>, dialling: Dialling) -> Box<Self> {
         Box::new(Self { dialling, caller_probe: CallerProbe::begin(core, env), held: None })
     }
 
@@ -73,33 +72,25 @@ impl Calling {
 
     /// Begins to dial the call's route; `None` if it is empty.
     pub(crate) fn begin(core: &mut Core, env: &Env<'_>) -> Option<State> {
-        let dialling = Dialling::begin(core, env, &CallersOffer::default())?;
+        let dialling = Dialling::begin(core, env)?;
         Some(State::Calling(Self::new(core, env, dialling)))
     }
 
     /// Resumes the attempt that was in progress on the call's previous node.
     pub(crate) fn resume(core: &mut Core, env: &Env<'_>, attempt: Try) -> State {
-        let (dialling, progress) = Dialling::resume(core, env, CallersOffer::default(), attempt);
+        let (dialling, progress) = Dialling::resume(core, env, attempt);
         Self::new(core, env, dialling).follow(core, env, progress)
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let caller_probe = self.caller_probe.as_deref().and_then(CallerProbe::poll_timeout);
-        let waiting = caller_probe.into_iter().chain(self.dialling.poll_timeout()).filter(|_| self.held.is_none());
-        waiting.chain(self.dialling.reliability.poll_timeout()).min()
+        caller_probe.into_iter().chain(self.dialling.poll_timeout()).filter(|_| self.held.is_none()).min()
     }
 
     /// Handles an event. The answer is held back while a reliable response with SDP has no PRACK (RFC 3262 §3).
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         let is_prack = matches!(&event, Event::Request(Incoming { message, .. }) if message.method() == Method::Prack);
-        if let Event::Request(Incoming { side: MediaSide::A, message, .. }) = &event
-            && is_prack
-        {
-            self.dialling.reliability.on_prack(core, env, message);
-        } else if let Event::Timer = event {
-            self.dialling.reliability.on_timer(core, env);
-        }
-        let (mut waits, is_awaited) = (self.dialling.reliability.delays_answer(), self.dialling.awaits(&event));
+        let (mut waits, is_awaited) = (reliability::delays_answer(core), self.dialling.awaits(&event));
         let answer = match (self.held.take(), &event) {
             (None, Event::Response { message, .. })
                 if waits && is_awaited && matches!(message.code(), Some(200..300)) =>
@@ -157,7 +148,9 @@ impl Calling {
             Event::Request(request) => self.on_request(core, env, &request),
             Event::Response { about: About { purpose: Purpose::StillWaits, .. }, message } => {
                 let code = message.code().unwrap_or(0);
-                if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code)) {
+                if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code))
+                    && !withdraw(core, env, None)
+                {
                     return self.give_up(core, env, &Ending::cancelled(), None);
                 }
             }
@@ -172,17 +165,14 @@ impl Calling {
         State::Calling(self)
     }
 
-    fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: Progress<CallersOffer>) -> State {
+    fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: Progress) -> State {
         match progress {
             Progress::Pending | Progress::Rings(_) => State::Calling(self),
             Progress::Failed(failed) => Announcing::failed(core, env, failed),
-            Progress::Answered(mut answer) => {
-                answer.dialler.resume(core);
-                Answering::enter(core, env, &answer.attempt, answer.path, &answer.message).unwrap_or_else(|error| {
-                    let progress = self.dialling.reject(core, env, answer, error);
-                    self.follow(core, env, progress)
-                })
-            }
+            Progress::Answered(mut answer) => Answering::enter(core, env, &mut answer).unwrap_or_else(|error| {
+                let progress = self.dialling.reject(core, env, answer, error);
+                self.follow(core, env, progress)
+            }),
         }
     }
 
@@ -206,7 +196,7 @@ impl Calling {
         self.dialling.give_up(core, env, cancel_reason);
         let mut attempts = self.dialling.attempts();
         let first = attempts.next();
-        attempts.for_each(|attempt| CallersOffer::default().close_attempt(core, env, attempt, ending));
+        attempts.for_each(|attempt| core.fail_attempt(env, attempt, ending));
         Clearing::ended_early(core, env, first, ending)
     }
 }
@@ -214,6 +204,7 @@ impl Calling {
 /// Ends the INVITE of transaction `server`, or else the caller's, while another call waits to take the caller's place.
 /// Returns whether one of the two is left, so that the callee keeps ringing.
 fn withdraw(core: &mut Core, env: &Env<'_>, server: Option<u32>) -> bool {
+    core.out.extend(replaces::is_waiting(core).then_some(Effect::Checkpoint(Point::C1)));
     let has_caller = !replaces::has_caller_left(core);
     if let Some(pending) = core.replacement.take_if(|pending| Some(pending.server) == server) {
         core.held = None;

@@ -14,7 +14,7 @@ use crate::rejection::{self, SetupResult};
 use crate::setup::dialling::Failed;
 use crate::setup::final_response;
 use crate::state::State;
-use crate::transfer::{attended, transferor};
+use crate::transfer::{progress, transferor};
 use primitives::clock::Instant;
 use schema::Trunk;
 use sip::Method;
@@ -93,7 +93,8 @@ impl Clearing {
         core.is_ended_by_party = from.is_some();
         core.cancel_reinvites(env);
         core.reinvite = None;
-        attended::give_up(core, env);
+        progress::report(core, env, 487);
+        core.transfer = None;
         transferor::end_now(core, env);
         let mut bye_waits = None;
         for side in [MediaSide::A, MediaSide::B].into_iter().filter(|side| Some(*side) != from) {

@@ -3,7 +3,6 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::{About, Event, Incoming};
-use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, replaces, session_timers};
@@ -13,7 +12,6 @@ use crate::records::answered::Connected;
 use crate::records::charging::{Callee, Ending};
 use crate::setup::caller_probe;
 use crate::state::{Clearing, State, Transferring};
-use crate::transfer::attended::{self, Joined};
 use crate::transfer::{passing, refer, reinvite, transferor};
 use primitives::clock::Instant;
 use schema::Referral;
@@ -33,9 +31,8 @@ impl Connected {
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         let lost = self.is_lost(core).then_some(Instant::ORIGIN);
-        let attended = core.attended.as_ref().map(|attended| attended.until);
         let reinvite = core.reinvite.as_ref().and_then(|reinvite| reinvite.at);
-        let owed = [lost, attended, reinvite, transferor::poll_timeout(core)].into_iter().flatten();
+        let owed = [lost, reinvite, transferor::poll_timeout(core)].into_iter().flatten();
         session_timers::poll_timeout(core).into_iter().chain(owed).chain([self.until]).min()
     }
 
@@ -101,13 +98,6 @@ impl Connected {
                     self.settle(core, env, replaces)
                 };
             }
-            (Purpose::Setup, _) => {
-                let joined = match response {
-                    Some(response) => attended::on_response(core, env, about.client, response),
-                    None => attended::on_lost(core, env, about.client),
-                };
-                return self.on_joined(core, env, joined);
-            }
             (Purpose::Refresh(side), _) => match (code, response) {
                 (0..200, _) => {}
                 (200..300, Some(response)) => reinvite::on_refreshed(core, env, side, about.client, response),
@@ -151,13 +141,15 @@ impl Connected {
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
             (Method::Refer, policy) if policy == Referral::Refuse || self.callees().any(Callee::has_most_charges) => {
                 if refer::is_emergency(core, env, side, message) {
-                    return Transferring::begin(self, core, env, server, side, message);
+                    return Transferring::refer(self, core, env, request);
                 }
                 core.refuse(env, server, 603);
             }
-            (Method::Refer, _) if replaces::names_dialog(message) => attended::begin(core, env, server, side, message),
-            (Method::Refer, Referral::Pass) if passing::pass(core, env, request) => {}
-            (Method::Refer, _) => return Transferring::begin(self, core, env, server, side, message),
+            // Allow one transfer at a time.
+            (Method::Refer, _) if core.transfer.is_some() => core.refuse(env, server, 491),
+            (Method::Refer, Referral::Pass)
+                if !replaces::names_dialog(message) && passing::pass(core, env, request) => {}
+            (Method::Refer, _) => return Transferring::refer(self, core, env, request),
             _ => forward::request(core, env, request, None),
         }
         State::Connected(self)
@@ -165,7 +157,7 @@ impl Connected {
 
     fn on_bye(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
         let Incoming { server, side, ref message, .. } = *request;
-        let joins = core.attended.as_ref().is_some_and(|attended| attended.by == side);
+        let joins = core.transfer.as_ref().is_some_and(|transfer| transfer.by == side);
         let goes_on = joins || replaces::is_under_way(core, side);
         // `release` determines `ended_by` for each row.
         let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, "bye");
@@ -176,13 +168,12 @@ impl Connected {
         core.refuse(env, server, 200);
         if goes_on {
             // A party that is being replaced may hang up before that completes.
-            if joins {
-                core.left(env, side)
-            } else {
-                core.depart(env, side)
+            if let Some(transfer) = &mut core.transfer {
+                transfer.early = None;
+                core.drop_pending(env);
             }
-            attended::play_ringback(core);
-            self.left = Some((side, env.now));
+            core.depart(env, side);
+            self.left.get_or_insert((side, env.now));
             return State::Connected(self);
         }
         Clearing::release(core, env, &self, Some(side), &ending, ByeReason::Passed(Arc::clone(message)))
@@ -202,19 +193,6 @@ impl Connected {
         })
     }
 
-    /// Handles the outcome of an attended transfer, which the transferor's other call has accepted, rejected or not yet
-    /// answered.
-    fn on_joined(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, joined: Joined) -> State {
-        match joined {
-            Joined::Pending => State::Connected(self),
-            Joined::Done(side, old) => {
-                self.succeeded(core, env, side, &old);
-                State::Connected(self)
-            }
-            Joined::Failed => self.unless_left(core, env),
-        }
-    }
-
     /// Completes or abandons the replacement of a party after a forwarded request got a response or timed out.
     /// `replaces` is the side to replace, if the request was an INVITE with Replaces.
     fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, replaces: Option<MediaSide>) -> State {
@@ -222,19 +200,14 @@ impl Connected {
             return State::Connected(self);
         };
         if let Some(old) = replaces::finish(core, side) {
-            self.succeeded(core, env, side, &old);
+            core.count_end(&self.end_of(side, env), &old, side, &self);
+            self.left = None;
         }
         self.unless_left(core, env)
     }
 
-    /// Finishes the successful replacement of the party on `side`, by counting the end of its `old` leg in the metrics.
-    fn succeeded(&mut self, core: &mut Core, env: &Env<'_>, side: MediaSide, old: &Leg) {
-        core.count_end(&self.end_of(side, env), old, side, self);
-        self.left = None;
-    }
-
     /// Handles a failed attempt to replace a party: ends the call if that party has already hung up.
-    fn unless_left(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+    pub(super) fn unless_left(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
         match self.left {
             Some((side, _)) => {
                 let ending = Ending::new(200, 16, EndedBy::Switch, "bye");
@@ -250,10 +223,6 @@ impl Connected {
         }
         if env.now.mono >= self.until {
             return self.end(core, env, 16, "duration limit");
-        }
-        let joined = attended::on_timer(core, env);
-        if matches!(joined, Joined::Failed) {
-            return self.on_joined(core, env, joined);
         }
         transferor::end(core, env);
         reinvite::on_timer(core, env);

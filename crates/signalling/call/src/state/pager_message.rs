@@ -52,8 +52,8 @@ impl PagerMessage {
             Err(code) => return answer(core, env, &sender, code),
         };
         core.route = Some(Box::new(attempts));
-        let Some(mut attempt) = core.begin_attempt(env, None) else { return answer(core, env, &sender, 404) };
-        core.reserve(env, None, &attempt);
+        let Some(mut attempt) = core.begin_attempt(env) else { return answer(core, env, &sender, 404) };
+        core.reserve(env, &attempt);
         write_numbers(env, &sender, &mut attempt);
         attempt.tag = core.tag(MediaSide::B);
         let until = env.now.mono + env.settings.max_wait;

@@ -1,273 +1,275 @@
-//! A transfer in an answered call (RFC 3515, RFC 5589). The call continues while a new leg is called to replace the
-//! transferor, which may also be a menu. Events for the call are handled as in the connected state.
+//! A transfer in an answered call (RFC 3515, RFC 5589). The call continues while a new leg is set up to replace the
+//! transferor, which may also be a menu or a stream. Events for the call are handled as in the connected state.
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Route;
+use crate::core::attempt::Try;
 use crate::core::event::{Event, Incoming};
-use crate::core::peer::suppresses_early_media;
+use crate::core::leg::Leg;
+use crate::core::pending::{Subscription, Transfer, TransferReinvite, Transferor};
 use crate::dialog::bye::ByeReason;
-use crate::effect::MediaSide;
-use crate::record::EndedBy;
+use crate::dialog::{abandoned_invite, forward};
+use crate::media::Media;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
-use crate::setup::dialling::{Dialler, Dialling, Progress};
-use crate::setup::{emergency, gate};
+use crate::setup::dialling::{Dialling, Progress};
+use crate::setup::fork::Answer;
 use crate::state::State;
-use crate::transfer::blind::{Transfer, number_of};
-use crate::transfer::onward;
+use crate::transfer::attended::{self, Link};
 use crate::transfer::refer::{self, Refused};
+use crate::transfer::{blind, onward, progress, reinvite};
 use bytes::Bytes;
 use primitives::clock::Instant;
-use sip::{Message, Method};
-use std::sync::Arc;
+use sip::Message;
+use sip::sdp::Error;
+use transcoder::Codec;
 
-/// A call with a transfer in progress.
+/// A call whose [`Core::transfer`] is in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Transferring {
-    call: Box<Connected>,
-    transfer: Transfer,
-    dialling: Dialling<Transfer>,
-    /// The target's SDP, while the remaining party hears its early media.
-    early: Option<Bytes>,
+    pub(crate) call: Box<Connected>,
+    target: NewParty,
+}
+
+#[derive(Clone, Debug)]
+enum NewParty {
+    Dialled(Box<Dialling>),
+    /// The party of the transferor's other call.
+    Linked(Link),
+}
+
+impl NewParty {
+    /// Begins the new leg of the call's transfer. Fails with the status to report.
+    fn call(core: &mut Core, env: &Env<'_>, call: &Connected) -> Result<Self, u16> {
+        let (by, refer) = core.transfer.as_ref().map(|it| (it.by, it.refer.clone())).ok_or(500_u16)?;
+        core.media.received(by.other()).ok_or(488_u16)?;
+        let route = match refer.as_deref().and_then(|refer| Some((refer::read(refer).ok()?, refer))) {
+            Some((asked, _)) if asked.replaces.is_some() => {
+                return attended::link(core, env, by, &asked).map(Self::Linked);
+            }
+            Some((asked, refer)) => blind::plan(core, env, by, &asked, refer)?,
+            None => onward::plan(core, env, call).ok_or(404_u16)?,
+        };
+        core.route = Some(Box::new(route));
+        Dialling::begin(core, env).map(Box::new).map(Self::Dialled).ok_or(404)
+    }
 }
 
 impl Transferring {
     /// Handles a REFER that we follow ourselves: sends 202 and the first NOTIFY, or a rejection.
-    pub(super) fn begin(
-        call: Box<Connected>,
-        core: &mut Core,
-        env: &Env<'_>,
-        server: u32,
-        by: MediaSide,
-        message: &Arc<Message>,
-    ) -> State {
-        match accept(core, env, server, by, message) {
-            Ok((transfer, dialling)) => State::Transferring(Box::new(Self { call, transfer, dialling, early: None })),
+    pub(super) fn refer(call: Box<Connected>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
+        match accept(core, env, &call, request) {
+            Ok(target) => State::Transferring(Box::new(Self { call, target })),
             Err(refused) => {
-                refer::refuse(core, env, server, refused);
+                refer::refuse(core, env, request.server, refused);
                 State::Connected(call)
             }
         }
     }
 
-    /// Calls the destination to which the local party sends the call.
-    pub(crate) fn begin_onward(call: Box<Connected>, core: &mut Core, env: &Env<'_>) -> State {
-        let begun = Transfer::onward(core, env, &call)
-            .and_then(|transfer| Some((Dialling::begin(core, env, &transfer)?, transfer)));
-        let Some((dialling, transfer)) = begun else {
-            core.route = None;
-            onward::on_failure(core, env);
-            return State::Connected(call);
-        };
-        State::Transferring(Box::new(Self { call, transfer, dialling, early: None }))
+    /// Begins the transfer that a local party has chosen, or that a takeover has interrupted.
+    pub(crate) fn begin(call: Box<Connected>, core: &mut Core, env: &Env<'_>) -> State {
+        match NewParty::call(core, env, &call) {
+            Ok(target) => State::Transferring(Box::new(Self { call, target })),
+            Err(code) => fail(call, core, env, code),
+        }
     }
 
-    pub(crate) const fn call(&self) -> &Connected {
-        &self.call
-    }
-
-    pub(crate) const fn call_mut(&mut self) -> &mut Connected {
-        &mut self.call
-    }
-
-    pub(crate) const fn transfer(&self) -> &Transfer {
-        &self.transfer
+    /// The attempts that are being dialled.
+    pub(crate) fn attempts(&self) -> impl Iterator<Item = &Try> {
+        let dialling = if let NewParty::Dialled(dialling) = &self.target { Some(dialling) } else { None };
+        dialling.into_iter().flat_map(|dialling| dialling.attempts())
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
-        self.call.poll_timeout(core).into_iter().chain(self.dialling.poll_timeout()).min()
+        let own = match &self.target {
+            NewParty::Dialled(dialling) => dialling.poll_timeout(),
+            NewParty::Linked(link) => Some(link.until),
+        };
+        self.call.poll_timeout(core).into_iter().chain(own).min()
     }
 
-    #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
-    pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        match event {
-            event if self.dialling.awaits(&event) => self.dial(core, env, event),
-            Event::Request(Incoming { server, side, path, message }) => {
-                self.on_request(core, env, server, side, path, message)
+    pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+        let is_due = |at: Instant| matches!(event, Event::Timer) && at <= env.now.mono;
+        match (&mut self.target, &event) {
+            (NewParty::Dialled(dialling), _)
+                if dialling.awaits(&event) || dialling.poll_timeout().is_some_and(is_due) =>
+            {
+                let progress = dialling.on_event(core, env, event);
+                self.follow(core, env, progress)
             }
-            Event::Timer => match self.dial(core, env, Event::Timer) {
-                // The call's limits and session refreshes keep running during a transfer.
-                State::Transferring(state) => state.pass(core, env, Event::Timer),
-                state => state,
-            },
-            Event::MediaSilent { .. } if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
-            event @ Event::MediaSilent { .. } if core.media.has_local_party() => self.pass(core, env, event),
-            event @ (Event::Hangup { .. } | Event::MediaSilent { .. }) => self.end_with(core, env, event),
-            other => self.pass(core, env, other),
+            (NewParty::Linked(link), Event::Response { about, message }) if about.client == link.client => {
+                match message.code().unwrap_or(0) {
+                    180 => {
+                        link.until = env.now.mono + env.settings.max_ring + attended::TIMEOUT;
+                        self.follow(core, env, Progress::Rings(180))
+                    }
+                    0..200 => State::Transferring(Box::new(self)),
+                    200..300 if join_link(core, env, &mut self.call, link, message).is_ok() => {
+                        State::Connected(self.call)
+                    }
+                    code => fail(self.call, core, env, if code < 300 { 488 } else { code }),
+                }
+            }
+            (NewParty::Linked(link), Event::Lost { about, .. }) if about.client == link.client => {
+                fail(self.call, core, env, 408)
+            }
+            (NewParty::Linked(link), _) if is_due(link.until) => {
+                abandoned_invite::give_up(core, env, link.client, None);
+                fail(self.call, core, env, 408)
+            }
+            _ => self.pass(core, env, event),
         }
     }
 
-    /// Passes an event to the established call during a transfer. If that ends the call, the leg to the transfer target
-    /// ends too.
+    /// Passes an event to the established call. If that ends the call, the new leg ends too.
     fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let Self { call, transfer, dialling, early } = self;
-        let before = core.out.len();
-        let state = call.on_event(core, env, event);
+        let (before, had_left) = (core.out.len(), self.call.left.is_some());
+        let state = self.call.on_event(core, env, event);
         if let State::Connected(call) = state {
-            return State::Transferring(Box::new(Self { call, transfer, dialling, early }));
+            let state = Box::new(Self { call, target: self.target });
+            if let Some((side, _)) = state.call.left.filter(|_| !had_left) {
+                // The keys of the new party's early media come with its SDP.
+                if state.attempts().flat_map(|attempt| &attempt.media).any(|media| !media.offers_plain(side)) {
+                    core.media.block_early_media();
+                }
+                progress::play(core, env, state.attempts().next());
+            }
+            return State::Transferring(state);
         }
-        // Write the new leg's CDR row before the final one, without reordering the SIP messages.
-        let end = core.out.split_off(before);
-        dialling.close(core, env, &Ending::cancelled());
-        core.out.extend(end);
-        give_up(core, env, &transfer, &dialling);
+        core.paths.truncate(1);
+        match &self.target {
+            NewParty::Dialled(dialling) => {
+                // Write the new leg's CDR row before the final one, without reordering the SIP messages.
+                let end = core.out.split_off(before);
+                dialling.close(core, env, &Ending::cancelled());
+                core.out.extend(end);
+                dialling.give_up(core, env, None);
+            }
+            NewParty::Linked(link) => abandoned_invite::give_up(core, env, link.client, None),
+        }
         state
     }
 
-    /// Ends the call with this event. The new leg ends first, so that the transferor is notified before the BYE.
-    fn end_with(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        self.dialling.close(core, env, &Ending::cancelled());
-        give_up(core, env, &self.transfer, &self.dialling);
-        self.call.on_event(core, env, event)
-    }
-
-    fn on_request(
-        mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        server: u32,
-        side: MediaSide,
-        path: usize,
-        message: Arc<Message>,
-    ) -> State {
-        let method = message.method();
-        let gone = self.call.left.map(|(side, _)| side);
-        // Allow one transfer at a time. This includes an INVITE with Replaces.
-        let is_another = method == Method::Refer || message.to_tag().is_none();
-        let code = if method == Method::Bye {
-            (side == self.transfer.by).then_some(200)
-        } else {
-            self.call.unheard(side, method).or_else(|| is_another.then_some(491))
-        };
-        let Some(code) = code else {
-            let event = Event::Request(Incoming { server, side, path, message });
-            return if method == Method::Bye { self.end_with(core, env, event) } else { self.pass(core, env, event) };
-        };
-        core.refuse(env, server, code);
-        if method == Method::Bye && gone.is_none() {
-            core.left(env, side);
-            self.dialling.diallers().for_each(|transfer| transfer.await_keys(core));
-            self.call.left = Some((side, env.now));
-            self.play_progress(core, env);
-        }
-        State::Transferring(Box::new(self))
-    }
-
-    /// Once the transferor has hung up, lets the remaining party hear a single target's early media, or else ringback.
-    fn play_progress(&mut self, core: &mut Core, env: &Env<'_>) {
-        let rings = self.dialling.attempts().any(|attempt| attempt.ringing.is_some());
-        let Some((transfer, attempt)) = self.dialling.diallers().zip(self.dialling.attempts()).next() else { return };
-        if self.call.left.is_none() || !rings || !core.media.can_play_progress() {
-            return;
-        }
-        // The keys of a DTLS handshake before the answer would not be stored.
-        let is_audible = !attempt.is_parallel
-            && !attempt.shakes()
-            && !suppresses_early_media(&transfer.payer, attempt.plan.target.trunk());
-        let paths = core.paths.iter().filter(|path| is_audible && path.invite == attempt.client);
-        let early = paths.rev().find_map(|path| path.early.clone());
-        if early != self.early {
-            let handover = transfer.offered(core, env, attempt);
-            self.early = early.filter(|sdp| core.media.relay_early(&mut core.out, &handover, sdp));
-        }
-        if self.early.is_none() {
-            core.media.ring_in_place_of(&mut core.out, transfer.by);
-        }
-    }
-
-    /// Handles an event for the new leg.
-    fn dial(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let progress = self.dialling.on_event(core, env, event);
-        self.follow(core, env, progress)
-    }
-
-    fn follow(mut self, core: &mut Core, env: &Env<'_>, progress: Progress<Transfer>) -> State {
-        match progress {
-            Progress::Pending => {}
-            Progress::Rings(code) => {
-                self.transfer.progress(core, env, code);
-                self.play_progress(core, env);
+    fn follow(mut self, core: &mut Core, env: &Env<'_>, progress: Progress) -> State {
+        match (progress, &mut self.target) {
+            (Progress::Rings(code), _) => {
+                progress::report(core, env, code);
+                progress::play(core, env, self.attempts().next());
             }
-            Progress::Answered(answer) => {
-                let Err(error) = self.transfer.join(core, env, &mut self.call, &answer) else {
+            (Progress::Answered(mut answer), NewParty::Dialled(dialling)) => {
+                let Err(error) = join(core, env, &mut self.call, &mut answer) else {
                     return State::Connected(self.call);
                 };
-                let progress = self.dialling.reject(core, env, answer, error);
+                let progress = dialling.reject(core, env, answer, error);
                 return self.follow(core, env, progress);
             }
-            Progress::Failed(failed) => {
+            (Progress::Failed(failed), _) => {
                 core.forget_paths(env);
                 core.resources.release_egress(&mut core.out, failed.attempt.number);
-                self.transfer.close_attempt(core, env, &failed.attempt, &failed.ending);
-                return self.end(core, env, failed.failure.reject().code);
+                core.fail_attempt(env, &failed.attempt, &failed.ending);
+                return fail(self.call, core, env, failed.failure.reject().code);
             }
+            (Progress::Pending | Progress::Answered(_), _) => {}
         }
         State::Transferring(Box::new(self))
     }
-
-    /// Ends a failed transfer and notifies the transferor. The call continues unchanged unless the transferor has hung
-    /// up.
-    fn end(self, core: &mut Core, env: &Env<'_>, code: u16) -> State {
-        core.route = None;
-        core.free_spare_ports();
-        if let Some(subscription) = self.transfer.subscription {
-            subscription.finish(core, env, code);
-        }
-        if self.transfer.is_onward() {
-            onward::on_failure(core, env);
-        }
-        match self.call.left {
-            Some((side, _)) => {
-                let ending = Ending::new(200, 16, EndedBy::Switch, "bye");
-                super::Clearing::release(core, env, &self.call, Some(side), &ending, ByeReason::Unspecified)
-            }
-            None => State::Connected(self.call),
-        }
-    }
 }
 
-/// Abandons the new leg because the call has ended.
-fn give_up(core: &mut Core, env: &Env<'_>, transfer: &Transfer, dialling: &Dialling<Transfer>) {
-    core.paths.truncate(1);
-    dialling.give_up(core, env, None);
-    if let Some(subscription) = transfer.subscription {
-        subscription.finish(core, env, 487);
-    }
-}
-
-/// Parses and routes a REFER, accepts it, and starts the first attempt.
-fn accept(
-    core: &mut Core,
-    env: &Env<'_>,
-    server: u32,
-    by: MediaSide,
-    message: &Message,
-) -> Result<(Transfer, Dialling<Transfer>), Refused> {
+fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) -> Result<NewParty, Refused> {
+    let Incoming { server, side, ref message, .. } = *request;
     let asked = refer::read(message)?;
-    if refer::is_busy(core) {
+    if refer::is_busy(core) || core.transfer.is_some() {
         return Err(Refused::Code(491));
     }
-    let mut transfer = Transfer::new(core, env, by, &asked, message).map_err(Refused::Code)?;
-    plan(core, env, &mut transfer)?;
-    let dialling = Dialling::begin(core, env, &transfer).ok_or(Refused::Code(404))?;
-    refer::accept(core, env, server, by, &asked);
-    transfer.progress(core, env, 100);
-    Ok((transfer, dialling))
+    let id = message.cseq().map_or(0, |cseq| cseq.number);
+    let subscription = asked.subscribes.then_some(Subscription { side, id, notified: 0 });
+    core.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));
+    let target = NewParty::call(core, env, call).inspect_err(|_| core.transfer = None).map_err(Refused::Code)?;
+    refer::accept(core, env, server, side, &asked);
+    progress::report(core, env, 100);
+    Ok(target)
 }
 
-/// Routes the new leg as a call by the transferor, so that it can transfer only to numbers that it may call.
-fn plan(core: &mut Core, env: &Env<'_>, transfer: &mut Transfer) -> Result<(), Refused> {
-    let seed = core.rng.next();
-    let payer = &mut *transfer.payer;
-    let plan = gate::plan(env, payer, seed).map_err(|refusal| Refused::Code(refusal.sip_code()))?;
-    payer.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
-    payer.emergency = plan.emergency;
-    if plan.emergency {
-        let known_as = [MediaSide::A, MediaSide::B].map(|side| number_of(core, env, side));
-        emergency::prepare_transfer(core, env, &plan, payer, transfer.by, &known_as);
+/// Ends a failed transfer and notifies the transferor. The call continues unless the transferor has hung up.
+fn fail(call: Box<Connected>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
+    core.route = None;
+    core.free_spare_ports();
+    progress::report(core, env, code);
+    if let Some(transfer) = core.transfer.take().filter(|_| call.left.is_none()) {
+        if transfer.refer.is_none() {
+            onward::on_failure(core, env);
+        }
+        progress::restore_relay(core, env, *transfer);
     }
-    let transferor = Some(payer.source.clone());
-    core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
+    call.unless_left(core, env)
+}
+
+/// Joins a dialled party. On error the call is unchanged, and the new leg gets ACK and BYE.
+fn join(core: &mut Core, env: &Env<'_>, call: &mut Connected, answer: &mut Answer) -> Result<(), Error> {
+    let (media, attempt) = (answer.attempt.media.take(), &*answer.attempt);
+    let (side, stays) = (attempt.side(), attempt.side().other());
+    let sent_sdp = core.media.last(stays).filter(|_| core.paths[0].leg(side).is_local() && core.reinvite.is_none());
+    let former_codec = sent_sdp.as_ref().and_then(|_| core.media.codec_of(stays));
+    let path = core.paths.swap_remove(answer.path);
+    core.paths.truncate(1);
+    let party = Some(path.leg(side).clone()).zip(media.zip(answer.sdp.clone().or(path.early)));
+    take_place(core, env, call, (attempt.client, answer.message.as_deref()), party)?;
+    *call = Connected::join(core, env, attempt, Some(call));
+    // The CDR comes first, because a callee without an ACK hangs up by itself if this node fails.
+    forward::confirm(core, env, attempt.client, b"");
+    onward::begin(core, env, attempt);
+    let keeps_audio = |core: &Core| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio(stays, sdp));
+    let may_be_rejected = keeps_audio(core);
+    // Some phones accept a change from G.722 but then lose their audio, and transcoding it is cheap.
+    let is_transcoded = !may_be_rejected
+        && former_codec == Some(Codec::G722)
+        && core.media.keep_codec(&mut core.out, env, stays, Codec::G722).is_some();
+    let reinvite = core.reinvite.filter(|_| !(is_transcoded && keeps_audio(core)));
+    core.reinvite = reinvite.map(|reinvite| TransferReinvite { may_be_rejected, former_codec, ..reinvite });
+    reinvite::on_timer(core, env);
+    Ok(())
+}
+
+/// Like [`join`], for the transferor's other call. Both calls keep their CDR rows.
+fn join_link(core: &mut Core, env: &Env<'_>, call: &mut Connected, link: &Link, answer: &Message) -> Result<(), Error> {
+    let party = attended::new_leg(core, env, link.client, answer).zip(Some(link.media.clone()).zip(answer.sdp()));
+    take_place(core, env, call, (link.client, Some(answer)), party)?;
+    forward::confirm(core, env, link.client, b"");
+    call.left = None;
+    reinvite::on_timer(core, env);
+    Ok(())
+}
+
+/// Replaces the transferor with a `party`: its leg, its media and its SDP answer. The transferor is notified, unless it
+/// suppressed the subscription, and its dialog is ended. The remaining party is then due a re-INVITE.
+fn take_place(
+    core: &mut Core,
+    env: &Env<'_>,
+    call: &Connected,
+    (transaction, response): (u32, Option<&Message>),
+    party: Option<(Leg, (Box<Media>, Bytes))>,
+) -> Result<(), Error> {
+    let adopted = party
+        .ok_or(Error::NoOffer)
+        .and_then(|(leg, (media, sdp))| core.media.adopt(&mut core.out, *media, &sdp).map(|()| leg));
+    let leg = adopted.inspect_err(|_| match response {
+        Some(response) => abandoned_invite::end_fork(core, env, transaction, response),
+        None => core.refuse(env, transaction, 488),
+    })?;
+    let Transfer { by: side, subscription, .. } = *core.transfer.take().ok_or(Error::NoOffer)?;
+    core.route = None;
+    core.drop_pending(env);
+    match subscription {
+        Some(subscription) => progress::notify(core, env, subscription, 200),
+        None => core.bye(env, side, &ByeReason::Unspecified),
+    }
+    let credentials = core.credentials_for(core.paths[0].leg(side));
+    let old = core.join(env, side, leg, None);
+    core.count_end(&call.end_of(side, env), &old, side, call);
+    if subscription.is_some() && !old.gone {
+        core.transferor = Some(Box::new(Transferor { side, leg: old, credentials }));
+    }
+    core.reinvite = Some(TransferReinvite::new(side.other(), env.now.mono));
     Ok(())
 }

@@ -14,6 +14,7 @@ use crate::records::charging::Callee;
 use crate::records::meter::Meter;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
+use crate::stored::{StoredTransfer, WaitingCall};
 use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{
     AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
@@ -23,10 +24,8 @@ use crate::takeover::moving::Moving;
 use ledger::credit::Money;
 use postcard::ser_flavors::Flavor;
 use primitives::clock::Now;
-use rating::Deal;
 use routing::{Attempt, Target};
 use std::cell::RefCell;
-use std::sync::Arc;
 
 /// A snapshot of a call, not yet serialised, because most are superseded before they are read.
 pub struct Checkpoint(Snapshot);
@@ -106,24 +105,16 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         State::Admitting(_) | State::Calling(_) | State::Announcing(_) => {
             Progress::Setup(Box::new(setup(core, state, now)?))
         }
-        State::Answering(state) => {
-            let held = held(core, &state.call, None, now)?;
-            Progress::Established(Box::new(Established { answer: answer_out(core), ..held }))
-        }
-        State::Connected(call) => {
+        State::Answering(state) => Progress::Established(Box::new(held(core, &state.call, answer_out(core), now)?)),
+        State::Connected(_) | State::Transferring(_) => {
             let answer = moving.and_then(|moving| answer_of(core, moving));
-            Progress::Established(Box::new(Established { answer, ..held(core, call, None, now)? }))
-        }
-        State::Transferring(state) => {
-            let transfer = TransferPart { subscription: state.transfer().subscription };
-            Progress::Established(Box::new(held(core, state.call(), Some(transfer), now)?))
+            Progress::Established(Box::new(held(core, state.connected()?, answer, now)?))
         }
     };
     let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Established(_)));
-    let (deals, reserved) = (deals(&progress), reserved(&progress));
+    let callees = state.answered().into_iter().flat_map(Connected::callees);
     let setup = if let Progress::Setup(setup) = &progress { Some(setup) } else { None };
     let (attempt_payers, attempt_members) = setup.map(|setup| (setup.payers(), setup.members())).unwrap_or_default();
-    let leg_charges = leg_charges(&progress);
     let (callee, other) = state.answered().map_or((None, None), |call| (Some(&call.callee), call.other.as_deref()));
     Some(Snapshot {
         version: VERSION,
@@ -137,26 +128,28 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         progress,
         signatures: core.route.as_ref().map_or_else(Vec::new, |route| route.signatures.clone()),
         is_reinvite_news: core.reinvite.is_some_and(|reinvite| !reinvite.vital),
-        deals,
+        deals: callees.clone().map(|callee| callee.deal.clone()).collect(),
         security,
-        reserved,
+        reserved: reserved(callees.clone()),
         extension: Extension {
             recorded: core.recorded.clone(),
             services: core.media.services.as_ref().map(|services| services.stored(now.mono)),
-            dropped_codecs: u16::from_le_bytes(core.media.dropped_codecs).into(),
+            dropped_codecs: u16::from_le_bytes(core.media.legs.each_ref().map(|leg| leg.dropped_codecs)).into(),
             attempt_payers,
             leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,
             missed: core.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
             is_group_ringing: matches!(state, State::Calling(state) if !state.dialling.group.is_empty()),
             onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),
-            leg_charges,
+            leg_charges: (0..).zip(callees).filter_map(leg_charges).collect(),
             destination: callee.map(|callee| callee.destination),
             other_destination: other.map(|other| other.destination),
             callee_user: callee.and_then(|callee| callee.user.as_deref()).map(str::to_owned),
             received_stir: caller.stir.clone(),
             signed: callee.and_then(|callee| callee.signed.clone()),
             other_signed: other.and_then(|other| other.signed.clone()),
+            transfer: state.connected().and_then(|call| StoredTransfer::of(core, call, now)),
+            waiting: WaitingCall::of(core),
             guests: StoredGuest::of(core),
             findings: caller.findings.clone(),
             siprec: StoredSiprec::of_call(core),
@@ -182,18 +175,7 @@ fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
     }
 }
 
-fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
-    match progress {
-        Progress::Setup(_) => Vec::new(),
-        Progress::Established(held) => {
-            std::iter::once(&held.callee).chain(held.other.as_deref()).map(|callee| callee.deal.clone()).collect()
-        }
-    }
-}
-
-fn reserved(progress: &Progress) -> Vec<Money> {
-    let Progress::Established(held) = progress else { return Vec::new() };
-    let callees = std::iter::once(&held.callee).chain(held.other.as_deref());
+fn reserved<'a>(callees: impl Iterator<Item = &'a Callee> + Clone) -> Vec<Money> {
     let is_held = callees.clone().any(|callee| !callee.meters.is_empty());
     let reserved = |callee: &Callee| {
         let payer = &callee.deal.as_ref()?.payer;
@@ -202,20 +184,15 @@ fn reserved(progress: &Progress) -> Vec<Money> {
     callees.filter(|_| is_held).map(|callee| reserved(callee).unwrap_or_default()).collect()
 }
 
-fn leg_charges(progress: &Progress) -> Vec<LegCharges> {
-    let Progress::Established(held) = progress else { return Vec::new() };
-    let of_leg = |(index, callee): (u32, &Callee)| {
-        let deal = callee.deal.as_deref()?;
-        let terms = DealTerms::of(deal);
-        if terms.is_none() && deal.other_charges.is_empty() {
-            return None;
-        }
-        let credit =
-            |meter: &Meter| ReservedCredit { account: meter.account().to_string(), amount: meter.reserved().0 };
-        let reserved = callee.meters.iter().map(credit).collect();
-        Some(LegCharges { index, charges: StoredCharge::of(deal), reserved, terms })
-    };
-    (0..).zip(std::iter::once(&held.callee).chain(held.other.as_deref())).filter_map(of_leg).collect()
+fn leg_charges((index, callee): (u32, &Callee)) -> Option<LegCharges> {
+    let deal = callee.deal.as_deref()?;
+    let terms = DealTerms::of(deal);
+    if terms.is_none() && deal.other_charges.is_empty() {
+        return None;
+    }
+    let credit = |meter: &Meter| ReservedCredit { account: meter.account().to_string(), amount: meter.reserved().0 };
+    let reserved = callee.meters.iter().map(credit).collect();
+    Some(LegCharges { index, charges: StoredCharge::of(deal), reserved, terms })
 }
 
 /// Collects the call's INVITEs to callees that have no final response yet, both current and abandoned, for a
@@ -269,7 +246,7 @@ fn leg_part(leg: &Leg, now: Now) -> LegPart {
     }
 }
 
-fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now) -> Option<Established> {
+fn held(core: &Core, call: &Connected, answer: Option<AnswerPart>, now: Now) -> Option<Established> {
     let path = core.paths.first()?;
     let talked = |callee: Option<&Callee>| callee.and_then(|callee| callee.duration(now.mono)).unwrap_or_default();
     let timeless = |callee: &Callee| Callee { answered_mono: None, ..callee.clone() };
@@ -286,8 +263,8 @@ fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now)
         targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
         transferor: core.transferor.as_ref().map(|transferor| (transferor.side, leg_part(&transferor.leg, now))),
         reinvite: core.reinvite.map(|reinvite| reinvite.side),
-        transfer,
-        answer: None,
+        transfer: core.transfer.as_ref().map(|transfer| TransferPart { subscription: transfer.subscription }),
+        answer,
     })
 }
 
@@ -309,9 +286,6 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         early_tags: former.chain(paths).collect(),
         bound: core.paths.iter().any(|path| path.early.is_some() || reliable),
         early: core.paths.iter().map(|path| leg_part(path.leg(MediaSide::B), now)).collect(),
-        signatures: Vec::new(),
-        missed: None,
-        is_group_ringing: false,
     })
 }
 

@@ -1,6 +1,7 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
 mod onward;
+mod transfer;
 
 use crate::core::Core;
 use crate::core::resources::LegPayers;

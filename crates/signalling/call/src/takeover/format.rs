@@ -206,15 +206,6 @@ pub(crate) struct Setup {
     pub(crate) bound: bool,
     /// The early dialogs with the callee that correspond to those with the caller.
     pub(crate) early: Vec<LegPart>,
-    /// Identity headers from signing services. Stored separately, at the end of the checkpoint.
-    #[serde(skip)]
-    pub(crate) signatures: Vec<Signature>,
-    /// The ring-all group at the front of `route` was being called. Stored in the extension block.
-    #[serde(skip)]
-    pub(crate) is_group_ringing: bool,
-    /// The Diversion reason of the latest fallback. Stored in the extension block.
-    #[serde(skip)]
-    pub(crate) missed: Option<String>,
 }
 
 impl Setup {
@@ -238,14 +229,6 @@ impl Setup {
         payers
     }
 
-    /// Restores the attempts' paying accounts from the extension block; the reverse of [`Self::payers`].
-    pub(crate) fn set_payers(&mut self, payers: &[AttemptPayer]) {
-        let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
-        for (index, attempt) in (0..).zip(attempts) {
-            attempt.bill_to = AttemptPayer::chain(payers, index);
-        }
-    }
-
     /// Lists the attempts that are for members of ring groups, for the checkpoint's extension block.
     pub(crate) fn members(&self) -> Vec<AttemptMember> {
         let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
@@ -256,10 +239,11 @@ impl Setup {
         (0..).zip(attempts).filter_map(stored).collect()
     }
 
-    /// The reverse of [`Self::members`].
-    pub(crate) fn set_members(&mut self, members: &[AttemptMember]) {
+    /// The reverse of [`Self::payers`] and [`Self::members`].
+    pub(crate) fn complete(&mut self, Extension { attempt_payers, attempt_members: members, .. }: &Extension) {
         let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
         for (index, attempt) in (0..).zip(attempts) {
+            attempt.bill_to = AttemptPayer::chain(attempt_payers, index);
             attempt.member = members.iter().find(|member| member.index == index).map(|member| {
                 let ring = Ring::of_word(&member.ring).unwrap_or_default();
                 Arc::new(Member { group: member.group.as_str().into(), index: member.position, ring })

@@ -169,8 +169,7 @@ impl Moving {
         let Some(former) = self.answer.take().and_then(|answer| Message::parse(answer.bytes).ok()) else { return };
         if let Some(leg) = core.paths.first().map(|path| path.leg(MediaSide::A)) {
             let flow = leg.flow;
-            let allowed = core.codecs_to[MediaSide::A.index()].clone();
-            let sdp = former.sdp().and_then(|_| core.media.repeat(MediaSide::A, false, &allowed));
+            let sdp = former.sdp().and_then(|_| core.media.repeat(MediaSide::A, false));
             final_response::answer_again(core, env, &former, flow, sdp);
             self.legs[MediaSide::A.index()] = TakeoverReinvite::new(MediaSide::A, env.now.mono + GRACE);
         }
@@ -192,7 +191,7 @@ impl Moving {
         SIDES.into_iter().find(|side| self.legs[side.index()].awaits(client))
     }
 
-    fn on_request(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, request: Incoming) -> State {
+    fn on_request(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, request: Incoming) -> State {
         let Incoming { server, side, path, ref message } = request;
         let method = message.method();
         let offers = method == Method::Invite || (method != Method::Ack && message.has_sdp());
@@ -207,6 +206,10 @@ impl Moving {
         if offers || (method == Method::Refer && transfers) {
             core.refuse(env, server, 491);
             return State::Connected(call);
+        }
+        if method == Method::Bye && core.transfer.as_ref().is_some_and(|transfer| transfer.by == side) {
+            self.legs[side.index()].stage = Stage::Done;
+            return call.on_event(core, env, Event::Request(request));
         }
         // The wait for a party to register again is not billed if the other party hangs up first.
         let is_silent = self.legs[side.other().index()].is_missing(env.now.mono)

@@ -141,9 +141,10 @@ impl TakeoverReinvite {
     }
 
     fn send(&mut self, core: &mut Core, env: &Env<'_>) {
-        let allowed = core.codecs_to[self.side.index()].clone();
-        let Some(body) = core.media.repeat(self.side, !self.broad, &allowed) else {
-            // No SDP was ever sent to this party.
+        let is_absent =
+            core.paths.first().is_none_or(|path| path.leg(self.side).gone || path.leg(self.side).is_local());
+        let Some(body) = core.media.repeat(self.side, !self.broad).filter(|_| !is_absent) else {
+            // There is no remote party, or it was never sent SDP.
             self.stage = Stage::Done;
             return;
         };

@@ -8,9 +8,9 @@ use crate::core::event::Event;
 use crate::core::leg::Leg;
 use crate::core::resources::GrantedHops;
 use crate::core::transactions::Purpose;
-use crate::core::{Core, response_flow};
+use crate::core::{Core, reliability, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
-use crate::setup::{early_media, emergency, lookups};
+use crate::setup::{emergency, lookups};
 use crate::state::{Admitting, Calling, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::moving::ENDED_WHILE_DOWN;
@@ -20,7 +20,7 @@ use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
 use routing::{Attempt, AttemptDetails, BillTo, CallerId, Missed};
 use schema::Ported;
-use sip::{Flow, Message, Method, Transport};
+use sip::{Builder, Flow, Message, Method, Transport};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,16 +28,19 @@ use std::time::Duration;
 /// Restarts the call's setup on this node.
 pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Option<Box<Undone>>) -> State {
     let Some(undone) = undone else { return State::Admitting(state) };
-    let Some(setup) = undone.setup else { return State::Admitting(state) };
+    let Some((setup, signatures, more)) = undone.setup.map(|setup| *setup) else { return State::Admitting(state) };
     core.resources.forget_ports();
     core.out.push_back(Effect::Checkpoint(Point::C1));
     adopt_caller(core, env, &setup);
     if !undone.is_overdue {
+        if let Some(waiting) = &more.waiting {
+            waiting.resume(core, env);
+        }
         repeat_provisional(core, env, &setup);
     }
     let current = setup.attempt().unwrap_or(0);
     // The members of a group are called again at once, and need their channels for that.
-    release_spare_egress(core, if setup.is_group_ringing { &[] } else { &undone.invites }, Some(current));
+    release_spare_egress(core, if more.is_group_ringing { &[] } else { &undone.invites }, Some(current));
     for out in undone.invites {
         // The current attempt keeps its channel.
         let attempt = if out.attempt == current { 0 } else { out.attempt };
@@ -52,12 +55,12 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     }
     let caller = (core.caller_id(), core.caller.as_deref().and_then(Caller::ported));
     let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part, caller)).collect();
-    let (made, redirects, signatures) = (setup.route.made, setup.route.redirects, setup.signatures);
-    if setup.attempt.is_none() && !setup.is_group_ringing {
+    let (made, redirects) = (setup.route.made, setup.route.redirects);
+    if setup.attempt.is_none() && !more.is_group_ringing {
         return Admitting::enter(core, env, state.since);
     }
     let since = state.since;
-    let is_stored = |missed: &Missed| setup.missed.as_deref() == Some(diversion_reason(*missed));
+    let is_stored = |missed: &Missed| more.missed.as_deref() == Some(diversion_reason(*missed));
     let missed = [Missed::Busy, Missed::NoAnswer, Missed::Unreachable].into_iter().find(is_stored);
     core.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
     match setup.attempt {
@@ -117,7 +120,7 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     if !rang || caller.required.contains(&"100rel") {
         return core.refuse(env, server, 100);
     }
-    early_media::send_ringing(core, env);
+    reliability::send(core, env, (180, b""), (&caller.tag.clone(), false), Builder::finish);
 }
 
 /// Sends BYE in an early dialog in addition to the CANCEL, in case the callee has answered and its 2xx went to the

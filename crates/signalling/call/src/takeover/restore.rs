@@ -8,13 +8,15 @@ use crate::core::onward::Onward;
 use crate::core::pairing::codecs_between;
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
-use crate::effect::MediaSide;
+use crate::effect::{MediaSide, SIDES};
 use crate::identity::numbers;
 use crate::identity::source::Source;
+use crate::input::LOCAL_FLOW;
 use crate::media::{Media, Services};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::state::{Admitting, State};
+use crate::takeover::ago;
 use crate::takeover::extension::{LegCharges, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
 use crate::takeover::undo::Undone;
@@ -38,19 +40,19 @@ pub(crate) struct Parts {
 }
 
 /// Restores a call from a checkpoint that is `age` old.
-pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts {
+pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts {
     let mut core = Core::new(snapshot.id, 0);
     core.rng = snapshot.rng;
     core.last_number = snapshot.last_number;
     core.takeovers = snapshot.takeovers;
     core.note_age(age);
     core.attempts = snapshot.attempts;
-    core.recorded = snapshot.extension.recorded;
-    core.siprec = snapshot.extension.siprec.and_then(|stored| stored.restore_all(env));
+    core.recorded = std::mem::take(&mut snapshot.extension.recorded);
+    core.siprec = snapshot.extension.siprec.take().and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
-    caller.stir = snapshot.extension.received_stir;
-    caller.findings = snapshot.extension.findings;
+    caller.stir = snapshot.extension.received_stir.take();
+    caller.findings = snapshot.extension.findings.take();
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
     let mut undone = Undone { invites: snapshot.invites, transfer: None, setup: None, answer: None, is_overdue: false };
     let state = match snapshot.progress {
@@ -64,11 +66,8 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
                 caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
                 core.invite = Some(invite);
             }
-            (setup.signatures, setup.missed) = (snapshot.signatures, snapshot.extension.missed);
-            setup.set_payers(&snapshot.extension.attempt_payers);
-            setup.set_members(&snapshot.extension.attempt_members);
-            setup.is_group_ringing = snapshot.extension.is_group_ringing;
-            undone.setup = Some(setup);
+            setup.complete(&snapshot.extension);
+            undone.setup = Some(Box::new((*setup, snapshot.signatures, snapshot.extension.clone())));
             // Use the wall clock, which is comparable across nodes.
             let waited = Duration::from_millis(env.now.wall.0.saturating_sub(caller.started.0));
             State::Admitting(Admitting::new(env, past(env.now.mono, waited)))
@@ -91,20 +90,21 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             core.media.security = snapshot.security;
             let services = snapshot.extension.services;
             core.media.set_services(services.map(|stored| Services::restored(&stored, env.now.mono, age)));
-            core.media.dropped_codecs = (snapshot.extension.dropped_codecs as u16).to_le_bytes();
+            [core.media.legs[0].dropped_codecs, core.media.legs[1].dropped_codecs] =
+                (snapshot.extension.dropped_codecs as u16).to_le_bytes();
             core.media.restore_playback();
             core.media.identify(env.settings.fingerprint.clone());
-            if let Some(reinvite) = &mut core.reinvite {
-                reinvite.vital = !snapshot.is_reinvite_news;
-            }
+            core.reinvite.iter_mut().for_each(|reinvite| reinvite.vital = !snapshot.is_reinvite_news);
+            core.transfer = snapshot.extension.transfer.and_then(|stored| stored.restore(&mut call, ago(env.now, age)));
             State::Connected(Box::new(call))
         }
     };
     core.resources.restore_payers(snapshot.extension.leg_payers.iter().filter_map(StoredLegPayers::restore));
     let find = |name: &Arc<str>, is_user| restore_source(env, name, is_user);
-    core.onward = snapshot.extension.onward.and_then(|stored| Onward::restored(*stored, find)).map(Box::new);
+    core.onward = snapshot.extension.onward.take().and_then(|stored| Onward::restored(*stored, find)).map(Box::new);
     core.caller = Some(Box::new(caller));
-    core.codecs_to = codecs_between([core.party(MediaSide::A).as_ref(), core.party(MediaSide::B).as_ref()]);
+    let parties = SIDES.map(|side| core.party(side).filter(|_| !core.is_emergency()));
+    core.media.allow(codecs_between(parties.each_ref().map(Option::as_ref)));
     let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());
     Parts { core, state, undone }
 }
@@ -141,7 +141,7 @@ fn restore_held(
     let targets = held.targets.into_iter().map(|(attempt, target)| (attempt, restore_target(&target, env)));
     core.resources = Resources::restored(admitted, targets, held.anchored);
     let legs = held.legs.map(|part| restore_leg(part, age, now));
-    let path = Path { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true };
+    let path = Path { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true, rseq: 0 };
     core.paths = SmallVec::from_iter([Box::new(path)]);
     core.media = held.media;
     core.transferor = held.transferor.map(|(side, part)| {
@@ -207,7 +207,8 @@ pub(crate) fn restore_leg(part: LegPart, age: Duration, now: Instant) -> Leg {
         flow: part.flow,
         previous: None,
         pinned: part.pinned,
-        timer,
+        // An older node may run a timer towards a local party.
+        timer: timer.filter(|_| part.flow != LOCAL_FLOW),
         timer_since: since,
         updates: part.updates,
         unanswered: 0,

@@ -2,9 +2,12 @@
 
 use crate::context::{Env, Locals};
 use crate::core::Core;
+use crate::core::attempt::Signature;
 use crate::core::transactions::{Cancelling, Client, Purpose};
 use crate::dialog::abandoned_invite;
+use crate::takeover::extension::Extension;
 use crate::takeover::format::{AnswerPart, Out, Setup, TransferPart};
+use crate::transfer::progress;
 use sip::{Builder, Flow, Message, Method};
 use smallvec::SmallVec;
 
@@ -15,7 +18,7 @@ pub(crate) struct Undone {
     /// The transfer that was in progress, if any.
     pub(crate) transfer: Option<TransferPart>,
     /// The state of call setup, if the call was not answered yet.
-    pub(crate) setup: Option<Box<Setup>>,
+    pub(crate) setup: Option<Box<(Setup, Vec<Signature>, Extension)>>,
     /// A 2xx to the caller that waits for its ACK.
     pub(crate) answer: Option<AnswerPart>,
     /// The setup is too old to restart.
@@ -26,16 +29,22 @@ impl Undone {
     /// Rolls back the operations that were in progress at the checkpoint, on the node that wrote the checkpoint or on
     /// another.
     pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: Restored) {
-        release_spare_egress(core, &self.invites, self.setup.as_deref().and_then(Setup::attempt));
-        for out in self.invites {
+        // A transfer that is dialled again needs the channels of its cancelled INVITEs.
+        let is_resumed = core.transfer.is_some() || core.onward.is_some();
+        release_spare_egress(
+            core,
+            if is_resumed { &[] } else { &self.invites },
+            self.setup.as_deref().and_then(|(setup, ..)| setup.attempt()),
+        );
+        // Another call is asked again instead, because a CANCEL would stop its callee ringing.
+        for out in self.invites.into_iter().filter(|out| !(is_resumed && out.flow.is_between_calls())) {
             recall(core, env, out, place);
         }
-        // A transfer does not survive a restore: its INVITE is cancelled and the transferor is notified of the failure.
-        if let Some(transfer) = self.transfer {
-            core.free_spare_ports();
-            if let Some(subscription) = transfer.subscription {
-                subscription.finish(core, env, 503);
-            }
+        let Some(TransferPart { subscription }) = self.transfer else { return };
+        core.free_spare_ports();
+        match &mut core.transfer {
+            Some(resumed) => resumed.subscription = subscription,
+            None => subscription.into_iter().for_each(|to| progress::notify(core, env, to, 503)),
         }
     }
 

@@ -8,47 +8,44 @@ use crate::core::Core;
 use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
 use crate::core::onward::{Onward, Origin};
-use crate::effect::MediaSide;
+use crate::core::requester::Requester;
 use crate::identity::asserted::CallerDetails;
 use crate::identity::numbers;
 use crate::menu;
 use crate::records::answered::Connected;
-use crate::records::charging::Payer;
 use crate::setup::{gate, lookups};
 use sip::Message;
+use std::sync::Arc;
 
-/// What an onward leg takes over from the leg to the local party.
-#[derive(Clone, Debug)]
-pub(crate) struct Continued {
-    pub(super) origin: Origin,
-    /// The ingress fields of its CDR rows; `None` for those of the caller.
-    pub(super) payer: Option<Payer>,
-}
-
-impl Origin {
-    /// `invite` is the party's INVITE; `None` for a transferor.
-    pub(crate) fn of(env: &Env<'_>, party: &Caller, invite: Option<&Message>) -> Self {
-        let received = invite.map_or("", |invite| CallerDetails::of(invite).from);
-        let forwards = invite.and_then(Message::max_forwards).map(|forwards| forwards.saturating_sub(1));
-        Self {
-            source: party.source.clone(),
-            identity: party.identity.clone(),
-            is_hidden: party.hidden,
-            name: lookups::display_name(party).as_deref().unwrap_or(received).into(),
-            forwards: forwards.unwrap_or(env.settings.max_forwards),
-            menus: 0,
-        }
+/// The party that has called the local party of `attempt`, or an earlier one that sent the call here.
+fn origin_of(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Origin> {
+    if let Some(origin) = attempt.requester.as_ref().and_then(|requester| requester.origin.clone()) {
+        return Some(origin);
     }
+    let (caller, invite) = (core.caller.as_deref()?, core.invite.as_deref());
+    let party = attempt.payer().unwrap_or(caller);
+    let received = invite.map_or("", |invite| CallerDetails::of(invite).from);
+    let forwards = invite.and_then(Message::max_forwards).map(|forwards| forwards.saturating_sub(1));
+    Some(Origin {
+        source: party.source.clone(),
+        identity: party.identity.clone(),
+        is_hidden: party.hidden,
+        is_late_offer: caller.is_late_offer || core.paths[0].leg(attempt.side().other()).attempt != 0,
+        name: lookups::display_name(party).as_deref().unwrap_or(received).into(),
+        forwards: forwards.unwrap_or(env.settings.max_forwards),
+        menus: 0,
+    })
 }
 
-/// Records that `attempt` has been answered on `side`, and starts its menu if it is one.
-pub(crate) fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, attempt: &Try, origin: Origin) {
-    core.onward = None;
-    let target = &attempt.plan.target;
+/// Starts the steps of the menu or stream that has answered `attempt`, if it is one.
+pub(crate) fn begin(core: &mut Core, env: &Env<'_>, attempt: &Try) {
+    let (target, side) = (&attempt.plan.target, attempt.side());
+    core.onward.take_if(|former| former.side == side || target.is_local_party());
     // An announcement ends the call.
     if !target.is_local_party() || target.announcement().is_some() {
         return;
     }
+    let Some(origin) = origin_of(core, env, attempt) else { return };
     let Some(answered) = attempt.plan.answered(&origin.source.account()) else { return };
     let mut onward = Box::new(Onward { side, attempt: attempt.number, origin, answered, next: None, menu: None });
     if let Some(name) = target.menu() {
@@ -57,15 +54,14 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, attempt: &T
     core.onward = Some(onward);
 }
 
-/// Routes the leg to the chosen destination, and returns the local party's side and the leg's caller; `None` if the
-/// destination cannot be called.
-pub(super) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<(MediaSide, Caller, Continued)> {
+/// Routes the leg to the chosen destination; `None` if it cannot be called.
+pub(crate) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<Route> {
     let seed = core.rng.next();
     let Onward { side, origin, answered, next, .. } = core.onward.as_deref()?;
     let did = answered.number.to_string();
     let query = gate::query(env, numbers::origin(&origin.source), &did, seed);
     let plan = env.view.plan_onward(origin.identity.caller_id(), &query, answered, next.as_ref()?).ok()?;
-    let payer = Caller {
+    let caller = Caller {
         source: origin.source.clone(),
         identity: origin.identity.clone(),
         hidden: origin.is_hidden,
@@ -76,10 +72,9 @@ pub(super) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<(
         findings: None,
         ..Caller::clone(core.caller.as_ref()?)
     };
-    let continued = Continued { origin: origin.clone(), payer: call.callee_of(*side)?.payer.as_deref().cloned() };
-    let (side, transferor) = (*side, Some(origin.source.clone()));
-    core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
-    Some((side, payer, continued))
+    let (payer, origin) = (call.callee_of(*side)?.payer.clone(), Some(origin.clone()));
+    let requester = Some(Arc::new(Requester { side: *side, caller, payer, origin, referred_by: None }));
+    Some(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
 }
 
 /// Handles a destination that cannot be called or has not answered.

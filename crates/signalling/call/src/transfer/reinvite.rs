@@ -3,6 +3,7 @@
 //! retried after 491 (RFC 3261 §14.1).
 
 use crate::context::Env;
+use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
@@ -53,11 +54,16 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
         core.reinvite = Some(reinvite);
         return;
     }
-    let codecs = core.codecs_to[reinvite.side.index()].clone();
-    let Some(body) = core.media.offer_again(reinvite.side.other(), &codecs) else {
+    let Some(body) = core.media.offer_again(reinvite.side.other()) else {
         core.reinvite = None;
         return;
     };
+    if core.paths[0].leg(reinvite.side).is_local() {
+        let is_lost = core.media.answer_locally(&mut core.out, reinvite.side, body).is_err() && reinvite.vital;
+        core.events.extend(is_lost.then_some(Event::Hangup { reason: "parties cannot be joined" }));
+        core.reinvite = None;
+        return core.out.push_back(Effect::Checkpoint(Point::C4));
+    }
     reinvite.at = None;
     reinvite.tries += 1;
     core.reinvite = Some(reinvite);
@@ -70,7 +76,7 @@ fn is_busy(core: &Core, side: MediaSide) -> bool {
     let sent = core.tx.clients.iter().any(|client| client.side == side && client.is_reinviting());
     let came = core.tx.servers.iter().any(|server| server.method == Method::Invite && server.is_open());
     let late = core.tx.answers.iter().any(|answer| answer.late.is_some());
-    core.media.open_offer().is_some() || sent || came || late
+    core.media.open_offer().is_some() || sent || came || late || core.resources.is_anchoring()
 }
 
 /// Handles a response to the re-INVITE. An error means that the leg is no longer usable.
@@ -82,17 +88,16 @@ pub(crate) fn on_response(
     message: &Message,
 ) -> Result<(), &'static str> {
     let code = message.code().unwrap_or(0);
-    if code < 200 {
+    // A party may have joined since this re-INVITE was sent, which makes the next one due.
+    let Some(mut reinvite) = core.reinvite.filter(|it| code >= 200 && it.side == side && it.at.is_none()) else {
+        core.meet_stray(env, client, message);
         return Ok(());
-    }
-    let Some(mut reinvite) = core.reinvite.filter(|reinvite| reinvite.side == side) else { return Ok(()) };
+    };
     if code < 300 {
         ack::acknowledge(core, env, client, 0, b"");
         session_timers::refreshed(core, env, (0, side), message);
-        let body = message.sdp();
-        // The new party's address is the one that this party had before. That only matters if the media bypasses the
-        // relay.
-        let moved = core.media.bypasses() && body.as_ref().is_some_and(|body| core.media.moves(side, body));
+        // The new party has the address and the keys that this party had before.
+        let moved = message.sdp().is_some_and(|body| core.media.moves(side, &body));
         let answered = forward::answered(core, side, message);
         core.media.close_offer();
         core.reinvite = (moved && !reinvite.answers).then(|| reinvite.back(env.now.mono));

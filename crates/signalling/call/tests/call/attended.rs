@@ -256,9 +256,9 @@ fn pause_applies_to_both_linked_calls_until_its_own_call_resumes() {
 
 /// Bob has transferred Alice to Carol, who responds with `code` after ringing for 50 seconds. If he `leaves`, he has
 /// also hung up both lines.
-fn transferred_while_ringing(code: u16, leaves: bool) -> World {
+fn transferred_while_ringing(code: u16, leaves: bool, has_offer: bool) -> World {
     let carol = Script { answers: vec![Answer { after: SECOND * 50, code, fork: 0 }], ..Script::default() };
-    let line_two = Script { cancel: leaves.then_some(SECOND * 2), ..Script::default() };
+    let line_two = Script { sdp: has_offer, cancel: leaves.then_some(SECOND * 2), ..Script::default() };
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default(), carol, line_two]);
     world.node.view = transfers();
     world.call("442071230000");
@@ -277,7 +277,7 @@ fn transferred_while_ringing(code: u16, leaves: bool) -> World {
 #[test]
 fn party_that_is_still_ringing_gets_the_transferred_call() {
     for leaves in [false, true] {
-        let mut world = transferred_while_ringing(200, leaves);
+        let mut world = transferred_while_ringing(200, leaves, true);
         world.run_for(SECOND * 55);
         let talking = [ALICE, BOB, CAROL, LINE_TWO].map(|who| world.agents[who].is_talking());
         assert_eq!(talking, [true, false, true, false], "{}", world.trace());
@@ -289,9 +289,26 @@ fn party_that_is_still_ringing_gets_the_transferred_call() {
 }
 
 #[test]
+fn transfer_to_a_ringing_party_survives_takeovers_and_a_late_offer() {
+    for (leaves, has_offer, takeovers) in [(true, true, 2), (false, true, 1), (true, false, 0), (false, false, 0)] {
+        let mut world = transferred_while_ringing(200, leaves, has_offer);
+        for _ in 0..takeovers {
+            world.run_for(SECOND * 2);
+            world.fail_over(SECOND);
+        }
+        world.run_for(SECOND * 100);
+        let talking = [ALICE, BOB, CAROL, LINE_TWO].map(|who| world.agents[who].is_talking());
+        assert_eq!(talking, [true, false, true, false], "{leaves} {has_offer}\n{}", world.trace());
+        world.act(ALICE, testkit::Agent::hang_up);
+        world.run_for(SECOND * 150);
+        assert!(world.node.calls.is_empty() && world.node.books.is_balanced(), "{}", world.trace());
+    }
+}
+
+#[test]
 fn ringing_party_is_cancelled_once_nobody_waits_for_it() {
     for leaves in [false, true] {
-        let mut world = transferred_while_ringing(486, leaves);
+        let mut world = transferred_while_ringing(486, leaves, true);
         world.act(ALICE, testkit::Agent::hang_up);
         world.run_for(SECOND * 200);
         assert_eq!(world.agents[CAROL].seen.cancel.is_some(), leaves, "{}", world.trace());
@@ -301,7 +318,7 @@ fn ringing_party_is_cancelled_once_nobody_waits_for_it() {
 
 #[test]
 fn transferor_keeps_its_call_if_the_ringing_party_does_not_answer() {
-    let mut world = transferred_while_ringing(486, false);
+    let mut world = transferred_while_ringing(486, false, true);
     world.run_for(SECOND * 55);
     assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(487, true)), "{}", world.trace());
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());

@@ -245,3 +245,102 @@ fn party_that_joined_with_replaces_can_transfer_the_call_also_after_a_takeover()
     assert_eq!(world.node.opened.last().map(|row| &*row.ingress_trunk), Some("t3"), "it pays for the new leg");
     end(world);
 }
+
+fn ringing() -> Script {
+    Script { answers: Vec::new(), ..Script::default() }
+}
+
+fn is_playing(world: &World) -> bool {
+    let last = world.node.engine.iter().rfind(|request| matches!(request, EngineRequest::Play { .. }));
+    matches!(last, Some(EngineRequest::Play { playback: Some(_), .. }))
+}
+
+#[test]
+fn pickup_cancels_the_ringing_phone_and_gives_both_parties_one_codec() {
+    let carol = Script { formats: "0 8 101", ..Script::default() };
+    let mut world = calling("to = 'trunk:t2'", [""; 4], [Script::default(), ringing(), carol]);
+    replace_bob(&mut world);
+    let reason = world.agents[BOB].seen.cancel.as_ref().and_then(|cancel| cancel.get(Name::Reason));
+    assert!(reason.is_some_and(|reason| reason.contains("cause=200")) && relays(&world, CAROL), "{}", world.trace());
+    for party in [ALICE, CAROL] {
+        let sdp = world.agents[party].seen.sdp.clone().expect("answered");
+        assert!(String::from_utf8_lossy(&sdp).contains("RTP/AVP 8 101\r\n"), "{sdp:?}");
+    }
+    end(world);
+}
+
+#[test]
+fn rejected_pickup_leaves_the_call_ringing() {
+    let slow = Script { answers: vec![Answer { after: SECOND * 6, code: 200, fork: 0 }], ..Script::default() };
+    let stranger = "to = 'trunk:t2'\n[[trunk]]\nname = 'stranger'\ningress = { from = ['192.0.2.3'], plan = 'all', tech_prefix = '4420' }";
+    for (did, keys, formats, code) in [
+        ("to = 'trunk:t2'", "", "9", 488),
+        ("to = 'trunk:t2'", "srtp = 'required'", "8", 488),
+        (stranger, "", "8", 403),
+    ] {
+        let carol = Script { formats, ..Script::default() };
+        let mut world = calling(did, ["", "", keys, ""], [Script::default(), slow.clone(), carol]);
+        replace_bob(&mut world);
+        world.run_for(SECOND * 4);
+        assert_eq!(world.agents[CAROL].seen.finals, [code], "{}", world.trace());
+        assert!(relays(&world, BOB));
+        end(world);
+    }
+}
+
+#[test]
+fn transferor_gets_its_audio_back_after_the_early_media_of_a_failed_target() {
+    let rings = vec![Ring { sdp: true, ..Ring::plain(100, 183) }];
+    let answers = vec![Answer { after: SECOND * 2, code: 486, fork: 0 }];
+    for keys in ["", "srtp = 'required'"] {
+        let alice = Script { negotiates: true, requires_sdes: !keys.is_empty(), ..Script::default() };
+        let carol = Script { rings: rings.clone(), answers: answers.clone(), ..alice.clone() };
+        let mut world = calling("to = 'trunk:t2'", [keys; 4], [alice.clone(), alice, carol]);
+        transfer(&mut world);
+        assert!(relays(&world, CAROL), "{keys}\n{}", world.trace());
+        world.run_for(SECOND * 3);
+        assert!(relays(&world, BOB) && world.agents[BOB].is_talking(), "{}", world.trace());
+        end(world);
+    }
+}
+
+#[test]
+fn ringback_of_a_transfer_is_encrypted_if_the_keys_passed_end_to_end() {
+    let keyed = Script { negotiates: true, requires_sdes: true, ..Script::default() };
+    let carol = Script { answers: vec![Answer { after: SECOND * 4, code: 200, fork: 0 }], ..keyed.clone() };
+    let mut world = calling("to = 'trunk:t2'", [""; 4], [keyed.clone(), keyed, carol]);
+    transfer(&mut world);
+    world.act(BOB, Agent::hang_up);
+    world.run_for(SECOND);
+    let alice = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::A).expect("relayed");
+    assert!(is_playing(&world) && matches!(alice.protection, Protection::Keys { .. }), "{}", world.trace());
+    world.run_for(SECOND * 3);
+    assert!(world.node.engine.last() == Some(&EngineRequest::Configure(None)) && relays(&world, CAROL));
+    end(world);
+}
+
+#[test]
+fn transfer_target_gets_a_media_address_of_its_own_family() {
+    let did = "to = 'trunk:t2'\n[[trunk]]\nname = 'six'\naccount = 'acme'\negress.gateways = ['[2001:db8::3]:5060']\n\
+               [[number]]\nnumber = '+4930123456'\naccount = 'acme'\nto = 'trunk:six'";
+    let mut world = calling(did, [""; 4], [Script::default(), Script::default(), Script::default()]);
+    let bound = "[2001:db8::100]:5060".parse().expect("an address");
+    world.node.locals.sip.push(call::Local {
+        transport: sip::Transport::Udp,
+        bound,
+        advertised: bound.to_string().into(),
+    });
+    (world.node.effects, world.node.policy.has_v6) = (Some(Vec::new()), true);
+    transfer(&mut world);
+    world.run_for(SECOND * 40);
+    let is_offer = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains("c=IN IP6");
+    let mut effects = world.node.effects.iter().flatten();
+    assert!(
+        effects
+            .any(|(_, it)| matches!(it, call::Effect::Send { bytes, to, .. } if to.local == bound && is_offer(bytes)))
+    );
+    // The target is silent, so the transferor gets a port of its family again.
+    assert!(world.agents[BOB].seen.within.iter().any(|it| it.method() == Method::Invite), "{}", world.trace());
+    assert!(world.agents[BOB].media_target().is_some_and(|address| address.is_ipv4()));
+    end(world);
+}

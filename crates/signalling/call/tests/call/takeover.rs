@@ -452,7 +452,7 @@ fn what_the_parties_want_meanwhile_is_heard() {
 }
 
 #[test]
-fn a_transfer_under_way_is_taken_back_and_the_call_follows() {
+fn a_transfer_under_way_is_dialled_again_and_its_result_reported() {
     let slow = Script { answers: Vec::new(), ..Script::default() };
     let mut world =
         World::new(5, Faults::default(), Script::default(), vec![Script::default(), slow, Script::default()]);
@@ -461,10 +461,11 @@ fn a_transfer_under_way_is_taken_back_and_the_call_follows() {
     world.run_for(SECOND * 2);
     world.act(BOB, |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
     world.run_for(SECOND);
+    world.agents[CAROL].script = Script::refuses(486);
     world.fail_over(SECOND);
     world.run_for(SECOND * 10);
-    assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(503, true)), "{}", world.trace());
-    assert!(world.agents[CAROL].seen.ended, "its INVITE is taken back\n{}", world.trace());
+    assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(486, true)), "{}", world.trace());
+    assert!(world.agents[CAROL].seen.cancel.is_some(), "its INVITE is taken back\n{}", world.trace());
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
     assert!(text(&asked(&world, ALICE)).contains(SUCCESSOR) && text(&asked(&world, BOB)).contains(SUCCESSOR));
     end(world, BOB);

@@ -462,15 +462,16 @@ fn a_crash_during_or_after_a_transfer_ends_every_leg() {
 }
 
 #[test]
-fn a_call_that_came_back_without_its_transfer_reports_it_and_goes_on() {
+fn a_restored_call_dials_its_transfer_again_and_reports_the_result() {
     let slow = Script { answers: Vec::new(), ..Script::default() };
     let mut world = talking(with_carol(slow));
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND);
+    world.agents[CAROL].script = Script::refuses(486);
     world.node.crash(world.now);
     world.run_for(SECOND * 10);
-    assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(503, true)), "{}", world.trace());
-    assert!(world.agents[CAROL].seen.ended, "its INVITE is taken back\n{}", world.trace());
+    assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(486, true)), "{}", world.trace());
+    assert!(world.agents[CAROL].seen.cancel.is_some(), "its INVITE is taken back\n{}", world.trace());
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
     end(world, BOB);
 }

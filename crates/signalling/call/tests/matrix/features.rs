@@ -32,6 +32,7 @@ const SERVICES: &[Feature] = &[
 
 const PEERS: &[Feature] = &[
     ("100rel", |it| it.key(TargetTrunk, "prack = 'local'").party(TARGET, requires_100rel)),
+    ("caller requires 100rel", |it| it.party(CALLER, |caller| caller.headers.push(("Require", "100rel".into())))),
     ("late offer", late_offer),
     ("late to early offer", |it| late_offer(it).key(TargetTrunk, "late_offer = 'never'")),
     ("SDP only in 183", |it| it.party(TARGET, answers_in_183)),

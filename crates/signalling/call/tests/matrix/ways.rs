@@ -28,6 +28,7 @@ pub(super) const WAYS: &[Feature] = &[
     ("transfer while ringing", |it| dialled(did(it, TO_PBX)).step(consult::<0>).step(join_lines_and_leave)),
     ("Replaces", |it| target_calls(did(it, TO_PBX)).step(replace)),
     ("pickup", |it| target_calls(did(it, TO_PBX)).step(pick_up).party(PBX, rings)),
+    ("pickup after menu", |it| target_calls(did(it, TO_MENU)).step(press::<3>).step(pick_up).party(PBX, rings)),
 ];
 
 fn direct(setup: Setup) -> Setup {

@@ -3,20 +3,21 @@
 use crate::context::Env;
 use crate::core::attempt::{Try, failure_of, reason_of};
 use crate::core::encryption::Unfit;
-use crate::core::event::Event;
+use crate::core::event::{Event, Incoming};
 use crate::core::{Core, trunk_rules};
-use crate::effect::{Effect, Event as Count, Point, Port, Wanted};
+use crate::effect::{Effect, Event as Count, Point, Wanted};
 use crate::input::Refused;
 use crate::inquiry::Inquiry;
 use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
-use crate::setup::dialling::Dialler;
+use crate::setup::fork::{self, Answer};
 use crate::setup::outgoing_invite::{AttemptAction, OutgoingInvite};
-use crate::setup::{blocking, lookups};
+use crate::setup::{blocking, lookups, offer, pickup, provisional, write_invite};
 use lookup::Request;
 use primitives::clock::Instant;
-use sip::Message;
+use sip::header::Replaces;
+use sip::{Message, Name};
 use trunk::Failure;
 
 /// Resource unavailable.
@@ -37,10 +38,9 @@ pub(super) enum Stage {
 /// The result of an event for one attempt.
 pub(super) enum Turn {
     Pending(Stage),
-    /// The event is a provisional response.
-    Rings(Stage),
-    /// The event is a 2xx.
-    Answered(Box<Try>),
+    /// A provisional response with this status has arrived.
+    Rings(Stage, u16),
+    Answered(Answer),
     Failed(Box<Failed>),
 }
 
@@ -105,9 +105,9 @@ pub(super) fn abort(core: &mut Core, attempt: Try, failure: Failure, reason: &st
 
 impl Stage {
     /// Makes the attempt's next lookup, or else requests its channels and credit.
-    pub(super) fn begin(attempt: Try, core: &mut Core, env: &Env<'_>, dialler: &impl Dialler) -> Self {
+    pub(super) fn begin(attempt: Try, core: &mut Core, env: &Env<'_>) -> Self {
         let attempt = Box::new(attempt);
-        if let Some(request) = lookups::next_for(core, env, dialler.payer(), &attempt.plan) {
+        if let Some(request) = lookups::next_for(core, env, attempt.payer(), &attempt.plan) {
             let id = core.number();
             core.out.push_back(Effect::Checkpoint(Point::C1));
             core.out.push_back(Effect::Inquire { id, inquiry: Box::new(Inquiry::Lookup(request.clone())) });
@@ -119,7 +119,7 @@ impl Stage {
             };
         }
         core.note(Note::attempt(attempt.number, &attempt.plan));
-        core.reserve(env, dialler.payer(), &attempt);
+        core.reserve(env, &attempt);
         Self::Acquiring { attempt, until: env.now.mono + env.settings.max_wait }
     }
 
@@ -150,39 +150,36 @@ impl Stage {
             (Event::Response { about, .. } | Event::Lost { about, .. }, Self::Trying(outgoing)) => {
                 outgoing.awaits(about.client)
             }
+            (Event::Request(Incoming { message, .. }), Self::Trying(outgoing)) if message.to_tag().is_none() => message
+                .get(Name::Replaces)
+                .and_then(Replaces::parse)
+                .is_some_and(|it| *it.to_tag == *outgoing.attempt().tag),
             _ => false,
         }
     }
 
-    /// Handles an awaited event or the timeout. A response is left as the trunk's rules have rewritten it.
-    pub(super) fn on_event(
-        self,
-        core: &mut Core,
-        env: &Env<'_>,
-        dialler: &mut impl Dialler,
-        event: &mut Event,
-    ) -> Turn {
+    /// Handles an awaited event or the timeout.
+    pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> Turn {
         match (self, event) {
             (Self::Inquiring { mut attempt, request, .. }, event) => {
-                let reply = if let Event::Replied(_, reply) = event { Some((**reply).clone()) } else { None };
-                let Err(why) = lookups::conclude_for(core, env, dialler.payer(), &mut attempt, (&request, reply))
-                else {
-                    return Turn::Pending(Self::begin(*attempt, core, env, dialler));
+                let reply = if let Event::Replied(_, reply) = event { Some(*reply) } else { None };
+                let Err(why) = lookups::conclude_for(core, env, &mut attempt, (&request, reply)) else {
+                    return Turn::Pending(Self::begin(*attempt, core, env));
                 };
                 let failure = Failure::Response { code: why.code, q850: why.q850.try_into().ok() };
                 abort(core, *attempt, failure, why.reason, Failover::ByCause)
             }
             (Self::Acquiring { mut attempt, .. }, Event::EgressAcquired { result: Ok(hops), .. }) => {
-                attempt.hops = std::mem::take(hops);
-                prepare(core, env, dialler, attempt)
+                attempt.hops = hops;
+                prepare(core, env, attempt)
             }
             (Self::Acquiring { attempt, .. }, Event::EgressAcquired { result: Err(refused), .. }) => {
                 // The credit may be held for a cancelled leg's late answer, which matters less than this attempt.
                 if matches!(refused, Refused::Credit) && core.waive_late_answers() {
-                    return Turn::Pending(Self::begin(*attempt, core, env, dialler));
+                    return Turn::Pending(Self::begin(*attempt, core, env));
                 }
                 let failover = if matches!(refused, Refused::Down) { Failover::Deferred } else { Failover::ByCause };
-                abort(core, *attempt, failure_of(*refused), reason_of(*refused), failover)
+                abort(core, *attempt, failure_of(refused), reason_of(refused), failover)
             }
             (Self::Acquiring { attempt, .. }, _) => {
                 abort(core, *attempt, Failure::Transport, "trunk did not answer", Failover::ByCause)
@@ -191,7 +188,7 @@ impl Stage {
                 abort(core, *attempt, NO_PORTS, "relay did not answer", Failover::Never)
             }
             // If new ports were refused, those of the previous attempt are used.
-            (Self::Anchoring { attempt, .. }, _) if core.resources.is_anchored() => send(core, env, dialler, *attempt),
+            (Self::Anchoring { attempt, .. }, _) if core.resources.is_anchored() => send(core, env, *attempt),
             // Audio usually comes first, and a stream without ports is rejected in the SDP.
             (Self::Anchoring { attempt, mut ports, .. }, _) if attempt.flags.is_emergency && ports.len() > 1 => {
                 ports.pop();
@@ -200,28 +197,38 @@ impl Stage {
             (Self::Anchoring { attempt, .. }, _) => {
                 abort(core, *attempt, NO_PORTS, "no media port free", Failover::Never)
             }
-            (Self::Trying(mut outgoing), event) => {
-                let (action, code) = if let Event::Response { about, message } = event {
-                    if let Some(rewritten) = trunk_rules::received_response(core, outgoing.attempt(), message) {
-                        **message = rewritten;
-                    }
-                    (outgoing.on_response(core, env, about.client, message), message.code().unwrap_or(0))
-                } else if let Event::Lost { about, loss } = event {
-                    (outgoing.on_lost(core, env, about.client, *loss), 0)
-                } else {
-                    (outgoing.on_timer(core, env), 0)
+            (Self::Trying(outgoing), Event::Request(request)) => {
+                let Some(answer) = pickup::answer(core, env, outgoing.attempt(), &request) else {
+                    core.refuse(env, request.server, 488);
+                    return Turn::Pending(Self::Trying(outgoing));
                 };
-                follow(core, env, dialler, outgoing, (action, code))
+                outgoing.picked_up(core, env);
+                Turn::Answered(answer)
+            }
+            (Self::Trying(mut outgoing), Event::Response { about, message }) => {
+                let message =
+                    trunk_rules::received_response(core, outgoing.attempt(), &message).map_or(message, Box::new);
+                let action = outgoing.on_response(core, env, about.client, &message);
+                follow(core, env, outgoing, action, Some(message))
+            }
+            (Self::Trying(mut outgoing), event) => {
+                let action = if let Event::Lost { about, loss } = event {
+                    outgoing.on_lost(core, env, about.client, loss)
+                } else {
+                    outgoing.on_timer(core, env)
+                };
+                follow(core, env, outgoing, action, None)
             }
         }
     }
 }
 
 /// Continues an attempt that has its channel and hops.
-pub(super) fn prepare(core: &mut Core, env: &Env<'_>, dialler: &mut impl Dialler, mut attempt: Box<Try>) -> Turn {
-    match dialler.prepare(core, env, &mut attempt).filter(|ports| !ports.iter().flatten().all(Port::fits)) {
+pub(super) fn prepare(core: &mut Core, env: &Env<'_>, mut attempt: Box<Try>) -> Turn {
+    write_invite::prepare(core, env, &mut attempt);
+    match offer::prepare(core, env, &mut attempt) {
         Some(ports) => request_ports(core, env, attempt, ports),
-        None => send(core, env, dialler, *attempt),
+        None => send(core, env, *attempt),
     }
 }
 
@@ -233,14 +240,26 @@ fn request_ports(core: &mut Core, env: &Env<'_>, attempt: Box<Try>, ports: Wante
     Turn::Pending(Stage::Anchoring { attempt, until: env.now.mono + env.settings.max_wait, ports })
 }
 
-/// Sends the attempt's INVITE to its first hop.
-fn send(core: &mut Core, env: &Env<'_>, dialler: &mut impl Dialler, mut attempt: Try) -> Turn {
+/// Sends the attempt's INVITE to its first hop. A local party answers at once instead.
+fn send(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Turn {
     core.out.push_back(Effect::Checkpoint(Point::C0));
-    match dialler.invite(core, env, &mut attempt) {
-        Ok(()) => {
-            let outgoing = OutgoingInvite::new(core, env, attempt, |core, attempt| dialler.invite(core, env, attempt));
-            Turn::Pending(Stage::Trying(Box::new(outgoing)))
+    let is_local = attempt.plan.target.is_local_party();
+    let sent = if is_local {
+        offer::write(core, env, &mut attempt)
+    } else {
+        write_invite::invite(core, env, &mut attempt).map(|()| None)
+    };
+    match sent {
+        Ok(offer) if is_local => {
+            core.count_attempt(&mut attempt);
+            let failure = Failure::Response { code: 488, q850: None };
+            let answer = Answer::of_local_party(core, env, &attempt, offer);
+            answer.map_or_else(
+                || abort(core, attempt, failure, failure.reject().reason, Failover::ByCause),
+                Turn::Answered,
+            )
         }
+        Ok(_) => Turn::Pending(Stage::Trying(Box::new(OutgoingInvite::new(core, env, attempt)))),
         Err(Failure::Response { code, .. }) => {
             let reason = core.unfit.map_or("offer cannot be passed on", Unfit::reason);
             abort(core, attempt, Failure::Response { code, q850: Some(0) }, reason, Failover::Never)
@@ -252,14 +271,15 @@ fn send(core: &mut Core, env: &Env<'_>, dialler: &mut impl Dialler, mut attempt:
     }
 }
 
-/// Executes the action that follows from a timeout, or from a response with the status `code`.
+/// Executes the action that follows from a timeout, or from the response `message`.
 fn follow(
     core: &mut Core,
     env: &Env<'_>,
-    dialler: &mut impl Dialler,
     mut outgoing: Box<OutgoingInvite>,
-    (action, code): (AttemptAction, u16),
+    action: AttemptAction,
+    message: Option<Box<Message>>,
 ) -> Turn {
+    let code = message.as_ref().and_then(|message| message.code()).unwrap_or(0);
     match action {
         AttemptAction::Wait => Turn::Pending(Stage::Trying(outgoing)),
         AttemptAction::Rings => {
@@ -269,12 +289,20 @@ fn follow(
                 core.out.push_back(Effect::Event(Count::Rang { trunk: attempt.metric(), delay }));
                 outgoing.rings(env.now);
             }
-            Turn::Rings(Stage::Trying(outgoing))
+            message.iter().for_each(|message| provisional::receive(core, env, outgoing.attempt(), message));
+            Turn::Rings(Stage::Trying(outgoing), code)
         }
-        AttemptAction::Answered => Turn::Answered(Box::new(outgoing.into_attempt())),
+        AttemptAction::Answered => {
+            let attempt = Box::new(outgoing.into_attempt());
+            let Some(path) = message.as_ref().and_then(|message| fork::confirm(core, env, &attempt, message)) else {
+                let failure = Failure::Response { code: 502, q850: Some(111) };
+                return abort(core, *attempt, failure, "answer forms no dialog", Failover::ByCause);
+            };
+            Turn::Answered(Answer { attempt, path, sdp: message.as_ref().and_then(|message| message.sdp()), message })
+        }
         AttemptAction::Again => {
             core.out.push_back(Effect::Checkpoint(Point::C0));
-            let Err(failure) = outgoing.again(core, env, |core, attempt| dialler.invite(core, env, attempt)) else {
+            let Err(failure) = outgoing.again(core, env) else {
                 return Turn::Pending(Stage::Trying(outgoing));
             };
             outgoing.give_up(core, env, None);

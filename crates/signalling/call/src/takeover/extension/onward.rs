@@ -25,7 +25,7 @@ impl Position {
 impl Onward {
     /// Converts the state to its form in a checkpoint.
     pub(crate) fn stored(&self) -> StoredOnward {
-        let Origin { source, identity, is_hidden, name, forwards, menus } = &self.origin;
+        let Origin { source, identity, is_hidden, name, forwards, menus, is_late_offer } = &self.origin;
         let origin = StoredOrigin {
             source: source.name().to_string(),
             is_user: matches!(source, Source::User(_)),
@@ -38,6 +38,7 @@ impl Onward {
             shows_all_names: (identity.names != Names::None).then_some(identity.names == Names::All),
             forwards: (*forwards).into(),
             menus: *menus,
+            is_late_offer: *is_late_offer,
         };
         StoredOnward {
             is_side_a: self.side == MediaSide::A,
@@ -67,6 +68,7 @@ impl Onward {
             name: name.into(),
             forwards: caller.forwards.try_into().ok()?,
             menus: caller.menus,
+            is_late_offer: caller.is_late_offer,
         };
         let payer = AttemptPayer::chain(&stored.payers, 0)?;
         Some(Self {

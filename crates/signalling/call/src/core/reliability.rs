@@ -1,0 +1,147 @@
+//! Reliable provisional responses (RFC 3262) on one leg only, for calls in which they do not work end to end.
+//!
+//! Towards the callee we send the PRACK ourselves. Towards the caller we number and retransmit the responses, and
+//! answer its PRACK ([`crate::dialog::local`]).
+
+use crate::context::Env;
+use crate::core::attempt::Try;
+use crate::core::caller::Caller;
+use crate::core::peer::{is_prack_per_leg, prack_of};
+use crate::core::transactions::Purpose;
+use crate::core::{Core, Request, trunk_rules};
+use crate::effect::MediaSide;
+use bytes::Bytes;
+use primitives::clock::Instant;
+use schema::Prack;
+use sip::header::RAck;
+use sip::{Builder, Message, Method, Name};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// The option tag.
+pub(crate) const OPTION: &str = "100rel";
+/// The most responses that wait for the PRACK of an earlier one. Further ones are dropped.
+const MOST_WAITING: usize = 8;
+
+/// Whether the callee is offered 100rel on our own initiative. Without an offer in the INVITE, our PRACK would have to
+/// carry an SDP answer that only the caller can give.
+pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &Try) -> bool {
+    let callee = attempt.plan.target.trunk();
+    // Towards the members of a ring-all group and the target of a transfer, we acknowledge in place of the caller.
+    let is_absorbed = core.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION));
+    let stands_in = is_absorbed && !is_prack_per_leg(caller, callee);
+    (stands_in || prack_of(callee) == Prack::Local) && has_offer(core)
+}
+
+/// Whether our INVITE has an offer. That of a transfer always has.
+pub(crate) fn has_offer(core: &Core) -> bool {
+    core.invite.as_ref().is_none_or(|invite| invite.has_sdp())
+}
+
+/// Whether the caller wants reliable responses from us, when the legs are separate.
+pub(crate) fn is_wanted(caller: &Caller) -> bool {
+    caller.required.contains(&OPTION)
+        || (prack_of(caller.source.trunk()) == Prack::Local && caller.options.contains(&OPTION))
+}
+
+/// Our own reliable provisional responses to the caller.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Reliability {
+    /// Our tag in each dialog, with its last RSeq.
+    numbers: BTreeMap<Box<str>, u32>,
+    /// Responses without a PRACK. Only the first has been sent (RFC 3262 §3).
+    waiting: VecDeque<Waiting>,
+    /// When the first response is next retransmitted, and the interval before that.
+    pub(crate) resend: Option<(Instant, Duration)>,
+}
+
+#[derive(Clone, Debug)]
+struct Waiting {
+    tag: Box<str>,
+    rseq: u32,
+    code: u16,
+    bytes: Bytes,
+    has_sdp: bool,
+}
+
+/// Sends the PRACK for the callee's reliable response. Returns `false` for a retransmission or a response out of
+/// order, which must be ignored (RFC 3262 §4).
+pub(crate) fn acknowledge(
+    core: &mut Core,
+    env: &Env<'_>,
+    (path, side): (usize, MediaSide),
+    response: &Message,
+) -> bool {
+    let rseq = response.get(Name::RSeq).and_then(|rseq| rseq.parse::<u32>().ok());
+    let (Some(rseq), Some(cseq)) = (rseq, response.cseq()) else { return true };
+    let last = &mut core.paths[path].rseq;
+    if *last != 0 && last.checked_add(1) != Some(rseq) {
+        return false;
+    }
+    *last = rseq;
+    let request = Request { path, ..Request::new(env, "PRACK", Purpose::FireAndForget, b"") };
+    core.request(env, side, request, |builder| builder.add(Name::RAck, format_args!("{rseq} {} INVITE", cseq.number)));
+    true
+}
+
+/// Sends the caller a provisional response with our `tag`, which `finish` completes. One that `is_reliable` waits until
+/// the earlier ones are acknowledged.
+pub(crate) fn send(
+    core: &mut Core,
+    env: &Env<'_>,
+    (code, phrase): (u16, &[u8]),
+    (tag, is_reliable): (&str, bool),
+    finish: impl FnOnce(Builder) -> Bytes,
+) {
+    let Some((server, mut reply)) = core.reply_to_caller(env, (code, phrase), tag) else { return };
+    if !is_reliable {
+        return core.respond(env, server, code, finish(reply));
+    }
+    let own = core.reliability.get_or_insert_default();
+    if own.waiting.len() >= MOST_WAITING {
+        return;
+    }
+    let rseq = *own.numbers.entry(tag.into()).and_modify(|last| *last += 1).or_insert(core.last_number.max(1));
+    let is_first = own.waiting.is_empty();
+    reply.add_number(Name::RSeq, rseq);
+    reply.add(Name::Require, OPTION);
+    let (code, bytes) = trunk_rules::sent_response(core, server, code, finish(reply));
+    let has_sdp = Message::parse(bytes.clone()).is_ok_and(|response| response.has_sdp());
+    core.reliability.get_or_insert_default().waiting.push_back(Waiting { tag: tag.into(), rseq, code, bytes, has_sdp });
+    if is_first {
+        transmit(core, env, env.settings.timers.t1());
+    }
+}
+
+fn transmit(core: &mut Core, env: &Env<'_>, interval: Duration) {
+    let (Some(own), Some(caller)) = (&mut core.reliability, &core.caller) else { return };
+    own.resend = own.waiting.front().map(|_| (env.now.mono + interval, interval));
+    if let Some(Waiting { code, bytes, .. }) = own.waiting.front().cloned() {
+        core.respond_as_is(env, caller.server, code, bytes);
+    }
+}
+
+/// Notes a request that may be the caller's PRACK.
+pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Message) {
+    let Some(own) = core.reliability.as_mut().filter(|_| request.method() == Method::Prack) else { return };
+    let rseq = request.get(Name::RAck).and_then(RAck::parse).map(|rack| rack.rseq);
+    if own.waiting.pop_front_if(|first| Some((first.rseq, &*first.tag)) == rseq.zip(request.to_tag())).is_some() {
+        transmit(core, env, env.settings.timers.t1());
+    }
+}
+
+/// Retransmits with doubling intervals. After about 16 T1 the response is given up, and the call continues: RFC 3262
+/// §3 suggests rejecting it after 64 T1, but an answer that waits for the PRACK would be lost by then.
+pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
+    let Some(own) = &mut core.reliability else { return };
+    let Some((_, interval)) = own.resend.filter(|(at, _)| *at <= env.now.mono) else { return };
+    if interval >= 8 * env.settings.timers.t1() {
+        own.waiting.clear();
+    }
+    transmit(core, env, 2 * interval);
+}
+
+/// Whether the 2xx must wait, because a response with SDP was sent and has no PRACK yet (RFC 3262 §3).
+pub(crate) fn delays_answer(core: &Core) -> bool {
+    core.reliability.as_ref().is_some_and(|own| own.waiting.iter().any(|waiting| waiting.has_sdp))
+}

@@ -1,0 +1,133 @@
+//! The media of a new leg: its pairing with the party that it will meet, its relay ports and its SDP offer.
+//!
+//! In an answered call the new party is offered the remaining party's last SDP rather than an offerless INVITE, because
+//! every user agent accepts an offer and many gateways refuse to make one.
+
+use crate::context::Env;
+use crate::core::attempt::Try;
+use crate::core::encryption::Unfit;
+use crate::core::pairing::Newcomer;
+use crate::core::transactions::Purpose;
+use crate::core::{Core, peer};
+use crate::effect::{Port, Wanted};
+use crate::identity::source::Source;
+use crate::input::Hop;
+use crate::media::{LinkSecurity, Media, Ports, place};
+use bytes::Bytes;
+use schema::{E164, Srtp};
+use sip::sdp::{Error, Session};
+use std::sync::Arc;
+use trunk::Failure;
+
+/// Pairs an attempt whose hops are known. Returns the relay ports to request, unless the call has suitable ones.
+pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted> {
+    let link = LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
+    attempt.media = None;
+    let is_relayed = pair(core, env, attempt, core.guest(attempt.side(), Some(attempt.callee()), link))?;
+    if attempt.is_parallel && attempt.media.is_none() {
+        attempt.media = Some(Box::new(core.media.clone()));
+        // The call's own copy serves the ringback, whose keys must differ from the member's.
+        core.key_maker(env).into_iter().for_each(|maker| core.media.make_keys_by(maker));
+    }
+    // New ports would invalidate the offers to the other members of a group.
+    let are_offered = core.tx.clients.iter().any(|client| client.purpose == Purpose::Setup && client.is_needed());
+    let hop = attempt.hops.front().filter(|_| is_relayed && !(attempt.is_parallel && are_offered))?;
+    // An unparsable offer is rejected when it would be forwarded. A late offer will have at least one stream.
+    let offer = standing(core, attempt).ok().flatten();
+    let (media, stays) = (attempt.media.as_deref().unwrap_or(&core.media), attempt.side().other());
+    let kept = media.hosts().filter(|_| core.invite.is_none()).map(|hosts| hosts[stays.index()]);
+    let mut peers =
+        [kept.unwrap_or_else(|| place(core.host_of(stays).unwrap_or(hop.remote.ip()), offer.as_deref())); 2];
+    peers[attempt.side().index()] = hop.media_peer(peers[0]);
+    let ports = media.wanted(offer.map_or(1, |offer| offer.media_count()), peers);
+    (core.resources.is_anchoring() || !ports.iter().flatten().all(Port::fits)).then_some(ports)
+}
+
+/// Applies the settings of the party that takes an attempt. Returns whether its media goes through the relay.
+pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: Newcomer<'_>) -> Option<bool> {
+    let (seed, other) = (core.rng.next(), core.opposite(party.side));
+    if attempt.requester.is_some() {
+        attempt.media.insert(core.media.hand_over(party.side, seed)?).anchor(ports(core));
+    } else {
+        attempt.media.as_deref_mut().unwrap_or(&mut core.media).renew_callee(seed);
+    }
+    let dialled = E164::dialled(&attempt.payer().or(core.caller.as_deref())?.called);
+    let dids = [dialled.and_then(|number| env.view.number(number)), attempt.plan.forwarded_by.as_ref()];
+    let may_bypass = [&other, &party.source].into_iter().all(|party| party.as_ref().is_some_and(allows_bypass));
+    let needs_relay = !may_bypass || attempt.is_parallel || makes_offer(core, attempt);
+    let party = Newcomer { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
+    let (srtp, recording) = core.pair(env, &party, attempt.media.as_deref_mut());
+    let is_relayed = needs_relay || recording.is_some() || core.resources.is_anchored();
+    let media = attempt.media.as_deref_mut().unwrap_or(&mut core.media);
+    media.add_recording(recording);
+    if attempt.requester.as_ref().and_then(|it| it.origin.as_ref()).is_some_and(|origin| origin.is_late_offer) {
+        // Its other codecs are unknown, so the destination need not share the one that it chose for the menu.
+        media.allow_transcoding(env);
+    }
+    attempt.srtp = srtp;
+    Some(is_relayed)
+}
+
+fn allows_bypass(party: &Source) -> bool {
+    party.trunk().is_some_and(|trunk| {
+        trunk.media == schema::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
+    })
+}
+
+fn makes_offer(core: &Core, attempt: &Try) -> bool {
+    core.invite.is_some() && core.caller.as_ref().is_some_and(|it| peer::makes_offer(it, attempt.plan.target.trunk()))
+}
+
+fn ports(core: &Core) -> Ports {
+    core.transfer.as_ref().and_then(|transfer| transfer.ports.as_ref()).unwrap_or(&core.media.ports).clone()
+}
+
+/// The offer of the party that an attempt will meet.
+pub(super) fn standing(core: &mut Core, attempt: &Try) -> Result<Option<Arc<Session>>, Error> {
+    match attempt.requester.as_ref().zip(attempt.media.as_ref()) {
+        Some((requester, media)) => Ok(media.waiting(requester.side.other())),
+        None => core.callers_offer(),
+    }
+}
+
+/// Writes the offer for an attempt's first hop, if the other party has made one or the hop needs one.
+pub(super) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<Option<Bytes>, Failure> {
+    let (standing, is_ours, side) = (standing(core, attempt), makes_offer(core, attempt), attempt.side());
+    let mut own = attempt.media.take();
+    own.iter_mut().for_each(|own| own.anchor(ports(core)));
+    let media = own.as_deref_mut().unwrap_or(&mut core.media);
+    attempt.secure_hop(env, media, side);
+    let written = match attempt.unfit(env, media.is_secured()) {
+        Some(unfit) => Err((unfit, Failure::Unfit)),
+        None if is_ours => media.own_offer().map(Some).map_err(|error| failure(media, error)),
+        None => standing
+            .and_then(|offer| offer.map(|offer| media.offer_read(side.other(), offer)).transpose())
+            .map_err(|error| failure(media, error)),
+    };
+    let is_plain = media.offers_plain(side);
+    own.iter_mut().for_each(|own| own.omit_early_media());
+    attempt.media = own;
+    let has_left = core.paths.first().is_some_and(|path| path.leg(side).gone);
+    if has_left {
+        core.media.make_way(side);
+    }
+    if (has_left && !is_plain) || suppresses_early_media(core, attempt) {
+        core.media.block_early_media();
+    }
+    written.inspect_err(|(unfit, _)| core.unfit = Some(*unfit)).map_err(|(_, failure)| failure)
+}
+
+/// Whether an attempt's early media is kept from the other party.
+pub(crate) fn suppresses_early_media(core: &Core, attempt: &Try) -> bool {
+    let caller = attempt.payer().or(core.caller.as_deref());
+    caller.is_some_and(|caller| peer::suppresses_early_media(caller, attempt.plan.target.trunk()))
+}
+
+/// The failure for an offer that cannot be written. Another trunk may support its codecs.
+fn failure(media: &Media, error: Error) -> (Unfit, Failure) {
+    match (error, media.lacks_budget()) {
+        (Error::NoCommonCodec, true) => (Unfit::NoBudget, Failure::Capacity),
+        (Error::NoCommonCodec, false) => (Unfit::BadSdp(error), Failure::Unfit),
+        _ => (Unfit::BadSdp(error), Failure::Response { code: error.status(), q850: None }),
+    }
+}
