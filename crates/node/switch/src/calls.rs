@@ -34,7 +34,7 @@ use crate::takeover::Takeover;
 use crate::timers::TimerWheels;
 use crate::transport::Handling;
 use crate::transport::stall::Stall;
-use ::call::{CallId, Engaged};
+use ::call::{CallId, Line};
 use actor::{CallActor, CallContext, CallStart};
 use bytes::Bytes;
 use call_ref::{CallRef, DirectoryEntry};
@@ -281,11 +281,11 @@ impl Calls {
 
     /// Runs `see` with the name and BLF state of each SIP user in a call on this node. Waits for calls that are
     /// processing an input, so use a thread that may block.
-    pub(crate) fn lines(&self, mut see: impl FnMut(&str, Engaged)) {
+    pub(crate) fn lines(&self, mut see: impl FnMut(Line)) {
         for (_, call) in (0..self.directory.parts()).flat_map(|part| self.directory.part(part)) {
             if matches!(call.slot.stage(), Stage::Live | Stage::Leaving) {
                 let lines = call.slot.turn().lines();
-                lines.iter().for_each(|(line, engaged)| see(line, *engaged));
+                lines.into_iter().for_each(&mut see);
             }
         }
     }

@@ -11,7 +11,6 @@ mod subscription;
 use crate::calls::Calls;
 use crate::clients::Clients;
 use crate::{counters, random};
-use ::call::Engaged;
 use blf_state::BlfStates;
 use bytes::Bytes;
 use one_thread::OneThread;
@@ -104,7 +103,7 @@ impl DialogEvents {
         let blf_states = Arc::clone(&*self.blf_states.borrow());
         for (_, (subscription, task)) in self.open.lock().drain() {
             task.abort();
-            let (branch, engaged) = (self.clients.branch(random::seed()), blf_states.get(subscription.line()).copied());
+            let (branch, engaged) = (self.clients.branch(random::seed()), blf_states.get(subscription.line()));
             let outlet = &self.clients.outlet;
             let (bytes, flow) = subscription.notify(&outlet.locals, &branch, engaged, Standing::Deactivated);
             outlet.send(bytes, &flow);
@@ -204,12 +203,13 @@ impl DialogEvents {
     async fn notify(self: Arc<Self>, subscription: Arc<Subscription>) {
         let (mut blf_states, mut reported) = (self.blf_states.subscribe(), None);
         loop {
-            let engaged: Option<Engaged> = blf_states.borrow_and_update().get(subscription.line()).copied();
+            let engaged = blf_states.borrow_and_update().get(subscription.line()).cloned();
             let left = subscription.left(supervise::now().mono);
-            if subscription.is_owed() || reported != Some(engaged) || left.is_zero() {
+            if subscription.is_owed() || reported.as_ref() != Some(&engaged) || left.is_zero() {
                 let branch = self.clients.branch(random::seed());
                 let standing = if left.is_zero() { Standing::Timeout } else { Standing::Active(seconds(left)) };
-                let (bytes, flow) = subscription.notify(&self.clients.outlet.locals, &branch, engaged, standing);
+                let (bytes, flow) =
+                    subscription.notify(&self.clients.outlet.locals, &branch, engaged.as_ref(), standing);
                 let heard = self.clients.request(&branch, bytes, flow).await;
                 if left.is_zero() || !heard.is_ok_and(|answer| answer.code().is_some_and(|code| code < 300)) {
                     break;

@@ -1,6 +1,7 @@
 //! Polls the calls of all nodes for the state of the watched users, which is stored nowhere else.
 
 use super::DialogEvents;
+use super::subscription::BlfState;
 use crate::cluster::Wire;
 use ::call::Engaged;
 use mesh::{Kind, Reply};
@@ -23,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const KEPT: Duration = Duration::from_secs(3);
 
 /// The names of the SIP users that are in calls, each with its busy lamp field (BLF) state.
-pub(super) type BlfStates = FxHashMap<Box<str>, Engaged>;
+pub(super) type BlfStates = FxHashMap<Box<str>, BlfState>;
 /// The names of the watched SIP users.
 type Users = FxHashSet<Box<str>>;
 /// Each node's last report of the watched users' call state, with its time. The key `None` is the local node.
@@ -72,7 +73,7 @@ impl DialogEvents {
         heard.retain(|_, (at, _)| now.since(*at) < KEPT);
         let mut blf_states = BlfStates::default();
         let reply = heard.values().flat_map(|(_, reply)| reply);
-        reply.for_each(|(line, engaged)| note(&mut blf_states, line, *engaged));
+        reply.for_each(|(line, state)| note(&mut blf_states, line, state.clone()));
         self.blf_states.send_if_modified(|known| {
             let is_news = **known != blf_states;
             if is_news {
@@ -100,9 +101,10 @@ impl DialogEvents {
         let calls = Arc::clone(&self.calls);
         let look = move || {
             let mut blf_states = BlfStates::default();
-            calls.lines(|line, engaged| {
-                if lines.contains(line) {
-                    note(&mut blf_states, line, engaged);
+            calls.lines(|line| {
+                if lines.contains(&*line.user) {
+                    let pickup = line.pickup.map(|[call_id, tag]| format!("{call_id} {tag}"));
+                    note(&mut blf_states, &line.user, BlfState { engaged: line.engaged, pickup });
                 }
             });
             blf_states
@@ -111,9 +113,10 @@ impl DialogEvents {
     }
 }
 
-fn note(blf_states: &mut BlfStates, line: &str, engaged: Engaged) {
-    let known = blf_states.entry(line.into()).or_insert(engaged);
-    *known = engaged.max(*known);
+fn note(blf_states: &mut BlfStates, line: &str, state: BlfState) {
+    if blf_states.get(line).is_none_or(|known| *known < state) {
+        blf_states.insert(line.into(), state);
+    }
 }
 
 impl Wire for Users {
@@ -134,7 +137,8 @@ impl Wire for BlfStates {
     fn into_protobuf(self) -> Self::Protobuf {
         let mut busy = proto::BusyUsers::default();
         for (user, state) in self {
-            match state {
+            busy.pickups.extend(state.pickup.map(|pickup| (user.to_string(), pickup)));
+            match state.engaged {
                 Engaged::Calls => busy.calling.push(user.into()),
                 Engaged::Rings => busy.ringing.push(user.into()),
                 Engaged::Talks => busy.talking.push(user.into()),
@@ -145,10 +149,9 @@ impl Wire for BlfStates {
 
     fn from_protobuf(busy: Self::Protobuf) -> Option<Self> {
         let lists = [(busy.calling, Engaged::Calls), (busy.ringing, Engaged::Rings), (busy.talking, Engaged::Talks)];
-        let states = lists
-            .into_iter()
-            .flat_map(|(users, state)| users.into_iter().map(move |user| (user.into_boxed_str(), state)));
-        Some(states.collect())
+        let users = lists.into_iter().flat_map(|(users, engaged)| users.into_iter().map(move |user| (user, engaged)));
+        let state = |user: &str, engaged| BlfState { engaged, pickup: busy.pickups.get(user).cloned() };
+        Some(users.map(|(user, engaged)| (user.as_str().into(), state(&user, engaged))).collect())
     }
 }
 

@@ -18,6 +18,15 @@ use tokio::sync::Notify;
 /// The maximum expiry granted to a subscription, in seconds. A phone whose node has died resubscribes within this time.
 const LONGEST: u32 = 300;
 
+/// What subscribers learn of a SIP user that is in a call. With several calls, the greatest value takes precedence.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
+pub(super) struct BlfState {
+    pub(super) engaged: Engaged,
+    /// The Call-ID and our tag of the ringing INVITE, separated by a space. The postcard encoding has no room for them.
+    #[serde(skip)]
+    pub(super) pickup: Option<String>,
+}
+
 /// One BLF subscription.
 pub(super) struct Subscription {
     subscriber: Arc<str>,
@@ -154,18 +163,24 @@ impl Subscription {
         &self,
         locals: &Locals,
         branch: &str,
-        engaged: Option<Engaged>,
+        engaged: Option<&BlfState>,
         standing: Standing,
     ) -> (Bytes, Flow) {
         let mut state = self.state.lock();
         let flow = state.flow;
-        let progress = match engaged {
+        let progress = match engaged.map(|state| state.engaged) {
             None => Progress::Terminated,
             Some(Engaged::Calls) => Progress::Proceeding,
             Some(Engaged::Rings) => Progress::Early,
             Some(Engaged::Talks) => Progress::Confirmed,
         };
-        let body = dialog_info(&self.entity, state.version, progress);
+        let mut body = dialog_info(&self.entity, state.version, progress);
+        if let Some((call_id, tag)) = engaged.and_then(|state| state.pickup.as_ref()?.split_once(' ')) {
+            // Our tag is in both attributes, so that Replaces reaches the call whichever a phone takes as its to-tag.
+            let named = format!("<dialog id=\"1\" call-id=\"{call_id}\" local-tag=\"{tag}\" remote-tag=\"{tag}\"");
+            let target = format!("</state><remote><target uri=\"sip:pickup@{}\"/></remote>", locals.advertised(&flow));
+            body = body.replacen("<dialog id=\"1\"", &named, 1).replacen("</state>", &target, 1);
+        }
         state.version += 1;
         let via = format!("SIP/2.0/{} {};branch={branch};rport", flow.transport.via_token(), locals.advertised(&flow));
         let mut request = state.dialog.request(Method::Notify, via, Some(&contact(locals, &flow)), 70);

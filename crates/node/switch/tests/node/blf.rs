@@ -85,8 +85,28 @@ async fn lamp(phone: &Peer, expected: &str) -> (Message, SocketAddr) {
     }
 }
 
+/// The final status of an INVITE with Replaces, after answering its challenge.
+async fn pick_up(peer: &Peer, bench: &Bench, (user, password): (&str, &str), uri: &str, replaces: &str) -> Option<u16> {
+    let invite = || {
+        peer.request_to(Method::Invite, uri, user)
+            .header(Name::Contact, format!("<sip:{user}@{}>", peer.address))
+            .header(Name::Replaces, replaces)
+    };
+    peer.send(&invite().finish_with("application/sdp", SDP.as_bytes()), bench.address).await;
+    let mut challenge = Challenge::choose(&peer.expect().await.0).expect("a challenge");
+    let proven = invite().header(challenge.header(), challenge.authorize(user, password, "INVITE", uri, 7));
+    peer.send(&proven.finish_with("application/sdp", SDP.as_bytes()), bench.address).await;
+    loop {
+        // The challenge is retransmitted, because it has no ACK.
+        let code = peer.expect().await.0.code();
+        if code != Some(401) {
+            return code;
+        }
+    }
+}
+
 #[tokio::test]
-async fn the_lamp_of_a_colleague_follows_his_line_and_goes_out() {
+async fn the_lamp_of_a_colleague_follows_his_line_until_the_call_is_picked_up() {
     let bench = Bench::start(101, 41_800, Vec::new(), TABLES).await;
     let (alice, bob, caller) = (Peer::bind(101).await, Peer::bind(102).await, Peer::bind(103).await);
     let expires = (Name::Expires, "300".to_owned());
@@ -104,8 +124,17 @@ async fn the_lamp_of_a_colleague_follows_his_line_and_goes_out() {
     caller.send(&invite.finish_with("application/sdp", SDP.as_bytes()), bench.address).await;
     let (ringing, from) = alice.request(Method::Invite).await;
     alice.answer(&ringing, from, 180, &[]).await;
-    lamp(&bob, "direction=\"recipient\"><state>early</state>").await;
-    alice.answer(&ringing, from, 486, &[]).await;
+    let (early, _) = lamp(&bob, "direction=\"recipient\"><state>early</state>").await;
+    let early = String::from_utf8_lossy(&early.body()).into_owned();
+    let named = |name: &str| early.split_once(&format!("{name}=\"")).and_then(|it| it.1.split('"').next()).expect(name);
+    let replaces = format!("{};to-tag={};from-tag={}", named("call-id"), named("remote-tag"), named("local-tag"));
+    let phone = Peer::bind(102).await;
+    assert_eq!(pick_up(&phone, &bench, ("eve", "eve"), named("target uri"), &replaces).await, Some(403));
+    let phone = Peer::bind(102).await;
+    assert_eq!(pick_up(&phone, &bench, ("bob", "hunter2"), named("target uri"), &replaces).await, Some(200));
+    let (cancel, _) = alice.request(Method::Cancel).await;
+    alice.answer(&cancel, from, 200, &[]).await;
+    alice.answer(&ringing, from, 487, &[]).await;
     lamp(&bob, "<state>terminated</state>").await;
 
     // The phone gets one final NOTIFY.
