@@ -13,7 +13,9 @@ pub(crate) mod pairing;
 pub(crate) mod peer;
 pub(crate) mod pending;
 pub(crate) mod recovery;
+pub(crate) mod reliability;
 mod request;
+pub(crate) mod requester;
 pub(crate) mod resources;
 pub(crate) mod rng;
 pub(crate) mod siprec;
@@ -29,14 +31,15 @@ use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::leg::Path;
 use crate::core::onward::Onward;
-use crate::core::pending::{AttendedTransfer, Replacement, TransferReinvite, Transferor};
+use crate::core::pending::{Replacement, Transfer, TransferReinvite, Transferor};
+use crate::core::reliability::Reliability;
 use crate::core::resources::Resources;
 use crate::core::rng::CallRng;
 use crate::core::transactions::{Client, Server, Transactions};
 use crate::effect::{Effect, MediaSide};
 use crate::id::{CallId, hex};
 use crate::identity::source::Source;
-use crate::media::{Codecs, Media};
+use crate::media::Media;
 use crate::note::Note;
 use crate::record::RecordedHeader;
 use bytes::Bytes;
@@ -46,7 +49,6 @@ use sip::transaction::Action;
 use sip::via::MAGIC_COOKIE;
 use sip::{Builder, Flow, Message, Name, Outline};
 use smallvec::SmallVec;
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -81,7 +83,7 @@ pub(crate) struct Core {
     /// Events raised while processing the current input that are still to be handled.
     pub(crate) events: VecDeque<Event>,
     /// The last number used for a branch or transaction.
-    last_number: u32,
+    pub(crate) last_number: u32,
     pub(crate) tx: Transactions,
     pub(crate) resources: Resources,
     pub(crate) caller: Option<Box<Caller>>,
@@ -97,8 +99,8 @@ pub(crate) struct Core {
     /// others are the early dialogs of a transfer.
     pub(crate) paths: SmallVec<[Box<Path>; 1]>,
     pub(crate) media: Media,
-    /// The codecs that may be offered to each side.
-    pub(crate) codecs_to: [Codecs; 2],
+    /// Our own reliable provisional responses to the caller, if there have been any.
+    pub(crate) reliability: Option<Box<Reliability>>,
     /// Why no destination with compatible media could be called.
     pub(crate) unfit: Option<Unfit>,
     /// The headers that trunk rules have copied for the CDR.
@@ -111,8 +113,8 @@ pub(crate) struct Core {
     pub(crate) transferor: Option<Box<Transferor>>,
     /// The pending re-INVITE that sends one party the SDP of its new peer, for example after a transfer.
     pub(crate) reinvite: Option<TransferReinvite>,
-    /// The attended transfer in progress, which asks another call for one of its parties.
-    pub(crate) attended: Option<Box<AttendedTransfer>>,
+    /// The transfer in progress, or the one that a restored call is about to resume.
+    pub(crate) transfer: Option<Box<Transfer>>,
     /// What is needed to send the call onward, while one party is a menu or a stream.
     pub(crate) onward: Option<Box<Onward>>,
     /// The session with an external recorder.
@@ -158,14 +160,14 @@ impl Core {
             attempts: 0,
             paths: SmallVec::new(),
             media,
-            codecs_to: [None, None],
+            reliability: None,
             unfit: None,
             recorded: Vec::new(),
             takeovers: 0,
             staleness: 0,
             transferor: None,
             reinvite: None,
-            attended: None,
+            transfer: None,
             onward: None,
             siprec: None,
             replacement: None,
@@ -184,11 +186,6 @@ impl Core {
     pub(crate) fn number(&mut self) -> u32 {
         self.last_number = self.last_number.wrapping_add(1).max(1);
         self.last_number
-    }
-
-    /// After a restore, continues the numbering of branches and transactions from `last`.
-    pub(crate) fn continue_numbers(&mut self, last: u32) {
-        self.last_number = last;
     }
 
     /// After a takeover, avoids the numbers and random values that the previous owner may have used since its
@@ -221,10 +218,6 @@ impl Core {
         self.last_number.saturating_sub(NUMBER_GAP)
     }
 
-    pub(crate) const fn last_number(&self) -> u32 {
-        self.last_number
-    }
-
     /// Generates a local tag for a leg.
     pub(crate) fn tag(&mut self, side: MediaSide) -> Arc<str> {
         let leg = match side {
@@ -242,7 +235,7 @@ impl Core {
     pub(crate) fn via(&self, env: &Env<'_>, flow: &Flow, number: u32) -> String {
         let token = flow.transport.via_token();
         let rport = if flow.transport.is_reliable() { "" } else { ";rport" };
-        let here = advertised(env, flow);
+        let here = env.locals.advertised(flow);
         // Concatenate instead of formatting: this runs for every request.
         let mut via = String::with_capacity(64 + here.len() + self.name.len());
         for piece in ["SIP/2.0/", token, " ", &here, ";branch=", MAGIC_COOKIE, &self.name, "-"] {
@@ -302,6 +295,7 @@ impl Core {
     pub(crate) fn forget_invite(&mut self) {
         self.invite = None;
         self.offer = None;
+        self.reliability = None;
     }
 
     /// Frees the unused capacity of the event queue and the transaction lists. The queue is freed without waiting for
@@ -332,7 +326,6 @@ impl Core {
         self.route = None;
         self.held = None;
         self.onward = None;
-        self.codecs_to = [None, None];
         self.media.set_stream(&mut self.out, None);
         self.media = Media::new([0, 0]);
     }
@@ -393,7 +386,9 @@ impl Core {
         let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty());
         if tag.is_empty() && code > 100 && request.to_tag().is_none() {
             // The tag routes the ACK back to this call.
-            return Some(Builder::response(request, code, phrase, &format!("{}-r", self.name)));
+            let caller = self.caller.as_ref().filter(|caller| caller.server == server);
+            let tag = caller.map_or_else(|| format!("{}-r", self.name).into(), |caller| caller.tag.clone());
+            return Some(Builder::response(request, code, phrase, &tag));
         }
         Some(Builder::response(request, code, phrase, tag))
     }
@@ -432,8 +427,21 @@ impl Core {
     /// Answers the request of transaction `server` with status `code`, without a body or extra headers. Despite the
     /// name, `code` may be a 2xx.
     pub(crate) fn refuse(&mut self, env: &Env<'_>, server: u32, code: u16) {
-        let Some(reply) = self.reply(server, code, "") else { return };
+        self.refuse_with(env, server, code, |_| {});
+    }
+
+    /// Like [`Self::refuse`], with the headers that `fill` adds.
+    pub(crate) fn refuse_with(&mut self, env: &Env<'_>, server: u32, code: u16, fill: impl FnOnce(&mut Builder)) {
+        let Some(mut reply) = self.reply(server, code, "") else { return };
+        fill(&mut reply);
         self.respond(env, server, code, reply.finish());
+    }
+
+    /// Rejects each pending request for which `status` returns a code.
+    pub(crate) fn refuse_each(&mut self, env: &Env<'_>, status: impl Fn(&Self, &Server) -> Option<u16>) {
+        let open = self.tx.servers.iter().filter(|server| server.is_open());
+        let open: SmallVec<[_; 4]> = open.filter_map(|server| Some((server.id, status(self, server)?))).collect();
+        open.into_iter().for_each(|(server, code)| self.refuse(env, server, code));
     }
 
     /// The party on one side of an answered call.
@@ -458,11 +466,6 @@ pub(crate) fn is_sips(uri: &str) -> bool {
 /// Appends a number in hexadecimal, without leading zeros.
 pub(crate) fn push_hex(out: &mut String, number: u64) {
     out.extend(hex(number).map(char::from));
-}
-
-/// Our advertised host and port on a flow.
-pub(crate) fn advertised<'a>(env: &Env<'a>, flow: &Flow) -> Cow<'a, str> {
-    env.locals.advertised(flow)
 }
 
 /// Where responses to a request go (RFC 3261 §18.2.2, RFC 3581 §4).

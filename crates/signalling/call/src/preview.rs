@@ -2,9 +2,9 @@
 
 use crate::context::{Context, Env};
 use crate::core::Core;
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::Try;
 use crate::core::resources::GrantedHops;
-use crate::effect::{Effect, MediaSide};
+use crate::effect::Effect;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
 use crate::identity::source::Source;
@@ -61,14 +61,13 @@ impl Sample<'_> {
         if self.is_emergency {
             crate::setup::emergency::prepare(&mut core, &env, &routing::Plan::default());
         }
-        let (invite, mut caller) = (core.invite.clone()?, core.caller.take()?);
+        let (invite, caller) = (core.invite.clone()?, core.caller.as_mut()?);
         caller.emergency = self.is_emergency;
         let mut attempt = Try::new(1, attempt.clone(), now, now.mono);
         attempt.hops = GrantedHops::unchecked(vec![hop(&attempt)]);
-        write_invite::prepare_for(&mut core, &env, &caller, MediaSide::B, &mut attempt);
-        core.caller = Some(caller);
+        write_invite::prepare(&mut core, &env, &mut attempt);
         let forwards = env.settings.max_forwards.saturating_sub(1);
-        let content = Content { side: MediaSide::B, forwards, content_type: "", body: b"" };
+        let content = Content { forwards, content_type: "", body: b"" };
         let _ = write_invite::forward(&mut core, &env, &invite, &mut attempt, &content);
         let mut preview = Preview::default();
         for effect in core.out {
@@ -102,7 +101,7 @@ impl Sample<'_> {
 
 /// The first gateway, or a stand-in for a registered contact. Names are not resolved.
 fn hop(attempt: &Try) -> Hop {
-    let egress = trunk_of(&attempt.plan.target).and_then(|trunk| trunk.egress.as_ref());
+    let egress = attempt.plan.target.trunk().and_then(|trunk| trunk.egress.as_ref());
     let gateway = egress.and_then(|egress| egress.gateways.iter().min_by_key(|gateway| gateway.priority));
     let transport = match gateway.map(|gateway| gateway.transport).unwrap_or_default() {
         schema::Transport::Udp => Transport::Udp,

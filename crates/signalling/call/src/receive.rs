@@ -1,9 +1,9 @@
 //! Turns messages into events: matches transactions, answers retransmissions and rejects invalid requests.
 
 use crate::context::Env;
-use crate::core::Core;
-use crate::core::event::{Event, Loss};
-use crate::core::transactions::{Due, Purpose};
+use crate::core::event::{Event, Incoming, Loss};
+use crate::core::transactions::Purpose;
+use crate::core::{Core, reliability};
 use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
 use crate::effect::MediaSide;
 use crate::setup::fork;
@@ -95,7 +95,7 @@ const MAX_TRANSACTIONS: usize = 4_096;
 
 fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
     let method = message.method();
-    if let Some(server) = core.tx.server_of(&message) {
+    if let Some(server) = core.tx.server_of(&message, if method == Method::Ack { Method::Invite } else { method }) {
         let action = server.handle_request(env.now.mono, method);
         let (outline, to) = (server.outline, server.to);
         if action != Action::Deliver {
@@ -109,27 +109,14 @@ fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Opt
         core.out.push_back(crate::Effect::Event(crate::effect::Event::TooManyTransactions));
         return None;
     }
-    if method != Method::Cancel && siprec::is_meant(core, &message) {
+    if method == Method::Cancel {
+        return cancelled(core, env, message, flow);
+    }
+    if siprec::is_meant(core, &message) {
         siprec::on_request(core, env, &Arc::new(message), flow);
         return None;
     }
-    match method {
-        Method::Ack => acknowledged(core, message),
-        Method::Cancel => cancelled(core, env, message, flow),
-        Method::Invite
-        | Method::Bye
-        | Method::Register
-        | Method::Options
-        | Method::Prack
-        | Method::Update
-        | Method::Info
-        | Method::Message
-        | Method::Refer
-        | Method::Subscribe
-        | Method::Notify
-        | Method::Publish
-        | Method::Other => fresh(core, env, Arc::new(message), flow),
-    }
+    if method == Method::Ack { acknowledged(core, message) } else { fresh(core, env, Arc::new(message), flow) }
 }
 
 fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
@@ -144,13 +131,10 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         // RFC 3261 §8.2.2.2: a merged request. Any other request without a tag does not belong to a call.
         let code = if message.method() == Method::Invite { 482 } else { 481 };
         let server = core.serve(env, MediaSide::A, flow, &message);
-        // The tag routes the ACK back to this call.
-        let tag = core.tag(MediaSide::A);
-        if let Some(reply) = core.reply(server, code, &tag) {
-            core.respond(env, server, code, reply.finish());
-        }
+        core.refuse(env, server, code);
         return None;
     };
+    reliability::on_request(core, env, &message);
     let found = find_dialog(core, tag, &message);
     let side = found.map_or(MediaSide::A, |(_, side)| side);
     let server = core.serve(env, side, flow, &message);
@@ -163,9 +147,13 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         let code = if heard || crate::transfer::transferor::takes(core, &message) { 200 } else { 481 };
         core.refuse(env, server, code);
         // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
-        let setup =
-            core.caller.as_ref().map(|caller| caller.server).filter(|_| is_ended && message.method() == Method::Bye)?;
-        return Some(Event::Cancelled { server: setup, reason: None });
+        let setup = core.caller.as_ref().filter(|_| is_ended)?.server;
+        // After a PRACK, the answer that has waited for it may proceed.
+        return Some(if message.method() == Method::Bye {
+            Event::Cancelled { server: setup, reason: None }
+        } else {
+            Event::Timer
+        });
     };
     let cseq = message.cseq()?;
     let leg = core.paths[path].leg_mut(side);
@@ -186,7 +174,7 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         core.refuse(env, server, 200);
         return None;
     }
-    core.hold_back(Event::Request { server, side, path, message })
+    core.hold_back(Event::Request(Incoming { server, side, path, message }))
 }
 
 fn find_dialog(core: &Core, tag: &str, message: &Message) -> Option<(usize, MediaSide)> {
@@ -207,7 +195,8 @@ fn acknowledged(core: &mut Core, message: Message) -> Option<Event> {
 fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
     let message = Arc::new(message);
     let id = core.serve(env, MediaSide::A, flow, &message);
-    let Some((target, open)) = core.tx.cancelled_by(&message).map(|server| (server.id, server.is_open())) else {
+    let invite = core.tx.server_of(&message, Method::Invite);
+    let Some((target, open)) = invite.map(|server| (server.id, server.is_open())) else {
         core.refuse(env, id, 481);
         return None;
     };
@@ -223,15 +212,10 @@ fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> O
 
 /// Processes the timers of all transactions.
 pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
-    let mut deadlines = Vec::new();
-    core.tx.handle_timeout(env.now.mono, |due| deadlines.push(due));
-    for due in deadlines {
-        match due {
-            Due::Send(outline, bytes, to, mark) => core.send(outline, bytes, to, mark),
-            Due::Silence(client) => lost(core, env, client, Loss::Timeout),
-            Due::Unacknowledged(side) => core.events.push_back(Event::Unacknowledged { side }),
-        }
-    }
+    let (silent, sides) = core.tx.handle_timeout(env.now.mono, &mut core.out);
+    silent.into_iter().for_each(|client| lost(core, env, client, Loss::Timeout));
+    core.events.extend(sides.into_iter().map(|side| Event::Unacknowledged { side }));
+    reliability::on_timer(core, env);
     core.recover_due(env.now.mono);
     core.tx.sweep();
 }
@@ -253,7 +237,7 @@ fn lost(core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
     let Some(client) = core.tx.client(client) else { return };
     let about = client.about();
     if about.purpose == Purpose::Abandoned {
-        abandoned_invite::on_lost(core, env, about);
+        core.resources.release_egress(&mut core.out, about.attempt);
     } else if about.purpose == Purpose::Siprec {
         siprec::on_lost(core, env, about.client, loss);
     } else {

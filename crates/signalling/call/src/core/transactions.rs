@@ -1,9 +1,10 @@
 //! A call's SIP transactions: matching of messages, retransmissions and timeouts. Makes no call control decisions; it
 //! only reports events to the state machine.
 
+use crate::context::Env;
 use crate::core::attempt::Abandoned;
 use crate::core::credentials::Credentials;
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide};
 use crate::identity::source::Source;
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -13,6 +14,7 @@ use sip::transaction::{
 };
 use sip::{Flow, Message, Method, Outline, Sent};
 use smallvec::SmallVec;
+use std::collections::VecDeque;
 use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,7 +128,7 @@ impl Server {
 /// The purpose of an outgoing request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
-    /// The INVITE of the current attempt.
+    /// The INVITE, or the out-of-dialog MESSAGE, of the current attempt.
     Setup,
     /// An INVITE that the call has given up on. A 2xx to it gets ACK and BYE.
     Abandoned,
@@ -145,8 +147,6 @@ pub(crate) enum Purpose {
     Digit,
     /// A request to an external recorder. The call's states never see its result.
     Siprec,
-    /// An out-of-dialog MESSAGE.
-    Page,
     /// A request that checks whether the caller is still waiting for the call to be answered.
     StillWaits,
     /// The re-INVITE that sends this leg its new peer's SDP after a transfer.
@@ -182,12 +182,6 @@ pub(crate) struct Acked {
     pub(crate) to: Flow,
     /// The number of 2xx retransmissions received.
     pub(crate) repeated: u8,
-}
-
-impl Acked {
-    pub(crate) const fn new(tag: Box<str>, ack: Bytes, outline: Outline, to: Flow) -> Self {
-        Self { tag, ack, outline, to, repeated: 0 }
-    }
 }
 
 /// The state of resending one unanswered request over alternative flows (`core/recovery.rs`). Kept until the first
@@ -261,27 +255,42 @@ enum ClientMachine {
 }
 
 impl Client {
-    /// Creates the transaction for an INVITE sent now.
-    pub(crate) fn invite(now: Instant, id: u32, side: MediaSide, to: Flow, bytes: Bytes, timers: &Timers) -> Self {
-        let request = Sent::of(bytes.clone());
-        let outline = Outline::request(Method::Invite, &bytes);
-        let machine = ClientMachine::Invite(ClientInvite::new(now, bytes, to.transport.is_reliable(), timers));
-        Self { request, ..Self::with(id, outline, side, to, machine) }
+    /// Creates the transaction for a request that is sent now.
+    pub(crate) fn new(env: &Env<'_>, id: u32, method: Method, side: MediaSide, to: Flow, bytes: Bytes) -> Self {
+        let (now, is_reliable, timers) = (env.now.mono, to.transport.is_reliable(), &env.settings.timers);
+        let outline = Outline::request(method, &bytes);
+        let (request, machine) = if method == Method::Invite {
+            (Sent::of(bytes.clone()), ClientMachine::Invite(ClientInvite::new(now, bytes, is_reliable, timers)))
+        } else {
+            (None, ClientMachine::Other(ClientNonInvite::new(now, bytes, is_reliable, timers)))
+        };
+        Self {
+            id,
+            branch: id,
+            method,
+            purpose: Purpose::FireAndForget,
+            side,
+            to,
+            attempt: 0,
+            outline,
+            request,
+            won: None,
+            acked: SmallVec::new(),
+            cancelling: Cancelling::No,
+            reason: None,
+            roams: false,
+            credentials: None,
+            recovery: None,
+            abandoned: None,
+            machine,
+            answered: false,
+        }
     }
 
-    /// Creates the transaction for a non-INVITE request sent now.
-    pub(crate) fn other(
-        now: Instant,
-        id: u32,
-        method: Method,
-        side: MediaSide,
-        to: Flow,
-        bytes: Bytes,
-        timers: &Timers,
-    ) -> Self {
-        let outline = Outline::request(method, &bytes);
-        let machine = ClientMachine::Other(ClientNonInvite::new(now, bytes, to.transport.is_reliable(), timers));
-        Self::with(id, outline, side, to, machine)
+    /// Whether this is a pending re-INVITE. The INVITE of a transfer or to a recorder belongs to another dialog.
+    pub(crate) fn is_reinviting(&self) -> bool {
+        let is_apart = matches!(self.purpose, Purpose::Abandoned | Purpose::Setup | Purpose::Siprec);
+        self.method == Method::Invite && !is_apart && self.is_needed()
     }
 
     /// Shortens the timeout of a forwarded request. Its originator has the same timeout as we do and would then end its
@@ -298,30 +307,6 @@ impl Client {
         match &mut self.machine {
             ClientMachine::Invite(machine) => machine.prolong(by),
             ClientMachine::Other(machine) => machine.prolong(by),
-        }
-    }
-
-    fn with(id: u32, outline: Outline, side: MediaSide, to: Flow, machine: ClientMachine) -> Self {
-        Self {
-            id,
-            branch: id,
-            method: outline.method,
-            purpose: Purpose::FireAndForget,
-            side,
-            to,
-            attempt: 0,
-            outline,
-            request: None,
-            won: None,
-            acked: SmallVec::new(),
-            cancelling: Cancelling::No,
-            reason: None,
-            roams: false,
-            credentials: None,
-            recovery: None,
-            abandoned: None,
-            machine,
-            answered: false,
         }
     }
 
@@ -359,9 +344,9 @@ impl Client {
     }
 
     /// Builds the CANCEL, if it may be sent now.
-    pub(crate) fn cancel(&mut self, now: Instant, reason: Option<&str>) -> Option<Bytes> {
+    pub(crate) fn cancel(&mut self, now: Instant) -> Option<Bytes> {
         match &mut self.machine {
-            ClientMachine::Invite(machine) => machine.cancel(now, reason),
+            ClientMachine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
             ClientMachine::Other(_) => None,
         }
     }
@@ -423,17 +408,6 @@ pub(crate) struct Answer {
     pub(crate) late: Option<u32>,
 }
 
-/// The result of an expired transaction timer.
-#[derive(Debug)]
-pub(crate) enum Due {
-    /// Retransmit this message.
-    Send(Outline, Bytes, Flow, u32),
-    /// The client transaction with this ID timed out without a final response.
-    Silence(u32),
-    /// A 2xx of ours was never acknowledged by this leg.
-    Unacknowledged(MediaSide),
-}
-
 /// All transactions of a call.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transactions {
@@ -443,20 +417,10 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    /// The server transaction that a request belongs to; an ACK belongs to its INVITE.
-    pub(crate) fn server_of(&mut self, request: &Message) -> Option<&mut Server> {
+    /// The server transaction of this `method` to which a request belongs or, as an ACK or CANCEL, refers.
+    pub(crate) fn server_of(&mut self, request: &Message, method: Method) -> Option<&mut Server> {
         let key = key_of(request);
-        let method = if request.method() == Method::Ack { Method::Invite } else { request.method() };
         self.servers.iter_mut().find(|server| server.key == key && server.method == method).map(|server| &mut **server)
-    }
-
-    /// The INVITE transaction that a CANCEL refers to.
-    pub(crate) fn cancelled_by(&mut self, cancel: &Message) -> Option<&mut Server> {
-        let key = key_of(cancel);
-        self.servers
-            .iter_mut()
-            .find(|server| server.key == key && server.method == Method::Invite)
-            .map(|server| &mut **server)
     }
 
     pub(crate) fn server(&mut self, id: u32) -> Option<&mut Server> {
@@ -483,14 +447,10 @@ impl Transactions {
     /// Resends a request with a new branch but the same transaction ID, so the code waiting for the response is
     /// unaffected. The old INVITE transaction is kept under the ID `spare`, to acknowledge retransmissions of its
     /// failure response.
-    pub(crate) fn renew(&mut self, now: Instant, id: u32, (branch, spare): (u32, u32), bytes: Bytes, timers: &Timers) {
+    pub(crate) fn renew(&mut self, env: &Env<'_>, id: u32, (branch, spare): (u32, u32), bytes: Bytes) {
         let Some(former) = self.client(id) else { return };
         let (method, side, to) = (former.method, former.side, former.to);
-        let next = if method == Method::Invite {
-            Client::invite(now, id, side, to, bytes, timers)
-        } else {
-            Client::other(now, id, method, side, to, bytes, timers)
-        };
+        let next = Client::new(env, id, method, side, to, bytes);
         let credentials = former.credentials.take();
         let (purpose, attempt, roams) = (former.purpose, former.attempt, former.roams);
         let outline = Outline { is_within: former.outline.is_within, ..next.outline.proving(true) };
@@ -508,27 +468,25 @@ impl Transactions {
         servers.chain(clients).chain(answers).min()
     }
 
-    /// Processes the expired timers of all transactions.
-    pub(crate) fn handle_timeout(&mut self, now: Instant, mut due: impl FnMut(Due)) {
-        for server in &mut self.servers {
-            if let Action::Send(bytes) = server.handle_timeout(now) {
-                due(Due::Send(server.outline, bytes, server.to, 0));
-            }
+    /// Processes the expired timers of all transactions. Returns the client transactions that have timed out, and the
+    /// sides that have never acknowledged our 2xx.
+    pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut VecDeque<Effect>) -> (Vec<u32>, Vec<MediaSide>) {
+        let mut has_expired = |action, outline, to, mark| {
+            let Action::Send(bytes) = action else { return action == Action::Timeout };
+            out.push_back(Effect::Send { bytes, to, mark, outline });
+            false
+        };
+        let (mut silent, mut sides) = (Vec::new(), Vec::new());
+        for it in &mut self.servers {
+            has_expired(it.handle_timeout(now), it.outline, it.to, 0);
         }
-        for client in &mut self.clients {
-            match client.handle_timeout(now) {
-                Action::Send(bytes) => due(Due::Send(client.outline, bytes, client.to, client.id)),
-                Action::Timeout => due(Due::Silence(client.id)),
-                Action::Nothing | Action::Deliver | Action::SendAndDeliver(_) | Action::Over => {}
-            }
+        for it in &mut self.clients {
+            silent.extend(has_expired(it.handle_timeout(now), it.outline, it.to, it.id).then_some(it.id));
         }
-        for answer in &mut self.answers {
-            match answer.machine.handle_timeout(now) {
-                Action::Send(bytes) => due(Due::Send(answer.outline, bytes, answer.to, 0)),
-                Action::Timeout => due(Due::Unacknowledged(answer.side)),
-                Action::Nothing | Action::Deliver | Action::SendAndDeliver(_) | Action::Over => {}
-            }
+        for it in &mut self.answers {
+            sides.extend(has_expired(it.machine.handle_timeout(now), it.outline, it.to, 0).then_some(it.side));
         }
+        (silent, sides)
     }
 
     /// Removes terminated transactions.

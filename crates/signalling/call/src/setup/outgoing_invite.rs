@@ -5,17 +5,17 @@
 //! 3261 §16.6). A trunk's gateways are called in sequence.
 
 use crate::context::Env;
-use crate::core::Core;
-use crate::core::attempt::{Abandoned, Try, trunk_of};
+use crate::core::attempt::{Abandoned, Try};
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::Unfit;
 use crate::core::event::Loss;
 use crate::core::resources::GrantedHops;
 use crate::core::transactions::Purpose;
-use crate::core::trunk_rules;
+use crate::core::{Core, trunk_rules};
 use crate::dialog::abandoned_invite;
 use crate::effect::{Effect, Outcome};
 use crate::setup::redirect::{self, Followed};
+use crate::setup::write_invite;
 use primitives::clock::{Instant, Now};
 use routing::Target;
 use schema::Srtp;
@@ -98,7 +98,7 @@ impl Branch {
     fn called(core: &mut Core, env: &Env<'_>, attempt: Try) -> Self {
         let mut moved_to_tcp = false;
         if let Some(client) = core.tx.client(attempt.client) {
-            client.credentials = attempt.login.clone().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
+            client.credentials = attempt.login.clone().or_else(|| Credentials::of(attempt.plan.target.trunk()));
             client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
             moved_to_tcp = attempt.hops.front().is_some_and(|hop| hop.carrier() != client.to.transport);
         }
@@ -127,7 +127,7 @@ impl Branch {
         let attempt = &mut self.attempt;
         let seed = core.rng.next();
         let request = core.tx.client(attempt.client).and_then(|client| client.request.clone());
-        let login = attempt.login.take().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
+        let login = attempt.login.take().or_else(|| Credentials::of(attempt.plan.target.trunk()));
         let (Some(mut login), Some(request)) = (login, request) else { return false };
         let answers = login.accept(message);
         if answers {
@@ -204,20 +204,15 @@ impl Try {
 }
 
 impl OutgoingInvite {
-    /// Starts tracking an attempt whose INVITE to the first hop was just sent. `send` sends an INVITE to another hop.
-    pub(crate) fn new(
-        core: &mut Core,
-        env: &Env<'_>,
-        mut attempt: Try,
-        send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
-    ) -> Self {
+    /// Starts tracking an attempt whose INVITE to the first hop was just sent.
+    pub(crate) fn new(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Self {
         core.count_attempt(&mut attempt);
         let rest = attempt.hops.split_rest();
         let ring_until = env.now.mono + attempt.ring_time(env);
         let branches = SmallVec::from_iter([Branch::called(core, env, attempt)]);
         let latest = env.now.mono + env.settings.max_call;
         let mut outgoing = Self { branches, current: 0, rest, ring_until, latest, refusal: None };
-        outgoing.call_beside(core, env, send);
+        outgoing.call_beside(core, env);
         outgoing
     }
 
@@ -255,12 +250,7 @@ impl OutgoingInvite {
     }
 
     /// Sends the INVITE in parallel to all remaining registered contacts with the same q-value as the current one.
-    fn call_beside(
-        &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        mut send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
-    ) {
+    fn call_beside(&mut self, core: &mut Core, env: &Env<'_>) {
         if self.rest.is_empty() || !self.attempt().is_registered() {
             return;
         }
@@ -269,7 +259,7 @@ impl OutgoingInvite {
         while let Some(hop) = self.rest.take_first_if(|hop| Some(hop.q) == q) {
             let mut attempt = first.clone();
             attempt.turn_to(hop);
-            if send(core, &mut attempt).is_ok() {
+            if write_invite::invite(core, env, &mut attempt).is_ok() {
                 self.branches.push(Branch::called(core, env, attempt));
             }
         }
@@ -277,20 +267,15 @@ impl OutgoingInvite {
 
     /// Sends a new INVITE for the current branch, as requested by [`AttemptAction::Again`]: for example with credentials, or to
     /// the next hop.
-    pub(crate) fn again(
-        &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
-        mut send: impl FnMut(&mut Core, &mut Try) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+    pub(crate) fn again(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
         let mut attempt = self.attempt().clone();
         core.forget_fork(env, attempt.client);
         attempt.seq += 1;
-        send(core, &mut attempt)?;
+        write_invite::invite(core, env, &mut attempt)?;
         self.ring_until = env.now.mono + attempt.ring_time(env);
         let absent = self.branches[self.current].absent.take();
         self.branches[self.current] = Branch { absent, ..Branch::called(core, env, attempt) };
-        self.call_beside(core, env, send);
+        self.call_beside(core, env);
         Ok(())
     }
 
@@ -511,6 +496,11 @@ impl OutgoingInvite {
         }
     }
 
+    /// Abandons all INVITEs, because another phone has picked the call up. The attempt keeps its channel.
+    pub(crate) fn picked_up(&self, core: &mut Core, env: &Env<'_>) {
+        self.branches.iter().for_each(|branch| leave(core, env, &branch.attempt, true, Some(ELSEWHERE)));
+    }
+
     /// Abandons all branches except the current one.
     fn leave_others(&mut self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
         let current = std::mem::take(&mut self.current);
@@ -561,7 +551,7 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
 
 /// Reports a request's outcome for gateway health tracking.
 fn report(core: &mut Core, attempt: &Try, outcome: Outcome) {
-    if let (Some(trunk), Some(gateway)) = (trunk_of(&attempt.plan.target), attempt.gateway()) {
+    if let (Some(trunk), Some(gateway)) = (attempt.plan.target.trunk(), attempt.gateway()) {
         core.out.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });
     }
 }

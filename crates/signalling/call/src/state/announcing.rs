@@ -2,9 +2,9 @@
 //! it is not charged. A node that takes it over routes it again.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::encryption::{link_of, srtp_policy_of};
 use crate::core::event::Event;
+use crate::core::{Core, reliability};
 use crate::effect::Port;
 use crate::media::{LinkSecurity, MARGIN, Profile, Services, place};
 use crate::record::NO_CREDIT;
@@ -92,37 +92,22 @@ impl Announcing {
     }
 
     pub(super) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        match event {
-            Event::Anchored(Some(ports)) => {
-                core.media.anchor(ports);
-                self.play(core, env)
-            }
-            // The CDR keeps the reason for the rejection, although the caller did not wait for it.
-            Event::Cancelled { .. } => {
-                core.is_ended_by_party = true;
-                final_response::refuse(core, env, 487, 16);
-                self.rejection.send(core, env)
-            }
-            Event::Anchored(None) | Event::Hangup { .. } => self.rejection.send(core, env),
-            Event::Timer if env.now.mono >= self.until => self.rejection.send(core, env),
-            Event::Timer
-            | Event::Invite { .. }
-            | Event::Request { .. }
-            | Event::Response { .. }
-            | Event::Lost { .. }
-            | Event::Acknowledged { .. }
-            | Event::Unacknowledged { .. }
-            | Event::Admitted(_)
-            | Event::EgressAcquired { .. }
-            | Event::MediaSilent { .. }
-            | Event::Replied(..)
-            | Event::MediaFreed(_) => State::Announcing(self),
+        if let Event::Anchored(Some(ports)) = event {
+            core.media.anchor(ports);
+            return self.play(core, env);
         }
+        // The CDR keeps the reason for the rejection, although the caller did not wait for it.
+        if let Event::Cancelled { .. } = event {
+            core.is_ended_by_party = true;
+            final_response::refuse(core, env, 487, 16);
+        }
+        let is_over = matches!(event, Event::Cancelled { .. } | Event::Anchored(None) | Event::Hangup { .. });
+        if is_over || env.now.mono >= self.until { self.rejection.send(core, env) } else { State::Announcing(self) }
     }
 }
 
 /// The announcement of the caller's account for a rejection with this status, if it can be played.
-fn sound_for(core: &mut Core, env: &Env<'_>, code: u16, is_forbidden: bool, lacks_credit: bool) -> Option<Sound> {
+fn sound_for(core: &Core, env: &Env<'_>, code: u16, is_forbidden: bool, lacks_credit: bool) -> Option<Sound> {
     let account = env.view.account(&core.caller.as_ref()?.source.account())?;
     let occasions = account.announcements.as_deref()?;
     let name = match code {
@@ -132,5 +117,5 @@ fn sound_for(core: &mut Core, env: &Env<'_>, code: u16, is_forbidden: bool, lack
         _ => return None,
     };
     let sound = env.view.tables().sound(name.as_ref()?)?;
-    (early_media::is_possible(core) && !env.settings.engine_budget.is_spent()).then_some(sound)
+    (reliability::has_offer(core) && !env.settings.engine_budget.is_spent()).then_some(sound)
 }

@@ -1,30 +1,29 @@
 //! The caller waits while its route is dialled: handles its early dialogs, its CANCEL and the dialler's result.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::attempt::{Route, Try};
-use crate::core::event::{About, Event};
+use crate::core::event::{About, Event, Incoming};
 use crate::core::transactions::Purpose;
+use crate::core::{Core, reliability};
 use crate::dialog::{forward, replaces};
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide, Point};
 use crate::input::Refused;
 use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::setup::caller_probe::CallerProbe;
-use crate::setup::callers_offer::CallersOffer;
-use crate::setup::dialling::{Dialler, Dialling, Progress};
+use crate::setup::dialling::{Dialling, Progress};
 use crate::setup::{emergency, final_response, fork, gate};
 use crate::state::{Announcing, Answering, Clearing, State};
 use crate::transfer::{passing, refer};
 use primitives::clock::Instant;
-use sip::{Message, Method};
+use sip::Method;
 use std::sync::Arc;
 
 /// The state of a call that has been routed and is waiting for an answer.
 #[derive(Clone, Debug)]
 pub(crate) struct Calling {
-    pub(crate) dialling: Dialling<CallersOffer>,
+    pub(crate) dialling: Dialling,
     /// Periodically probes whether the caller is still waiting. Only set after a takeover.
     caller_probe: Option<Box<CallerProbe>>,
     /// The callee's 2xx, while it waits for the caller's PRACK.
@@ -32,7 +31,7 @@ pub(crate) struct Calling {
 }
 
 impl Calling {
-    fn new(core: &Core, env: &Env<'_>, dialling: Dialling<CallersOffer>) -> Box<Self> {
+    fn new(core: &Core, env: &Env<'_>, dialling: Dialling) -> Box<Self> {
         Box::new(Self { dialling, caller_probe: CallerProbe::begin(core, env), held: None })
     }
 
@@ -45,15 +44,12 @@ impl Calling {
         if let Err(refused) = admitted
             && !planned.as_ref().is_ok_and(|plan| plan.emergency)
         {
-            let (q850, reason) = match refused {
-                Refused::Rate => (42, "over the rate"),
-                Refused::NoLeader => (41, "the trunk's limits cannot be asked"),
-                Refused::Channels | Refused::NotRegistered | Refused::Gone => (34, "no channel free"),
-                Refused::Unresolvable | Refused::Unanswered | Refused::Down | Refused::NoService => {
-                    (34, "no channel free")
-                }
-                // Credit is requested per attempt, not at admission.
-                Refused::Credit | Refused::NoBooks | Refused::AccountLimit => (34, "no channel free"),
+            let (q850, reason) = if refused == Refused::Rate {
+                (42, "over the rate")
+            } else if refused == Refused::NoLeader {
+                (41, "the trunk's limits cannot be asked")
+            } else {
+                (34, "no channel free")
             };
             return Clearing::refused(core, env, 503, q850, reason);
         }
@@ -76,33 +72,25 @@ impl Calling {
 
     /// Begins to dial the call's route; `None` if it is empty.
     pub(crate) fn begin(core: &mut Core, env: &Env<'_>) -> Option<State> {
-        let dialling = Dialling::begin(core, env, &CallersOffer::default())?;
+        let dialling = Dialling::begin(core, env)?;
         Some(State::Calling(Self::new(core, env, dialling)))
     }
 
     /// Resumes the attempt that was in progress on the call's previous node.
     pub(crate) fn resume(core: &mut Core, env: &Env<'_>, attempt: Try) -> State {
-        let (dialling, progress) = Dialling::resume(core, env, CallersOffer::default(), attempt);
+        let (dialling, progress) = Dialling::resume(core, env, attempt);
         Self::new(core, env, dialling).follow(core, env, progress)
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let caller_probe = self.caller_probe.as_deref().and_then(CallerProbe::poll_timeout);
-        let waiting = caller_probe.into_iter().chain(self.dialling.poll_timeout()).filter(|_| self.held.is_none());
-        waiting.chain(self.dialling.reliability.poll_timeout()).min()
+        caller_probe.into_iter().chain(self.dialling.poll_timeout()).filter(|_| self.held.is_none()).min()
     }
 
     /// Handles an event. The answer is held back while a reliable response with SDP has no PRACK (RFC 3262 §3).
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let is_prack = matches!(&event, Event::Request { message, .. } if message.method() == Method::Prack);
-        if let Event::Request { side: MediaSide::A, message, .. } = &event
-            && is_prack
-        {
-            self.dialling.reliability.on_prack(core, env, message);
-        } else if let Event::Timer = event {
-            self.dialling.reliability.on_timer(core, env);
-        }
-        let (mut waits, is_awaited) = (self.dialling.reliability.delays_answer(), self.dialling.awaits(&event));
+        let is_prack = matches!(&event, Event::Request(Incoming { message, .. }) if message.method() == Method::Prack);
+        let (mut waits, is_awaited) = (reliability::delays_answer(core), self.dialling.awaits(&event));
         let answer = match (self.held.take(), &event) {
             (None, Event::Response { message, .. })
                 if waits && is_awaited && matches!(message.code(), Some(200..300)) =>
@@ -110,8 +98,8 @@ impl Calling {
                 Box::new(event)
             }
             (None, _) => return self.handle(core, env, event),
-            (Some(answer), Event::Request { server, side, path, message }) if is_prack => {
-                forward::request(core, env, *server, *side, *path, message);
+            (Some(answer), Event::Request(request)) if is_prack => {
+                forward::request(core, env, request, None);
                 answer
             }
             (Some(answer), Event::Timer) => answer,
@@ -151,23 +139,23 @@ impl Calling {
                 return self.give_up(core, env, &Ending::new(503, 41, EndedBy::Switch, reason), None);
             }
             // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
-            Event::Request { server, side: MediaSide::A, message, .. } if message.method() == Method::Bye => {
+            Event::Request(Incoming { server, side: MediaSide::A, message, .. }) if message.method() == Method::Bye => {
                 core.refuse(env, server, 200);
                 if !withdraw(core, env, None) {
                     return self.give_up(core, env, &Ending::new(487, 16, EndedBy::Caller, "ended early"), None);
                 }
             }
-            Event::Request { server, side, path, message } => {
-                self.on_request(core, env, (server, side, path), &message)
-            }
+            Event::Request(request) => self.on_request(core, env, &request),
             Event::Response { about: About { purpose: Purpose::StillWaits, .. }, message } => {
                 let code = message.code().unwrap_or(0);
-                if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code)) {
+                if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code))
+                    && !withdraw(core, env, None)
+                {
                     return self.give_up(core, env, &Ending::cancelled(), None);
                 }
             }
             Event::Response { about: about @ About { purpose: Purpose::Bridge { server }, .. }, message } => {
-                forward::response(core, env, about, server, &message);
+                forward::response(core, env, about.client, server, &message);
             }
             Event::Lost { about: About { purpose: Purpose::Bridge { server }, .. }, .. } => {
                 forward::lost(core, env, server)
@@ -177,35 +165,27 @@ impl Calling {
         State::Calling(self)
     }
 
-    fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: Progress<CallersOffer>) -> State {
+    fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: Progress) -> State {
         match progress {
             Progress::Pending | Progress::Rings(_) => State::Calling(self),
             Progress::Failed(failed) => Announcing::failed(core, env, failed),
-            Progress::Answered(mut answer) => {
-                answer.dialler.resume(core);
-                Answering::enter(core, env, &answer.attempt, answer.path, &answer.message).unwrap_or_else(|error| {
-                    let progress = self.dialling.reject(core, env, answer, error);
-                    self.follow(core, env, progress)
-                })
-            }
+            Progress::Answered(mut answer) => Answering::enter(core, env, &mut answer).unwrap_or_else(|error| {
+                let progress = self.dialling.reject(core, env, answer, error);
+                self.follow(core, env, progress)
+            }),
         }
     }
 
     /// Handles a request in an early dialog.
-    fn on_request(
-        &self,
-        core: &mut Core,
-        env: &Env<'_>,
-        (server, side, path): (u32, MediaSide, usize),
-        message: &Arc<Message>,
-    ) {
+    fn on_request(&self, core: &mut Core, env: &Env<'_>, request: &Incoming) {
+        let Incoming { server, side, ref message, .. } = *request;
         if self.dialling.outgoing().is_none() || replaces::has_caller_left(core) || message.method() == Method::Bye {
             fork::answer_locally(core, env, server, message);
         } else if message.method() != Method::Refer {
-            forward::request(core, env, server, side, path, message);
+            forward::request(core, env, request, None);
         } else if let Some(code) = refer::early_refusal(core, side) {
             core.refuse(env, server, code);
-        } else if !passing::pass(core, env, server, side, path, message) {
+        } else if !passing::pass(core, env, request) {
             // We would have to perform the transfer ourselves, which requires an answered call.
             core.refuse(env, server, 491);
         }
@@ -216,7 +196,7 @@ impl Calling {
         self.dialling.give_up(core, env, cancel_reason);
         let mut attempts = self.dialling.attempts();
         let first = attempts.next();
-        attempts.for_each(|attempt| CallersOffer::default().close_attempt(core, env, attempt, ending));
+        attempts.for_each(|attempt| core.fail_attempt(env, attempt, ending));
         Clearing::ended_early(core, env, first, ending)
     }
 }
@@ -224,6 +204,7 @@ impl Calling {
 /// Ends the INVITE of transaction `server`, or else the caller's, while another call waits to take the caller's place.
 /// Returns whether one of the two is left, so that the callee keeps ringing.
 fn withdraw(core: &mut Core, env: &Env<'_>, server: Option<u32>) -> bool {
+    core.out.extend(replaces::is_waiting(core).then_some(Effect::Checkpoint(Point::C1)));
     let has_caller = !replaces::has_caller_left(core);
     if let Some(pending) = core.replacement.take_if(|pending| Some(pending.server) == server) {
         core.held = None;

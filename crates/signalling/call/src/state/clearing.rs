@@ -4,7 +4,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
-use crate::core::event::Event;
+use crate::core::event::{Event, Incoming};
 use crate::dialog::bye::ByeReason;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::record::{EndedBy, Record, Row};
@@ -14,7 +14,7 @@ use crate::rejection::{self, SetupResult};
 use crate::setup::dialling::Failed;
 use crate::setup::final_response;
 use crate::state::State;
-use crate::transfer::{attended, transferor};
+use crate::transfer::{progress, transferor};
 use primitives::clock::Instant;
 use schema::Trunk;
 use sip::Method;
@@ -93,7 +93,8 @@ impl Clearing {
         core.is_ended_by_party = from.is_some();
         core.cancel_reinvites(env);
         core.reinvite = None;
-        attended::give_up(core, env);
+        progress::report(core, env, 487);
+        core.transfer = None;
         transferor::end_now(core, env);
         let mut bye_waits = None;
         for side in [MediaSide::A, MediaSide::B].into_iter().filter(|side| Some(*side) != from) {
@@ -163,12 +164,12 @@ impl Clearing {
             }
             Event::Acknowledged { side: MediaSide::A, late, .. } => {
                 if let Some(client) = late {
-                    crate::dialog::ack::acknowledge(core, env, client, 0, "", b"");
+                    crate::dialog::ack::acknowledge(core, env, client, 0, b"");
                 }
                 self.send_waiting_bye(core, env);
             }
             Event::Unacknowledged { side: MediaSide::A } => self.send_waiting_bye(core, env),
-            Event::Request { server, message, .. } => {
+            Event::Request(Incoming { server, message, .. }) => {
                 let code = if message.method() == Method::Bye { 200 } else { 481 };
                 core.refuse(env, server, code);
             }
@@ -183,6 +184,7 @@ impl Clearing {
             | Event::Acknowledged { .. }
             | Event::Unacknowledged { .. }
             | Event::Invite { .. }
+            | Event::DeliveryChecked(_)
             | Event::Lost { .. }
             | Event::Cancelled { .. }
             | Event::Replied(..)

@@ -6,6 +6,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::dialog::local;
 use crate::dialog::replaces::replacement;
 use crate::effect::MediaSide;
 use crate::setup::gate;
@@ -81,11 +82,7 @@ pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide,
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, server: u32, refused: Refused) {
     match refused {
         Refused::Code(code) => core.refuse(env, server, code),
-        Refused::Unsupported(options) => {
-            let Some(mut reply) = core.reply(server, 420, "") else { return };
-            reply.add(Name::Unsupported, options);
-            core.respond(env, server, 420, reply.finish());
-        }
+        Refused::Unsupported(options) => local::refuse_extension(core, env, server, options),
     }
 }
 
@@ -93,7 +90,7 @@ pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, server: u32, refused: Refus
 pub(crate) fn is_busy(core: &Core) -> bool {
     let is_acknowledged = core.tx.answers.iter().all(|answer| answer.machine.is_over());
     let is_replacing = core.replacement.as_ref().is_some_and(|pending| pending.former.is_some());
-    is_replacing || core.transferor.is_some() || core.reinvite.is_some() || core.attended.is_some() || !is_acknowledged
+    is_replacing || core.transferor.is_some() || core.reinvite.is_some() || !is_acknowledged
 }
 
 /// The policy for a REFER from this side: that of the sending trunk. A SIP user has none, so its peer's trunk decides.
