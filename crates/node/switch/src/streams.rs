@@ -104,9 +104,10 @@ impl Streams {
         let this = Arc::clone(self);
         supervise::spawn(async move {
             let run = async {
-                let end = match session.run().await {
-                    Outcome::Finished => StreamEnd::Finished,
-                    Outcome::Unreachable(fallback) => fallback.map_or(StreamEnd::Lost, StreamEnd::Unreachable),
+                let end = match supervise::catch_panic("stream", session.run()).await {
+                    Some(Outcome::Finished) => StreamEnd::Finished,
+                    Some(Outcome::Unreachable(fallback)) => fallback.map_or(StreamEnd::Lost, StreamEnd::Unreachable),
+                    None => StreamEnd::Lost,
                 };
                 report(&me, attempt, end);
                 std::future::pending().await

@@ -31,7 +31,7 @@ pub(super) async fn query(
     let flow = Flow::new(hop.transport, local.bound, hop.remote);
     let transaction = Transaction { clients: Arc::clone(clients), flow, branch: clients.branch(random::seed()), until };
     let (invite, (reply, response)) = (transaction.invite(server, request), oneshot::channel());
-    supervise::spawn(transaction.run(invite, reply));
+    supervise::spawn(supervise::catch_panic("lookup", transaction.run(invite, reply)));
     redirect::answer(request, &response.await.map_err(|_| Failure::Unreachable)?)
 }
 

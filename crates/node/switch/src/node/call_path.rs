@@ -90,7 +90,11 @@ pub(super) fn plan(
         Some(cdrs.with_workers(&["charging"])),
         hep,
         otlp,
-        Some(calls.with_workers(&["call"]).with_queue(queue(parts, |parts| parts.calls.directory.queued()))),
+        Some(
+            calls
+                .with_workers(&["call", "lookup", "stream"])
+                .with_queue(queue(parts, |parts| parts.calls.directory.queued())),
+        ),
         Some(events),
         Some(transports(parts, inbox)),
     ];
