@@ -1,10 +1,19 @@
 //! Authorises requests from other nodes by checking their claimed identity against their certificate and the tables.
 
 use crate::connections::LocalIdentity;
+use crate::core::count_refused;
 use crate::proto::{Identity, OLDEST_PROTOCOL, PROTOCOL};
 use ::proto::Method;
 use placement::{Cluster, Liveness};
-use tonic::Status;
+use std::sync::Arc;
+use tonic::{Request, Status};
+
+/// The client's identity, as far as the connection proves it.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    /// The node named in the client's certificate; `None` without TLS.
+    pub(crate) certificate: Option<Arc<str>>,
+}
 
 /// The kind of request that another node makes. Later kinds require more trust in the sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,6 +137,17 @@ fn check_incarnation(from: &Identity, cluster: &Cluster, carrying: bool) -> Resu
         )));
     }
     Ok(())
+}
+
+/// Counts and logs a rejection.
+pub(crate) fn refused(from: &Identity, status: &Status) {
+    count_refused("admission");
+    tracing::debug!(node = from.node, name = %from.name, reason = status.message(), "cluster: rejected a request from another node");
+}
+
+/// The node that the client's certificate names.
+pub(crate) fn certificate<T>(request: &Request<T>) -> Option<Arc<str>> {
+    request.extensions().get::<Caller>().and_then(|caller| caller.certificate.clone())
 }
 
 #[cfg(test)]

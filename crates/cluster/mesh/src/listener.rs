@@ -1,12 +1,13 @@
 //! Accepts connections from other nodes, within limits and over TLS if configured, and passes them to gRPC.
 
 use crate::Error;
+use crate::admit::Caller;
 use crate::connections::{CONNECTION_WINDOW, FRAME, KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE, STREAM_WINDOW};
 use crate::core::{Core, count_refused};
 use crate::net::{Listener, Stream};
 use crate::proto::mesh_server::MeshServer;
 use crate::rpc::Router;
-use crate::server::{Caller, Service};
+use crate::server::Service;
 use crate::tls::{explain, node_of};
 use std::io;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! The gRPC service that this node provides to others.
 
-use crate::admit::{Purpose, admit, check_certificate};
+use crate::admit::{Purpose, admit, certificate, check_certificate, refused};
 use crate::clocks::wall_ms;
 use crate::connections::LocalIdentity;
 use crate::core::{Core, count_refused};
@@ -22,13 +22,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// How long the first message of a stream may take.
 const OPENING: Duration = Duration::from_secs(2);
-
-/// The client's identity, as far as the connection proves it.
-#[derive(Clone, Debug)]
-pub(crate) struct Caller {
-    /// The node named in the client's certificate; `None` without TLS.
-    pub(crate) certificate: Option<Arc<str>>,
-}
 
 /// The implementation of the `Mesh` gRPC service.
 pub(crate) struct Service(pub(crate) Arc<Core>);
@@ -155,15 +148,6 @@ impl Service {
             status
         })
     }
-}
-
-pub(crate) fn refused(from: &Identity, status: &Status) {
-    count_refused("admission");
-    tracing::debug!(node = from.node, name = %from.name, reason = status.message(), "cluster: rejected a request from another node");
-}
-
-pub(crate) fn certificate<T>(request: &Request<T>) -> Option<Arc<str>> {
-    request.extensions().get::<Caller>().and_then(|caller| caller.certificate.clone())
 }
 
 async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {

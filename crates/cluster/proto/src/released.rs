@@ -5,13 +5,16 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use std::collections::BTreeSet;
 
+const PROTOCOL: &str = include_str!("../../../../proto/tandem/v1/released.txt");
+const STORED: &str = include_str!("../../../../proto/tandem/stored/v1/released.txt");
+
 #[test]
 fn nothing_that_was_released_has_changed() {
     let files = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
     let files: prost_types::FileDescriptorSet = prost::Message::decode(&files[..]).expect("valid descriptors");
     let now: BTreeSet<String> = files.file.iter().flat_map(lines).collect();
     let path = format!("proto/{}/released.txt", files.file[0].package().replace('.', "/"));
-    let released = std::fs::read_to_string(format!("../../../{path}")).expect("the package has a list");
+    let released = if path.contains("stored") { STORED } else { PROTOCOL };
     let released: BTreeSet<String> = released.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect();
     let lost: Vec<_> = released.difference(&now).collect();
     assert!(lost.is_empty(), "these are released and may not change or go; a change is v2:\n{lost:#?}");

@@ -4,14 +4,12 @@ use super::client::send;
 use super::codec::Encoded;
 use super::{REJECTED, SENDER};
 use crate::RpcResult;
-use crate::admit::{Purpose, admit, admit_tool};
+use crate::admit::{Purpose, admit, admit_tool, certificate, refused};
 use crate::core::{Core, count_refused};
 use crate::forward::{self, Hop};
 use crate::link::Envelope;
 use crate::message::LARGEST;
-use crate::proto::mesh_server::MeshServer;
 use crate::proto::{Forwarding, Sender};
-use crate::server::{Service, certificate, refused};
 use ::proto::Method;
 use bytes::Bytes;
 use prost::Message as _;
@@ -30,13 +28,21 @@ const REASON_CHARS: usize = 1_000;
 
 /// All gRPC services of a node.
 #[derive(Clone)]
-pub(crate) struct Router {
+pub(crate) struct Router<M> {
     pub(crate) core: Arc<Core>,
-    /// It also rejects unknown methods.
-    pub(crate) mesh: MeshServer<Service>,
+    /// The service of `mesh.proto`, which also rejects unknown methods.
+    pub(crate) mesh: M,
 }
 
-impl tower::Service<http::Request<Body>> for Router {
+impl<M> tower::Service<http::Request<Body>> for Router<M>
+where
+    M: tower::Service<
+            http::Request<Body>,
+            Response = http::Response<Body>,
+            Error = Infallible,
+            Future = BoxFuture<http::Response<Body>, Infallible>,
+        >,
+{
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<Self::Response, Infallible>;
