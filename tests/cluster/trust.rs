@@ -28,8 +28,8 @@ fn cas_come_from_the_environment_and_from_node_toml() {
     let run = |variable: &str, path: &Path, words: &[&str]| {
         Command::new(executable()).args(words).args(["--node", &url]).env(variable, path).output().unwrap()
     };
-    assert!(!run("SSL_CERT_FILE", &key, &["status"]).status.success());
-    assert!(run("SSL_CERT_DIR", &lab.path("cas"), &["status"]).status.success());
+    assert!(!run("SSL_CERT_FILE", &key, &["history"]).status.success());
+    assert!(run("SSL_CERT_DIR", &lab.path("cas"), &["history"]).status.success());
     assert!(run("SSL_CERT_FILE", &cert, &["accounts", "suspend", "acme"]).status.success());
     wait_until("the webhook gets a response", Duration::from_secs(10), || {
         let log = run("SSL_CERT_FILE", &cert, &["deliveries", "--json"]).stdout;

@@ -27,8 +27,8 @@ fn every_command_warns_of_a_loss_on_the_first_trunk() {
     lab.write("dear.toml", &TABLES.replace("0.02", "0.25"));
     lab.write("dear.csv", "prefix,rate,increment\n44,0.25,1/1\n");
     for (command, warnings) in [
-        ("apply DIR/good.toml", 0),
-        ("apply DIR/dear.toml --dry-run", 1),
+        ("apply -f DIR/good.toml", 0),
+        ("apply -f DIR/dear.toml --dry-run", 1),
         ("decks derive sell --vendors backup --markup 10% --dry-run", 1),
         (r#"schedule add rise --at 2h --patch decks/first/rates/44 {"rate":"0.25"}"#, 1),
         ("import rates --deck first DIR/dear.csv", 1),
@@ -48,7 +48,7 @@ fn every_command_warns_of_a_loss_on_the_first_trunk() {
 fn previewed_import_conflicts_only_with_changes_to_its_rows() {
     let lab = Lab::shared();
     let node = Node::start_on_existing_data(&lab);
-    node.json(&["apply", &lab.write("t.toml", TABLES).display().to_string()]);
+    node.json(&["apply", "-f", &lab.write("t.toml", TABLES).display().to_string()]);
     let import = |query: &str, rows: &str| {
         let url = format!("{}/api/v1/import/rates?deck=first&{query}", node.url());
         let (status, body) = send("POST", &url, "text/csv", &format!("prefix,rate,from\n{rows}\n"));
