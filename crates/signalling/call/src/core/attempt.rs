@@ -256,6 +256,13 @@ impl Try {
         }
     }
 
+    /// The account that pays for a late answer: the forwarder or transferor. A caller never pays for a call that it saw
+    /// fail, and a DID without an account forwards at the operator's cost.
+    pub(crate) fn late_payer(&self) -> Option<Arc<str>> {
+        let payer = self.bill_to().filter(|_| !self.flags.is_emergency)?;
+        (self.plan.forwarded_by.is_none() || payer.role == Role::Forwarder).then(|| payer.account.clone())
+    }
+
     /// The LRN from outside the tables by which the attempt is routed and rated.
     pub(crate) fn lrn(&self) -> Option<E164> {
         let ported = self.plan.ported.filter(|ported| routing::plan::is_domestic_lrn(*ported))?;

@@ -398,16 +398,6 @@ impl Core {
         self.close_row(env, &callee, ending);
     }
 
-    /// The account that dialled, forwarded or transferred to an attempt's number; `None` if the leg is free for it.
-    pub(crate) fn orderer_of(&self, attempt: &Try) -> Option<Arc<str>> {
-        let payer = attempt.bill_to();
-        // A DID without an account forwards at the operator's cost.
-        let is_ordered =
-            attempt.plan.forwarded_by.is_none() || payer.as_ref().is_some_and(|payer| payer.role == Role::Forwarder);
-        let caller = self.caller.as_ref().filter(|_| is_ordered && !attempt.flags.is_emergency)?;
-        Some(payer.map_or_else(|| caller.source.account(), |payer| payer.account.clone()))
-    }
-
     /// Gives up the charges for late answers, which frees their credit. Returns whether there were any.
     pub(crate) fn waive_late_answers(&mut self) -> bool {
         self.tx.clients.iter_mut().filter_map(|client| client.abandoned.as_mut()?.payer.take()).count() > 0

@@ -485,14 +485,14 @@ impl OutgoingInvite {
         AttemptAction::Wait
     }
 
-    /// Abandons all INVITEs of the attempt. Unlike after a timeout of the carrier, a late answer is charged.
+    /// Abandons all INVITEs of the attempt. Unlike after a timeout of the carrier, a late answer may be charged.
     pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
-        let (current, payer) = (self.attempt().client, core.orderer_of(self.attempt()));
+        let current = self.attempt().client;
         for attempt in self.branches.iter().map(|branch| &branch.attempt) {
             leave(core, env, attempt, attempt.client != current, reason);
         }
         if let Some(abandoned) = core.tx.client(current).and_then(|client| client.abandoned.as_mut()) {
-            abandoned.payer = payer;
+            abandoned.payer = self.attempt().late_payer();
         }
     }
 

@@ -282,7 +282,7 @@ fn assert_one_late_answer(rows: &[Row], orderer: Option<&str>) {
 }
 
 #[test]
-fn an_answer_that_crosses_the_cancel_is_charged_to_the_caller() {
+fn an_answer_that_crosses_the_cancel_is_recorded_with_its_cost() {
     let mut world = world(&tables("", ""));
     world.agents[0].script.cancel = Some(Duration::from_millis(200));
     world.agents[CARRIER].script.rings = vec![Ring::plain(10, 180)];
@@ -291,7 +291,7 @@ fn an_answer_that_crosses_the_cancel_is_charged_to_the_caller() {
     world.run_for(SECOND * 60);
     world.assert_settled();
     assert_eq!(world.agents[0].seen.finals, [487]);
-    assert_one_late_answer(&world.node.rows, Some("acme"));
+    assert_one_late_answer(&world.node.rows, None);
 }
 
 #[test]
@@ -487,8 +487,8 @@ fn deny_does_not_stop_forwarding_to_another_did_of_the_account() {
 }
 
 #[test]
-fn cancelled_leg_keeps_its_credit_until_its_invite_is_over() {
-    for (number, kept) in [("3125550101", vec![1]), ("4155550123", vec![1])] {
+fn cancelled_forwarded_leg_keeps_its_credit_until_its_invite_is_over() {
+    for (number, kept) in [("3125550101", vec![1]), ("4155550123", vec![])] {
         let mut world = world(&tables("", &did("+13125550101", "account = 'bravo'", "+14155550123")));
         world.agents[0].script.cancel = Some(SECOND);
         world.agents[CARRIER].script = Script::unresponsive();
