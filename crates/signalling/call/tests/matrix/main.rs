@@ -5,14 +5,12 @@
 
 mod checks;
 mod features;
-mod known_faults;
 mod media;
 mod scene;
 mod setup;
 mod ways;
 
 use features::{DIMENSIONS, EMERGENCY, Feature, TAKEOVERS};
-use known_faults::KNOWN_FAULTS;
 use scene::Scene;
 use setup::{Check, Results, Setup};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -59,9 +57,8 @@ impl Case {
 
 /// Every way with every feature, and every two features of different dimensions. Such a pair runs in the direct call
 /// and in one other way, or in all ways if it is an emergency call or `is_exhaustive`.
-fn cases(is_exhaustive: bool, known: &[(Case, Check)]) -> BTreeSet<Case> {
+fn cases(is_exhaustive: bool) -> BTreeSet<Case> {
     let in_all_ways = |features: &[&'static str]| Vec::from_iter(names(WAYS).map(|way| Case::new(way, features)));
-    let can_connect = |case: &Case| !known.iter().any(|(it, check)| *check == Check::Outcome && case.includes(it));
     let mut cases = BTreeSet::from_iter(in_all_ways(&[]));
     for (at, dimension) in DIMENSIONS.into_iter().enumerate() {
         for first in names(dimension) {
@@ -72,9 +69,7 @@ fn cases(is_exhaustive: bool, known: &[(Case, Check)]) -> BTreeSet<Case> {
                 let hash = |hash: u64, byte: u8| primitives::splitmix::mix(hash ^ u64::from(byte));
                 let mut pairs = in_all_ways(&[first, second]);
                 pairs.sort_by_cached_key(|case| (case.way != DIRECT, case.name().bytes().fold(0, hash)));
-                cases.extend(
-                    pairs.into_iter().filter(|case| can_connect(case) && case.setup().is_possible()).take(ways),
-                );
+                cases.extend(pairs.into_iter().filter(|case| case.setup().is_possible()).take(ways));
             }
         }
     }
@@ -126,16 +121,9 @@ fn every_combination_behaves_like_the_direct_call() {
         let results = checks::run(&case.setup(), &mut scene);
         return assert_eq!(runner.faults(&case), BTreeMap::new(), "{results:?}\n{}", scene.trace());
     }
-    let known: Vec<(Case, Check)> = KNOWN_FAULTS
-        .iter()
-        .flat_map(|(ways, features, check)| ways.iter().map(|way| (Case::new(way, features), *check)))
-        .collect();
-    let fixed = known.iter().filter(|(case, check)| !runner.faults(case).contains_key(check));
-    let mut report: Vec<_> =
-        fixed.map(|(case, check)| format!("{}: {check:?} passes; remove it from KNOWN_FAULTS", case.name())).collect();
-
     // Each fault is reported once, for the simplest case that has it.
-    let (mut cases, mut explained) = (Vec::from_iter(cases(selection.is_some(), &known)), known);
+    let (mut report, mut explained) = (Vec::new(), Vec::<(Case, Check)>::new());
+    let mut cases = Vec::from_iter(cases(selection.is_some()));
     cases.sort_by_key(|case| (case.features.len(), case.features.clone(), case.way != DIRECT));
     for case in &cases {
         for (check, fault) in runner.faults(case) {
