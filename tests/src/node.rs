@@ -192,7 +192,8 @@ impl<'lab> Node<'lab> {
         let calls = self.json(&["calls"]);
         for call in calls["calls"].as_array().unwrap_or_else(|| panic!("no list: {calls}")) {
             let (status, output) = self.cli(&["calls", "hangup", call["id"].as_str().expect("an id")]);
-            assert_eq!(status, Some(0), "{output}");
+            // An unanswered call may have timed out since the listing.
+            assert!(status == Some(0) || output.contains("there is no live call"), "{output}");
         }
     }
 
