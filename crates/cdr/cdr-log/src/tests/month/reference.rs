@@ -180,8 +180,7 @@ fn cheapest(business: &Business, call: &Call, number: &str) -> Vec<&'static str>
         let quote = Quote::of(business, vendor, call, number)?;
         Some((quote.bill(180_000).1 * exchange(quote.deck.currency, "EUR", call.at) / WHOLE, *vendor))
     };
-    // A call does not go back out on the trunk that delivered it.
-    let costs: Vec<_> = route.iter().filter(|vendor| **vendor != call.source.account).filter_map(cost).collect();
+    let costs: Vec<_> = route.iter().filter_map(cost).collect();
     let lowest = costs.iter().map(|(cost, _)| *cost).min().unwrap_or(0);
     // The switch compares in the currency of the sell deck, which can round differently.
     costs.into_iter().filter(|(cost, _)| *cost <= lowest + 1).map(|(_, vendor)| vendor).collect()
