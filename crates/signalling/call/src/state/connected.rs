@@ -139,10 +139,10 @@ impl Connected {
                 return self.settle(core, env, Some(side));
             }
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
-            (Method::Refer, policy) if policy == Referral::Refuse || self.callees().any(Callee::has_most_charges) => {
-                if refer::is_emergency(core, env, side, message) {
-                    return Transferring::refer(self, core, env, request);
-                }
+            (Method::Refer, policy)
+                if (policy == Referral::Refuse || self.callees().any(Callee::has_most_charges))
+                    && !refer::is_emergency(core, env, side, message) =>
+            {
                 core.refuse(env, server, 603);
             }
             // Allow one transfer at a time.
