@@ -377,7 +377,9 @@ fn every_way_of_making_a_change_gives_the_same_warnings() {
     let row = json!({ "name": "nord", "currency": "SEK", "sell_deck": "sell", "credit_limit": "1.000" });
     let text = "[[account]]\nname = 'nord'\ncurrency = 'SEK'\nsell_deck = 'sell'\ncredit_limit = '1.000'\n";
     let files = json!({ "files": [{ "name": "a.toml", "text": text }] });
-    let warnings = send(&server, "PUT tables?dry_run=true", files).is(200).body["warnings"].take();
+    let mut warnings = send(&server, "PUT tables?dry_run=true", files).is(200).body["warnings"].take();
+    let of_others = warnings.as_array_mut().unwrap().remove(1).to_string();
+    assert!(of_others.contains("no price for accounts a, b"), "only a document checks all customers: {of_others}");
     for expected in ["`credit_limit` 1.000 is ambiguous; write 1000", "no `[[exchange]]` rate to SEK"] {
         assert!(warnings.to_string().contains(expected), "{warnings}");
     }
