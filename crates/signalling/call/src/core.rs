@@ -44,6 +44,7 @@ use crate::note::Note;
 use crate::record::RecordedHeader;
 use bytes::Bytes;
 use schema::Trunk;
+use sip::addr::NameAddr;
 use sip::sdp::Session;
 use sip::transaction::Action;
 use sip::via::MAGIC_COOKIE;
@@ -254,7 +255,18 @@ impl Core {
             (None, Some(invite)) if side == MediaSide::A => is_sips(invite.uri()),
             (None, _) => false,
         };
-        self.contact_as(env, flow, is_sips, self.trunk_at(side).map(|trunk| &**trunk))
+        let mut contact = self.contact_as(env, flow, is_sips, self.trunk_at(side).map(|trunk| &**trunk));
+        if let Some(path) = self.paths.first().filter(|_| flow.is_between_calls()) {
+            // The linked call names our party to its recorders.
+            let party = path.leg(side.other());
+            let is_shown = party.attempt != 0 || self.caller.as_ref().is_none_or(|caller| !caller.hidden);
+            let user = NameAddr::parse(party.dialog.remote()).and_then(|address| address.parsed_uri()?.number());
+            let user = user
+                .filter(|user| is_shown && user.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-_.".contains(&it)));
+            let at = contact.find(';').unwrap_or(contact.len() - 1);
+            contact.insert_str(at, &format!(";party={}", user.as_deref().unwrap_or("anonymous")));
+        }
+        contact
     }
 
     /// Builds our Contact header value for `flow`, without needing a leg. It is a `sips:` URI if `is_sips` is set and

@@ -13,6 +13,7 @@ use primitives::clock::Wall;
 use sha2::{Digest as _, Sha256};
 use sip::addr::NameAddr;
 use sip::recording::{self, Metadata};
+use sip::uri::Uri;
 
 /// The URI of a party whose identity is withheld (RFC 3323 §4.1.1.3).
 const ANONYMOUS: &str = "sip:anonymous@anonymous.invalid";
@@ -39,10 +40,12 @@ impl Participants {
         self.all.retain(|known| known.side != side || known.left_ms.is_none());
         self.all.iter_mut().filter(|known| known.side == side).for_each(|known| known.left_ms = Some(now.0));
         let address = NameAddr::parse(leg.dialog.remote()).filter(|_| !is_withheld);
+        let link = Uri::parse(leg.dialog.remote_target()).filter(|_| leg.flow.is_between_calls());
+        let linked = link.and_then(|uri| Some(format!("sip:{}@{}", uri.params.get("party")?, uri.host)));
         self.all.push(Participant {
             tag: leg.dialog.local_tag().to_owned(),
             side,
-            aor: address.map_or(ANONYMOUS, |address| address.uri).to_owned(),
+            aor: linked.unwrap_or_else(|| address.map_or(ANONYMOUS, |address| address.uri).to_owned()),
             name: address.map(|address| address.display_text()).unwrap_or_default(),
             joined_ms: now.0,
             left_ms: None,

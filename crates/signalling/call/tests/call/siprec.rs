@@ -282,3 +282,17 @@ fn each_recorder_has_its_own_session_and_only_a_required_one_ends_the_call() {
     }
     finish(world);
 }
+
+#[test]
+fn attended_transfer_names_the_party_of_the_other_call() {
+    let mut world = calling([recorder(), recorder()]);
+    let (line, address) = (world.agents.len(), "192.0.2.2:5062".parse().expect("an address"));
+    world.agents.push(Agent::new(address, world.node.address, Script::default()));
+    world.act(line, |agent, now| agent.call(now, "+4930123456"));
+    world.run_for(SECOND * 2);
+    let target = format!("<sip:switch@192.0.2.100?Replaces={}>", world.agents[line].replaces());
+    world.act(CALLEE, |agent, now| agent.refer(now, &target));
+    world.run_for(SECOND * 5);
+    let [_, metadata] = offered(&world.agents[RECORDER]);
+    assert!(metadata.contains("sip:+4930123456@"), "{metadata}\n{}", world.trace());
+}
