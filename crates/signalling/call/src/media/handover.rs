@@ -17,11 +17,8 @@ impl Media {
         media.reopen(side.other(), Arc::new(resumed(self.capabilities(side.other())?)));
         media.legs[side.index()] = LegMedia::new(seed);
         media.inherit(self, side.other());
-        // The remaining party has a new peer, so it needs a new key, which some phones fail to apply. After a menu or
-        // stream it keeps its key: the relay's sending context continues, and never repeats an SSRC and index.
-        if !self.services.as_ref().is_some_and(|services| services.profile(side).is_local()) {
-            media.renew_key(side.other());
-        }
+        // The remaining party keeps our key, which its former peer never saw, because some phones fail to apply a new
+        // one. The relay's sending context continues, and never repeats an SSRC and index.
         Some(media)
     }
 

@@ -36,8 +36,7 @@ pub(crate) struct Security {
     /// The configured SRTP policy of each party.
     srtp_policies: [Srtp; 2],
     maker: KeyMaker,
-    /// For each side, whether the next offer to it needs a new SRTP key: the party has a new peer, and the key used
-    /// with its previous peer must not be reused.
+    /// For each side, whether the next offer to it needs a new SRTP key, because the relay lacks the last one's context.
     renews: [bool; 2],
     /// The latest SRTP packet indices that the relay reported for each side of each stream, from which a takeover
     /// continues.

@@ -67,13 +67,12 @@ pub(crate) fn play(core: &mut Core, env: &Env<'_>, target: Option<&Try>) {
     core.transfer = Some(transfer);
 }
 
-/// After a failed transfer, gives the relay back to the party that was to be replaced, with a new key and port.
+/// After a failed transfer, gives the relay back to the party that was to be replaced, on a port that it can reach.
 pub(crate) fn restore_relay(core: &mut Core, env: &Env<'_>, transfer: Transfer) {
     let Some((ports, hosts)) = transfer.ports.zip(core.media.hosts()) else { return };
     if std::mem::replace(&mut core.media.ports, ports) != core.media.ports {
         core.resources.anchor(&mut core.out, core.media.wanted(0, hosts));
         core.delayed = Some(Box::new(Event::Timer));
     }
-    core.media.renew_key(transfer.by);
     core.reinvite = Some(TransferReinvite::news(transfer.by, env.now.mono));
 }

@@ -434,7 +434,7 @@ fn a_call_from_its_checkpoint_keys_as_the_call_itself() {
 }
 
 #[test]
-fn the_transferee_gets_a_new_key_and_the_new_party_its_own() {
+fn the_transferee_keeps_our_key_and_the_new_party_gets_its_own() {
     let mut world =
         World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(BOB_SAVP), with_media(BOB_SAVP)]);
     world.node.view = transfers_with("srtp = \"required\"");
@@ -445,7 +445,7 @@ fn the_transferee_gets_a_new_key_and_the_new_party_its_own() {
     world.run_for(SECOND * 3);
     assert!(world.agents[ALICE].is_talking() && world.agents[CAROL].is_talking(), "{}", world.trace());
     let (alices, carols) = (keys(&world, ALICE).1, keys(&world, CAROL).1);
-    assert!(!former[0].contains(&alices[0]), "nobody's packets are sealed as those of another one were");
+    assert_eq!(former[0], alices, "some phones fail to apply a new key");
     assert!(carols.iter().all(|key| !former[1].contains(key) && !alices.contains(key)));
     assert_eq!(protection(&world, MediaSide::A), sealed(&alices[0], &format!("{ALICES}|2^20|1:4")));
     assert_eq!(protection(&world, MediaSide::B), sealed(&carols[0], BOBS));
