@@ -318,7 +318,7 @@ impl Call {
             siprec::update(core, env);
             linked_pause::update(core, env);
         }
-        let event = core.events.pop_front().or_else(|| core.let_on()).or_else(|| {
+        let event = core.events.pop_front().or_else(|| self.moving.is_none().then(|| core.let_on())?).or_else(|| {
             digits::send_next(core, env);
             if core.media.update_recording(&mut core.out, env, is_connected) && !core.has_emergency_service() {
                 return Some(Event::Hangup { reason: NOT_RECORDED });

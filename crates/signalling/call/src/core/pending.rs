@@ -83,7 +83,7 @@ impl Transfer {
     }
 }
 
-/// An authenticated INVITE with Replaces. It survives a takeover only while it waits for the answer.
+/// An authenticated INVITE with Replaces. It survives a takeover only if another call of ours has sent it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Replacement {
     pub(crate) server: u32,

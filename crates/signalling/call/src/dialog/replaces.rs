@@ -12,7 +12,8 @@ use crate::core::pending::Replacement;
 use crate::core::transactions::{Purpose, Server};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::glare;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::id::CallId;
 use crate::identity::authentication::{self, AuthOutcome};
 use crate::identity::source::Source;
 use crate::media::Recording;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 /// Whether `message` is an INVITE whose Replaces header refers to this call.
 pub(crate) fn is_meant(core: &Core, message: &Message) -> bool {
     let tag = message.get(Name::Replaces).and_then(Replaces::parse).map(|replaces| replaces.to_tag);
-    let call = tag.and_then(|tag| crate::id::CallId::in_tag(tag.as_bytes()));
+    let call = tag.and_then(|tag| CallId::in_tag(tag.as_bytes()));
     message.method() == Method::Invite && call == Some(core.id)
 }
 
@@ -34,8 +35,8 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
     // Without a Contact the new party would be unreachable.
     let replaces = message.get(Name::Replaces).and_then(Replaces::parse).filter(|_| message.contact().is_some());
     let rung = replaces.as_ref().and_then(|replaces| ringing(core, replaces));
-    let found =
-        replaces.map(|replaces| rung.as_ref().map_or_else(|| find(core, &replaces, flow), |(side, _)| Ok(*side)));
+    let found = replaces
+        .map(|replaces| rung.as_ref().map_or_else(|| find(core, &replaces, &message, flow), |(side, _)| Ok(*side)));
     let side = match found.unwrap_or(Err(400)) {
         Ok(side) => side,
         Err(code) => return refuse(core, env, &message, flow, code),
@@ -46,7 +47,8 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
         return refuse(core, env, &message, flow, 491);
     }
     // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
-    if let Some(code) = glare::glare(core, side, 0, &message).filter(|_| !waits && rung.is_none()) {
+    let glare = glare::glare(core, side, 0, &message).or(core.held.as_ref().map(|_| 491));
+    if let Some(code) = glare.filter(|_| !waits && rung.is_none()) {
         return if flow.transport.is_reliable() { refuse(core, env, &message, flow, code) } else { None };
     }
     let mut source = None;
@@ -73,10 +75,10 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
     let server = core.serve(env, side, flow, &message);
     core.replacement = Some(Box::new(Replacement { server, source, ..Replacement::default() }));
     let event = Event::Request(Incoming { server, side, path: 0, message });
+    core.out.push_back(Effect::Checkpoint(if core.invite.is_some() { Point::C1 } else { Point::C4 }));
     if !waits {
         return Some(event);
     }
-    core.out.push_back(Effect::Checkpoint(Point::C1));
     core.refuse(env, server, 180);
     core.hold_back(event)
 }
@@ -113,7 +115,7 @@ fn refuse(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow, c
 }
 
 /// The party to replace, or the status for rejecting the request (RFC 3891 §3).
-fn find(core: &Core, replaces: &Replaces<'_>, flow: &Flow) -> Result<MediaSide, u16> {
+fn find(core: &Core, replaces: &Replaces<'_>, invite: &Message, flow: &Flow) -> Result<MediaSide, u16> {
     let leg = core.paths.iter().flat_map(|path| path.legs.iter().zip([MediaSide::A, MediaSide::B])).find(|(leg, _)| {
         let dialog = &leg.dialog;
         (dialog.call_id(), dialog.local_tag(), dialog.remote_tag())
@@ -127,8 +129,13 @@ fn find(core: &Core, replaces: &Replaces<'_>, flow: &Flow) -> Result<MediaSide, 
     {
         return Ok(MediaSide::A);
     }
-    match leg {
-        Some((leg, _)) if leg.gone => Err(603),
+    // A call that has been taken over asks again, although its first INVITE may have succeeded.
+    let sender = invite.from_tag().filter(|_| flow.is_between_calls()).and_then(|tag| CallId::in_tag(tag.as_bytes()));
+    let is_linked = |leg: &Leg| {
+        leg.flow.is_between_calls() && sender.is_some() && CallId::in_tag(leg.dialog.remote_tag().as_bytes()) == sender
+    };
+    match leg.or_else(|| core.paths.first()?.legs.iter().zip(SIDES).find(|(leg, _)| is_linked(leg))) {
+        Some((leg, _)) if leg.gone && sender.is_none() => Err(603),
         Some((leg, _)) if !leg.dialog.is_early() && replaces.early_only => Err(486),
         Some((leg, side)) if !leg.dialog.is_early() => Ok(side),
         Some(_) | None => Err(481),

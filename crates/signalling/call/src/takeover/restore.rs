@@ -54,7 +54,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> P
     caller.stir = snapshot.extension.received_stir.take();
     caller.findings = snapshot.extension.findings.take();
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
-    let mut undone = Undone { invites: snapshot.invites, transfer: None, setup: None, answer: None, is_overdue: false };
+    let mut undone = Undone { invites: snapshot.invites, ..Undone::default() };
     let state = match snapshot.progress {
         Progress::Setup(mut setup) => {
             setup.grow_older(age);
@@ -74,7 +74,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> P
         }
         Progress::Established(mut held) => {
             undone.transfer = held.transfer.take();
-            undone.answer = held.answer.take();
+            (undone.answer, undone.waiting) = (held.answer.take(), snapshot.extension.waiting);
             held.callee.user = snapshot.extension.callee_user.as_deref().map(Arc::from);
             held.callee.destination = snapshot.extension.destination.unwrap_or_default();
             held.callee.signed = snapshot.extension.signed;
@@ -95,6 +95,8 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> P
             core.media.restore_playback();
             core.media.identify(env.settings.fingerprint.clone());
             core.reinvite.iter_mut().for_each(|reinvite| reinvite.vital = !snapshot.is_reinvite_news);
+            let gone = SIDES.into_iter().find(|side| undone.waiting.is_some() && core.paths[0].leg(*side).gone);
+            call.left = gone.map(|side| (side, ago(env.now, age)));
             core.transfer = snapshot.extension.transfer.and_then(|stored| stored.restore(&mut call, ago(env.now, age)));
             State::Connected(Box::new(call))
         }

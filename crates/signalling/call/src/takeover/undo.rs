@@ -12,7 +12,7 @@ use sip::{Builder, Flow, Message, Method};
 use smallvec::SmallVec;
 
 /// The operations that were in progress at the checkpoint, which a restored call must roll back or restart.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Undone {
     pub(crate) invites: Vec<Out>,
     /// The transfer that was in progress, if any.
@@ -23,6 +23,8 @@ pub(crate) struct Undone {
     pub(crate) answer: Option<AnswerPart>,
     /// The setup is too old to restart.
     pub(crate) is_overdue: bool,
+    /// Another call that was about to replace a party of this answered one.
+    pub(crate) waiting: Option<Box<crate::stored::WaitingCall>>,
 }
 
 impl Undone {
@@ -40,6 +42,7 @@ impl Undone {
         for out in self.invites.into_iter().filter(|out| !(is_resumed && out.flow.is_between_calls())) {
             recall(core, env, out, place);
         }
+        self.waiting.iter().for_each(|waiting| waiting.resume(core, env));
         let Some(TransferPart { subscription }) = self.transfer else { return };
         core.free_spare_ports();
         match &mut core.transfer {
@@ -49,7 +52,7 @@ impl Undone {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.invites.is_empty() && self.transfer.is_none() && self.setup.is_none() && self.answer.is_none()
+        self.invites.is_empty() && matches!(self, Self { transfer: None, setup: None, answer: None, waiting: None, .. })
     }
 }
 

@@ -323,3 +323,22 @@ fn transferor_keeps_its_call_if_the_ringing_party_does_not_answer() {
     assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(487, true)), "{}", world.trace());
     assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking());
 }
+
+#[test]
+fn attended_transfer_survives_a_takeover_while_the_other_party_is_asked() {
+    for leaving in [&[][..], &[BOB], &[BOB, LINE_TWO]] {
+        let mut world = consulting_with(transfers());
+        world.agents[CAROL].script.mute = true;
+        refer(&mut world, BOB, LINE_TWO);
+        world.run_for(SECOND / 10);
+        leaving.iter().for_each(|line| world.act(*line, testkit::Agent::hang_up));
+        world.run_for(SECOND / 10);
+        assert!(!world.agents[BOB].seen.notified.contains(&(200, true)), "the transfer is pending");
+        world.fail_over(SECOND / 10);
+        world.agents[CAROL].script.mute = false;
+        world.run_for(SECOND * 60);
+        let talking = [ALICE, BOB, CAROL, LINE_TWO].map(|who| world.agents[who].is_talking());
+        assert_eq!(talking, [true, false, true, false], "{leaving:?}\n{}", world.trace());
+        end(world, ALICE);
+    }
+}

@@ -16,10 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl StoredTransfer {
-    /// `None` for an attended transfer to a party that has answered, because the other call may have completed it.
     pub(crate) fn of(core: &Core, call: &Connected, now: Now) -> Option<Box<Self>> {
         let Transfer { by, ref refer, rings, .. } = **core.transfer.as_ref()?;
-        let refer = refer.as_ref().filter(|refer| rings || !replaces::names_dialog(refer))?.bytes().to_vec();
+        let refer = refer.as_ref()?.bytes().to_vec();
         let left_ms = call.left.map(|(_, at)| now.mono.since(at.mono).as_millis() as u64);
         Some(Box::new(Self { refer, is_by_b: by == MediaSide::B, left_ms, rings }))
     }
@@ -34,14 +33,18 @@ impl StoredTransfer {
 
 impl WaitingCall {
     pub(crate) fn of(core: &Core) -> Option<Box<Self>> {
-        let invite = replaces::pending_invite(core).filter(|_| replaces::is_waiting(core))?.bytes().to_vec();
+        let is_linked = core.replacement.as_ref()?.source.is_none();
+        let invite = replaces::pending_invite(core).filter(|_| is_linked)?.bytes().to_vec();
         Some(Box::new(Self { invite, has_caller_left: replaces::has_caller_left(core) }))
     }
 
-    /// Lets that call wait on this node.
+    /// Lets that call wait on this node, until the callee has answered or the parties have moved here.
     pub(crate) fn resume(&self, core: &mut Core, env: &Env<'_>) {
         let Ok(invite) = Message::parse(Bytes::from(self.invite.clone())) else { return };
-        replaces::receive(core, env, Arc::new(invite), &Flow::between_calls());
+        core.media.close_offer();
+        if let Some(request) = replaces::receive(core, env, Arc::new(invite), &Flow::between_calls()) {
+            core.held = Some(Box::new(request));
+        }
         if self.has_caller_left {
             final_response::refuse(core, env, 487, 16);
         }
