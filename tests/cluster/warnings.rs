@@ -67,3 +67,19 @@ fn previewed_import_conflicts_only_with_changes_to_its_rows() {
     let export = node.cli(&["export"]).1;
     assert_eq!(["0.021", "\"49\"", "0.025"].map(|text| export.contains(text)), [true, true, false], "{export}");
 }
+
+#[test]
+fn increase_above_very_many_longer_prefixes_is_checked_on_a_sample() {
+    let lab = Lab::shared();
+    let node = Node::start_on_existing_data(&lab);
+    node.json(&["apply", "-f", &lab.write("t.toml", &TABLES.replace(", \"backup\"]", "]")).display().to_string()]);
+    let rates: Vec<String> = (4_400_000..4_420_000).map(|prefix| format!("{prefix},0.021\n")).collect();
+    let url = |path: &str| format!("{}/api/v1/{path}", node.url());
+    assert_eq!(
+        send("POST", &url("import/rates?deck=sell"), "text/csv", &format!("prefix,rate\n{}", rates.concat())).0,
+        200
+    );
+    let rise = r#"{"changes":[{"action":"patch","table":"rates","parent":"first","key":"44","row":{"rate":"0.025"}}]}"#;
+    let (_, reply) = send("POST", &url("changes"), "application/json", rise);
+    assert!(reply.contains("always lose money") && reply.contains("only a sample"), "{reply}");
+}

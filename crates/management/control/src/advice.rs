@@ -215,13 +215,21 @@ impl<'v> Difference<'v> {
         reported: Option<&[Warning]>,
     ) -> Vec<String> {
         let (before, after, now) = (self.before, &**self.view(), api::now());
-        let changed = Affected::by_rows(before, after, &self.commercial, now);
-        let mut losses = Vec::new();
+        let mut changed = Affected::by_rows(before, after, &self.commercial, now);
+        let (mut losses, mut unchecked) = (Vec::<Warning>::new(), Vec::new());
         for (deck, then) in self.repriced.iter().filter(|_| reported.is_none()) {
             let repricing = repriced(before, after, deck, *then, QUICK_LOOKUPS);
             losses.extend(Forecast::new(before, after, deck, *then).losses(&repricing, false));
+            if repricing.coverage.is_some() {
+                losses
+                    .push(format!("deck {deck}: only a sample of the affected prefixes was checked for losses").into());
+                unchecked.extend(repricing.buyers);
+            }
         }
         losses.extend(forecast::rerouted(before, after, &changed.buyers, now));
+        // One short prefix can use up all lookups, so these customers get a sample of their whole deck.
+        let mut known: BTreeSet<_> = changed.buyers.iter().map(|it| (it.plan.clone(), it.deck.clone())).collect();
+        changed.buyers.extend(unchecked.into_iter().filter(|it| known.insert((it.plan.clone(), it.deck.clone()))));
         let mut affected = document.and_then(|document| Affected::by_document(after, document)).unwrap_or(changed);
         affected.accounts.extend(customers);
         let mut warnings = Vec::<Warning>::new();
