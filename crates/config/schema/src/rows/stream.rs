@@ -43,10 +43,6 @@ fn check(row: &Stream, fields: &Fields<'_, '_>) {
     if let Some((name, _)) = row.parameters.iter().find(|(name, _)| !names.insert(name.clone())) {
         fields.wrong("parameters", &format!("the parameter {name:?} is listed twice"), "remove one");
     }
-    if row.on_disconnect == Some(Destination::Stream(row.name.clone())) {
-        let hint = "name another destination, or remove it and raise `reconnect_seconds`";
-        fields.wrong("on_disconnect", "`on_disconnect` is the stream itself", hint);
-    }
 }
 
 /// The longest URL, in bytes.

@@ -62,6 +62,7 @@ impl Tables {
                     doubts.number(row);
                 }
                 Row::Exchange(row) => doubts.exchange(row),
+                Row::Stream(row) => doubts.stream(row),
                 _ => {}
             }
         }
@@ -294,6 +295,16 @@ impl WarningKinds<'_> {
         if !self.after.numbers().contains_key(&callback) {
             self.doubt("callback", key, "location", || {
                 format!("its `callback` {callback} is not a DID, so calls from the emergency service may not arrive")
+            });
+        }
+    }
+
+    fn stream(&mut self, row: &crate::Stream) {
+        if row.on_disconnect == Some(crate::Destination::Stream(row.name.clone())) {
+            self.doubt("stream loop", &RowKey::Stream(row.name.clone()), "on_disconnect", || {
+                "`on_disconnect` is the stream itself, so every outage starts a new leg and CDR; name another \
+                 destination, or remove it and raise `reconnect_seconds`"
+                    .to_owned()
             });
         }
     }

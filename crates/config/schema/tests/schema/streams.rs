@@ -1,6 +1,6 @@
 //! `[[stream]]` rows: what is rejected, and the example in the manual.
 
-use crate::{change_of, complaints};
+use crate::{change_of, complaints, read};
 use schema::{Scope, Tables};
 
 fn tables(text: &str) -> Tables {
@@ -31,7 +31,6 @@ fn stream_that_cannot_work_is_rejected_without_quoting_its_secrets() {
         ("url = 'wss://h'\nparameters = ['a={calee}']", "unknown placeholder"),
         ("url = 'wss://h'\nparameters = ['a=1', 'a=2']", "listed twice"),
         ("url = 'wss://h'\non_disconnect = 'user:nobody'", "nobody"),
-        ("url = 'wss://h'\non_disconnect = 'stream:agent'", "the stream itself"),
         ("url = 'wss://h'\n[[number]]\nnumber = '+442071230000'\nto = 'stream:other'", "other"),
     ] {
         let messages = complaints(&format!("[[stream]]\nname = 'agent'\n{keys}"));
@@ -40,4 +39,13 @@ fn stream_that_cannot_work_is_rejected_without_quoting_its_secrets() {
             "{keys}: {messages:?}"
         );
     }
+}
+
+#[test]
+fn stream_that_falls_back_to_itself_is_accepted_with_a_warning() {
+    let text = "stream = [{ name = 'a', url = 'wss://h', on_disconnect = 'stream:b' },\n\
+                { name = 'b', url = 'wss://h', on_disconnect = 'stream:b' }]";
+    let warnings = tables(text).doubts(&read(text).unwrap());
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].starts_with("t.toml:2: stream b: `on_disconnect` is the stream itself"), "{warnings:?}");
 }
