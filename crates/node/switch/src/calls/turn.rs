@@ -465,7 +465,7 @@ impl Turn<'_> {
             let asked = self.asked && is_new || self.call.is_ended_by_party();
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
             if permission.holds_back(&effect, asked) || outlives_rows {
-                self.memory.stash = Some(Box::new(effect));
+                self.hold_back(effect);
                 break;
             }
             if redirect::passes_on(self.here, self.id, self.slot, self.call, &effect) {
@@ -520,6 +520,14 @@ impl Turn<'_> {
         }
         if !self.over {
             self.arm_next(now, permission);
+        }
+    }
+
+    /// Keeps an effect until this node may execute it. The audio of an ended call stops at once, as its billing has.
+    fn hold_back(&mut self, effect: Effect) {
+        self.memory.stash = Some(Box::new(effect));
+        if self.call.has_ended() {
+            self.here.effects.media.free(self.slot);
         }
     }
 
