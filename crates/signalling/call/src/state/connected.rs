@@ -245,6 +245,9 @@ impl Connected {
     fn cut_off(self: Box<Self>, core: &mut Core, env: &Env<'_>, reason: &str) -> State {
         let ending = Ending::new(200, 16, EndedBy::Switch, reason);
         let why = ByeReason::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());
+        if !core.has_run_dry {
+            Clearing::note_end(core, env, &self, None, &ending);
+        }
         Clearing::release(core, env, &self, None, &ending, why)
     }
 }
