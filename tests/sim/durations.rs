@@ -8,7 +8,7 @@ use tests::Cdr;
 /// The latency of the answer and the BYE, with one retransmission.
 const SIGNALLING: Duration = Duration::from_millis(700);
 /// A call that ends during a failure is billed up to its last heartbeat.
-const HEARTBEAT: Duration = Duration::from_secs(2);
+const HEARTBEAT: Duration = Duration::from_secs(1);
 /// How long a failure affects calls after it has ended.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
@@ -23,14 +23,18 @@ pub(crate) fn compare(rows: &[Cdr], parties: &Parties) -> (usize, Vec<String>) {
             continue;
         };
         let (answer, hangup) = (caller.connected.max(callee.connected), *caller_end.min(callee_end));
+        let is_estimated = ["ended_while_down", "process_died"].contains(&row.reason.as_str());
         // A BYE that cannot reach the call's node leaves the other party connected.
-        let end = if is_disturbed(hangup) { *caller_end.max(callee_end) } else { hangup };
+        let end = if is_disturbed(hangup) && !is_estimated { *caller_end.max(callee_end) } else { hangup };
         let most =
             end.saturating_sub(caller.connected.min(callee.connected)).mul_f64(1.0 + FAST as f64 / 1e6) + SIGNALLING;
         // Time without audio need not be billed, nor time that only an isolated or failed node has seen.
         let heard = caller.heard.min(hangup);
-        let unseen =
-            if is_disturbed(heard) { parties.trouble_within(answer..heard) + HEARTBEAT } else { Duration::ZERO };
+        let unseen = if is_estimated && is_disturbed(heard) {
+            parties.trouble_within(answer..heard) + HEARTBEAT
+        } else {
+            Duration::ZERO
+        };
         let least = heard.saturating_sub(answer + unseen + SIGNALLING);
         let billed = Duration::from_millis(row.duration_ms.unwrap_or_default());
         compared += 1;

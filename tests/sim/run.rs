@@ -92,6 +92,8 @@ pub(crate) struct Run<'s> {
     setup: Setup,
     /// The nodes that the plan has killed or paused.
     affected: Vec<String>,
+    /// Some node gets no heartbeats from another. turmoil's TCP does not retransmit, so that outlasts a short cut.
+    has_silent_link: bool,
     looked: Duration,
     glanced: Duration,
     faults: Vec<String>,
@@ -193,6 +195,7 @@ impl Run<'_> {
             phones,
             setup,
             affected,
+            has_silent_link: false,
             looked,
             glanced,
             faults,
@@ -384,7 +387,10 @@ impl Run<'_> {
 
     fn step(&mut self) {
         self.network.apply_pending(&self.sim);
-        if self.network.is_impaired() || self.fleet.seats.iter().any(|seat| seat.running.borrow().is_none()) {
+        if self.has_silent_link
+            || self.network.is_impaired()
+            || self.fleet.seats.iter().any(|seat| seat.running.borrow().is_none())
+        {
             self.parties.note_trouble(self.sim.elapsed()..self.sim.elapsed() + TICK);
         }
         if let Err(error) = self.sim.step() {
@@ -402,6 +408,7 @@ impl Run<'_> {
         if self.sim.elapsed() >= self.looked + OFTEN {
             self.looked = self.sim.elapsed();
             self.faults.extend(self.parties.look(&self.fleet, &self.network, self.looked));
+            self.has_silent_link = self.fleet.up().any(|(_, node)| !node.mesh.peers().iter().all(mesh::Peer::is_heard));
             self.look();
         }
     }
