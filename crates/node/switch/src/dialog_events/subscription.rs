@@ -1,6 +1,6 @@
 //! One phone's BLF subscription to one user: its dialog and its NOTIFYs.
 
-use super::Engaged;
+use ::call::Engaged;
 use ::call::Locals;
 use bytes::Bytes;
 use parking_lot::Mutex;
