@@ -1,7 +1,7 @@
 //! The row types, one file per table.
 //!
-//! Each is declared together with its [columns](crate::column). Only plain serde features are used, so rows can be stored
-//! in any format, self-describing or not.
+//! Each is declared together with its [columns](crate::column). Rows are stored and sent as JSON. A positional
+//! format such as postcard cannot hold them, because some fields are omitted while they are unset.
 
 mod account;
 mod announcement;

@@ -182,7 +182,7 @@ table! {
         #[serde(default)]
         divert: Option<Destination> = DESTINATION.called("destination, like `to` of a DID").optional().since(11),
         /// The address and callback number for emergency calls that get none from a SIP user, DID or trunk.
-        #[serde(default)]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         location: Option<Arc<Location>> = nested().optional().since(14),
     }
 }

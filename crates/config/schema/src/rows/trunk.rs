@@ -193,7 +193,7 @@ table! {
         /// Settings for calls sent to the peer.
         egress: Option<Egress> = nested().optional(),
         /// The address and callback number for the trunk's emergency calls that get none from a DID.
-        #[serde(default)]
+        #[serde(default, skip_serializing_if = "Option::is_none")]
         location: Option<Arc<Location>> = nested().optional().since(14),
     }
 }

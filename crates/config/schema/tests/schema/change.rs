@@ -396,7 +396,7 @@ proptest! {
     fn rows_stored_and_loaded_are_the_same_tables(tables in tables()) {
         let mut loaded = Tables::default();
         for row in tables.rows() {
-            loaded.put(postcard::from_bytes(&postcard::to_allocvec(&row).unwrap()).unwrap());
+            loaded.put(serde_json::from_slice(&serde_json::to_vec(&row).unwrap()).unwrap());
         }
         prop_assert!(loaded == tables);
     }

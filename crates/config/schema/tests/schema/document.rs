@@ -112,8 +112,8 @@ fn rows_keep_their_key_in_storage() {
     for row in tables_of(&whole()).rows() {
         let key = row.key();
         assert_eq!(RowKey::of_bytes(&key.to_bytes()), Some(key));
-        let bytes = postcard::to_allocvec(&row).unwrap();
-        assert!(postcard::from_bytes::<Row>(&bytes).unwrap() == row);
+        let bytes = serde_json::to_vec(&row).unwrap();
+        assert!(serde_json::from_slice::<Row>(&bytes).unwrap() == row);
     }
     assert_eq!(RowKey::of_bytes(b""), None);
     assert_eq!(RowKey::of_bytes(b"N123"), None);

@@ -89,5 +89,8 @@ fn address_of_a_trunk_or_account_covers_its_dids_and_needs_protocol_14() {
         let document = read(&text).expect("valid");
         assert_eq!(tables(&text).doubts(&document).concat().contains("carry no address"), !is_covered);
         assert_eq!(schema::Withheld::from_node("old", 13).check(document.rows(), None).is_err(), is_covered);
+        // Without an address, the stored rows and so their digests are those of protocol 13.
+        let mut rows = document.rows().filter(|row| matches!(row, schema::Row::Account(_) | schema::Row::Trunk(_)));
+        assert_eq!(rows.any(|row| serde_json::to_string(row).expect("JSON").contains("location")), is_covered);
     }
 }
