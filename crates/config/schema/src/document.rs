@@ -218,6 +218,13 @@ impl Document {
     fn read_rows(&mut self, source: &Source, name: &str, rows: &Spanned<DeValue<'_>>) {
         let Some(kind) = Kind::of_word(name) else { return };
         self.kinds.insert(kind);
+        if let Some((child, keys)) = kind.child().zip(rows.get_ref().as_table())
+            && keys.len() == 1
+            && keys.get(child.as_str()).is_some()
+        {
+            let what = format!("`[[{name}.{child}]]` has no {name} above it");
+            return source.report(rows.span(), what, format!("write `[[{name}]]` with its `name` above"));
+        }
         let Some(list) = rows.get_ref().as_array() else {
             let what = format!("`{name}` is {}, not a list of tables", kind_of(rows.get_ref()));
             source.report(rows.span(), what, format!("write each one as `[[{name}]]`"));

@@ -193,6 +193,10 @@ pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
             let hint = format!("write \"trunk:{bare}\", or \"user:{bare}\" if it is a phone");
             problem(value, format!("{text:?} does not specify the type of destination"), hint)
         }
+        Err(_) if bare.starts_with("number:") => {
+            let hint = "write it with `+` and the country code, such as \"number:+442071230000\"";
+            problem(value, format!("{text:?} does not contain an E.164 number"), hint)
+        }
         Err(error) => problem(value, format!("{text:?} cannot be read"), error),
     }
 }

@@ -254,7 +254,7 @@ impl WarningKinds<'_> {
         });
         if let Some((by, number)) = stopped {
             self.doubt("emergency", &key, "block_called", || {
-                format!("`block_called` \"{by}\" blocks emergency calls to {number}; write [[screen.emergency]] with its trunks, which takes precedence")
+                format!("`block_called` \"{by}\" blocks emergency calls to {number} unless a screen lists a number for the caller's country; write [[screen.emergency]] with its trunks, which takes precedence")
             });
         }
     }

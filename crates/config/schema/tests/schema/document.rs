@@ -168,6 +168,8 @@ fn the_clusters_own_tables_are_refused() {
 #[test]
 fn wrong_types_are_refused() {
     complains("[account]\nname = \"a\"\n", 1, "write each one as `[[account]]`");
+    complains("[[deck.rate]]\nprefix = '44'\nrate = '1'\n", 1, "write `[[deck]]` with its `name` above");
+    complains("[[group]]\nname = 'g'\nmembers = ['number:911']\n", 3, "with `+` and the country code");
     complains(
         "[[trunk]]\nname = \"a\"\nchannels = \"30\"\n[trunk.egress]\ngateways = [{ address = \"h\" }]\n",
         3,
