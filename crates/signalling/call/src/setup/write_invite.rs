@@ -293,7 +293,9 @@ fn write_identity(
     notation: &Notation,
 ) {
     let trusted = is_trusted(&Source::at(&attempt.plan.target));
-    if let Some(number) = caller.identity.asserted.as_ref().filter(|_| trusted || !caller.hidden) {
+    let transferred =
+        caller.identity.extension.as_deref().filter(|it| it.starts_with('+') && shown_to(caller, attempt) == Some(*it));
+    if let Some(number) = transferred.or(caller.identity.asserted.as_deref()).filter(|_| trusted || !caller.hidden) {
         let name = name_of(caller, details.asserted, notation);
         let written = written_caller(attempt, number, notation);
         let mark = phone_mark(&written);

@@ -48,8 +48,12 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     let notation = party.as_ref().map(|party| numbers::notation(env, party)).unwrap_or_default();
     let presented = Presented { from: &shown, asserted: None, privacy: hidden, notation };
     let mut identity = trunk::caller::of_origin(env.view, numbers::origin(&source), &presented);
-    // The extension is the transferor's, so do not present it.
-    identity.extension = None;
+    // The transferor's colleagues see the remaining party's number, whatever the transferor may present outside.
+    let number = match party.filter(|_| stays.attempt == 0) {
+        Some(party) => trunk::caller::of_origin(env.view, numbers::origin(&party), &presented).from,
+        None => trunk::translate::shown(&shown, &presented.notation),
+    };
+    identity.extension = number.filter(|number| !hidden && number.starts_with('+')).map(Box::from);
     Some(Caller {
         called: gate::target(env, &source, &asked.number).unwrap_or_default().into(),
         source,

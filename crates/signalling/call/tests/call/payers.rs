@@ -553,3 +553,24 @@ fn forwarded_and_transferred_numbers_are_routed_and_priced_by_their_lrn() {
         assert_eq!(world.node.opened.last().map(|row| &*row.lrn), Some("+19005550000"));
     }
 }
+
+#[test]
+fn transfer_shows_the_caller_within_the_account_and_the_transferor_outside() {
+    let desk =
+        "[[trunk]]\nname = 'desk'\naccount = 'bravo'\nextensions = ['101']\negress.gateways = ['192.0.2.5:5060']";
+    let tables = tables("", desk).replace("\ningress =", "\nrefer = 'follow'\ningress =");
+    let tables = tables.replace(
+        r#"2"], plan = "world", caller_policy = "pass""#,
+        r#"2"], plan = "world", default_caller = "+13125550100""#,
+    );
+    for (target, agent, shown) in [("101", CARRIER + 1, "2025550177"), ("+14155550123", CARRIER, "3125550100")] {
+        let mut world = world(&tables);
+        world.agents[0].script.user = "+12025550177";
+        let mut world = call(world, "3125550100");
+        transfer(&mut world, BRAVO, target);
+        let invite = world.agents[agent].seen.invite.as_ref().expect("called");
+        for name in [Name::From, Name::PAssertedIdentity] {
+            assert!(invite.get(name).is_some_and(|value| value.contains(shown)), "{target}: {:?}", invite.get(name));
+        }
+    }
+}
