@@ -112,8 +112,8 @@ fn rows_keep_their_key_in_storage() {
     for row in tables_of(&whole()).rows() {
         let key = row.key();
         assert_eq!(RowKey::of_bytes(&key.to_bytes()), Some(key));
-        let bytes = postcard::to_allocvec(&row).unwrap();
-        assert!(postcard::from_bytes::<Row>(&bytes).unwrap() == row);
+        let bytes = serde_json::to_vec(&row).unwrap();
+        assert!(serde_json::from_slice::<Row>(&bytes).unwrap() == row);
     }
     assert_eq!(RowKey::of_bytes(b""), None);
     assert_eq!(RowKey::of_bytes(b"N123"), None);
@@ -168,6 +168,8 @@ fn the_clusters_own_tables_are_refused() {
 #[test]
 fn wrong_types_are_refused() {
     complains("[account]\nname = \"a\"\n", 1, "write each one as `[[account]]`");
+    complains("[[deck.rate]]\nprefix = '44'\nrate = '1'\n", 1, "write `[[deck]]` with its `name` above");
+    complains("[[group]]\nname = 'g'\nmembers = ['number:911']\n", 3, "with `+` and the country code");
     complains(
         "[[trunk]]\nname = \"a\"\nchannels = \"30\"\n[trunk.egress]\ngateways = [{ address = \"h\" }]\n",
         3,
