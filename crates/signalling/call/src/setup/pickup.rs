@@ -3,12 +3,12 @@
 //! The attempt keeps its channel, its charges and its CDR row. The media follows the settings of the new party.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::encryption::link_of;
 use crate::core::event::Incoming;
 use crate::core::leg::Leg;
 use crate::core::pairing::Newcomer;
+use crate::core::{Core, reliability};
 use crate::setup::fork::Answer;
 use crate::setup::offer;
 use sip::sdp::Session;
@@ -21,7 +21,7 @@ pub(super) fn answer(core: &mut Core, env: &Env<'_>, attempt: &Try, request: &In
     let own = Session::from_bytes(sdp.clone()).ok()?;
     let mut attempt = Try { client: request.server, media: Some(Box::new(core.media.clone())), ..attempt.clone() };
     let party = core.guest(request.side, source.clone(), link_of(env, Some(&own), &flow));
-    offer::pair(core, env, &mut attempt, Newcomer { needs_own_keys: true, ..party })?;
+    offer::pair(core, env, &mut attempt, Newcomer { needs_own_keys: reliability::has_offer(core), ..party })?;
     match offer::standing(core, &attempt).ok()? {
         Some(standing) => sdp = attempt.media.as_mut()?.cross(request.side, &own, standing).ok()?,
         // The caller gets the offer in our 200, and answers it in its ACK.

@@ -344,3 +344,13 @@ fn transfer_target_gets_a_media_address_of_its_own_family() {
     assert!(world.agents[BOB].media_target().is_some_and(|address| address.is_ipv4()));
     end(world);
 }
+
+#[test]
+fn keys_of_a_pickup_reach_a_caller_without_an_offer() {
+    let keyed = Script { negotiates: true, requires_sdes: true, ..Script::default() };
+    let mut world = calling("to = 'trunk:t2'", [""; 4], [Script { sdp: false, ..keyed.clone() }, ringing(), keyed]);
+    replace_bob(&mut world);
+    let mut last = world.node.media_updates.iter().rev().take(2);
+    assert!(relays(&world, CAROL) && last.all(|update| update.protection == Protection::Passed), "{}", world.trace());
+    end(world);
+}
