@@ -561,7 +561,7 @@ fn transfer_shows_the_caller_within_the_account_and_the_transferor_outside() {
     let tables = tables("", desk).replace("\ningress =", "\nrefer = 'follow'\ningress =");
     let tables = tables.replace(
         r#"2"], plan = "world", caller_policy = "pass""#,
-        r#"2"], plan = "world", default_caller = "+13125550100""#,
+        r#"2"], plan = "world", caller_policy = "owned", default_caller = "+13125550100""#,
     );
     for (target, agent, shown) in [("101", CARRIER + 1, "2025550177"), ("+14155550123", CARRIER, "3125550100")] {
         let mut world = world(&tables);
