@@ -48,7 +48,7 @@ impl TraceRenderer<'_> {
         let mut rendered = RenderedTrace::default();
         for visit in visits {
             let rows = visit.entries.iter().filter_map(|(entry, _)| row_of(entry)).map(|row| row.attempt);
-            let legs = Legs::of(visit.entries.iter().map(|(entry, _)| entry), rows.last().unwrap_or(self.attempt));
+            let legs = Legs::of(visit.entries.iter().map(|(entry, _)| entry), rows.min().unwrap_or(self.attempt));
             rendered.left_out += visit.left_out;
             for (entry, hop) in &visit.entries {
                 self.entry(&mut rendered, visit, entry, *hop, &legs);

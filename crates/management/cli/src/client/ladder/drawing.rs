@@ -64,7 +64,7 @@ impl<'a> Drawing<'a> {
         let named = |trunk: &str, kind: &str| match party(call, kind) {
             _ if !trunk.is_empty() => harmless(trunk),
             Some(line) => format!("line {}", harmless(line)),
-            None => "a line".to_owned(),
+            None => "a SIP user".to_owned(),
         };
         if !call.caller.is_empty() || !call.called.is_empty() {
             lines.push(format!("  from     {}  {}", named(&call.ingress_trunk, "source"), harmless(&call.caller)));
