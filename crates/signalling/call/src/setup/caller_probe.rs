@@ -80,6 +80,10 @@ impl CallerProbe {
         let former = former_dialog(core, env, self.asked);
         self.asked += 1;
         let Some(leg) = former else { return true };
+        // pjsip has one CSeq counter for all early dialogs, and would reject our later requests.
+        for dialog in core.paths.iter_mut().map(|path| &mut path.leg_mut(MediaSide::A).dialog) {
+            while dialog.next_seq() <= leg.dialog.local_seq() {}
+        }
         let credentials = core.credentials_for(&leg);
         core.request_detached(env, (MediaSide::A, leg), (Method::Options, Purpose::StillWaits), credentials);
         false

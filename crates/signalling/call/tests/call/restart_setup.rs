@@ -225,6 +225,26 @@ fn a_caller_that_waits_is_asked_and_keeps_its_call() {
 }
 
 #[test]
+fn requests_after_the_answer_are_numbered_above_all_probes() {
+    let ring = Ring { sdp: true, ..Ring::plain(100, 183) };
+    let mut world = calling(Script::default(), vec![Script { rings: vec![ring], ..answering_after(5_000) }]);
+    world.run_for(Duration::from_millis(500));
+    world.fail_over(SECOND);
+    world.run_for(Duration::from_millis(500));
+    world.act(ALICE, |alice, _| alice.forget_forks());
+    world.node.effects = Some(Vec::new());
+    world.run_for(SECOND * 8);
+    world.act(BOB, testkit::Agent::hang_up);
+    world.run_for(SECOND);
+    let numbers = Vec::from_iter(world.node.effects.iter().flatten().filter_map(|(_, effect)| {
+        let call::Effect::Send { bytes, to, .. } = effect else { return None };
+        let message = sip::Message::parse(bytes.clone()).ok().filter(|_| to.remote == world.agents[ALICE].address)?;
+        message.cseq().filter(|_| matches!(message.method(), Method::Options | Method::Bye)).map(|cseq| cseq.number)
+    }));
+    assert!(matches!(numbers[..], [first, second, bye] if first < second && second < bye), "{numbers:?}");
+}
+
+#[test]
 fn so_does_one_that_knows_but_the_dialog_of_a_carrier_that_has_failed() {
     let rings = vec![Ring::plain(100, 180)];
     let busy = Answer { after: Duration::from_millis(300), code: 503, fork: 0 };
