@@ -42,6 +42,8 @@ fn every_command_warns_of_a_loss_on_the_first_trunk() {
         let counts = ["warning:", "account acme: calls to 44 go to"].map(|text| output.matches(text).count());
         assert_eq!((status, counts), (Some(0), [warnings; 2]), "{command}: {output}");
     }
+    let (_, output) = node.cli(&["import", "rates", "--deck", "backup", &lab.path("dear.csv").display().to_string()]);
+    assert!(output.contains("warning: account acme: with plan p, calls to 44 always lose money"), "{output}");
 }
 
 #[test]

@@ -346,9 +346,9 @@ pub(super) fn summary_lines(answer: &Imported) -> Vec<String> {
         let rows: Vec<serde_json::Value> = samples.iter().map(|row| serde_json::json!(row)).collect();
         lines.extend(text_table::table(&shown, &rows, usize::MAX).iter().map(|line| format!("  {line}")));
     }
-    lines.extend(notes.iter().chain(simulated).map(|line| format!("note: {line}")));
-    let below_cost = answer.below_cost.iter().filter(|line| !notes.contains(line));
-    lines.extend(below_cost.chain(warnings).map(|line| format!("warning: {line}")));
+    let notes = notes.iter().filter(|line| !answer.below_cost.contains(line));
+    lines.extend(notes.chain(simulated).map(|line| format!("note: {line}")));
+    lines.extend(answer.below_cost.iter().chain(warnings).map(|line| format!("warning: {line}")));
     lines.push(made);
     lines
 }
