@@ -73,6 +73,11 @@ fn data_format_7_opens_whole() {
 }
 
 #[test]
+fn data_format_8_opens_whole() {
+    opens_whole("862a77ce");
+}
+
+#[test]
 fn a_login_of_data_format_6_is_kept() {
     let lab = Lab::shared();
     unpack(&lab, "64091f4f");
