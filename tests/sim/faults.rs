@@ -40,6 +40,8 @@ pub(crate) enum FaultAction {
     PowerOff(usize),
     /// Every service of a node panics.
     Panic(usize),
+    /// An operator ends all calls of a node.
+    HangUp(usize),
     /// The machine is scrapped and its node is removed from the cluster. A restart then adds a new node.
     Remove(usize),
     /// The script pauses until the cluster has fully recovered.
@@ -147,6 +149,7 @@ impl fmt::Display for FaultAction {
             Self::Crash(node) => write!(f, "crash {node}"),
             Self::PowerOff(node) => write!(f, "power off {node}"),
             Self::Panic(node) => write!(f, "the services of {node} panic"),
+            Self::HangUp(node) => write!(f, "hang up the calls of {node}"),
             Self::Remove(node) => write!(f, "remove {node}"),
             Self::AwaitRecovery => f.write_str("wait for recovery"),
             Self::Restart => f.write_str("restart whoever is down"),

@@ -268,6 +268,16 @@ impl Running {
         });
     }
 
+    /// Ends all calls of the node, as an operator does.
+    pub(crate) fn hang_up(&self) {
+        let calls = Arc::clone(&self.parts.calls);
+        self.runtime.spawn(async move {
+            for call in calls.show(usize::MAX).await {
+                calls.hangup(call.id, "operator");
+            }
+        });
+    }
+
     /// An account's total charges in the ledger, in millionths.
     pub(crate) fn charged(&self, account: &str) -> i64 {
         self.tables.books().book(account).map_or(0, |book| book.charged().0)

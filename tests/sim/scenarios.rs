@@ -161,7 +161,9 @@ fn outage(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
     let isolated = (0..nodes).map(|node| (at, FaultAction::Isolate(node)));
     // In between, the node answers calls of which its standbys know only that they ring.
     let crash = (at + rng.random_range(0..1000), FaultAction::Crash(node));
+    // The BYEs must wait for a lease, but the audio must end with the billing.
+    let hang_up = (at + 3000, FaultAction::HangUp((node + 1) % nodes));
     isolated
-        .chain([crash, (over, FaultAction::Heal), (over + rng.random_range(0..4000), FaultAction::Restart)])
+        .chain([crash, hang_up, (over, FaultAction::Heal), (over + rng.random_range(0..4000), FaultAction::Restart)])
         .collect()
 }

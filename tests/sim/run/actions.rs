@@ -2,7 +2,7 @@
 
 use super::{FAR_MS, NEAR_MS, Run};
 use crate::faults::FaultAction;
-use crate::fleet::NodeSlot;
+use crate::fleet::{NodeSlot, Running};
 use crate::parties::Kind;
 use crate::partners::OFFICE_USERS;
 use control::ControlPlane as _;
@@ -19,6 +19,7 @@ impl Run<'_> {
             FaultAction::Panic(node) => {
                 self.fleet.seats[*node].running.borrow().iter().for_each(|it| it.tree.inject_panics())
             }
+            FaultAction::HangUp(node) => self.fleet.seats[*node].running.borrow().iter().for_each(Running::hang_up),
             FaultAction::Remove(node) => self.remove(*node),
             FaultAction::AwaitRecovery => _ = self.until("the cluster has recovered", Self::is_whole),
             FaultAction::Restart => self.restart(),
