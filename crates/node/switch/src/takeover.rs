@@ -216,7 +216,7 @@ impl Takeover {
     pub(crate) fn follow(&self, here: &Arc<Calls>) {
         let now = supervise::now().mono;
         if let Some(mesh) = here.cluster.mesh() {
-            self.note_heartbeats(&mesh.peers(), now);
+            self.note_heartbeats(&mesh.peers(), &here.cluster.replicated(), now);
             // A fenced node may have missed the end of the calls whose checkpoints it holds.
             if NodeIncarnation::of(&here.cluster).is_over(&here.cluster.replicated()) {
                 self.overdue.clear();
@@ -233,12 +233,17 @@ impl Takeover {
         metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
     }
 
-    fn note_heartbeats(&self, peers: &[mesh::Peer], now: Instant) {
+    fn note_heartbeats(&self, peers: &[mesh::Peer], replicated: &placement::Cluster, now: Instant) {
         let mut heard = self.heard.lock();
         heard.retain(|of, _| peers.iter().any(|peer| peer.id == of.node && peer.incarnation <= of.incarnation + 1));
         for peer in peers.iter().filter(|peer| peer.is_heard()) {
+            let of = NodeIncarnation { node: peer.id, incarnation: peer.incarnation };
+            // A fenced node can no longer report the end of a call, so its heartbeats do not show that a call is up.
+            if of.is_over(replicated) {
+                continue;
+            }
             let at = before(now, millis(peer.silent + REPORT_AGE));
-            let last = heard.entry(NodeIncarnation { node: peer.id, incarnation: peer.incarnation }).or_insert(at);
+            let last = heard.entry(of).or_insert(at);
             *last = at.max(*last);
         }
     }
