@@ -135,11 +135,11 @@ fn built_clone(lab: &Lab) -> PathBuf {
 
 /// Ends the demo that is typed once it has a cluster. `ps` may be missing; `/proc` is that of this world alone.
 /// Before that the compiler has the same word for a moment, and so has what the demo starts.
-const ENDED: &str = "until grep -qs 'one cluster' /tmp/demo.log; do sleep 0.1; [ -n \"$(jobs -r)\" ] || break; done
+const ENDED: &str = "until grep -qs 'one cluster' ../demo.log; do sleep 0.1; [ -n \"$(jobs -r)\" ] || break; done
     demo=$(grep -lzx 'dem[o]' /proc/[0-9]*/cmdline 2>/dev/null | tr -dc '0-9\\n' | sort -n | head -n 1)
     kill -TERM $demo
     for _ in $(seq 600); do [ -n \"$(jobs -r)\" ] || break; sleep 0.1; done
-    cat /tmp/demo.log
+    cat ../demo.log
     echo \"$(cat /proc/[0-9]*/comm | grep -c tandem) processes left, $(ls -d \"${TMPDIR:-/tmp}/tandem-demo-$demo\" 2>/dev/null | wc -l) folders\"
 ";
 
@@ -159,7 +159,7 @@ fn a_demo_that_is_asked_to_stop_takes_its_nodes_along() {
 
     let lab = Lab::beside();
     let clone = built_clone(&lab);
-    let begin = format!("cd {}\n{{ {run}\n}} >/tmp/demo.log 2>&1 &\n", clone.display());
+    let begin = format!("cd {}\n{{ {run}\n}} >../demo.log 2>&1 &\n", clone.display());
     let output = typed(&lab, &format!("{begin}{ENDED}{path}command -v tandem"));
     assert!(output.contains("one cluster after") && output.contains("0 processes left, 0 folders"), "{output}");
     assert!(output.trim_end().ends_with("clone/target/debug/tandem"), "{output}");
