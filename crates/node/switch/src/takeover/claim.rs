@@ -328,7 +328,7 @@ impl Claims {
         here.replication.renew(here, id, &slot, entry);
         // A node that has restarted, or has stopped sending the call's keepalives, no longer carries the call.
         let heard = here.takeover.last_heard(|of| of == incarnation);
-        let alive = heard.clamp(entry.alive, entry.alive + KEEPALIVE).min(now.mono);
+        let alive = if heard > entry.alive + KEEPALIVE { entry.alive } else { heard.max(entry.alive) }.min(now.mono);
         // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
         let alive = here.cluster.reach.unreachable_since(incarnation.node).map_or(alive, |since| since.min(alive));
         slot.replica(|replica| replica.came(alive));
