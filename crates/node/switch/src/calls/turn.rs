@@ -465,7 +465,7 @@ impl Turn<'_> {
             let asked = self.asked && is_new || self.call.is_ended_by_party();
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
             if permission.holds_back(&effect, asked) || outlives_rows {
-                self.hold_back(effect);
+                self.memory.stash = Some(Box::new(effect));
                 break;
             }
             if redirect::passes_on(self.here, self.id, self.slot, self.call, &effect) {
@@ -518,16 +518,14 @@ impl Turn<'_> {
                 },
             }
         }
-        if !self.over {
-            self.arm_next(now, permission);
-        }
-    }
-
-    /// Keeps an effect until this node may execute it. The audio of an ended call stops at once, as its billing has.
-    fn hold_back(&mut self, effect: Effect) {
-        self.memory.stash = Some(Box::new(effect));
-        if self.call.has_ended() {
+        let waits = permission == SendPermission::Mute || self.memory.stash.is_some();
+        // The audio of an ended call stops with its billing, even if its BYEs must wait. A moving call may continue on
+        // its new node.
+        if waits && self.call.has_ended() && !matches!(self.slot.stage(), Stage::Leaving | Stage::Left) {
             self.here.effects.media.free(self.slot);
+        }
+        if !self.over {
+            self.arm_next(now, waits);
         }
     }
 
@@ -546,8 +544,7 @@ impl Turn<'_> {
         effect
     }
 
-    fn arm_next(&self, now: Now, permission: SendPermission) {
-        let waits = permission == SendPermission::Mute || self.memory.stash.is_some();
+    fn arm_next(&self, now: Now, waits: bool) {
         let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
         let own = self.call.poll_timeout().filter(|_| !waits);
         self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
