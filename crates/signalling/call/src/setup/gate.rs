@@ -123,12 +123,12 @@ pub(crate) fn plan_target(
     Ok((called, plan))
 }
 
-/// Whether a party's calls count against a spending or fraud limit. Such calls must not be placed by a carrier on the
-/// party's behalf.
+/// Whether a party's calls are charged or count against a fraud limit. A carrier must not place such calls on the
+/// party's behalf, because they would have no CDR.
 pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
     env.view.account(&party.account()).is_some_and(|account| {
         let has_fraud_limits = account.fraud.as_ref().is_some_and(|fraud| !fraud.limits.is_empty());
-        has_fraud_limits || (account.is_limited() && env.view.sell_deck_of(numbers::origin(party)).is_some())
+        has_fraud_limits || env.view.sell_deck_of(numbers::origin(party)).is_some()
     })
 }
 

@@ -292,8 +292,7 @@ proptest! {
             });
             prop_assert_eq!(explained, reached);
         }
-        // Only an account without a limit may hand its call to the carrier by REFER.
-        if reached && !(case.flow == Flow::PassedRefer && case.limit.is_empty()) {
+        if reached {
             let row = world.node.opened.last().expect("an answered leg");
             let deal = row.deal.as_deref().expect("the leg is bought");
             let asked_for = (case.rate == Rate::Priced).then_some("2");

@@ -180,21 +180,25 @@ fn a_forbidden_redirect_is_not_handed_to_the_caller() {
     assert_eq!(&*world.node.rows[0].reason, "redirect target not allowed");
 }
 
+/// The tables with customers that have no sell deck, and may not call +1976.
+fn unpriced() -> String {
+    tables("", "").replace("sell_deck = \"sell\"\n", "").replace("caller_policy", "deny = [\"1976\"], caller_policy")
+}
+
 #[test]
 fn a_redirect_that_is_passed_to_a_carrier_is_screened_or_followed() {
-    let redirected = |limit: &str, number: &str| {
+    let redirected = |tables: String, number: &str| {
         // The buy deck makes the caller a carrier.
-        let tables = tables("", "")
+        let tables = tables
             .replace("192.0.2.1:5060\"]", "192.0.2.1:5060\"], buy_deck = \"buy\"")
-            .replace("name = \"bravo\"\naccount", "name = \"bravo\"\nredirect = \"pass\"\naccount")
-            .replace("name = \"bravo\"\ncurrency", &format!("name = \"bravo\"\n{limit}\ncurrency"));
+            .replace("name = \"bravo\"\naccount", "name = \"bravo\"\nredirect = \"pass\"\naccount");
         let mut world = world(&tables);
         world.agents[BRAVO].script = redirect(number);
         call(world, "3125550100")
     };
-    assert_eq!(redirected("", "+14155550123").agents[0].seen.finals, [302]);
-    assert_eq!(redirected("", "+19765550100").agents[0].seen.finals, [403]);
-    assert_eq!(charged(&redirected("credit_limit = \"10\"", "+19005550100")), "acme 0.01, bravo 3");
+    assert_eq!(redirected(unpriced(), "+14155550123").agents[0].seen.finals, [302]);
+    assert_eq!(redirected(unpriced(), "+19765550100").agents[0].seen.finals, [403]);
+    assert_eq!(charged(&redirected(tables("", ""), "+19005550100")), "acme 0.01, bravo 3");
 }
 
 #[test]
@@ -243,7 +247,7 @@ fn keypad_signs_are_stripped_routed_or_refused() {
 
 #[test]
 fn a_refer_reaches_the_carrier_with_the_number_that_was_screened() {
-    let mut world = call(world(&tables("", "")), "4155550123");
+    let mut world = call(world(&unpriced()), "4155550123");
     // North Carolina to the PBX, but Somalia to a carrier that reads E.164.
     world.act(0, |agent, now| agent.refer(now, "<sip:2525550100@pbx.example>"));
     world.run_for(SECOND);
