@@ -19,7 +19,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
     ("http-server", &["preview", "routes"], "the preview of a document runs on the blocking pool of the routes"),
     ("tandem", &["node_command", "reload"], "a reload repeats a part of the start"),
     ("load", &["call", "callee", "caller"], "a party and its call are one machine in several files"),
-    ("schema", &["change", "export", "tables"], "a change is told from two tables, and made in one"),
+    ("schema", &["change", "export", "tables"], "a change is computed from tables and applied to them"),
     ("relay", &["interfaces", "options"], "the options hold the networks, which are made of them"),
     ("routing", &["plan", "view"], "a plan is made on a view, which keeps what planning has found"),
     (

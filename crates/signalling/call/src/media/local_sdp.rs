@@ -65,7 +65,7 @@ impl Media {
         written
     }
 
-    /// Notes that the open offer is also the callee's answer to [`Self::own_offer`], so that its keys stay in force.
+    /// Notes that the open offer is also the callee's answer to [`Self::own_offer`], so that its keys remain valid.
     pub(crate) fn settle_own_offer(&mut self) {
         self.legs[MediaSide::B.index()].remote = self.offer.as_ref().map(|offer| super::compact(offer.session.body()));
     }
