@@ -145,8 +145,8 @@ failover: release
 upgrade:
 	@scripts/install build test
 	@test -x "$(BEFORE)" || { echo 'make upgrade: set BEFORE=FILE to the executable of an earlier release' >&2; exit 2; }
-	@$(ENV); export TANDEM_BEFORE="$(abspath $(BEFORE))"; \
-	cargo test --workspace --test chaos -- --ignored --nocapture an_upgrade $(ARGS)
+	@$(ENV); export TANDEM_BEFORE="$(abspath $(BEFORE))" TANDEM_BIN="$${TANDEM_BIN:-$$CARGO_TARGET_DIR/debug/tandem}"; \
+	cargo test --workspace --test start --test chaos -- --ignored --nocapture an_upgrade $(ARGS)
 
 # Keeps calls from third-party softphones on hold for ten minutes.
 week:
