@@ -7,8 +7,8 @@ use crate::column::{Column, Section};
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Announcement, Band, Currency, Deck, Exchange, Group, Lookup, Menu, Name, Number, PlanHead, Ported, Price,
-    Rate, Route, Schedule, Screen, State, Stream, Trunk, User, Webhook, Zone, words,
+    Account, Announcement, Band, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number, PlanHead, Ported,
+    Price, Rate, Route, Schedule, Screen, State, Stream, Trunk, User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -141,6 +141,8 @@ kinds! {
     Group(Arc<Group>) = "group", b'G', Group, key(Name);
     /// A voice menu.
     Menu(Arc<Menu>) = "menu", b'I', Menu, key(Name);
+    /// The SMTP server for outgoing mail.
+    Mailer(Arc<Mailer>) = "mailer", b'L', Mailer, key(Name);
 }
 
 impl Kind {
@@ -245,6 +247,7 @@ impl Row {
             Self::Stream(row) => RowKey::Stream(row.name.clone()),
             Self::Group(row) => RowKey::Group(row.name.clone()),
             Self::Menu(row) => RowKey::Menu(row.name.clone()),
+            Self::Mailer(row) => RowKey::Mailer(row.name.clone()),
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
             Self::Zone(row) => RowKey::Zone(row.name.clone()),
             Self::State(row) => RowKey::State(row.name.clone()),
@@ -278,7 +281,7 @@ impl RowKey {
             Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
             }
-            Self::Group(name) | Self::Menu(name) => bytes.extend_from_slice(name.as_bytes()),
+            Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Number(number) | Self::Ported(number) | Self::Dno(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
@@ -322,6 +325,7 @@ impl RowKey {
             Kind::Stream => Self::Stream(name()?),
             Kind::Group => Self::Group(name()?),
             Kind::Menu => Self::Menu(name()?),
+            Kind::Mailer => Self::Mailer(name()?),
             Kind::Webhook => Self::Webhook(name()?),
             Kind::Zone => Self::Zone(name()?),
             Kind::State => Self::State(name()?),
@@ -386,7 +390,9 @@ impl fmt::Display for RowKey {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) | Self::Schedule(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
-            Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) => f.write_str(name),
+            Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => {
+                f.write_str(name)
+            }
             Self::Number(number) | Self::Ported(number) | Self::Dno(number) => write!(f, "{number}"),
             Self::Rate { deck, prefix, from, qualifier } => {
                 write!(f, "{deck} {prefix:?}")?;

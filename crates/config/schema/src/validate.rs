@@ -63,6 +63,7 @@ impl Tables {
         rules.user_rows().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
+        rules.mailers();
         rules.streams();
         rules.groups_and_menus();
         rules.schedules();
@@ -238,6 +239,13 @@ impl Rules<'_> {
         if let Some(trunk) = recorder.filter(|trunk| !trunk.has_gateways()) {
             let what = format!("`siprec` names trunk `{}`, which has no gateway", trunk.name);
             self.fault(key.clone(), "siprec", what, "list the recorder's addresses in its [trunk.egress] `gateways`");
+        }
+    }
+
+    fn mailers(&mut self) {
+        for name in self.tables.mailers().keys().skip(1) {
+            let what = "there is more than one mailer".into();
+            self.fault(RowKey::Mailer(name.clone()), "name", what, "change the existing one instead");
         }
     }
 

@@ -130,6 +130,11 @@ name = "main"
 prompt = "hold-music"
 options = [{ digits = "42", to = "group:sales" }]
 
+[[mailer]]
+name = "relay"
+server = "mail.example"
+from = "billing@carrier.example"
+
 [[stream]]
 name = "agent"
 url = "wss://agent.example/calls"
@@ -159,6 +164,7 @@ pub(crate) fn altered(row: &Row) -> Option<Row> {
         Kind::Exchange => json.replace("0.9213", "0.9214"),
         Kind::Group => json.replace("900111", "900112"),
         Kind::Menu => json.replace("42", "43"),
+        Kind::Mailer => json.replace("mail.example", "other.example"),
         Kind::Stream => json.replace("agent.example", "other.example"),
         Kind::Webhook => json.replace("portal.example", "other.example"),
         Kind::Zone => json.replace("\"33\"", "\"34\""),

@@ -1,5 +1,6 @@
 //! `[[account]]`: a customer, a vendor or both, to which calls are charged.
 
+use super::mailer::MAIL_ADDRESS;
 use super::number::DESTINATION;
 use super::user::realm;
 use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Location, Name, Numbering, is_domain, words};
@@ -184,6 +185,10 @@ table! {
         /// The address and callback number for emergency calls that get none from a SIP user, DID or trunk.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         location: Option<Arc<Location>> = nested().optional().since(14),
+        /// Up to 8 addresses that receive the account's invoices, rate notices and low-balance warnings by
+        /// [mail](../operate/mail.md).
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        email: Vec<Name> = MAIL_ADDRESS.called("mail addresses").set().at_most(8, "use a mailing list").since(15),
     }
 }
 

@@ -87,6 +87,8 @@ small_tables! {
     groups: Group(Group),
     /// The menus by name.
     menus: Menu(Menu),
+    /// The mailers by name. There is at most one.
+    mailers: Mailer(Mailer),
 }
 
 /// A table whose rows are keyed by name.

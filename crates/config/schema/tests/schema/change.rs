@@ -176,6 +176,7 @@ fn account() -> impl Strategy<Value = Row> {
             timezone: prepaid.then(|| "Europe/Berlin".into()),
             warn_below: prepaid.then(|| rust_decimal::Decimal::new(2000, 2)),
             warn_url: prepaid.then(|| "https://billing.example/low?a=b".into()),
+            email: prepaid.then(|| "billing@acme.example".into()).into_iter().collect(),
             without_ledger: if prepaid { WithoutLedger::Allow } else { WithoutLedger::Refuse },
         };
         Row::Account(row.into())

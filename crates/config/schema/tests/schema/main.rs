@@ -6,6 +6,7 @@ mod document;
 mod documented;
 mod fees;
 mod lookups;
+mod mailers;
 mod pieces;
 mod released;
 mod resources;

@@ -1,0 +1,92 @@
+//! `[[mailer]]`: the SMTP server through which the cluster sends mail, and the syntax of mail addresses.
+
+use super::{Name, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{FLAG, HOST, NAME, PASSWORD, Syntax, TEXT, keyword};
+use crate::column::table::table;
+use crate::column::value::{Read, Value, problem, split_host_port, text};
+use serde::{Deserialize, Serialize};
+
+words! {
+    /// How the connection to an SMTP server is encrypted.
+    MailTls {
+        /// With the STARTTLS command (RFC 3207), which the server must support.
+        StartTls = "starttls",
+        /// From the first byte (RFC 8314).
+        Implicit = "implicit",
+        /// Not at all.
+        Off = "off",
+    }
+}
+
+table! {
+    /// The SMTP server through which the cluster [sends mail](../operate/mail.md). There can be only one.
+    #[section(heading = "`[[mailer]]`", since = 15)]
+    #[check(check)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Mailer {
+        /// The name of this row.
+        name: Name = NAME.required(),
+        /// The SMTP server. The default port is 587 for `starttls`, 465 for `implicit` and 25 for `off`.
+        server: Name = HOST.required(),
+        /// How the connection is encrypted. The server's certificate is always verified.
+        tls: MailTls = keyword().or(MailTls::StartTls),
+        /// The user name for SMTP authentication.
+        username: Option<Name> = TEXT.optional(),
+        /// The password of `username`. It is sent only over TLS.
+        password: Option<Name> = PASSWORD.optional(),
+        /// The sender's address, which receives replies and bounces.
+        from: Name = MAIL_ADDRESS.required(),
+        /// The sender's display name. Invoices have the name of their seller instead.
+        from_name: Option<Name> = TEXT.optional(),
+        /// Whether each invoice and credit note is mailed when it is issued.
+        send_invoices: bool = FLAG.or(true),
+    }
+}
+
+impl Mailer {
+    /// The server's host name or IP address, and its port.
+    #[must_use]
+    pub fn host_and_port(&self) -> (&str, u16) {
+        let default = match self.tls {
+            MailTls::StartTls => 587,
+            MailTls::Implicit => 465,
+            MailTls::Off => 25,
+        };
+        let (host, port) = split_host_port(&self.server).unwrap_or((&*self.server, None));
+        (host, port.unwrap_or(default))
+    }
+}
+
+fn check(row: &Mailer, fields: &Fields<'_, '_>) {
+    for (given, other) in [("username", "password"), ("password", "username")] {
+        if fields.has(given) && !fields.has(other) {
+            fields.wrong(given, &format!("`{given}` needs a `{other}`"), "write both, or neither");
+        }
+    }
+    if row.tls == MailTls::Off && row.password.is_some() {
+        fields.wrong("tls", "the password would be sent unencrypted", "remove `tls`, or the credentials");
+    }
+}
+
+pub(super) const MAIL_ADDRESS: Syntax<Name> = Syntax::text("mail address", address).format("email");
+
+/// Whether the text is a `Mailbox` of RFC 5321 §4.1.2 with an unquoted local part and a domain name.
+#[must_use]
+pub fn is_mail_address(text: &str) -> bool {
+    let is_dotted = |text: &str, symbols: &str| {
+        let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || symbols.contains(sign);
+        text.split('.').all(|part| !part.is_empty() && part.chars().all(is_allowed))
+    };
+    let Some((local, domain)) = text.split_once('@') else { return false };
+    text.len() <= 254 && local.len() <= 64 && is_dotted(local, "!#$%&'*+-/=?^_`{|}~") && is_dotted(domain, "-")
+}
+
+fn address(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?;
+    if is_mail_address(text) {
+        return Ok(text.into());
+    }
+    let hint = "write one address in ASCII and without a name, such as \"billing@example.com\"";
+    problem(value, format!("{text:?} is not a mail address"), hint)
+}
