@@ -11,9 +11,9 @@ use crate::source::all_crates;
 const LAYERS: [&str; 7] = [
     "primitives dtls transcoder prompts srtp stir placement proto sheets rules sip",
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
-     registrar call",
+     registrar call mail-queue",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
-     events transport trace load local-cluster",
+     events documents smtp transport trace load local-cluster",
     "switch",
     "control",
     "cli http-server console",

@@ -46,6 +46,8 @@ pub(crate) enum Ask {
     Fraud(Box<fraud::Change>),
     /// A change of the logins or the audit log. Supported since inter-node protocol 11.
     Logins(Box<access::logins::Change>),
+    /// A change of the mail queue. Supported since inter-node protocol 15.
+    Mail(Box<mail_queue::Change>),
     /// A chunk of an import. Its body follows the header.
     Stage {
         import: RequestId,
@@ -98,7 +100,7 @@ impl Ask {
             }
             Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
             Self::Edit(request) => limits::check_signature(&request.by),
-            Self::Tokens(_) | Self::Fraud(_) | Self::Logins(_) => Ok(()),
+            Self::Tokens(_) | Self::Fraud(_) | Self::Logins(_) | Self::Mail(_) => Ok(()),
             Self::Money(change) => limits::check_ledger(change),
             Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
         }

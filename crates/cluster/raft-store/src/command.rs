@@ -55,6 +55,9 @@ pub(crate) enum Command {
         /// A change of the logins or the audit log, in an entry of its own. Releases without a console ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         logins: Option<Box<access::logins::Change>>,
+        /// A change of the mail queue, in an entry of its own. Releases without mail ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        mail: Option<Box<mail_queue::Change>>,
     },
     /// A change of the cluster state.
     Cluster { id: RequestId, change: ClusterChange },
@@ -100,6 +103,7 @@ impl fmt::Display for Command {
             Self::Change { tokens: Some(_), .. } => write!(f, "a change of the API tokens"),
             Self::Change { fraud: Some(_), .. } => write!(f, "a change of fraud control"),
             Self::Change { logins: Some(_), .. } => write!(f, "a change of the logins"),
+            Self::Change { mail: Some(_), .. } => write!(f, "a change of the mail queue"),
             Self::Change { base, revisions, .. } => write!(f, "{} revisions on {base}", revisions.len()),
             Self::Cluster { .. } => write!(f, "a change of the cluster"),
             Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),
@@ -129,12 +133,20 @@ mod tests {
             tokens: None,
             fraud: None,
             logins: None,
+            mail: None,
         })
         .expect("written");
         let Older::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
         assert!(base == 7 && revisions.is_empty());
-        let usual =
-            Command::Change { base: 7, revisions: Vec::new(), money: None, tokens: None, fraud: None, logins: None };
+        let usual = Command::Change {
+            base: 7,
+            revisions: Vec::new(),
+            money: None,
+            tokens: None,
+            fraud: None,
+            logins: None,
+            mail: None,
+        };
         assert_eq!(serde_json::to_string(&usual).expect("written"), r#"{"Change":{"base":7,"revisions":[]}}"#);
     }
 }

@@ -19,6 +19,8 @@ const FRAUD: u32 = 10;
 const FRAUD_THRESHOLDS: u32 = 12;
 /// The first protocol version that supports the console's logins and audit log.
 const LOGINS: u32 = 11;
+/// The first protocol version that supports the mail queue.
+const MAIL: u32 = 15;
 
 /// Returns an error while any member runs a release that could not decode or apply this change of the ledger.
 pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
@@ -101,6 +103,11 @@ pub(crate) fn may_join_with_logins(store: &access::logins::Store, node: &Member)
          `tandem logins` lists",
         node.name
     )))
+}
+
+/// Returns an error while any member runs a release without the mail queue, and so would miss a change to it.
+pub(crate) fn all_keep_mail(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, MAIL, "mail cannot be sent")
 }
 
 fn all_support(cluster: &Cluster, protocol: u32, what: &str) -> Result<(), Error> {

@@ -5,6 +5,7 @@ mod cluster;
 mod entries;
 mod fraud;
 mod logins;
+mod mail;
 mod money;
 mod tokens;
 mod undo;

@@ -5,8 +5,8 @@ use crate::ask::Ask;
 use crate::blocking::blocking;
 use crate::command::{Command, Made, RequestId};
 use crate::compatibility::{
-    all_can_apply, all_keep_incidents, all_keep_logins, all_keep_tokens, may_join_with, may_join_with_blocks,
-    may_join_with_logins,
+    all_can_apply, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_tokens, may_join_with,
+    may_join_with_blocks, may_join_with_logins,
 };
 use crate::limits::ENTRY;
 use crate::outcome::{Outcome, Reply};
@@ -106,10 +106,10 @@ async fn queued(
 
 async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) -> Result<Reply, Error> {
     let cluster = || shared.core.replica.publisher.cluster();
-    let beside_rows = |money, tokens, fraud, logins| async move {
+    let beside_rows = |money, tokens, fraud, logins, mail| async move {
         let base = shared.core.replica.publisher.guard().revision;
         let (index, outcome) =
-            running.write(Command::Change { base, revisions: Vec::new(), money, tokens, fraud, logins }).await?;
+            running.write(Command::Change { base, revisions: Vec::new(), money, tokens, fraud, logins, mail }).await?;
         Ok(Reply { index, outcome })
     };
     let index = match ask {
@@ -120,19 +120,23 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
         }
         Ask::Money(change) => {
             all_can_apply(&cluster(), change)?;
-            return beside_rows(Some(change.clone()), None, None, None).await;
+            return beside_rows(Some(change.clone()), None, None, None, None).await;
         }
         Ask::Tokens(change) => {
             all_keep_tokens(&cluster())?;
-            return beside_rows(None, Some(change.clone()), None, None).await;
+            return beside_rows(None, Some(change.clone()), None, None, None).await;
         }
         Ask::Fraud(change) => {
             all_keep_incidents(&cluster())?;
-            return beside_rows(None, None, Some(change.clone()), None).await;
+            return beside_rows(None, None, Some(change.clone()), None, None).await;
         }
         Ask::Logins(change) => {
             all_keep_logins(&cluster())?;
-            return beside_rows(None, None, None, Some(change.clone())).await;
+            return beside_rows(None, None, None, Some(change.clone()), None).await;
+        }
+        Ask::Mail(change) => {
+            all_keep_mail(&cluster())?;
+            return beside_rows(None, None, None, None, Some(change.clone())).await;
         }
         Ask::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await?,
         Ask::Discard { import } => running.write(Command::Discard { import: *import }).await?.0,
@@ -233,7 +237,7 @@ async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Pl
         return Ok(None);
     }
     running
-        .write(Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None })
+        .write(Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None, mail: None })
         .await
         .map(|(index, _)| Some(index))
 }

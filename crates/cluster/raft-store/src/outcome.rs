@@ -22,6 +22,8 @@ pub(crate) enum Outcome {
     Fraud(fraud::Outcome),
     /// The result of a change of the logins.
     Logins(access::logins::Outcome),
+    /// The result of a change of the mail queue.
+    Mail(mail_queue::Outcome),
 }
 
 /// An outcome or an error.
@@ -64,6 +66,10 @@ impl Outcome {
 
     pub(crate) fn of_logins(self) -> Result<access::logins::Outcome, Error> {
         if let Self::Logins(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_mail(self) -> Result<mail_queue::Outcome, Error> {
+        if let Self::Mail(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
     pub(crate) fn of_tokens(self) -> Result<access::tokens::Outcome, Error> {

@@ -10,6 +10,7 @@ pub(crate) mod entries;
 mod fraud;
 mod imports;
 mod logins;
+mod mail;
 mod money;
 mod snapshot;
 pub(crate) mod spool;
@@ -59,6 +60,7 @@ pub(crate) struct Replica {
     pub(crate) money: Money,
     pub(crate) tokens: RwLock<Tokens>,
     pub(crate) logins: RwLock<access::logins::Store>,
+    pub(crate) mail: RwLock<mail_queue::Queue>,
     pub(crate) fraud: RwLock<::fraud::Store>,
     /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
@@ -119,8 +121,9 @@ impl Replica {
         let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
         let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
         let (logins, fraud, state) = (RwLock::new(logins::load(&engine)?), RwLock::new(fraud), Mutex::new(state));
+        let mail = RwLock::new(mail::load(&engine)?);
         let replica =
-            Self { engine, publisher, money, tokens, logins, fraud, applied, past, whole, summary, state, kept };
+            Self { engine, publisher, money, tokens, logins, mail, fraud, applied, past, whole, summary, state, kept };
         replica.settle(&replica.state());
         Ok(replica)
     }
@@ -133,6 +136,7 @@ impl Replica {
         self.money.reload(&self.engine)?;
         *self.tokens.write() = tokens::load(&self.engine)?;
         *self.logins.write() = logins::load(&self.engine)?;
+        *self.mail.write() = mail::load(&self.engine)?;
         *self.fraud.write() = fraud::load(&self.engine)?;
         if self.publisher.guard().revision != state.revision {
             let view = View::build(&state.tables, state.revision).with_blocks(self.fraud.read().blocks());

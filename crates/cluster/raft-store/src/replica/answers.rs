@@ -73,6 +73,7 @@ impl Answers {
             | Outcome::Edited(_)
             | Outcome::Tokens(_)
             | Outcome::Fraud(_)
+            | Outcome::Mail(_)
             | Outcome::Logins(_) => {
                 return Ok(());
             }

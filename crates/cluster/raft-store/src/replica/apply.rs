@@ -134,7 +134,8 @@ impl Replica {
             Command::Change { logins: Some(change), .. } => {
                 self.change_logins(state, &mut effects.batch, &change).map(Ok)
             }
-            Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None } => {
+            Command::Change { mail: Some(change), .. } => self.change_mail(state, &mut effects.batch, &change).map(Ok),
+            Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None, mail: None } => {
                 let rows = |Made { id, info, change }: Made| (id, info, Rows::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }

@@ -120,6 +120,9 @@ impl Replica {
         drop(ledger);
         entries.iter().try_for_each(|entry| super::entries::put(batch, entry))?;
         records.iter().try_for_each(|record| super::billing::put(batch, record))?;
+        if matches!(change, Change::Bill { .. }) {
+            records.iter().try_for_each(|record| self.mail_invoice(state, batch, record))?;
+        }
         if outcome == ledger::Outcome::Done {
             for payment in payments.iter().filter(|payment| !known.iter().any(|known| known.is_of(payment))) {
                 batch.put(Family::Cluster, key_of(&payment.account, &payment.reference), store::encode(payment)?);

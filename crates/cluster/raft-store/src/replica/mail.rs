@@ -1,0 +1,54 @@
+//! The mail queue, stored next to the rows. It is in no backup, so a restored cluster sends nothing again.
+
+use super::{Replica, State};
+use crate::Error;
+use crate::outcome::Outcome;
+use crate::store::{self, Batch, Engine, Family, MAIL};
+use ledger::BillingRecord;
+use mail_queue::{Change, Content, Mail, Message, Queue};
+
+pub(super) fn load(engine: &Engine) -> Result<Queue, Error> {
+    Ok(Queue { mails: store::read_all::<Mail>(engine, MAIL)?.into_iter().map(|(_, mail)| (mail.id, mail)).collect() })
+}
+
+impl Replica {
+    /// Applies a change of the mail queue and adds its writes to the batch.
+    pub(super) fn change_mail(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
+        let mut queue = self.mail.write();
+        let (outcome, changed) = queue.apply(change);
+        write(&queue, &changed, state, batch)?;
+        Ok(Outcome::Mail(outcome))
+    }
+
+    /// Queues a new invoice or credit note in the log entry that issues it, so that no failure can separate the two.
+    pub(super) fn mail_invoice(
+        &self,
+        state: &mut State,
+        batch: &mut Batch,
+        record: &BillingRecord,
+    ) -> Result<(), Error> {
+        let is_wanted = state.tables.mailers().values().any(|mailer| mailer.send_invoices);
+        let account = state.tables.accounts().get(&*record.account).filter(|_| is_wanted);
+        let Some((account, number)) = account.zip(record.number()) else { return Ok(()) };
+        let messages = account.email.iter().map(|to| Message {
+            key: format!("invoice {number}"),
+            to: to.to_string(),
+            account: Some(account.name.to_string()),
+            content: Content::Invoice(number.clone()),
+        });
+        let mut queue = self.mail.write();
+        let ids: Vec<u64> = messages.map(|message| queue.push(message)).collect();
+        write(&queue, &ids, state, batch)
+    }
+}
+
+fn write(queue: &Queue, ids: &[u64], state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+    for id in ids {
+        let key = [MAIL, id.to_string().as_bytes()].concat();
+        match queue.mails.get(id) {
+            Some(mail) => batch.put(Family::Cluster, key, store::encode(mail)?),
+            None => batch.delete(Family::Cluster, key),
+        }
+    }
+    if ids.is_empty() { Ok(()) } else { state.advance_mark(batch) }
+}
