@@ -8,9 +8,9 @@
 use crate::Ledger;
 use crate::credit::{Day, Money};
 use crate::entry::{Item, LedgerEntry, share};
-use crate::worth::counted;
+use crate::worth::posted;
 use primitives::clock::Wall;
-use rating::{Deal, Role};
+use rating::{Deal, Role, covering_bundle};
 use schema::{Bundle, E164, Name, Prefix, Tables};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,22 +53,28 @@ pub struct RatedCall<'a> {
 pub struct UsageSums(BTreeMap<(Name, Name, Day), Usage>);
 
 impl UsageSums {
-    /// Adds a call's outbound charges, each to the first bundle of its account that covers the number. `day_of` returns
+    /// Adds a call's outbound charges, each to the bundle that covered it at the answer. `day_of` returns
     /// the day on which the call ended for an account.
     pub fn add(&mut self, tables: &Tables, call: RatedCall<'_>, mut day_of: impl FnMut(&Name) -> Day) {
         let (deal, destination) = (call.deal, call.destination.map_or(Prefix::EMPTY, E164::digits));
-        let others = deal.other_charges.iter().filter(|charge| uses_bundles(charge.role));
+        let others = deal.other_charges.iter().filter(|charge| charge.role.pays_outbound());
         let others = others.map(|charge| (&charge.account, Prefix::leading(&charge.number), &charge.tariff));
         for (account, number, tariff) in deal.sold.iter().map(|sold| (&deal.payer, destination, sold)).chain(others) {
-            let Some(row) = tables.accounts().get(account) else { continue };
-            let Some(bundle) = covering_bundle(&row.bundles, number, tariff.prefix) else { continue };
+            let bundle = match tariff.basis {
+                Some(basis) => basis.bundle.map(|(name, minutes)| (Name::from(name.as_str()), minutes)),
+                None => tables.accounts().get(account).and_then(|row| {
+                    let bundle = covering_bundle(&row.bundles, Role::Caller, number, tariff.prefix)?;
+                    Some((bundle.name.clone(), bundle.minutes))
+                }),
+            };
+            let Some((name, minutes)) = bundle else { continue };
             let billed = tariff.charge(call.duration_ms);
-            let amount = counted(tables, billed.amount, tariff.currency, row.currency, call.started);
+            let amount = posted(tables, account, tariff, call.duration_ms, call.started);
             // A free call uses no minutes.
             if amount == Money::ZERO {
                 continue;
             }
-            let (name, minutes, day) = (&bundle.name, bundle.minutes, day_of(account));
+            let day = day_of(account);
             let sum = self.0.entry((account.clone(), name.clone(), day)).or_insert_with(|| Usage {
                 account: account.clone(),
                 bundle: name.clone(),
@@ -79,6 +85,7 @@ impl UsageSums {
             });
             sum.seconds = sum.seconds.saturating_add(billed.seconds);
             sum.amount += amount;
+            sum.minutes = sum.minutes.max(minutes);
         }
     }
 
@@ -93,20 +100,6 @@ impl UsageSums {
     pub fn into_vec(self) -> Vec<Usage> {
         self.0.into_values().collect()
     }
-}
-
-/// Whether a bundle can cover a charge with this role.
-#[must_use]
-pub const fn uses_bundles(role: Role) -> bool {
-    role.pays() && !role.is_inbound()
-}
-
-/// The first bundle that covers a charge. If the charge was rated for another number, such as the LRN of a ported one,
-/// the rate's prefix stands for that number.
-#[must_use]
-pub fn covering_bundle(bundles: &[Bundle], number: Prefix, rate_prefix: Prefix) -> Option<&Bundle> {
-    let number = if rate_prefix.begins(number) { number } else { rate_prefix };
-    bundles.iter().find(|bundle| bundle.destinations.covers(number))
 }
 
 /// Billed seconds and their cost.
@@ -172,7 +165,7 @@ impl Meters {
         let is_past = self.0.last_key_value().is_some_and(|(last, _)| *last > month);
         let Some(meters) = self.0.get_mut(&month) else { return (Money::ZERO, Vec::new()) };
         let meter = meters.entry(usage.bundle.clone()).or_default();
-        // A late CDR comes with today's minutes, which do not apply to its month.
+        // A late CDR of an older release comes with today's minutes, which do not apply to its month.
         let minutes = if is_past && meter.minutes > 0 { meter.minutes } else { usage.minutes };
         let before = meter.credit();
         let changed = meter.add(minutes, usage.day, Volume(usage.seconds, usage.amount));

@@ -21,13 +21,13 @@ pub mod vendor;
 mod worth;
 
 pub use billing_record::{BillingRecord, Counter};
-pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums, covering_bundle, uses_bundles};
+pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums};
 pub use change::{Booking, Change, Charge, Outcome};
 pub use entry::{InvoicePart, Item, LedgerEntry, Position};
 pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
 pub use payment::{BadPayment, Payment, amount, places, shown};
 pub use plan::{PlanBackup, ServicePlan, total};
-pub use worth::{costs, worth};
+pub use worth::{converted, costs, worth};
 
 use crate::credit::{Book, Books, Entry, Money, Settled};
 use placement::{Cluster, Liveness};

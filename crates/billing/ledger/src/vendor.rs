@@ -6,7 +6,7 @@
 
 use crate::Ledger;
 use crate::credit::{Book, Money};
-use crate::worth::counted;
+use crate::worth::posted;
 use primitives::clock::Wall;
 use rating::Deal;
 use schema::{Account, Name, Tables};
@@ -35,8 +35,7 @@ pub fn costs<'a>(
     at: Wall,
 ) -> impl Iterator<Item = (&'a Name, Money)> {
     deal.credits(egress_account).filter_map(move |(vendor, tariff)| {
-        let currency = tables.accounts().get(vendor).map_or(tariff.currency, |account| account.currency);
-        let cost = counted(tables, tariff.charge(duration_ms).amount, tariff.currency, currency, at);
+        let cost = posted(tables, vendor, tariff, duration_ms, at);
         (cost != Money::ZERO).then_some((vendor, cost))
     })
 }

@@ -12,9 +12,15 @@ pub fn worth(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at:
     exchange::rate(tables, from, to, at)?.checked_mul(amount).map(Money::of_charge)
 }
 
-/// Like [`worth`], but converts 1:1 without a rate, so that such calls are not free.
-pub(crate) fn counted(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at: Wall) -> Money {
-    worth(tables, amount, from, to, at).unwrap_or_else(|| Money::of_charge(amount))
+/// An amount as it is posted at an exchange rate.
+#[must_use]
+pub fn converted(amount: Decimal, exchange_rate: Decimal) -> Money {
+    Money::of_charge(amount.saturating_mul(exchange_rate))
+}
+
+/// What a tariff posts to an account for a call of this duration that started at `at`.
+pub(crate) fn posted(tables: &Tables, account: &str, tariff: &Tariff, duration_ms: u64, at: Wall) -> Money {
+    converted(tariff.charge(duration_ms).amount, tariff.exchange_rate(tables, account, at))
 }
 
 /// What a call of this duration costs each paying account, in that account's currency. Accounts for which it is free
@@ -26,11 +32,7 @@ pub fn costs<'a>(
     at: Wall,
 ) -> impl Iterator<Item = (&'a Name, Money)> {
     deal.payers().filter_map(move |payer| {
-        let currency = tables.accounts().get(payer).map(|account| account.currency);
-        let cost = |tariff: &Tariff| {
-            let amount = tariff.charge(duration_ms).amount;
-            counted(tables, amount, tariff.currency, currency.unwrap_or(tariff.currency), at)
-        };
+        let cost = |tariff: &Tariff| posted(tables, payer, tariff, duration_ms, at);
         let total: Money = deal.tariffs_of(payer).map(cost).sum();
         (total != Money::ZERO).then_some((payer, total))
     })
@@ -42,7 +44,7 @@ mod tests {
     use schema::{Change, Document};
 
     #[test]
-    fn another_currency_counts_by_its_rate_and_one_without_a_rate_as_it_is() {
+    fn another_currency_counts_by_its_rate() {
         let text = "[[exchange]]\nfrom = \"USD\"\nto = \"EUR\"\nrate = \"0.9213\"\n";
         let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
         let mut tables = Tables::default();
@@ -52,6 +54,5 @@ mod tests {
         assert_eq!(worth(&tables, tenth, usd, eur, Wall(0)), Some(Money(92_130)));
         assert_eq!(worth(&tables, tenth, eur, eur, Wall(0)), Some(Money(100_000)));
         assert_eq!(worth(&tables, tenth, gbp, eur, Wall(0)), None);
-        assert_eq!(counted(&tables, tenth, gbp, eur, Wall(0)), Money(100_000));
     }
 }

@@ -49,6 +49,12 @@ impl Role {
         }
     }
 
+    /// Whether the account pays for a call that it placed or forwarded.
+    #[must_use]
+    pub const fn pays_outbound(self) -> bool {
+        self.pays() && !self.is_inbound()
+    }
+
     /// Whether the charge is for the way from the caller to our DID, and so does not depend on who answers.
     #[must_use]
     pub const fn is_inbound(self) -> bool {

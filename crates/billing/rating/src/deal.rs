@@ -147,6 +147,8 @@ mod tests {
             rounding: schema::Rounding::DEFAULT,
             origin_class: None,
             earlier_ms: 0,
+            short_calls: schema::ShortCalls::NONE,
+            basis: None,
         }
     }
 

@@ -9,12 +9,14 @@
 //!
 //! Pure: no clock or file access. Tables and times are passed in as values.
 
+mod basis;
 mod charge;
 mod deal;
 pub mod exchange;
 mod packed;
 mod tariff;
 
+pub use basis::{Basis, covering_bundle};
 pub use charge::{Charge, Role};
 pub use deal::{Bill, Deal};
 pub use tariff::{Billed, PLACES, Quote, Tariff, USUAL_MS};

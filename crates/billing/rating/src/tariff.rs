@@ -1,10 +1,11 @@
 //! The tariff for one prefix, and the charge for a call of a given duration.
 
+use crate::{Basis, exchange};
 use primitives::clock::Wall;
 use rust_decimal::{Decimal, RoundingStrategy};
 use schema::qualifier::Label;
 use schema::tables::{DeckChain, DeckRows};
-use schema::{Breakout, CallClass, Currency, Prefix, Price, Round, Rounding};
+use schema::{Breakout, CallClass, Currency, Prefix, Price, Round, Rounding, ShortCalls, Tables};
 use serde::{Deserialize, Serialize};
 
 /// Decimal places of every amount.
@@ -48,6 +49,12 @@ pub struct Tariff {
     /// The milliseconds of the same call that earlier CDRs have billed; see [`Tariff::after`].
     #[serde(skip)]
     pub earlier_ms: u32,
+    /// The grace period and the short-call surcharge.
+    #[serde(skip)]
+    pub short_calls: ShortCalls,
+    /// `None` in a mere quote, and for a call that an older release answered.
+    #[serde(skip)]
+    pub basis: Option<Basis>,
 }
 
 /// What a tariff bills for one call.
@@ -111,6 +118,8 @@ impl Quote {
                 rounding: deck.head.rounding,
                 origin_class: None,
                 earlier_ms: 0,
+                short_calls: price.short_calls,
+                basis: None,
             }),
         }
     }
@@ -127,7 +136,7 @@ impl Quote {
 
 impl Tariff {
     /// The charge for an answered call. A zero duration is free: the call ended immediately, or its end time is
-    /// unknown.
+    /// unknown. The amount is negative if it returns the short-call fee of an earlier CDR of the same call.
     #[must_use]
     pub fn charge(&self, duration_ms: u64) -> Billed {
         if self.earlier_ms == 0 {
@@ -142,16 +151,48 @@ impl Tariff {
     fn charge_from_start(&self, duration_ms: u64) -> Billed {
         match self.billed(duration_ms) {
             0 => Billed { seconds: 0, amount: Decimal::new(0, PLACES) },
-            seconds => Billed { seconds, amount: self.amount(seconds) },
+            seconds => Billed { seconds, amount: self.amount(seconds, self.fee(duration_ms)) },
         }
     }
 
-    /// Rounds a duration to whole seconds, then up to the billing increments.
+    /// The highest amount of a call that lasts at most this long. With a short-call fee, a shorter call can cost more.
+    #[must_use]
+    pub fn highest_amount(&self, duration_ms: u64) -> Decimal {
+        let amount = self.charge(duration_ms).amount;
+        match (u64::from(self.short_calls.seconds) * 1000).saturating_sub(self.earlier_ms.into()) {
+            0 => amount.max(Decimal::ZERO),
+            short_ms => amount.max(self.charge(short_ms.min(duration_ms)).amount),
+        }
+    }
+
+    /// The exchange rate by which amounts are posted to `account`. A tariff without a [`Basis`] takes it from the tables.
+    #[must_use]
+    pub fn exchange_rate(&self, tables: &Tables, account: &str, at: Wall) -> Decimal {
+        let conversion = match self.basis {
+            Some(basis) => basis.conversion,
+            None => tables.accounts().get(account).and_then(|row| self.conversion(tables, row.currency, at)),
+        };
+        conversion.map_or(Decimal::ONE, |(_, rate)| rate)
+    }
+
+    /// The value for [`Basis::conversion`]. Without an exchange rate it is 1:1, so that such calls are not free.
+    #[must_use]
+    pub fn conversion(&self, tables: &Tables, to: Currency, at: Wall) -> Option<(Currency, Decimal)> {
+        (to != self.currency).then(|| (to, exchange::rate(tables, self.currency, to, at).unwrap_or(Decimal::ONE)))
+    }
+
+    /// The part of the price that is charged per call.
+    fn fee(&self, duration_ms: u64) -> Decimal {
+        let is_short = divided(duration_ms, 1000, self.rounding.seconds) <= u64::from(self.short_calls.seconds);
+        if is_short { self.connect_fee.saturating_add(self.short_calls.fee) } else { self.connect_fee }
+    }
+
+    /// Rounds a duration to whole seconds, then up to the billing increments. It is 0 within the grace period.
     #[must_use]
     pub fn billed(&self, duration_ms: u64) -> u64 {
         let (initial, next) = (u64::from(self.initial), u64::from(self.next.max(1)));
         match divided(duration_ms, 1000, self.rounding.seconds) {
-            0 => 0,
+            talked if talked <= u64::from(self.short_calls.grace_seconds) => 0,
             talked => initial + talked.saturating_sub(initial).div_ceil(next) * next,
         }
     }
@@ -174,18 +215,20 @@ impl Tariff {
     }
 
     /// The parts of an amount, each a price per minute and a number of seconds.
-    fn parts(&self, seconds: u64) -> [(Decimal, u64); 3] {
+    fn parts(&self, seconds: u64, fee: Decimal) -> [(Decimal, u64); 3] {
         let first = if self.first_rate.is_some() { seconds.min(self.initial.into()) } else { 0 };
-        [(self.connect_fee, 60), (self.first_rate.unwrap_or_default(), first), (self.rate, seconds - first)]
+        [(fee, 60), (self.first_rate.unwrap_or_default(), first), (self.rate, seconds - first)]
     }
 
     /// The charge for this many billed seconds. Saturates at the maximum decimal on overflow.
-    fn amount(&self, seconds: u64) -> Decimal {
-        if let Some(amount) = self.amount_in_integers(seconds) {
+    fn amount(&self, seconds: u64, fee: Decimal) -> Decimal {
+        if let Some(amount) = self.amount_in_integers(seconds, fee) {
             return amount;
         }
         let add = |sum: Decimal, (price, seconds): (Decimal, u64)| sum.checked_add(price.checked_mul(seconds.into())?);
-        let Some(sixtieths) = self.parts(seconds).into_iter().try_fold(Decimal::ZERO, add) else { return Decimal::MAX };
+        let Some(sixtieths) = self.parts(seconds, fee).into_iter().try_fold(Decimal::ZERO, add) else {
+            return Decimal::MAX;
+        };
         let strategy = match self.rounding.amount {
             Round::Nearest => RoundingStrategy::MidpointAwayFromZero,
             Round::Up => RoundingStrategy::AwayFromZero,
@@ -197,13 +240,13 @@ impl Tariff {
 
     /// Computes the charge in integers, which is ten times cheaper than with decimals. It applies to nearly all prices:
     /// those with no more decimal places than a charged amount.
-    fn amount_in_integers(&self, seconds: u64) -> Option<Decimal> {
+    fn amount_in_integers(&self, seconds: u64, fee: Decimal) -> Option<Decimal> {
         let add = |sum: u64, (price, seconds): (Decimal, u64)| {
             let missing = PLACES.checked_sub(price.scale())?;
             let units = u64::try_from(price.mantissa()).ok()?.checked_mul(10u64.pow(missing))?;
             sum.checked_add(units.checked_mul(seconds)?)
         };
-        let sixtieths = self.parts(seconds).into_iter().try_fold(0, add)?;
+        let sixtieths = self.parts(seconds, fee).into_iter().try_fold(0, add)?;
         let step = 10u64.pow(PLACES.saturating_sub(self.rounding.decimals.into()));
         let units = divided(sixtieths, 60 * step, self.rounding.amount) * step;
         Some(Decimal::new(i64::try_from(units).ok()?, PLACES))

@@ -11,7 +11,7 @@ mod wire;
 use crate::breakout::Breakout;
 use crate::digits::E164;
 use crate::qualifier::Qualifier;
-use crate::rows::{Ported, Price};
+use crate::rows::{Ported, Price, ShortCalls};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use wire::{Reader, Writer};
@@ -29,6 +29,8 @@ const VERSION: u8 = 1;
 const NAMED: u8 = 2;
 /// The block format version for rates with a qualifier or a `first_rate`. Each rate ends with a second byte of flags.
 const QUALIFIED: u8 = 3;
+/// Like [`QUALIFIED`], with one more flag for the terms of short calls.
+const SHORT_CALLS: u8 = 4;
 
 /// Why bytes cannot be decoded as a block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -37,7 +39,7 @@ pub enum BadBlock {
     #[error("a block of rates or of ported numbers was expected, not one that begins with byte {0:#04x}")]
     Kind(u8),
     /// The block was written in a later format version than this release supports.
-    #[error("the block has version {0}, and this program reads up to version {QUALIFIED}")]
+    #[error("the block has version {0}, and this program reads up to version {SHORT_CALLS}")]
     Version(u8),
     /// The block is truncated or contains invalid data.
     #[error("the block is damaged: {0}")]
@@ -53,7 +55,9 @@ pub fn encode_rates(rates: &[Price]) -> Vec<u8> {
     assert!(rates.len() <= MAX_ROWS, "at most {MAX_ROWS} rates");
     let is_plain = rates.iter().all(|rate| !rate.closed && rate.destination.is_empty());
     let is_qualified = rates.iter().any(|rate| !rate.qualifier.is_none() || rate.first_rate.is_some());
-    let version = if is_qualified {
+    let version = if rates.iter().any(|rate| !rate.short_calls.is_none()) {
+        SHORT_CALLS
+    } else if is_qualified {
         QUALIFIED
     } else if is_plain {
         VERSION
@@ -65,7 +69,7 @@ pub fn encode_rates(rates: &[Price]) -> Vec<u8> {
     for (at, rate) in rates.iter().enumerate() {
         assert!(at == 0 || key(&before) < key(rate), "rates must ascend");
         put_rate(&mut writer, &before, rate);
-        if is_qualified {
+        if version >= QUALIFIED {
             put_qualifier(&mut writer, &before, rate);
         }
         before = *rate;
@@ -78,15 +82,15 @@ pub fn encode_rates(rates: &[Price]) -> Vec<u8> {
 /// # Errors
 /// Fails unless the bytes are a valid rate block of a supported version.
 pub fn decode_rates(bytes: &[u8]) -> Result<Vec<Price>, BadBlock> {
-    let version = bytes.get(1).copied().filter(|version| matches!(*version, NAMED | QUALIFIED)).unwrap_or(VERSION);
+    let version = bytes.get(1).copied().filter(|version| matches!(*version, NAMED..=SHORT_CALLS)).unwrap_or(VERSION);
     let (mut reader, count) = Reader::begin(bytes, RATES, version, MAX_ROWS)?;
     let known = if version >= NAMED { differs::ALL } else { differs::FIRST };
     let mut rates: Vec<Price> = Vec::with_capacity(count);
     let mut before = ORIGIN;
     for at in 0..count {
         let mut rate = take_rate(&mut reader, &before, known)?;
-        if version == QUALIFIED {
-            take_qualifier(&mut reader, &mut rate)?;
+        if version >= QUALIFIED {
+            take_qualifier(&mut reader, &mut rate, version)?;
         }
         if at > 0 && key(&before) >= key(&rate) {
             return Err(BadBlock::Damaged("its rates are not sorted by prefix"));
@@ -145,6 +149,7 @@ const ORIGIN: Price = Price {
     qualifier: Qualifier::NONE,
     rate: Decimal::ZERO,
     first_rate: None,
+    short_calls: ShortCalls::NONE,
     connect_fee: Decimal::ZERO,
     initial: 1,
     next: 1,
@@ -237,30 +242,48 @@ fn take_rate(reader: &mut Reader<'_>, before: &Price, known: u8) -> Result<Price
     Ok(rate)
 }
 
-/// Flags in a rate's second byte: its qualifier differs from the previous rate's, and it has a `first_rate`.
+/// Flags in a rate's second byte: its qualifier differs from the previous rate's, it has a `first_rate`, and
+/// it has terms for short calls.
 const OTHER_QUALIFIER: u8 = 1;
 const HAS_FIRST_RATE: u8 = 2;
+const HAS_SHORT_CALLS: u8 = 4;
 
 fn put_qualifier(writer: &mut Writer, before: &Price, rate: &Price) {
     let is_other = before.qualifier != rate.qualifier;
-    writer.byte((u8::from(is_other) * OTHER_QUALIFIER) | (u8::from(rate.first_rate.is_some()) * HAS_FIRST_RATE));
+    writer.byte(
+        (u8::from(is_other) * OTHER_QUALIFIER)
+            | (u8::from(rate.first_rate.is_some()) * HAS_FIRST_RATE)
+            | (u8::from(!rate.short_calls.is_none()) * HAS_SHORT_CALLS),
+    );
     if is_other {
         writer.text(rate.qualifier.as_str());
     }
     if let Some(first_rate) = rate.first_rate {
         writer.money(first_rate);
     }
+    if !rate.short_calls.is_none() {
+        writer.varint(rate.short_calls.grace_seconds.into());
+        writer.varint(rate.short_calls.seconds.into());
+        writer.money(rate.short_calls.fee);
+    }
 }
 
-fn take_qualifier(reader: &mut Reader<'_>, rate: &mut Price) -> Result<(), BadBlock> {
+fn take_qualifier(reader: &mut Reader<'_>, rate: &mut Price, version: u8) -> Result<(), BadBlock> {
     let bits = reader.byte()?;
-    if bits & !(OTHER_QUALIFIER | HAS_FIRST_RATE) != 0 {
+    let newer = if version >= SHORT_CALLS { HAS_SHORT_CALLS } else { 0 };
+    if bits & !(OTHER_QUALIFIER | HAS_FIRST_RATE | newer) != 0 {
         return Err(BadBlock::Damaged("a rate has unknown fields"));
     }
     if bits & OTHER_QUALIFIER != 0 {
         rate.qualifier = Qualifier::stored(reader.text()?).map_err(|_| BadBlock::Damaged("a qualifier is invalid"))?;
     }
     rate.first_rate = if bits & HAS_FIRST_RATE == 0 { None } else { Some(reader.money()?) };
+    rate.short_calls = ShortCalls::NONE;
+    if bits & HAS_SHORT_CALLS != 0 {
+        let short = |seconds: u32| u16::try_from(seconds).map_err(|_| BadBlock::Damaged("a short call is too long"));
+        let (grace_seconds, seconds) = (short(reader.seconds()?)?, short(reader.seconds()?)?);
+        rate.short_calls = ShortCalls { grace_seconds, seconds, fee: reader.money()? };
+    }
     Ok(())
 }
 

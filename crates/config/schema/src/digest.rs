@@ -90,6 +90,7 @@ impl Mix {
             to,
             closed,
             destination,
+            short_calls,
         } = row;
         self.bytes(deck.as_bytes());
         self.word(prefix.word());
@@ -109,6 +110,10 @@ impl Mix {
         }
         if let Some(first_rate) = first_rate {
             self.bytes(&first_rate.normalize().serialize());
+        }
+        if !short_calls.is_none() {
+            self.word(u64::from(short_calls.grace_seconds) << 16 | u64::from(short_calls.seconds));
+            self.bytes(&short_calls.fee.normalize().serialize());
         }
     }
 }

@@ -57,10 +57,10 @@ pub fn position(cursor: &str) -> Option<Position> {
 
 /// Explains which bundle covers a charge of a simulated call, if any.
 pub(crate) fn bundle_step(charge: &api::Charge, tables: &Tables, ledger: &Ledger, now: Wall) -> Option<String> {
-    Role::named(&charge.role).filter(|role| ledger::uses_bundles(*role))?;
+    let role = Role::named(&charge.role)?;
     let account = tables.accounts().get(charge.account.as_deref()?)?;
     let [number, rate_prefix] = [&charge.number, &charge.prefix].map(|digits| Prefix::leading(digits));
-    let bundle = ledger::covering_bundle(&account.bundles, number, rate_prefix)?;
+    let bundle = rating::covering_bundle(&account.bundles, role, number, rate_prefix)?;
     let status = ledger.bundle_status(&account.name, bundle, Calendar::of(account.timezone.as_deref()).day(now));
     let (name, left) = (&bundle.name, status.left_seconds());
     Some(match left {

@@ -48,6 +48,7 @@ fn prices() -> Vec<Price> {
         rate: Decimal::new(rng.below(5_000) as i64, 4),
         qualifier: schema::Qualifier::NONE,
         first_rate: None,
+        short_calls: schema::ShortCalls::NONE,
         connect_fee: Decimal::ZERO,
         initial: 60,
         next: 1,

@@ -80,6 +80,8 @@ impl World {
             rounding: schema::Rounding::DEFAULT,
             origin_class: None,
             earlier_ms: 0,
+            short_calls: schema::ShortCalls::NONE,
+            basis: None,
         };
         let deal = Deal { sold: Some(tariff), ..Deal::default() };
         Leg::classify(&self.tables, account, Prefix::leading(number), Some(&deal), self.now().wall).map(Box::new)

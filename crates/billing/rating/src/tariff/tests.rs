@@ -16,6 +16,8 @@ fn tariff(rate: &str, connect_fee: &str, initial: u32, next: u32) -> Tariff {
         rounding: schema::Rounding::DEFAULT,
         origin_class: None,
         earlier_ms: 0,
+        short_calls: schema::ShortCalls::NONE,
+        basis: None,
     }
 }
 
@@ -158,5 +160,32 @@ proptest! {
         let expected = Decimal::new((sixtieths / step + u64::from(is_raised)) as i64, decimals.into());
         let found = tariff.charge(seconds * 1000).amount;
         prop_assert_eq!((found, found.scale()), (expected, PLACES));
+    }
+}
+
+fn with_short_calls() -> Tariff {
+    let short_calls = ShortCalls { grace_seconds: 2, seconds: 6, fee: Decimal::ONE };
+    Tariff { short_calls, ..tariff("0.6", "0.1", 1, 1) }
+}
+
+#[test]
+fn grace_period_is_free_and_a_short_call_pays_its_fee() {
+    let expected = [(2, 0, "0.000000"), (3, 3, "1.130000"), (6, 6, "1.160000"), (7, 7, "0.170000")];
+    for (talked, billed, amount) in expected {
+        assert_eq!(charged(&with_short_calls(), talked), (billed, amount.into()));
+    }
+}
+
+#[test]
+fn short_legs_cost_what_their_whole_call_does_and_never_more_than_is_reserved() {
+    let whole = with_short_calls();
+    for first_ms in (0..9_000).step_by(500) {
+        let (rest, mut highest) = (whole.after(first_ms), Decimal::ZERO);
+        for rest_ms in (0..120_000).step_by(500) {
+            let amount = rest.charge(rest_ms).amount;
+            assert_eq!(whole.charge(first_ms).amount + amount, whole.charge(first_ms + rest_ms).amount);
+            highest = highest.max(amount);
+            assert_eq!(rest.highest_amount(rest_ms), highest, "{first_ms} + {rest_ms}");
+        }
     }
 }

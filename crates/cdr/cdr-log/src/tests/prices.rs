@@ -19,6 +19,8 @@ fn tariff(currency: &str, rate: &str, step: u32) -> Tariff {
         rounding: schema::Rounding::DEFAULT,
         origin_class: None,
         earlier_ms: 0,
+        short_calls: schema::ShortCalls::NONE,
+        basis: None,
     }
 }
 

@@ -27,7 +27,25 @@ fn price() -> impl Strategy<Value = Price> {
             let (prefix, destination) = (prefix.parse().expect("digits"), Breakout::named(name));
             let qualifier: Qualifier = qualifier.parse().expect("a qualifier");
             let first_rate = (closed && !qualifier.is_none()).then_some(connect_fee);
-            Price { prefix, qualifier, rate, first_rate, connect_fee, initial, next, from, to, closed, destination }
+            let short_calls = if closed && initial == 60 {
+                ShortCalls { grace_seconds: 2, seconds: 6, fee: rate }
+            } else {
+                ShortCalls::NONE
+            };
+            Price {
+                prefix,
+                qualifier,
+                rate,
+                first_rate,
+                connect_fee,
+                initial,
+                next,
+                from,
+                to,
+                closed,
+                destination,
+                short_calls,
+            }
         },
     )
 }
@@ -107,8 +125,8 @@ fn another_kind_or_version_is_refused_by_name() {
     let mut bytes = encode_rates(&[plain("44")]);
     assert_eq!(decode_ported(&bytes), Err(BadBlock::Kind(b'E')));
     assert_eq!(decode_rates(b""), Err(BadBlock::Damaged("it is truncated")));
-    bytes[1] = 4;
-    assert_eq!(decode_rates(&bytes), Err(BadBlock::Version(4)));
+    bytes[1] = 5;
+    assert_eq!(decode_rates(&bytes), Err(BadBlock::Version(5)));
     assert_eq!(
         decode_rates(&bytes).unwrap_err().to_string(),
         "the block has version 4, and this program reads up to version 3"

@@ -1,7 +1,7 @@
 //! `[[deck]]` and `[[deck.rate]]`: call rates by destination.
 
 use super::account::CURRENCY;
-use super::{Currency, Name, Rounding};
+use super::{Currency, Name, Rounding, ShortCalls};
 use crate::breakout::Breakout;
 use crate::column::field::Field;
 use crate::column::fields::Fields;
@@ -89,10 +89,13 @@ table! {
             .or(Breakout::default())
             .unset("none")
             .since(5),
+        /// The grace period and the short-call surcharge.
+        #[serde(default)]
+        short_calls: ShortCalls = flattened(),
     }
 }
 
-/// Omits an unset `qualifier` and `first_rate` in JSON, because millions of stored rates have neither.
+/// Omits an unset `qualifier`, `first_rate` and `short_calls` in JSON, because millions of stored rates have none.
 impl Serialize for Rate {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self {
@@ -108,9 +111,10 @@ impl Serialize for Rate {
             to,
             closed,
             destination,
+            short_calls,
         } = self;
         let is_positional = !serializer.is_human_readable();
-        let mut row = serializer.serialize_struct("Rate", 12)?;
+        let mut row = serializer.serialize_struct("Rate", 13)?;
         row.serialize_field("deck", deck)?;
         row.serialize_field("prefix", prefix)?;
         if is_positional || !qualifier.is_none() {
@@ -127,6 +131,9 @@ impl Serialize for Rate {
         row.serialize_field("to", to)?;
         row.serialize_field("closed", closed)?;
         row.serialize_field("destination", destination)?;
+        if is_positional || !short_calls.is_none() {
+            row.serialize_field("short_calls", short_calls)?;
+        }
         row.end()
     }
 }
@@ -147,9 +154,23 @@ impl Rate {
             to,
             closed,
             destination,
+            short_calls,
             deck: _,
         } = *self;
-        Price { prefix, qualifier, rate, first_rate, connect_fee, initial, next, from, to, closed, destination }
+        Price {
+            prefix,
+            qualifier,
+            rate,
+            first_rate,
+            connect_fee,
+            initial,
+            next,
+            from,
+            to,
+            closed,
+            destination,
+            short_calls,
+        }
     }
 }
 
@@ -178,6 +199,8 @@ pub struct Price {
     pub closed: bool,
     /// The destination's name in the rate deck.
     pub destination: Breakout,
+    /// The grace period and the short-call surcharge.
+    pub short_calls: ShortCalls,
 }
 
 impl Price {
@@ -201,8 +224,20 @@ impl Price {
     /// Converts to a rate of the given deck.
     #[must_use]
     pub fn of_deck(&self, deck: &Name) -> Rate {
-        let Self { prefix, qualifier, rate, first_rate, connect_fee, initial, next, from, to, closed, destination } =
-            *self;
+        let Self {
+            prefix,
+            qualifier,
+            rate,
+            first_rate,
+            connect_fee,
+            initial,
+            next,
+            from,
+            to,
+            closed,
+            destination,
+            short_calls,
+        } = *self;
         Rate {
             deck: deck.clone(),
             prefix,
@@ -216,6 +251,7 @@ impl Price {
             to,
             closed,
             destination,
+            short_calls,
         }
     }
 }
@@ -257,7 +293,8 @@ impl QualifierKeys {
         if read.into_iter().any(|(key, is_read)| !is_read && fields.has(key)) {
             return None;
         }
-        for key in ["closed", "first_rate"].into_iter().filter(|key| surcharge && fields.is_set(key)) {
+        let of_rates = ["closed", "first_rate", "grace_seconds", "short_call_fee"];
+        for key in of_rates.into_iter().filter(|key| surcharge && fields.is_set(key)) {
             fields.wrong(key, &format!("a surcharge cannot have `{key}`"), "write it in a rate without `surcharge`");
         }
         let conditions = Conditions { origin: origin.as_deref(), jurisdiction, band: band.as_deref(), surcharge };

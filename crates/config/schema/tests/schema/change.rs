@@ -240,6 +240,7 @@ fn rate() -> impl Strategy<Value = Row> {
                 qualifier,
                 rate,
                 first_rate,
+                short_calls: schema::ShortCalls::NONE,
                 connect_fee,
                 initial,
                 next,

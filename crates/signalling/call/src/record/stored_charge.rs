@@ -1,11 +1,12 @@
 //! Charges and tariffs as stored in the extension blocks of CDRs and checkpoints.
 
 use crate::error::Error;
-use crate::stored::Terms;
 pub use crate::stored::{DealTerms, StoredCharge};
-use rating::{Charge, Deal, Role, Tariff};
+use crate::stored::{StoredBasis, Terms};
+use primitives::clock::Wall;
+use rating::{Basis, Charge, Deal, Role, Tariff};
 use schema::qualifier::Label;
-use schema::{Round, Rounding};
+use schema::{Jurisdiction, Prefix, Round, Rounding, ShortCalls};
 
 impl StoredCharge {
     /// Converts for storage the charges of a `Deal` that its fixed-order (postcard) encoding leaves out.
@@ -19,6 +20,7 @@ impl StoredCharge {
             // Writing to memory cannot fail.
             tariff: postcard::to_extend(&charge.tariff, Vec::new()).unwrap_or_default(),
             terms: Terms::of(&charge.tariff),
+            basis: StoredBasis::of(&charge.tariff),
         };
         deal.other_charges.iter().map(stored).collect()
     }
@@ -34,7 +36,7 @@ impl StoredCharge {
                 account: stored.account.as_str().into(),
                 number: stored.number.as_str().into(),
                 deck: stored.deck.as_str().into(),
-                tariff: Terms::add(stored.terms.as_ref(), postcard::from_bytes(&stored.tariff)?)?,
+                tariff: complete(postcard::from_bytes(&stored.tariff)?, stored.terms.as_ref(), stored.basis.as_ref())?,
             })
         };
         stored.iter().map(charge).collect()
@@ -44,40 +46,94 @@ impl StoredCharge {
 impl Terms {
     /// `None` if all these fields have their defaults.
     fn of(tariff: &Tariff) -> Option<Self> {
-        let Tariff { first_rate, rounding, origin_class, earlier_ms, .. } = tariff;
-        (first_rate.is_some() || origin_class.is_some() || *earlier_ms > 0 || !rounding.is_default()).then(|| Self {
+        let Tariff { first_rate, rounding, origin_class, earlier_ms, short_calls, .. } = tariff;
+        let has_prices = first_rate.is_some() || !short_calls.is_none();
+        (has_prices || origin_class.is_some() || *earlier_ms > 0 || !rounding.is_default()).then(|| Self {
             first_rate: first_rate.map(|rate| rate.to_string()),
             round_seconds: rounding.seconds.as_str().to_owned(),
             round_amount: rounding.amount.as_str().to_owned(),
             decimals: rounding.decimals.into(),
             origin_class: origin_class.map(|class| class.as_str().to_owned()),
             earlier_ms: *earlier_ms,
+            grace_seconds: short_calls.grace_seconds.into(),
+            short_call_seconds: short_calls.seconds.into(),
+            short_call_fee: (!short_calls.fee.is_zero()).then(|| short_calls.fee.to_string()),
         })
     }
 
-    /// Completes a decoded tariff.
-    fn add(terms: Option<&Self>, tariff: Tariff) -> postcard::Result<Tariff> {
-        let Some(terms) = terms else { return Ok(tariff) };
-        let complete = || {
-            let rounding = Rounding {
-                seconds: Round::of_word(&terms.round_seconds)?,
-                amount: Round::of_word(&terms.round_amount)?,
-                decimals: terms.decimals.try_into().ok()?,
-            };
-            let first_rate = terms.first_rate.as_deref().map(str::parse).transpose().ok()?;
-            let origin_class = terms.origin_class.as_deref().map(Label::of);
-            Some(Tariff { first_rate, rounding, origin_class, earlier_ms: terms.earlier_ms, ..tariff })
+    fn add_to(&self, tariff: Tariff) -> Option<Tariff> {
+        let rounding = Rounding {
+            seconds: Round::of_word(&self.round_seconds)?,
+            amount: Round::of_word(&self.round_amount)?,
+            decimals: self.decimals.try_into().ok()?,
         };
-        complete().ok_or(postcard::Error::DeserializeBadEncoding)
+        let short_calls = ShortCalls {
+            grace_seconds: self.grace_seconds.try_into().ok()?,
+            seconds: self.short_call_seconds.try_into().ok()?,
+            fee: self.short_call_fee.as_deref().unwrap_or("0").parse().ok()?,
+        };
+        let first_rate = self.first_rate.as_deref().map(str::parse).transpose().ok()?;
+        let origin_class = self.origin_class.as_deref().map(Label::of);
+        Some(Tariff { first_rate, rounding, origin_class, earlier_ms: self.earlier_ms, short_calls, ..tariff })
     }
+}
+
+impl StoredBasis {
+    fn of(tariff: &Tariff) -> Option<Self> {
+        let Basis { deck, digits, is_short_code, caller, at, jurisdiction, bundle, conversion } = tariff.basis?;
+        let (bundle, bundle_minutes) = bundle.map_or(("", 0), |(name, minutes)| (name.as_str(), minutes));
+        let (currency, exchange_rate) =
+            conversion.map(|(to, rate)| (to.to_string(), rate.to_string())).unwrap_or_default();
+        Some(Self {
+            deck: deck.as_str().to_owned(),
+            packed_digits: digits.word(),
+            packed_caller: caller.word(),
+            is_short_code,
+            at: at.0,
+            jurisdiction: jurisdiction.map(|word| word.to_string()).unwrap_or_default(),
+            bundle: bundle.to_owned(),
+            bundle_minutes,
+            currency,
+            exchange_rate,
+        })
+    }
+
+    fn read(&self) -> Option<Basis> {
+        Some(Basis {
+            deck: Label::of(&self.deck),
+            digits: Prefix::of_word(self.packed_digits)?,
+            is_short_code: self.is_short_code,
+            caller: Prefix::of_word(self.packed_caller)?,
+            at: Wall(self.at),
+            jurisdiction: Jurisdiction::of_word(&self.jurisdiction),
+            bundle: (!self.bundle.is_empty()).then(|| (Label::of(&self.bundle), self.bundle_minutes)),
+            conversion: match self.currency.as_str() {
+                "" => None,
+                currency => Some((currency.parse().ok()?, self.exchange_rate.parse().ok()?)),
+            },
+        })
+    }
+}
+
+/// Adds to a decoded tariff what its fixed-order encoding leaves out.
+fn complete(tariff: Tariff, terms: Option<&Terms>, basis: Option<&StoredBasis>) -> postcard::Result<Tariff> {
+    const CORRUPT: postcard::Error = postcard::Error::DeserializeBadEncoding;
+    let tariff = Tariff { basis: basis.map(|basis| basis.read().ok_or(CORRUPT)).transpose()?, ..tariff };
+    terms.map_or(Ok(tariff), |terms| terms.add_to(tariff).ok_or(CORRUPT))
 }
 
 impl DealTerms {
     /// `None` if all these fields have their defaults.
     #[must_use]
     pub fn of(deal: &Deal) -> Option<Box<Self>> {
-        let (sold, bought) = (deal.sold.as_ref().and_then(Terms::of), deal.bought.as_ref().and_then(Terms::of));
-        (sold.is_some() || bought.is_some()).then(|| Box::new(Self { sold, bought }))
+        let (sold, bought) = (deal.sold.as_ref(), deal.bought.as_ref());
+        let terms = Self {
+            sold: sold.and_then(Terms::of),
+            bought: bought.and_then(Terms::of),
+            sold_basis: sold.and_then(StoredBasis::of),
+            bought_basis: bought.and_then(StoredBasis::of),
+        };
+        (terms != Self::default()).then(|| Box::new(terms))
     }
 
     /// Completes a decoded deal with its `terms` and its other `charges`.
@@ -86,9 +142,10 @@ impl DealTerms {
     /// [`Error::Malformed`] if either is corrupt.
     pub fn restore(deal: &mut Deal, terms: Option<&Self>, charges: &[StoredCharge]) -> Result<(), Error> {
         deal.other_charges = StoredCharge::read(charges)?;
-        if let Some(Self { sold, bought }) = terms {
-            deal.sold = deal.sold.map(|tariff| Terms::add(sold.as_ref(), tariff)).transpose()?;
-            deal.bought = deal.bought.map(|tariff| Terms::add(bought.as_ref(), tariff)).transpose()?;
+        if let Some(Self { sold, bought, sold_basis, bought_basis }) = terms {
+            deal.sold = deal.sold.map(|tariff| complete(tariff, sold.as_ref(), sold_basis.as_ref())).transpose()?;
+            deal.bought =
+                deal.bought.map(|tariff| complete(tariff, bought.as_ref(), bought_basis.as_ref())).transpose()?;
         }
         Ok(())
     }

@@ -181,6 +181,7 @@ impl Callee {
             None => (self.destination.number().map(|number| number.to_string()).unwrap_or_default().into(), None),
         };
         let deck = deck.or_else(|| env.view.account(&deal.payer)?.sell_deck.as_ref()).cloned().unwrap_or_default();
+        let deck = deal.sold?.basis.map_or(deck, |basis| basis.deck.as_str().into());
         Some(Charge { role, account: deal.payer.clone(), number, deck, tariff: deal.sold? })
     }
 
@@ -192,7 +193,8 @@ impl Callee {
             None if caller.emergency => return None,
             None => (caller.source.account(), caller.started),
         };
-        let mut deal = env.view.deal(&attempt.plan.sale(&payer, at))?;
+        let sale = attempt.plan.sale(&payer, at);
+        let mut deal = if self.answered.is_some() { env.view.binding_deal(&sale) } else { env.view.deal(&sale) }?;
         if self.payer.is_some() {
             // The transferor's carrier does not deliver a new call.
             deal.other_charges = deal.other_charges.into_iter().filter(|charge| charge.role.pays()).collect();
@@ -226,7 +228,7 @@ impl Callee {
             caller: caller.identity.caller_id(),
             ported: None,
         };
-        env.view.deal(&sale).map(Arc::new)
+        env.view.binding_deal(&sale).map(Arc::new)
     }
 
     /// The time from the answer to `now`.
@@ -412,7 +414,7 @@ impl Core {
     /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once, but the
     /// carrier may bill its first increment, so it gets a row of its own with that cost.
     pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, Abandoned { attempt, payer }: &Abandoned) {
-        let deal = env.view.deal(&attempt.plan.sale(payer.as_deref().unwrap_or(""), attempt.started.wall));
+        let deal = env.view.binding_deal(&attempt.plan.sale(payer.as_deref().unwrap_or(""), attempt.started.wall));
         let Some(deal) = deal.filter(|deal| deal.bought.is_some()) else { return };
         let deal = match payer.is_some() {
             true => Deal { other_charges: Box::default(), ..deal },

@@ -122,16 +122,25 @@ impl View {
         if !self.has_qualifiers {
             return CallClass::default();
         }
+        let jurisdiction = self.jurisdiction(caller, called);
+        CallClass { origins: self.origins(caller), jurisdiction, bands: self.classes.bands_at(at) }
+    }
+
+    /// The jurisdiction of a call to the rated digits `called`; `None` outside North America.
+    pub(super) fn jurisdiction(&self, caller: Prefix, called: Prefix) -> Option<Jurisdiction> {
         let classes = &*self.classes;
-        let jurisdiction = is_north_american(called).then(|| {
+        is_north_american(called).then(|| {
             let there = classes.states.longest(called).map(|(_, state)| classes.state_names[state as usize]);
             match there.and_then(|there| Some(self.state_of(caller)? == there)) {
                 Some(true) => Jurisdiction::Intrastate,
                 Some(false) => Jurisdiction::Interstate,
                 None => Jurisdiction::Indeterminate,
             }
-        });
-        CallClass { origins: self.origins(caller), jurisdiction, bands: classes.bands_at(at) }
+        })
+    }
+
+    pub(super) fn has_states(&self) -> bool {
+        !self.classes.state_names.is_empty()
     }
 
     /// An unqualified call, then one for each qualifier that a deck uses.

@@ -5,8 +5,9 @@ use crate::CallerId;
 use crate::called::{Called, Kind};
 use crate::plan::{BillTo, Origin, is_domestic_lrn};
 use primitives::clock::Wall;
-use rating::{Charge, Deal, Quote, Role, Tariff, exchange};
+use rating::{Basis, Charge, Deal, Quote, Role, Tariff, covering_bundle, exchange};
 use schema::digits::Prefix;
+use schema::qualifier::Label;
 use schema::tables::DeckChain;
 use schema::{CallClass, Name, Ported, Trunk};
 
@@ -161,6 +162,47 @@ impl View {
             tariff,
         });
         deal.other_charges.into_iter().chain(sold).chain(bought).collect()
+    }
+
+    /// Like [`View::deal`], with the [`Basis`] of each tariff. A call is charged by this deal.
+    #[must_use]
+    pub fn binding_deal(&self, sale: &Sale<'_>) -> Option<Deal> {
+        let mut deal = self.deal(sale)?;
+        if let Some((tariff, deck)) = deal.sold.as_mut().zip(self.sell_deck(sale.payer, sale.trunk_deck())) {
+            tariff.basis = self.basis(sale, (Role::Caller, sale.payer), deck, sale.sold_as, tariff);
+        }
+        if let Some((tariff, deck)) = deal.bought.as_mut().zip(sale.buy_deck()) {
+            tariff.basis = self.basis(sale, (Role::Vendor, sale.taker), deck, sale.called, tariff);
+        }
+        for Charge { role, account, number, deck, tariff } in &mut deal.other_charges {
+            tariff.basis = self.basis(sale, (*role, &**account), deck, number, tariff);
+        }
+        Some(deal)
+    }
+
+    fn basis(
+        &self,
+        sale: &Sale<'_>,
+        (role, account): (Role, &str),
+        deck: &str,
+        number: &str,
+        tariff: &Tariff,
+    ) -> Option<Basis> {
+        let (called, account) = (Called::parse(number).ok()?, self.account(account));
+        let (digits, is_short_code) = self.rated_digits(&called, sale.ported);
+        let caller = if role == Role::Vendor { self.vendor_caller(sale) } else { sale.caller.network() };
+        let number = called.number.filter(|_| !is_short_code).map_or(Prefix::EMPTY, schema::E164::digits);
+        let bundle = account.and_then(|account| covering_bundle(&account.bundles, role, number, tariff.prefix));
+        Some(Basis {
+            deck: Label::of(deck),
+            digits,
+            is_short_code,
+            caller,
+            at: sale.at,
+            jurisdiction: if self.has_states() { self.jurisdiction(caller, digits) } else { None },
+            bundle: bundle.map(|bundle| (Label::of(&bundle.name), bundle.minutes)),
+            conversion: account.and_then(|account| tariff.conversion(self.tables(), account.currency, sale.at)),
+        })
     }
 
     /// The charges of a call leg. `None` if no party has a rate, or the call stays within one account.

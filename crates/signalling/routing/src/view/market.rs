@@ -245,7 +245,8 @@ fn cached(list: &BuyDeck, level: u8, price: Price) -> (u32, Span) {
         && quote.tariff().is_some_and(|tariff| {
             let is_exact =
                 tariff.rate.scale().max(tariff.connect_fee.scale()) <= PLACES && tariff.rounding.is_default();
-            is_exact && tariff.first_rate.is_none() && tariff.billed(USUAL_MS) * 1000 == USUAL_MS
+            let is_flat = tariff.first_rate.is_none() && tariff.short_calls.is_none();
+            is_exact && is_flat && tariff.billed(USUAL_MS) * 1000 == USUAL_MS
         });
     let cost = match Cost::from(quote) {
         Cost::Closed(_) => CLOSED,

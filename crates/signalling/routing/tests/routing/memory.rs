@@ -62,6 +62,7 @@ fn price(at: u64) -> Price {
         rate: Decimal::new(at as i64, 6),
         qualifier: schema::Qualifier::NONE,
         first_rate: None,
+        short_calls: schema::ShortCalls::NONE,
         connect_fee: Decimal::new(at as i64 % 7, 2),
         initial: 60,
         next: 60,

@@ -30,6 +30,7 @@ fn rate(deck: &str, number: u64, initial: u32) -> Row {
         qualifier: schema::Qualifier::NONE,
         rate,
         first_rate: None,
+        short_calls: schema::ShortCalls::NONE,
         connect_fee,
         initial,
         next: 1,

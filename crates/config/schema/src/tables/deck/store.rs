@@ -3,7 +3,7 @@
 use crate::breakout::Breakout;
 use crate::digits::{MAX_DIGITS, Prefix};
 use crate::qualifier::{CallClass, Fit, Qualifier};
-use crate::rows::Price;
+use crate::rows::{Price, ShortCalls};
 use crate::runs::{Entry, Runs, walk};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -174,7 +174,7 @@ impl<Q: Slot> Store<Q> {
         let (from, to) = (unpack_moment(packed.from >> 16), unpack_moment(packed.to >> 16));
         let (closed, qualifier) = (packed.is_closed(), packed.qualifier.get());
         if let Some(wide) = packed.is_wide().then(|| self.wide.get(packed.key())).flatten() {
-            let &Wide { rate, first_rate, connect_fee, initial, next, destination, .. } = wide;
+            let &Wide { rate, first_rate, connect_fee, initial, next, destination, short_calls, .. } = wide;
             return Price {
                 prefix,
                 qualifier,
@@ -187,6 +187,7 @@ impl<Q: Slot> Store<Q> {
                 to,
                 closed,
                 destination,
+                short_calls,
             };
         }
         Price {
@@ -194,6 +195,7 @@ impl<Q: Slot> Store<Q> {
             qualifier,
             rate: unpack_money(packed.rate),
             first_rate: None,
+            short_calls: ShortCalls::NONE,
             connect_fee: unpack_money(packed.connect_fee >> NAME_BITS),
             initial: (packed.from & 0xffff) as u32,
             next: (packed.to & (CLOSED - 1)) as u32,
@@ -257,7 +259,7 @@ impl<Q: Slot> Entry for Packed<Q> {
 }
 
 /// A rate that does not fit the packed form: an amount is negative or too long (18 digits, 12 for a fee), an increment
-/// exceeds nine hours, its name's index is beyond a million, or it has a `first_rate`.
+/// exceeds nine hours, its name's index is beyond a million, or it has a `first_rate` or terms for short calls.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wide<Q> {
     key: (u64, u64, Q),
@@ -267,6 +269,7 @@ pub(super) struct Wide<Q> {
     initial: u32,
     next: u32,
     destination: Breakout,
+    short_calls: ShortCalls,
 }
 
 impl<Q: Slot> Entry for Wide<Q> {
@@ -279,13 +282,25 @@ impl<Q: Slot> Entry for Wide<Q> {
 }
 
 fn pack<Q: Slot>(price: &Price, qualifier: Q) -> (Packed<Q>, Option<Wide<Q>>) {
-    let &Price { prefix, qualifier: _, rate, first_rate, connect_fee, initial, next, from, to, closed, destination } =
-        price;
+    let &Price {
+        prefix,
+        qualifier: _,
+        rate,
+        first_rate,
+        connect_fee,
+        initial,
+        next,
+        from,
+        to,
+        closed,
+        destination,
+        short_calls,
+    } = price;
     let (prefix, from, to) = (prefix.word(), pack_moment(from), pack_moment(to));
     let closed = if closed { CLOSED } else { 0 };
     let has_room = u64::from(initial) <= 0xffff && u64::from(next) < CLOSED && destination.number() >> NAME_BITS == 0;
     let fee = pack_money(connect_fee).filter(|fee| has_room && fee.leading_zeros() >= NAME_BITS);
-    match pack_money(rate).zip(fee).filter(|_| first_rate.is_none()) {
+    match pack_money(rate).zip(fee).filter(|_| first_rate.is_none() && short_calls.is_none()) {
         Some((rate, fee)) => {
             let (from, to) = (from << 16 | u64::from(initial), to << 16 | closed | u64::from(next));
             let connect_fee = fee << NAME_BITS | u64::from(destination.number());
@@ -304,6 +319,7 @@ fn pack<Q: Slot>(price: &Price, qualifier: Q) -> (Packed<Q>, Option<Wide<Q>>) {
                     initial,
                     next,
                     destination,
+                    short_calls,
                 }),
             )
         }

@@ -28,6 +28,7 @@ fn price(prefix: &str, rate: Decimal) -> Price {
         rate,
         qualifier: schema::Qualifier::NONE,
         first_rate: None,
+        short_calls: schema::ShortCalls::NONE,
         connect_fee: Decimal::ZERO,
         initial: 60,
         next: 1,
