@@ -10,6 +10,7 @@
 
 mod billing;
 mod billing_record;
+pub mod bundle_book;
 mod bundles;
 mod change;
 pub mod credit;
@@ -29,6 +30,7 @@ pub use payment::{BadPayment, Payment, amount, places, shown};
 pub use plan::{PlanBackup, ServicePlan, total};
 pub use worth::{converted, costs, worth};
 
+use crate::bundle_book::BundleBook;
 use crate::credit::{Book, Books, Entry, Money, Settled};
 use placement::{Cluster, Liveness};
 use schema::{Name, Tables};
@@ -154,6 +156,7 @@ impl Ledger {
                 let outcome = self.book(booking, around, &mut changed);
                 if outcome == Outcome::Done {
                     booking.usage.iter().for_each(|usage| self.use_bundle(usage, around, &mut writes));
+                    self.consume_seconds(booking, &mut changed);
                 }
                 outcome
             }
@@ -236,6 +239,16 @@ impl Ledger {
     }
 
     fn enter(&mut self, entry: &Entry, around: ApplyContext<'_>, changed: &mut BTreeSet<Key>) {
+        if let Entry::Lend { account, request } = entry {
+            if !request.inherited.is_empty() {
+                let is_fenced = |node| around.cluster.member(node).is_some_and(|it| it.liveness == Liveness::Fenced);
+                self.books.change(account, |book, settled| book.inherit(request, is_fenced, settled));
+                changed.insert(Key::Book(account.clone()));
+            }
+            if let Some(book) = BundleBook::named(account) {
+                return self.lend_seconds(book, request, around, changed);
+            }
+        }
         let made = self.books.apply(entry, around.tables, carriers(around.cluster));
         changed.extend(made.account.map(Key::Book));
         changed.extend(made.settled.then_some(Key::Settled));

@@ -1,3 +1,4 @@
+mod allocations;
 mod recurring;
 
 use super::*;

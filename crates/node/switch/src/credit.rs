@@ -12,6 +12,7 @@ pub(crate) mod settling;
 mod unbilled;
 
 use crate::cluster::Cluster;
+use ledger::bundle_book::BundleBook;
 use ledger::credit::member::Effect;
 use ledger::credit::{Calendar, CreditRequest, Member, Money, Refusal, Reservation, Reserve, Run, Terms, Ticket, Want};
 use metrics::{Counter, counter};
@@ -24,6 +25,9 @@ use schema::{Account, Name, WithoutLedger};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
 pub(crate) use unbilled::Unbilled;
+
+/// The first inter-node protocol whose ledger allocates bundles, and moves credit away from failed nodes.
+const BUNDLE_BOOKS: u32 = 15;
 
 /// A party waiting for credit.
 pub(crate) trait Waiter: Send {
@@ -66,7 +70,7 @@ struct Begun {
     asked: Counter,
 }
 
-/// This node's credit state for one account.
+/// This node's credit state for one account or [bundle](ledger::bundle_book).
 struct Wallet {
     name: Name,
     state: Mutex<State>,
@@ -118,32 +122,48 @@ impl Credit {
         (node > 0).then(|| *self.run.get_or_init(|| self.tables.books().next_run(node, supervise::now().wall)))
     }
 
-    /// The account's row in the configuration tables, if the account is subject to credit control.
-    fn held(&self, account: &str) -> Option<Arc<Account>> {
+    /// The row of a book's account, if the account is subject to credit control.
+    fn held(&self, book: &str) -> Option<Arc<Account>> {
+        let account = BundleBook::named(book).map_or(book, |bundle| bundle.account);
         self.tables.load().account(account).filter(|row| Terms::may_hold(row)).map(Arc::clone)
     }
 
-    /// This node's credit state for an account; `None` if there is no ledger to track it.
-    fn wallet(&self, row: &Arc<Account>) -> Option<Arc<Wallet>> {
+    fn has_bundle_books(&self) -> bool {
+        self.tables.cluster().members().values().all(|member| member.protocol >= BUNDLE_BOOKS)
+    }
+
+    /// Whether a bundle is worth asking for `seconds`. Without this, each call on a spent bundle would wait for Raft.
+    fn may_cover(&self, row: &Account, bundle: BundleBook<'_>, seconds: Money) -> bool {
+        let today = Calendar::of(row.timezone.as_deref()).day(supervise::now().wall);
+        let ledger = self.tables.ledger();
+        ledger.bundle_left(row, bundle) >= seconds && ledger.may_use_bundles(row, today)
+    }
+
+    /// This node's credit state for an account or one of its bundles; `None` if there is no ledger to track it.
+    fn wallet(&self, book: &str, row: &Arc<Account>) -> Option<Arc<Wallet>> {
+        let bundle = BundleBook::named(book);
         // This also covers a member that has since been downgraded.
-        if self.tables.keeps_ledger().is_err() {
+        if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.has_bundle_books() {
             return None;
         }
-        if let Some(wallet) = self.wallets.read().get(&row.name) {
+        if let Some(wallet) = self.wallets.read().get(book) {
             return Some(Arc::clone(wallet));
         }
         let run = self.run()?;
-        let terms = self.tables.books().terms(row);
+        let terms = self.tables.ledger().terms(row, book);
         let mut wallets = self.wallets.write();
-        let wallet = wallets.entry(row.name.clone()).or_insert_with(|| {
+        if let Some(bundle) = bundle {
+            wallets.retain(|name, _| !bundle.supersedes(name));
+        }
+        let wallet = wallets.entry(book.into()).or_insert_with(|| {
             let state = State {
-                member: Member::new(run, terms, trusts(row)),
+                member: Member::new(run, terms, trusts(book, row)),
                 row: Arc::clone(row),
                 calendar: Calendar::of(row.timezone.as_deref()),
                 waiting: FxHashMap::default(),
                 is_busy: false,
             };
-            Arc::new(Wallet { name: row.name.clone(), state: Mutex::new(state) })
+            Arc::new(Wallet { name: book.into(), state: Mutex::new(state) })
         });
         Some(Arc::clone(wallet))
     }
@@ -152,10 +172,16 @@ impl Credit {
     /// creates the waiter to notify.
     pub(crate) fn reserve(&self, account: &str, want: Want, wait: impl FnOnce() -> Box<dyn Waiter>) -> Reserved {
         let Some(row) = self.held(account) else { return Reserved::Uncounted };
-        let Some(wallet) = self.wallet(&row) else { return Reserved::Uncounted };
+        let wallet = self.wallet(account, &row);
+        if BundleBook::named(account)
+            .is_some_and(|bundle| wallet.is_none() || !self.may_cover(&row, bundle, want.least))
+        {
+            return Reserved::Refused(Refusal::Empty);
+        }
+        let Some(wallet) = wallet else { return Reserved::Uncounted };
         let now = supervise::now();
         self.work(&wallet, now, |state| {
-            self.follow(state, &row, now);
+            self.follow(account, state, &row, now);
             let day = state.calendar.day(now.wall);
             match state.member.reserve(now.mono, day, want) {
                 Reserve::Taken(reservation) => Reserved::Now(reservation),
@@ -169,12 +195,18 @@ impl Credit {
     }
 
     /// Records the credit that a call taken over from another node had reserved from `account`, and returns the
-    /// reservation.
-    pub(crate) fn adopt(&self, account: &str, amount: Money) -> Reservation {
-        let Some(wallet) = self.held(account).and_then(|row| self.wallet(&row)) else { return Reservation::default() };
+    /// reservation. `inherited` is the node, if it has failed, and what the call had spent there.
+    pub(crate) fn adopt(&self, account: &str, amount: Money, inherited: Option<(u64, Money)>) -> Reservation {
+        let Some(wallet) = self.held(account).and_then(|row| self.wallet(account, &row)) else {
+            return Reservation::default();
+        };
+        let inherited = inherited.filter(|(_, spent)| *spent > Money::ZERO && self.has_bundle_books());
         let now = supervise::now();
         self.work(&wallet, now, |state| {
             let day = state.calendar.day(now.wall);
+            if let Some((node, spent)) = inherited {
+                state.member.inherit(node, spent);
+            }
             state.member.adopt(now.mono, day, amount)
         })
     }
@@ -185,11 +217,21 @@ impl Credit {
             return;
         }
         let known = self.wallets.read().get(account).map(Arc::clone);
-        let Some(wallet) = known.or_else(|| self.wallet(&self.held(account)?)) else { return };
+        let Some(wallet) = known.or_else(|| self.wallet(account, &self.held(account)?)) else { return };
         let now = supervise::now();
         self.work(&wallet, now, |state| {
             let day = state.calendar.day(now.wall);
             state.member.release(now.mono, day, reservation, cost);
+        });
+    }
+
+    /// Ends the reservation of a call that leaves this node without a CDR.
+    fn surrender(&self, account: &str, reservation: Reservation) {
+        let Some(wallet) = self.wallets.read().get(account).map(Arc::clone) else { return };
+        let now = supervise::now();
+        self.work(&wallet, now, |state| {
+            let day = state.calendar.day(now.wall);
+            state.member.surrender(now.mono, day, reservation);
         });
     }
 
@@ -201,15 +243,15 @@ impl Credit {
 
     /// Reloads an account's credit state if `row` differs from the account row that it is based on, so that a lowered
     /// limit applies to the very next reservation.
-    fn follow(&self, state: &mut State, row: &Arc<Account>, now: Now) {
+    fn follow(&self, book: &str, state: &mut State, row: &Arc<Account>, now: Now) {
         if !Arc::ptr_eq(&state.row, row) {
-            self.refresh(state, now);
+            self.refresh(book, state, now);
         }
     }
 
     /// Reads the account's row and balance. Both are read under the account's credit lock, so an older state never
     /// overwrites a newer one.
-    fn refresh(&self, state: &mut State, now: Now) {
+    fn refresh(&self, book: &str, state: &mut State, now: Now) {
         let Some(run) = self.run() else { return };
         let row = self.tables.load().account(&state.row.name).map(Arc::clone);
         if let Some(row) = row.as_ref().filter(|row| !Arc::ptr_eq(&state.row, row)) {
@@ -218,10 +260,10 @@ impl Credit {
         }
         // A deleted account has no limits. Its balance is still read, or a pending request would be repeated forever.
         let (terms, standing) = {
-            let books = self.tables.books();
-            (row.map(|row| books.terms(&row)).unwrap_or_default(), books.standing(&state.row, run))
+            let ledger = self.tables.ledger();
+            (row.map(|row| ledger.terms(&row, book)).unwrap_or_default(), ledger.standing(&state.row, book, run))
         };
-        state.member.hold_to(now.mono, terms, trusts(&state.row));
+        state.member.hold_to(now.mono, terms, trusts(book, &state.row));
         state.member.read(now.mono, &standing);
     }
 
@@ -264,9 +306,9 @@ impl Credit {
     }
 }
 
-/// Whether an account's calls continue while the ledger is unreachable.
-fn trusts(row: &Account) -> bool {
-    row.without_ledger == WithoutLedger::Allow
+/// Whether an account's calls continue while the ledger is unreachable. They then count against its balance.
+fn trusts(book: &str, row: &Account) -> bool {
+    row.without_ledger == WithoutLedger::Allow && *row.name == *book
 }
 
 impl State {

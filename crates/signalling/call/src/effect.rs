@@ -230,12 +230,14 @@ pub type Reservations = SmallVec<[Reservation; 1]>;
 /// The total credit to reserve from an account for an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reservation {
-    /// The paying account.
+    /// The paying account, or the [book of its bundle](ledger::bundle_book).
     pub account: Arc<str>,
     /// The minimum credit that the call needs to continue.
     pub least: Money,
     /// The preferred amount, which is reserved if the account has that much credit.
     pub most: Money,
+    /// What an attempt reserves instead if this is refused: money, if a bundle has too few seconds.
+    pub fallback: Option<Box<Self>>,
 }
 
 /// Flags that describe how an attempt relates to the other attempts of its call.

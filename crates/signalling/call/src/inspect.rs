@@ -24,12 +24,24 @@ impl Call {
         self.core.resources.accounts().chain(caller.and_then(|caller| numbers::origin(&caller.source).account()))
     }
 
-    /// The credit reserved for each leg: attempt number, paying account and amount.
+    /// The credit reserved for each leg: attempt number, paying account or bundle, and amount.
     #[must_use]
     pub fn reservations(&self) -> Vec<(u32, Arc<str>, Money)> {
         let callees = self.state.answered().into_iter().flat_map(Connected::callees);
         let meters = callees.flat_map(|callee| callee.meters.iter().map(|meter| (callee.attempt, meter)));
-        meters.map(|(attempt, meter)| (attempt, meter.account().clone(), meter.reserved())).collect()
+        meters
+            .flat_map(|(attempt, meter)| {
+                meter.reservations().map(move |(book, amount)| (attempt, book.clone(), amount))
+            })
+            .collect()
+    }
+
+    /// The part of one of the [`Self::reservations`] that the leg had certainly spent at its last checkpoint.
+    #[must_use]
+    pub fn spent(&self, attempt: u32, account: &str) -> Money {
+        let callees = self.state.answered().into_iter().flat_map(Connected::callees);
+        let mut meters = callees.filter(|callee| callee.attempt == attempt).flat_map(|callee| callee.meters.iter());
+        meters.find_map(|meter| meter.spent_from(account)).unwrap_or_default()
     }
 
     /// The caller's INVITE, until its final response. Messages of its transaction belong to this call.

@@ -15,6 +15,7 @@ use call::effect::{Event, MediaUpdate, Moved, Outcome, Point, Reservation, Stage
 use call::input::Refused;
 use call::record::{Record, Row};
 use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, Locals, Settings};
+use ledger::bundle_book::{BundleBook, units};
 use ledger::credit::Money;
 use primitives::clock::{Instant, Now, Wall};
 use routing::{Target, View};
@@ -380,7 +381,7 @@ impl Node {
             }
             Effect::AcquireEgress { attempt, target, flags, payers, wants, .. } => {
                 let legs = 1 + self.calls.iter().flat_map(Call::chargeable_abandoned).map(|_| 1).sum::<i64>();
-                let is_paid = wants.iter().all(|it| self.credit(it).is_none_or(|credit| it.least.0 * legs <= credit.0));
+                let is_paid = wants.iter().all(|wants| self.can_pay(wants, legs));
                 let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(Refused::Credit) };
                 let result = self.acquire_accounts(&payers, flags).and(result);
                 self.books.acquired += i64::from(result.is_ok() && is_counted(&target));
@@ -467,7 +468,15 @@ impl Node {
         self.policy.nat.filter(|(address, _)| *address == party).map(|(_, edge)| edge)
     }
 
+    fn can_pay(&self, wants: &Reservation, legs: i64) -> bool {
+        self.credit(wants).is_none_or(|credit| wants.least.0 * legs <= credit.0)
+            || wants.fallback.as_ref().is_some_and(|fallback| self.can_pay(fallback, legs))
+    }
+
     fn credit(&self, wants: &Reservation) -> Option<Money> {
+        if BundleBook::named(&wants.account).is_some() {
+            return Some(units(self.policy.bundle_seconds));
+        }
         self.policy.credit.filter(|_| self.policy.credit_account.is_none_or(|account| *account == *wants.account))
     }
 

@@ -71,6 +71,9 @@ struct Allocation {
     today: Money,
     /// The last request to return unused credit (recall) that this node process has responded to.
     recall: u64,
+    /// The last applied [`CreditRequest::inherited`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    inherited: Vec<(u64, Money)>,
 }
 
 impl Allocation {
@@ -176,6 +179,37 @@ impl Book {
                 self.allocations.push(Allocation { run, charged: amount, day, recall, ..Allocation::default() });
             }
             None => {}
+        }
+    }
+
+    /// Marks a part of a run's allowance as posted, without changing the balance.
+    pub(crate) fn consume(&mut self, run: Option<Run>, amount: Money) {
+        if let Some(allocation) = self.allocations.iter_mut().find(|allocation| Some(allocation.run) == run) {
+            allocation.charged += amount.min(allocation.rest());
+        }
+    }
+
+    /// Takes what the requester's adopted calls had spent out of the allocations of their failed nodes, because the
+    /// request counts it again. A node that is not fenced reports its own usage, and may already have left it out.
+    pub(crate) fn inherit(&mut self, request: &CreditRequest, is_fenced: impl Fn(u64) -> bool, settled: &Settled) {
+        let known = self.allocations.iter().position(|allocation| allocation.run == request.run);
+        if settled.has(request.run) || known.is_some_and(|at| self.allocations[at].sequence >= request.sequence) {
+            return;
+        }
+        let own = known.unwrap_or_else(|| {
+            self.allocations.push(Allocation { run: request.run, ..Allocation::default() });
+            self.allocations.len() - 1
+        });
+        let before = std::mem::replace(&mut self.allocations[own].inherited, request.inherited.clone());
+        for &(node, total) in request.inherited.iter().filter(|(node, _)| *node != request.run.node && is_fenced(*node))
+        {
+            let applied = before.iter().find(|(from, _)| *from == node).map_or(Money::ZERO, |(_, total)| *total);
+            let run = Run { node, number: self.last_run(node) };
+            if let Some(failed) = self.allocations.iter_mut().find(|it| it.run == run && !settled.has(run)) {
+                let moved = (total - applied).clamp(Money::ZERO, failed.rest());
+                failed.allowance -= moved;
+                failed.today -= moved.min(failed.today);
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 //! The storage layer persists what [`Books::apply`] reports as changed, one value per [`Book`], and restores it with
 //! [`Books::insert`].
 
+use crate::bundle_book::BundleBook;
 use crate::credit::book::{Book, Settled};
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
@@ -108,7 +109,7 @@ impl Books {
 
     /// The balances and allocations of all accounts.
     pub fn all(&self) -> impl Iterator<Item = (&Name, &Book)> {
-        self.books.iter()
+        self.books.iter().filter(|(name, _)| BundleBook::named(name).is_none())
     }
 
     /// An account's credit that is allocated to nodes.
@@ -204,6 +205,21 @@ impl Books {
         }
         book.post(amount);
         self.note_change(account);
+    }
+
+    /// Changes a book, which is created if it does not exist.
+    pub(crate) fn change<R>(&mut self, name: &Name, change: impl FnOnce(&mut Book, &Settled) -> R) -> R {
+        self.note_change(name);
+        change(self.books.entry(name.clone()).or_default(), &self.settled)
+    }
+
+    /// Deletes books by name, and returns their names.
+    pub(crate) fn remove_if(&mut self, is_obsolete: impl Fn(&str) -> bool) -> Vec<Name> {
+        let names: Vec<Name> = self.books.keys().filter(|name| is_obsolete(name)).cloned().collect();
+        for name in &names {
+            self.books.remove(name);
+        }
+        names
     }
 
     fn note_change(&mut self, account: &Name) {

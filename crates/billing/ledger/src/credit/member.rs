@@ -12,7 +12,7 @@ use crate::credit::terms::Terms;
 use crate::credit::{EMPTY, MAX_WAIT, MAX_WAITING, RECALL};
 use primitives::clock::Instant;
 use requests::Open;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// A call may reserve at most this fraction (1/n) of the node's spare credit, unless its minimum is higher.
 const PARTS: i64 = 8;
@@ -134,6 +134,10 @@ pub struct Member {
     /// When other nodes were last asked to return unused credit. `stocked_at` is when spare credit was last requested.
     recalled_at: Option<Instant>,
     stocked_at: Option<Instant>,
+    /// See [`CreditRequest::inherited`].
+    inherited: BTreeMap<u64, Money>,
+    /// Whether `inherited` has changed since the last credit request.
+    has_inherited: bool,
     effects: VecDeque<Effect>,
 }
 
@@ -163,6 +167,8 @@ impl Member {
             low: Money::ZERO,
             recalled_at: None,
             stocked_at: None,
+            inherited: BTreeMap::new(),
+            has_inherited: false,
             effects: VecDeque::new(),
         }
     }
@@ -210,6 +216,21 @@ impl Member {
         let reservation = self.add(amount);
         self.settle(now);
         reservation
+    }
+
+    /// Notes what the call that is [adopted](Self::adopt) next had spent from the allocation of a failed node.
+    pub fn inherit(&mut self, node: u64, spent: Money) {
+        *self.inherited.entry(node).or_default() += spent;
+        self.has_inherited = true;
+    }
+
+    /// Gives up the reservation of a call that may continue on another node. It does not become spare credit, because
+    /// the ledger may have moved it to that node.
+    pub fn surrender(&mut self, now: Instant, day: Day, reservation: Reservation) {
+        self.begin_day(day);
+        self.allowance.balance -= reservation.amount;
+        self.allowance.today -= reservation.on(self.day);
+        self.release(now, day, reservation, Money::ZERO);
     }
 
     /// Releases a call's reservation and records its cost.

@@ -36,7 +36,7 @@ impl Funds {
 
 /// A credit request: one node process's used, spare and requested credit for an account. It holds totals rather than
 /// deltas, so a duplicate or late one has no effect.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CreditRequest {
     /// The requesting node process.
@@ -57,6 +57,10 @@ pub struct CreditRequest {
     pub recalls: bool,
     /// The last request to return unused credit (recall) that the node has responded to.
     pub recall: u64,
+    /// For each failed node, the part of `uses` that calls had spent there before this process took them over. Since
+    /// inter-node protocol 15.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inherited: Vec<(u64, Money)>,
 }
 
 /// An account's ledger state as seen by one node process (run).

@@ -64,7 +64,7 @@ impl Fixture {
         let mut sent = Vec::new();
         while let Some(effect) = member.poll_effect() {
             if let Effect::Enter(request) = effect {
-                self.lend(request);
+                self.lend(request.clone());
                 member.read(now, &self.standing(request.run));
             } else {
                 sent.push(effect);

@@ -8,10 +8,11 @@ use crate::credit::{Reservations, Reserved, Waiter};
 use crate::effects::{AdmissionStage, CallEffects, Performed, Purpose, Waited};
 use ::call::effect::Reservation as RequiredCredit;
 use ::call::input::Refused;
-use ::call::record::{NO_CREDIT, Record};
+use ::call::record::{NO_CREDIT, Record, Row};
 use ::call::{Call, Input};
+use ledger::bundle_book::{BundleBook, units};
 use ledger::credit::{Money, Refusal, Reservation, Terms, Want};
-use schema::Name;
+use schema::{Account, Name};
 use std::ops::ControlFlow;
 
 /// An attempt waiting for credit.
@@ -19,6 +20,7 @@ struct Attempt {
     call: CallRef,
     purpose: Purpose,
     number: u32,
+    fallback: Option<Box<RequiredCredit>>,
 }
 
 /// An answered leg waiting for more credit.
@@ -30,7 +32,7 @@ struct Talking {
 
 impl Waiter for Attempt {
     fn granted(self: Box<Self>, account: &Name, reservation: Reservation) -> Option<Reservation> {
-        let Self { call, purpose, number } = *self;
+        let Self { call, purpose, number, .. } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
         let unclaimed = call.slot.add_reservation(number, account, reservation);
         if unclaimed.is_some() || call.cast(waited(purpose, Ok(()))) {
@@ -40,8 +42,9 @@ impl Waiter for Attempt {
     }
 
     fn refused(self: Box<Self>, why: Refusal) {
-        let Self { call, purpose, .. } = *self;
-        call.cast(waited(purpose, Err(refused(why))));
+        let Self { call, mut purpose, fallback, .. } = *self;
+        let result = if fall_back(&mut purpose, fallback) { Ok(()) } else { Err(refused(why)) };
+        call.cast(waited(purpose, result));
     }
 }
 
@@ -53,7 +56,7 @@ impl Waiter for Talking {
     }
 
     fn refused(self: Box<Self>, why: Refusal) {
-        count(why);
+        count_unless_bundle(&self.account, why);
         self.notify();
     }
 }
@@ -65,6 +68,13 @@ impl Talking {
     }
 }
 
+/// Makes `fallback` an attempt's next reservation, and returns whether there is one.
+fn fall_back(purpose: &mut Purpose, fallback: Option<Box<RequiredCredit>>) -> bool {
+    let (Purpose::Egress { wants, .. }, Some(fallback)) = (purpose, fallback) else { return false };
+    wants.push(*fallback);
+    true
+}
+
 fn waited(purpose: Purpose, result: Result<(), Refused>) -> CallMessage {
     CallMessage::Channel(Box::new(Waited { purpose, step: AdmissionStage::Money, result }))
 }
@@ -74,6 +84,13 @@ fn refused(why: Refusal) -> Refused {
     match why {
         Refusal::Empty => Refused::Credit,
         Refusal::Unreachable | Refusal::Crowded => Refused::NoBooks,
+    }
+}
+
+/// A call that a bundle refuses continues with money.
+fn count_unless_bundle(book: &str, why: Refusal) {
+    if BundleBook::named(book).is_none() {
+        count(why);
     }
 }
 
@@ -95,8 +112,14 @@ impl CallEffects {
             && let Some(wants) = wants.pop()
         {
             let number = *attempt;
-            let wait =
-                || -> Box<dyn Waiter> { Box::new(Attempt { call: me.clone(), purpose: purpose.clone(), number }) };
+            let wait = || -> Box<dyn Waiter> {
+                Box::new(Attempt {
+                    call: me.clone(),
+                    purpose: purpose.clone(),
+                    number,
+                    fallback: wants.fallback.clone(),
+                })
+            };
             match self.credit.reserve(&wants.account, missing(&me.slot, number, &wants), wait) {
                 Reserved::Now(reservation) => {
                     self.credit.begun.kept.increment(1);
@@ -104,6 +127,9 @@ impl CallEffects {
                 }
                 Reserved::Uncounted => {}
                 Reserved::Refused(why) => {
+                    if fall_back(&mut purpose, wants.fallback) {
+                        continue;
+                    }
                     self.leave(&me.slot, purpose.leg(), false);
                     return ControlFlow::Break(Performed::Answer(purpose.refusal().input(refused(why))));
                 }
@@ -135,7 +161,7 @@ impl CallEffects {
                     let account = wants.account.clone();
                     return Performed::Answer(Input::Reserved { attempt, account, total: wants.most });
                 }
-                Reserved::Refused(why) => count(why),
+                Reserved::Refused(why) => count_unless_bundle(&wants.account, why),
                 Reserved::Later => return Performed::Done,
             }
         }
@@ -164,9 +190,24 @@ impl CallEffects {
             for (payer, cost) in costs.into_iter().flatten().filter(|(payer, _)| is_limited(payer)) {
                 let reservation = slot.reservations(|reservations| reservations.take(row.attempt, payer));
                 self.credit.release(payer, reservation.unwrap_or_default(), cost);
+                if let Some(account) = view.account(payer) {
+                    self.charge_bundles(slot, row, account);
+                }
             }
         }
         self.release_unspent(slot.reservations(|reservations| reservations.take_closed(row.attempt, row.is_final)));
+    }
+
+    /// Counts a leg's billed seconds against an account's bundles, also those for which it has reserved money.
+    fn charge_bundles(&self, slot: &CallSlot, row: &Row, account: &Account) {
+        for tariff in row.deal.iter().flat_map(|deal| deal.tariffs_of(&account.name)) {
+            let Some(bundle) = BundleBook::of(account, tariff, row.ended) else { continue };
+            let (book, billed) = (bundle.name(), tariff.charge(row.duration_ms));
+            let reservation = slot.reservations(|reservations| reservations.take(row.attempt, &book));
+            let left = self.credit.tables.ledger().bundle_left(account, bundle);
+            let used = if billed.amount.is_zero() { Money::ZERO } else { units(billed.seconds).min(left) };
+            self.credit.release(&book, reservation.unwrap_or_default(), used);
+        }
     }
 
     /// Releases the credit that was kept for late answers which can no longer come, or have been charged.
@@ -175,9 +216,11 @@ impl CallEffects {
         self.release_unspent(slot.reservations(|reservations| reservations.take_kept(is_over)));
     }
 
-    /// Releases all of a call's remaining credit reservations.
+    /// Gives up the credit reservations that a call still has when it is removed from this node.
     pub(crate) fn return_reservations(&self, slot: &CallSlot) {
-        self.release_unspent(slot.reservations(Reservations::take_all));
+        for (account, reservation) in slot.reservations(Reservations::take_all) {
+            self.credit.surrender(&account, reservation);
+        }
     }
 
     fn release_unspent(&self, reservations: Vec<(Name, Reservation)>) {
@@ -186,10 +229,11 @@ impl CallEffects {
         }
     }
 
-    /// Recreates the credit reservations of a call taken over from another node.
-    pub(crate) fn adopt_reservations(&self, slot: &CallSlot, call: &Call) {
+    /// Recreates the credit reservations of a call taken over from another node. `failed` is that node if it has failed.
+    pub(crate) fn adopt_reservations(&self, slot: &CallSlot, call: &Call, failed: Option<u64>) {
         for (attempt, account, amount) in call.reservations() {
-            let reservation = self.credit.adopt(&account, amount);
+            let inherited = failed.map(|node| (node, call.spent(attempt, &account)));
+            let reservation = self.credit.adopt(&account, amount, inherited);
             self.note_reservation(slot, attempt, &account, reservation);
         }
     }

@@ -109,7 +109,7 @@ impl Credit {
         };
         let entry = |(wallet, request): &(Arc<Wallet>, CreditRequest)| Entry::Lend {
             account: wallet.name.clone(),
-            request: *request,
+            request: request.clone(),
         };
         let entries: Vec<Entry> = requests.iter().map(entry).collect();
         if entries.is_empty() {
@@ -152,7 +152,7 @@ impl Credit {
     fn read(&self, wallets: Vec<Arc<Wallet>>) {
         let now = supervise::now();
         for wallet in wallets {
-            self.work(&wallet, now, |state| self.refresh(state, now));
+            self.work(&wallet, now, |state| self.refresh(&wallet.name, state, now));
         }
     }
 }

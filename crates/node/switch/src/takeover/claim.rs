@@ -317,9 +317,9 @@ impl Claims {
             here.effects.trunks.adopt(trunk);
         }
         here.effects.adopt_pools(&slot, &call);
-        here.effects.adopt_reservations(&slot, &call);
-        let why =
-            if incarnation.is_over(&here.cluster.replicated()) { MoveReason::NodeLost } else { MoveReason::Drain };
+        let has_failed = incarnation.is_over(&here.cluster.replicated());
+        here.effects.adopt_reservations(&slot, &call, has_failed.then_some(incarnation.node));
+        let why = if has_failed { MoveReason::NodeLost } else { MoveReason::Drain };
         if incarnation.node != here.cluster.me() {
             call.leave_node(incarnation.node, matches!(why, MoveReason::Drain));
         }

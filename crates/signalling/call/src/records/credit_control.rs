@@ -57,13 +57,12 @@ impl Connected {
         self.callees().flat_map(|callee| callee.meters.iter()).flat_map(Meter::deadlines).min()
     }
 
-    /// Sets a leg's total reservation from an account and returns whether it increased.
+    /// Sets a leg's total reservation from an account or bundle, and returns whether it increased.
     pub(crate) fn reserved(&mut self, now: Instant, attempt: u32, account: &str, total: Money) -> bool {
         let Some(callee) = self.callees_mut().find(|callee| callee.attempt == attempt) else { return false };
-        let meter = callee.meters.iter_mut().find(|meter| **meter.account() == *account);
-        let (Some(meter), Some(answered)) = (meter, callee.answered_mono) else { return false };
-        let before = meter.reserved();
-        meter.reserve(now, answered, total);
+        let found = callee.meters.iter_mut().find_map(|meter| Some((meter.reserved_from(account)?, meter)));
+        let (Some((before, meter)), Some(answered)) = (found, callee.answered_mono) else { return false };
+        meter.reserve(now, answered, account, total);
         total > before
     }
 
@@ -100,14 +99,19 @@ impl Connected {
         false
     }
 
-    /// Restores the legs' credit reservations from a checkpoint. `reserved` returns the amount, given the index of the
-    /// leg's CDR row and an account.
-    pub(crate) fn resume_paying(&mut self, env: &Env<'_>, caller: &Caller, reserved: impl Fn(usize, &str) -> Money) {
+    /// Restores the legs' credit reservations from a checkpoint. `reserved` returns the amount and the leg's duration
+    /// when it was reserved, given the index of the leg's CDR row and an account or bundle.
+    pub(crate) fn resume_paying(
+        &mut self,
+        env: &Env<'_>,
+        caller: &Caller,
+        reserved: impl Fn(usize, &str) -> (Money, u64),
+    ) {
         for (at, callee) in self.callees_mut().enumerate() {
             let Some(answered) = callee.answered_mono else { continue };
             callee.meters = callee.new_meters(env, Some(caller));
             for meter in callee.meters.iter_mut() {
-                meter.reserve(env.now.mono, answered, reserved(at, meter.account()));
+                meter.resume(env.now.mono, answered, |book| reserved(at, book));
             }
         }
     }
@@ -131,7 +135,7 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
     let sale = plan.sale(&account, at);
     // Most accounts have no credit limit, so their rates are not looked up before the answer.
     let is_limited = sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| Terms::may_hold(payer));
-    let mut deal = is_limited.then(|| env.view.deal(&sale)).flatten();
+    let mut deal = is_limited.then(|| env.view.binding_deal(&sale)).flatten();
     // The charges that continue from a menu are covered by the menu's reservation until this attempt is answered.
     if let Some((deal, onward)) = deal.as_mut().zip(core.onward.as_deref().filter(|onward| onward.is_under_way())) {
         let charged = &onward.answered.payer;
@@ -141,6 +145,7 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
         let others = deal.other_charges.iter().filter(|new| !is_charged(charged, new.role, &new.account, &new.number));
         deal.other_charges = others.cloned().collect();
     }
-    let wants = deal.iter().flat_map(|deal| Price::all(env, deal, at)).map(|price| price.wants(0));
-    wants.filter(|wants| !caller.is_callback_to(plan) || wants.account == account).collect()
+    let prices = deal.iter().flat_map(|deal| Price::all(env, deal, at));
+    let prices = prices.filter(|price| !caller.is_callback_to(plan) || *price.account() == account);
+    prices.map(|price| price.first_reservation()).collect()
 }

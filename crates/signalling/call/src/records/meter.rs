@@ -2,9 +2,10 @@
 
 use crate::context::Env;
 use crate::effect::Reservation;
+use ledger::bundle_book::{BundleBook, units};
 use ledger::credit::{Money, Terms};
 use primitives::clock::{Instant, Wall};
-use rating::{Deal, Tariff, exchange};
+use rating::{Deal, Tariff};
 use rust_decimal::Decimal;
 use schema::Name;
 use smallvec::SmallVec;
@@ -34,6 +35,8 @@ pub(crate) struct Price {
     account: Name,
     /// Each tariff that the account pays, with the exchange rate from the tariff's currency to the account's.
     tariffs: SmallVec<[(Tariff, Decimal); 1]>,
+    /// The book of the bundle that covers the account's only tariff.
+    bundle: Option<Name>,
 }
 
 impl Price {
@@ -42,44 +45,87 @@ impl Price {
         let view = env.view;
         deal.payers().filter_map(move |account| {
             let payer = view.account(account).filter(|payer| Terms::may_hold(payer))?;
-            let worth = |tariff: &Tariff| exchange::rate(view.tables(), tariff.currency, payer.currency, at);
-            let tariffs = deal.tariffs_of(account).map(|tariff| (*tariff, worth(tariff).unwrap_or(Decimal::ONE)));
-            Some(Self { account: account.clone(), tariffs: tariffs.collect() })
-                .filter(|price| price.cost(LONGEST) > Money::ZERO)
+            let priced = deal.tariffs_of(account).filter(|tariff| !tariff.highest_amount(LONGEST * 1000).is_zero());
+            let tariffs: SmallVec<[_; 1]> =
+                priced.map(|tariff| (*tariff, tariff.exchange_rate(view.tables(), account, at))).collect();
+            let bundle = match tariffs.as_slice() {
+                [] => return None,
+                [(only, _)] => BundleBook::of(payer, only, at).map(BundleBook::name),
+                _ => None,
+            };
+            Some(Self { account: account.clone(), tariffs, bundle })
         })
     }
 
-    /// The cost of a call of this many seconds.
-    fn cost(&self, seconds: u64) -> Money {
-        let cost = |(tariff, worth): &(Tariff, Decimal)| {
-            let amount = tariff.charge(seconds.saturating_mul(1000)).amount;
-            Money::of_charge(amount.checked_mul(*worth).unwrap_or(Decimal::MAX))
-        };
-        self.tariffs.iter().map(cost).sum()
+    fn sum(&self, amount: impl Fn(&Tariff) -> Decimal) -> Money {
+        self.tariffs.iter().map(|(tariff, exchange_rate)| ledger::converted(amount(tariff), *exchange_rate)).sum()
     }
 
-    /// How many seconds of talk time this amount pays for, in whole billing increments; `None` for unlimited.
-    fn lasts(&self, money: Money) -> Option<u64> {
-        if self.cost(LONGEST) <= money {
-            return None;
-        }
-        let (mut paid, mut unpaid) = (0, STRETCH + 1);
-        while self.cost(unpaid) <= money {
-            (paid, unpaid) = (unpaid, unpaid * 2);
-        }
-        while unpaid - paid > 1 {
-            let between = paid + (unpaid - paid) / 2;
-            if self.cost(between) <= money { paid = between } else { unpaid = between }
-        }
-        Some(paid)
+    /// The credit that a call needs to last up to this many seconds.
+    fn cost(&self, seconds: u64) -> Money {
+        self.sum(|tariff| tariff.highest_amount(seconds.saturating_mul(1000)))
+    }
+
+    /// The charge for exactly this many seconds.
+    fn charge(&self, seconds: u64) -> Money {
+        self.sum(|tariff| tariff.charge(seconds.saturating_mul(1000)).amount)
+    }
+
+    /// What a call of this many seconds takes from its bundle.
+    fn billed(&self, seconds: u64) -> Money {
+        units(self.tariffs.iter().map(|(tariff, _)| tariff.charge(seconds.saturating_mul(1000)).seconds).sum())
+    }
+
+    /// The duration that the next reservation must cover. It is past the grace period, or calls would need no credit.
+    fn next_second(&self, seconds: u64) -> u64 {
+        let grace = |tariff: &Tariff| {
+            u64::from(tariff.short_calls.grace_seconds).saturating_sub((tariff.earlier_ms / 1000).into())
+        };
+        self.tariffs.iter().map(|(tariff, _)| grace(tariff)).fold(seconds, u64::max) + 1
     }
 
     /// The total credit to request after `seconds` of talk time: at least enough for one more second, and at most
-    /// enough for [`STRETCH`] more seconds.
-    pub(crate) fn wants(&self, seconds: u64) -> Reservation {
-        let least = self.cost(seconds + 1);
-        Reservation { account: self.account.clone(), least, most: self.cost(seconds + STRETCH).max(least) }
+    /// enough for [`STRETCH`] more seconds. A bundle has covered the amount `included`.
+    fn wants(&self, seconds: u64, included: Money) -> Reservation {
+        let least = self.cost(self.next_second(seconds)) - included;
+        let most = (self.cost(seconds + STRETCH) - included).max(least);
+        Reservation { account: self.account.clone(), least, most, fallback: None }
     }
+
+    /// Like [`Self::wants`] for the bundle, which has covered the first `included` seconds.
+    fn wants_of_bundle(&self, seconds: u64, included: u64) -> Option<Reservation> {
+        let (account, least) = (self.bundle.clone()?, self.billed(self.next_second(included)));
+        Some(Reservation { account, least, most: self.billed(seconds + STRETCH).max(least), fallback: None })
+    }
+
+    pub(crate) const fn account(&self) -> &Name {
+        &self.account
+    }
+
+    /// What an attempt reserves before it starts.
+    pub(crate) fn first_reservation(&self) -> Reservation {
+        let money = self.wants(0, Money::ZERO);
+        match self.wants_of_bundle(0, 0) {
+            Some(seconds) => Reservation { fallback: Some(Box::new(money)), ..seconds },
+            None => money,
+        }
+    }
+}
+
+/// The most seconds whose `cost` is within `budget`; `None` for unlimited. The cost must not fall with the duration.
+fn lasts(budget: Money, cost: impl Fn(u64) -> Money) -> Option<u64> {
+    if cost(LONGEST) <= budget {
+        return None;
+    }
+    let (mut paid, mut unpaid) = (0, STRETCH + 1);
+    while cost(unpaid) <= budget {
+        (paid, unpaid) = (unpaid, unpaid * 2);
+    }
+    while unpaid - paid > 1 {
+        let between = paid + (unpaid - paid) / 2;
+        if cost(between) <= budget { paid = between } else { unpaid = between }
+    }
+    Some(paid)
 }
 
 /// A leg's credit reservations, as one `Meter` per account under credit control. Boxed so that it takes only one
@@ -113,6 +159,12 @@ impl DerefMut for Meters {
 pub(crate) struct Meter {
     price: Price,
     reserved: Money,
+    /// The billed seconds reserved from the bundle. They cover the start of the leg, and `reserved` the rest.
+    bundled: Money,
+    /// The seconds that the bundle was last asked for, until money has been requested for those that it lacked.
+    asked_of_bundle: Money,
+    /// The leg's duration at the last reservation, in seconds.
+    talked: u64,
     /// When to request more credit; `None` if the reservation covers any duration.
     ask_at: Option<Instant>,
     /// When the reservation runs out, if known.
@@ -122,7 +174,15 @@ pub(crate) struct Meter {
 impl Meter {
     /// A meter without a reservation or a deadline. [`Self::look`] or [`Self::reserve`] starts it.
     pub(crate) const fn new(price: Price) -> Self {
-        Self { price, reserved: Money::ZERO, ask_at: None, until: None }
+        Self {
+            price,
+            reserved: Money::ZERO,
+            bundled: Money::ZERO,
+            asked_of_bundle: Money::ZERO,
+            talked: 0,
+            ask_at: None,
+            until: None,
+        }
     }
 
     pub(crate) const fn account(&self) -> &Name {
@@ -133,10 +193,72 @@ impl Meter {
         self.reserved
     }
 
-    /// Sets the total credit reserved for the leg, and recomputes when it runs out.
-    pub(crate) fn reserve(&mut self, now: Instant, answered: Instant, total: Money) {
-        self.reserved = total;
-        self.until = self.price.lasts(total).map(|seconds| answered + Duration::from_secs(seconds));
+    pub(crate) const fn talked(&self) -> u64 {
+        self.talked
+    }
+
+    /// The amounts reserved from the account and from its bundle's book.
+    pub(crate) fn reservations(&self) -> impl Iterator<Item = (&Name, Money)> {
+        std::iter::once((self.account(), self.reserved))
+            .chain(self.price.bundle.iter().map(|book| (book, self.bundled)))
+    }
+
+    /// The amount reserved from `book`; `None` if this meter does not use it.
+    pub(crate) fn reserved_from(&self, book: &str) -> Option<Money> {
+        self.reservations().find(|(name, _)| ***name == *book).map(|(_, amount)| amount)
+    }
+
+    /// The part of [`Self::reserved_from`] that was already spent when it was reserved.
+    pub(crate) fn spent_from(&self, book: &str) -> Option<Money> {
+        let (reserved, begun) = (self.reserved_from(book)?, self.talked + 1);
+        let spent = match **self.account() == *book {
+            true => self.price.charge(begun) - self.price.charge(self.included()),
+            false => self.price.billed(begun),
+        };
+        Some(spent.min(reserved).max(Money::ZERO))
+    }
+
+    /// The seconds of talk time that the bundle covers.
+    fn included(&self) -> u64 {
+        if self.bundled == Money::ZERO {
+            return 0;
+        }
+        lasts(self.bundled, |seconds| self.price.billed(seconds)).unwrap_or(LONGEST)
+    }
+
+    /// The seconds of talk time that the bundle and `money` cover; `None` for unlimited.
+    fn paid(&self, money: Money) -> Option<u64> {
+        match self.included() {
+            0 => lasts(money, |seconds| self.price.cost(seconds)),
+            included if money == Money::ZERO => Some(included),
+            included => lasts(money + self.price.charge(included), |seconds| self.price.cost(seconds))
+                .map(|paid| paid.max(included)),
+        }
+    }
+
+    /// Sets the total reserved from the account or from its bundle's book, and recomputes when the leg must end.
+    pub(crate) fn reserve(&mut self, now: Instant, answered: Instant, book: &str, total: Money) {
+        *(if **self.account() == *book { &mut self.reserved } else { &mut self.bundled }) = total;
+        self.talked = now.since(answered).as_secs();
+        let needs_money = self.bundled < self.asked_of_bundle;
+        // After `look`, the leg must not end before the money has been requested too.
+        if !needs_money || self.until.is_some() {
+            self.schedule(now, answered);
+        }
+        if needs_money {
+            self.ask_at = Some(now);
+        }
+    }
+
+    /// Continues from a checkpoint. `stored` returns a book's reservation and [`Self::talked`].
+    pub(crate) fn resume(&mut self, now: Instant, answered: Instant, stored: impl Fn(&str) -> (Money, u64)) {
+        (self.reserved, self.talked) = stored(self.account());
+        self.bundled = self.price.bundle.as_deref().map_or(Money::ZERO, |book| stored(book).0);
+        self.schedule(now, answered);
+    }
+
+    fn schedule(&mut self, now: Instant, answered: Instant) {
+        self.until = self.paid(self.reserved).map(|seconds| answered + Duration::from_secs(seconds));
         self.ask_at = self.until.map(|until| {
             let left = until.since(now);
             now + left.saturating_sub(LEAD).max(left / 2).max(PAUSE)
@@ -161,8 +283,8 @@ impl Meter {
     /// Whether the account's credit is about to run out, judged by a request that raises the reservation to `total`
     /// after `talked` seconds. A small reservation alone does not say so, because low credit is granted in parts.
     pub(crate) fn is_running_dry(&self, talked: u64, total: Money) -> bool {
-        self.price.lasts(total).is_some_and(|paid| {
-            let granted = paid.saturating_sub(self.price.lasts(self.reserved).unwrap_or(paid));
+        self.paid(total).is_some_and(|paid| {
+            let granted = paid.saturating_sub(self.paid(self.reserved).unwrap_or(paid));
             paid.saturating_sub(talked) + granted * SPARE_PER_GRANT <= WARNING
         })
     }
@@ -179,10 +301,12 @@ impl Meter {
     }
 
     /// Returns the next reservation to request for a call that has lasted `talked` seconds, and schedules a repeat in
-    /// case the request gets no response.
+    /// case the request gets no response. The bundle is asked first, and then the account for what the bundle lacked.
     pub(crate) fn next(&mut self, now: Instant, talked: u64) -> Reservation {
         self.ask_at = Some(now + TIMEOUT);
-        let paid = self.price.lasts(self.reserved).unwrap_or(talked);
-        self.price.wants(paid.max(talked))
+        let (paid, included) = (self.paid(self.reserved).unwrap_or(talked).max(talked), self.included());
+        let of_bundle = self.price.wants_of_bundle(paid, included).filter(|_| self.bundled >= self.asked_of_bundle);
+        self.asked_of_bundle = of_bundle.as_ref().map_or(Money::ZERO, |wants| wants.most);
+        of_bundle.unwrap_or_else(|| self.price.wants(paid, self.price.charge(included)))
     }
 }

@@ -190,9 +190,15 @@ fn leg_charges((index, callee): (u32, &Callee)) -> Option<LegCharges> {
     if terms.is_none() && deal.other_charges.is_empty() {
         return None;
     }
-    let credit = |meter: &Meter| ReservedCredit { account: meter.account().to_string(), amount: meter.reserved().0 };
-    let reserved = callee.meters.iter().map(credit).collect();
-    Some(LegCharges { index, charges: StoredCharge::of(deal), reserved, terms })
+    let reserved = callee.meters.iter().flat_map(|meter| {
+        let talked_seconds = meter.talked();
+        meter.reservations().map(move |(book, Money(amount))| ReservedCredit {
+            account: book.to_string(),
+            amount,
+            talked_seconds,
+        })
+    });
+    Some(LegCharges { index, charges: StoredCharge::of(deal), reserved: reserved.collect(), terms })
 }
 
 /// Collects the call's INVITEs to callees that have no final response yet, both current and abandoned, for a

@@ -113,10 +113,14 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> P
 
 /// Looks up the credit that the leg with index `leg` had reserved from `account` at the checkpoint. A leg that is not
 /// in `legs` has only one payer, whose amount is in `of_payers`.
-fn reserved(of_payers: &[Money], legs: &[LegCharges], leg: usize, account: &str) -> Money {
+fn reserved(of_payers: &[Money], legs: &[LegCharges], leg: usize, account: &str) -> (Money, u64) {
     let reserved = match legs.iter().find(|known| known.index as usize == leg) {
-        Some(leg) => leg.reserved.iter().find(|credit| credit.account == account).map(|credit| Money(credit.amount)),
-        None => of_payers.get(leg).copied(),
+        Some(leg) => leg
+            .reserved
+            .iter()
+            .find(|credit| credit.account == account)
+            .map(|credit| (Money(credit.amount), credit.talked_seconds)),
+        None => of_payers.get(leg).map(|amount| (*amount, 0)),
     };
     reserved.unwrap_or_default()
 }

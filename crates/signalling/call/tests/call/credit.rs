@@ -117,3 +117,34 @@ fn a_call_that_another_node_takes_over_goes_on_for_the_money_that_is_left() {
     assert_eq!((row.takeovers, &*row.reason), (1, "no credit left"));
     assert!(row.duration_ms.abs_diff(300_000) < 1_500, "{}", row.duration_ms);
 }
+
+/// How many seconds a call lasts on this credit and bundle, with a takeover in between; 0 if it is rejected.
+fn lasts(rate_keys: &str, credit: i64, bundle_seconds: u64) -> u64 {
+    let billing = format!("{PREPAID}\nbundle = [{{ name = 'uk', minutes = 9, prefixes = ['44'] }}]");
+    let tables = TABLES.replace("BILLING", &billing).replace("\"44\",", &format!("\"44\", {rate_keys}"));
+    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    world.node.view = view(&tables);
+    (world.node.policy.credit, world.node.policy.bundle_seconds) = (Some(Money(credit)), bundle_seconds);
+    world.call("447700900123");
+    world.run_for(SECOND * 20);
+    if is_up(&world) {
+        world.fail_over(SECOND);
+    }
+    world.run_for(SECOND * 400);
+    let row = world.node.rows.pop().expect("a row");
+    assert_eq!(&*row.reason, "no credit left", "{}", world.trace());
+    row.duration_ms / 1_000
+}
+
+#[test]
+fn call_uses_its_bundle_without_money_and_then_the_money() {
+    assert_eq!([lasts("", 0, 150), lasts("", 500_000, 150), lasts("", 500_000, 0), lasts("", 0, 0)], [150, 200, 50, 0]);
+    assert_eq!(lasts("initial = 60, next = 60, connect_fee = '1',", 0, 150), 120);
+}
+
+#[test]
+fn call_needs_credit_for_its_short_call_fee_and_for_the_end_of_its_grace_period() {
+    let fee = "short_call_seconds = 6, short_call_fee = '0.5',";
+    assert_eq!([lasts(fee, 500_000, 0), lasts(fee, 530_000, 0), lasts(fee, 900_000, 0)], [0, 3, 90]);
+    assert_eq!([lasts("grace_seconds = 5,", 50_000, 0), lasts("grace_seconds = 5,", 60_000, 0)], [0, 6]);
+}

@@ -20,6 +20,8 @@ pub struct Policy {
     pub down: Vec<&'static str>,
     /// Credit available per call to an account with credit control.
     pub credit: Option<Money>,
+    /// The billed seconds that are left of any bundle.
+    pub bundle_seconds: u64,
     /// The only account to which `credit` applies; if absent, it applies to all.
     pub credit_account: Option<&'static str>,
     /// No media port is free.

@@ -67,7 +67,11 @@ impl Member {
 
     /// Whether a credit request is needed, to update the ledger or to probe whether it is reachable.
     pub(super) fn wants(&self) -> bool {
-        self.owes() || self.is_lost || self.must_return_spare() || self.may_get_more && !self.waiting.is_empty()
+        self.owes()
+            || self.has_inherited
+            || self.is_lost
+            || self.must_return_spare()
+            || self.may_get_more && !self.waiting.is_empty()
     }
 
     /// Whether spare credit must be returned: another node needs it, or the account's limits no longer cover it.
@@ -110,6 +114,7 @@ impl Member {
         };
         (keeps, lacks) = (limited(keeps), limited(lacks));
         self.may_get_more = false;
+        self.has_inherited = false;
         self.sequence += 1;
         let through = self.waiting.back().filter(|_| waits).map(|waiter| waiter.ticket);
         self.open = Some(Open { since: now, through });
@@ -123,6 +128,7 @@ impl Member {
             stocks,
             recalls,
             recall: self.recall[0],
+            inherited: self.inherited.iter().map(|(node, spent)| (*node, *spent)).collect(),
         }));
     }
 }

@@ -42,7 +42,7 @@ impl Fixture {
 
     fn acme(&self) -> Arc<Wallet> {
         let row = self.credit.held("acme").expect("it is held to its money");
-        self.credit.wallet(&row).expect("the node keeps some")
+        self.credit.wallet("acme", &row).expect("the node keeps some")
     }
 }
 
@@ -86,7 +86,7 @@ async fn many_credit_requests_are_entered_one_part_after_the_other() {
     while let Some(entering) = fixture.credit.enter() {
         let entry = |(wallet, request): &(Arc<Wallet>, CreditRequest)| Entry::Lend {
             account: wallet.name.clone(),
-            request: *request,
+            request: request.clone(),
         };
         let entries: Vec<Entry> = entering.requests.iter().map(entry).collect();
         assert!(entries.len() < 5_000, "{} accounts would be one message", entries.len());
@@ -104,6 +104,6 @@ async fn no_call_is_held_to_money_while_a_member_runs_a_release_without_books() 
     let want = Want { least: Money(10_000_001), most: Money(20_000_000) };
     let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::default())));
     assert!(matches!(asked, Reserved::Uncounted), "more than it has");
-    assert_eq!(fixture.credit.adopt("acme", Money(5)), Reservation::default(), "nor one that such a node had");
+    assert_eq!(fixture.credit.adopt("acme", Money(5), None), Reservation::default(), "nor one that such a node had");
     assert!(fixture.credit.enter().is_none() && fixture.credit.tick().is_none());
 }

@@ -1,0 +1,129 @@
+//! Credit control for bundles, so that included minutes can be used without money, and never twice.
+//!
+//! Each month of a bundle has a book named `bundle:ACCOUNT:BUNDLE:MONTH`, which no account can have. Its unit is the
+//! billed second, its balance is always zero, and its credit limit is the seconds that are left. Nodes allocate and
+//! reserve from it exactly as they do with money.
+
+use crate::credit::{Book, Calendar, CreditRequest, Day, Money, Run, Standing, Terms};
+use crate::{ApplyContext, Booking, Key, Ledger, carriers};
+use primitives::clock::Wall;
+use rating::Tariff;
+use schema::{Account, Name};
+use std::collections::BTreeSet;
+
+const PREFIX: &str = "bundle:";
+
+/// The parts of a book's name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BundleBook<'a> {
+    /// The account that has the bundle.
+    pub account: &'a str,
+    bundle: &'a str,
+    /// The first day of the month.
+    month: Day,
+}
+
+impl<'a> BundleBook<'a> {
+    /// The book whose seconds a tariff uses at a time; `None` without a bundle, or if the balance has no limit.
+    #[must_use]
+    pub fn of(account: &'a Account, tariff: &Tariff, at: Wall) -> Option<Self> {
+        let (bundle, _) = tariff.basis?.bundle.filter(|_| Terms::of(account, true).credit.is_some())?;
+        let month = Calendar::of(account.timezone.as_deref()).day(at).month().start;
+        Some(Self { account: &account.name, bundle: bundle.as_str(), month })
+    }
+
+    /// The inverse of [`Self::name`]; `None` for the name of a balance.
+    #[must_use]
+    pub fn named(name: &'a str) -> Option<Self> {
+        let mut parts = name.strip_prefix(PREFIX)?.split(':');
+        Some(Self { account: parts.next()?, bundle: parts.next()?, month: Day(parts.next()?.parse().ok()?) })
+    }
+
+    /// The name in the ledger and in reservations.
+    #[must_use]
+    pub fn name(self) -> Name {
+        format!("{PREFIX}{}:{}:{}", self.account, self.bundle, self.month.0).into()
+    }
+
+    /// Whether `other` names a book of the same account that is too old to have calls in this book's month.
+    #[must_use]
+    pub fn supersedes(self, other: &str) -> bool {
+        BundleBook::named(other).is_some_and(|it| it.account == self.account && it.month.month().end < self.month)
+    }
+}
+
+/// Billed seconds as an amount in a bundle's book.
+#[must_use]
+pub fn units(seconds: u64) -> Money {
+    Money(i64::try_from(seconds).unwrap_or(i64::MAX))
+}
+
+impl Ledger {
+    /// The seconds of a bundle that posted calls have not used.
+    #[must_use]
+    pub fn bundle_left(&self, account: &Account, book: BundleBook<'_>) -> Money {
+        let bundle = account.bundles.iter().find(|bundle| *bundle.name == *book.bundle);
+        units(bundle.map_or(0, |bundle| self.bundle_status(book.account, bundle, book.month).left_seconds()))
+    }
+
+    /// Whether an account may call on its bundles: it is neither overdrawn nor at its daily limit.
+    #[must_use]
+    pub fn may_use_bundles(&self, account: &Account, today: Day) -> bool {
+        let (terms, book) = (self.books.terms(account), self.books.book(&account.name));
+        let balance = book.map_or_else(|| account.balance.map_or(Money::ZERO, Money::of_charge), Book::balance);
+        terms.credit.is_none_or(|credit| balance + credit >= Money::ZERO)
+            && terms.daily.is_none_or(|daily| book.map_or(Money::ZERO, |book| book.charged_on(today)) < daily)
+    }
+
+    /// The limits of the book `name`, which is the account's balance or one of its bundles.
+    #[must_use]
+    pub fn terms(&self, account: &Account, name: &str) -> Terms {
+        match BundleBook::named(name) {
+            Some(book) => Terms { credit: Some(self.bundle_left(account, book)), daily: None },
+            None => self.books.terms(account),
+        }
+    }
+
+    /// The state of the book `name` as seen by one node process.
+    #[must_use]
+    pub fn standing(&self, account: &Account, name: &str, run: Run) -> Standing {
+        if BundleBook::named(name).is_none() {
+            return self.books.standing(account, run);
+        }
+        let unused = Book::default();
+        self.books.book(name).unwrap_or(&unused).standing(run, &self.terms(account, name), self.books.settled())
+    }
+
+    /// Applies a node's request for seconds. The first of a month deletes the account's old books.
+    pub(crate) fn lend_seconds(
+        &mut self,
+        book: BundleBook<'_>,
+        request: &CreditRequest,
+        around: ApplyContext<'_>,
+        changed: &mut BTreeSet<Key>,
+    ) {
+        let name = book.name();
+        if self.books.book(&name).is_none() {
+            changed.extend(self.books.remove_if(|other| book.supersedes(other)).into_iter().map(Key::Book));
+        }
+        let terms = around.tables.accounts().get(book.account).map(|row| self.terms(row, &name)).unwrap_or_default();
+        self.books.change(&name, |book, settled| book.lend(request, &terms, carriers(around.cluster), settled));
+        changed.insert(Key::Book(name));
+    }
+
+    /// Takes posted seconds out of the allocations from which they were reserved.
+    pub(crate) fn consume_seconds(&mut self, booking: &Booking, changed: &mut BTreeSet<Key>) {
+        for usage in &booking.usage {
+            let name =
+                BundleBook { account: &usage.account, bundle: &usage.bundle, month: usage.day.month().start }.name();
+            if self.books.book(&name).is_none() {
+                continue;
+            }
+            // If the calls are of several processes, their seconds count twice until those have ended.
+            let mut sums = booking.charges.iter().filter(|sum| sum.account == usage.account && sum.day == usage.day);
+            let run = sums.next().and_then(|sum| sum.run).filter(|_| sums.next().is_none());
+            self.books.change(&name, |book, _| book.consume(run, units(usage.seconds)));
+            changed.insert(Key::Book(name));
+        }
+    }
+}

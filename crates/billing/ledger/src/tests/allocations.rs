@@ -1,0 +1,67 @@
+//! Allocations of bundle seconds, and of the credit of calls that were taken over.
+
+use super::*;
+use crate::credit::{CreditRequest, Funds};
+
+const ACME: &str = "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nbilling = 'prepaid'\nbalance = '0'\n\
+                    bundle = [{ name = 'uk', minutes = 10, prefixes = ['44'] }]";
+/// The month of day 20,000.
+const OCTOBER: &str = "bundle:acme:uk:19997";
+
+fn request(node: u64, sequence: u64, uses: i64, lacks: i64) -> CreditRequest {
+    let (run, uses, lacks) = (Run { node, number: 1 }, Funds::both(Money(uses)), Funds::both(Money(lacks)));
+    CreditRequest { run, sequence, uses, lacks, ..CreditRequest::default() }
+}
+
+impl World {
+    /// Returns the requester's allowance.
+    fn lend(&mut self, book: &str, request: CreditRequest) -> i64 {
+        let run = request.run;
+        self.make(&Change::Enter(vec![Entry::Lend { account: book.into(), request }]));
+        self.ledger.standing(self.tables.accounts().get("acme").unwrap(), book, run).allowance.balance.0
+    }
+}
+
+#[test]
+fn nodes_share_the_seconds_of_a_bundle_and_each_month_starts_anew() {
+    let mut world = World::new(ACME);
+    assert_eq!(world.lend(OCTOBER, request(1, 1, 0, 400)), 400);
+    assert_eq!(world.lend(OCTOBER, request(2, 1, 0, 400)), 200);
+    let Change::Book(charged) = booking(0, (None, 1), &[("acme", 5)]) else { panic!("a booking") };
+    let (account, bundle) = ("acme".into(), "uk".into());
+    let usage = vec![Usage { account, bundle, minutes: 10, day: Day(20_000), seconds: 300, amount: Money(5) }];
+    world.make(&Change::Book(Booking { usage, ..charged }));
+    assert_eq!(world.lend(OCTOBER, request(2, 2, 200, 400)), 200, "posting frees nothing");
+    world.lend(OCTOBER, request(1, 2, 300, 0));
+    assert_eq!(world.lend(OCTOBER, request(2, 3, 200, 400)), 300);
+    assert_eq!(world.lend("bundle:acme:uk:20058", request(1, 1, 0, 900)), 600);
+    assert!(world.ledger.books().book(OCTOBER).is_none());
+    assert_eq!((world.ledger.books().all().count(), world.balance("acme").as_str()), (1, "0.000000"));
+}
+
+#[test]
+fn overdrawn_account_and_one_at_its_daily_limit_cannot_use_bundles() {
+    for (paid, charged, may) in [(5, 5, true), (4, 5, false), (20, 10, false)] {
+        let mut world = World::new(&format!("{ACME}\ndaily_spend_limit = '0.00001'"));
+        world.make(&Change::Pay(payment("acme", "r", paid)));
+        world.make(&booking(0, (None, 1), &[("acme", charged)]));
+        assert_eq!(world.ledger.may_use_bundles(world.tables.accounts().get("acme").unwrap(), Day(20_000)), may);
+    }
+}
+
+#[test]
+fn spent_credit_of_an_adopted_call_leaves_only_a_fenced_node_and_only_once() {
+    for (is_fenced, allowance) in [(true, 220), (false, 130)] {
+        let mut world = World::new(ACME);
+        world.make(&Change::Pay(payment("acme", "r", 240)));
+        world.lend("acme", request(2, 1, 130, 10));
+        if is_fenced {
+            let incarnation = world.cluster.member(2).unwrap().incarnation;
+            world.cluster.apply(&ClusterChange::Fence { node: 2, incarnation });
+        }
+        for sequence in [1, 1, 2] {
+            let adopted = CreditRequest { inherited: vec![(2, Money(120))], ..request(1, sequence, 130, 500) };
+            assert_eq!(world.lend("acme", adopted), allowance);
+        }
+    }
+}
