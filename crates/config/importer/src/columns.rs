@@ -2,6 +2,7 @@
 
 use super::currency;
 use super::file_errors::{FileErrors, begin};
+use super::phrase::Phrase;
 use super::preview::Answer;
 use super::record::Record;
 use super::values::{Read, problem};
@@ -17,6 +18,8 @@ pub(super) struct Column {
     pub(super) name: &'static str,
     /// Alternative headers for the field, normalised by [`plain`].
     pub(super) spellings: &'static [&'static str],
+    /// Patterns of further headers, for [`Phrase::matches`].
+    phrases: &'static [&'static str],
     /// Whether the column is required.
     pub(super) needed: bool,
     /// Whether several columns of one file may hold this field.
@@ -26,22 +29,27 @@ pub(super) struct Column {
 impl Column {
     /// A required column.
     pub(super) const fn needed(name: &'static str, spellings: &'static [&'static str]) -> Self {
-        Self { name, spellings, needed: true, repeats: false }
+        Self { name, spellings, phrases: &[], needed: true, repeats: false }
     }
 
     /// An optional column.
     pub(super) const fn optional(name: &'static str, spellings: &'static [&'static str]) -> Self {
-        Self { name, spellings, needed: false, repeats: false }
+        Self { name, spellings, phrases: &[], needed: false, repeats: false }
     }
 
     /// A required column that may occur several times in a file.
     pub(super) const fn several(name: &'static str, spellings: &'static [&'static str]) -> Self {
-        Self { name, spellings, needed: true, repeats: true }
+        Self { name, spellings, phrases: &[], needed: true, repeats: true }
     }
 
     /// A column that may occur several times in a file.
     pub(super) const fn repeated(name: &'static str, spellings: &'static [&'static str]) -> Self {
-        Self { name, spellings, needed: false, repeats: true }
+        Self { name, spellings, phrases: &[], needed: false, repeats: true }
+    }
+
+    /// Also recognizes the headers that match these patterns.
+    pub(super) const fn or(self, phrases: &'static [&'static str]) -> Self {
+        Self { phrases, ..self }
     }
 }
 
@@ -128,7 +136,13 @@ impl Schema {
             let is_name = |column: &Column| column.name.bytes().filter(|byte| *byte != b'_').eq(plain.bytes());
             self.columns.iter().position(|column| is_name(column) || column.spellings.contains(&&*plain))
         };
-        field(plain(text)).or_else(|| field(plain(&bare))).map_or(Found::Nothing, Found::Column)
+        let by_phrase = || {
+            // Under the wrong separator, a whole line is one cell.
+            let phrase = (text.contains(char::is_alphabetic) && !text.contains([',', ';', '|', '\t']))
+                .then(|| Phrase::of(text))?;
+            self.columns.iter().position(|column| column.phrases.iter().any(|pattern| phrase.matches(pattern)))
+        };
+        field(plain(text)).or_else(|| field(plain(&bare))).or_else(by_phrase).map_or(Found::Nothing, Found::Column)
     }
 
     /// The fields that a CSV record's cells would name if the record were the header line.

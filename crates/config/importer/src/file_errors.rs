@@ -37,11 +37,13 @@ pub(super) struct FileErrors {
     errors: Vec<Question>,
     /// Whether the rest of the file cannot be read.
     fatal: bool,
+    /// The index of the error that the latest answers belong to.
+    offered: Option<usize>,
 }
 
 impl FileErrors {
     pub(super) fn of(file: &Path) -> Self {
-        Self { file: file.into(), errors: Vec::new(), fatal: false }
+        Self { file: file.into(), errors: Vec::new(), fatal: false, offered: None }
     }
 
     /// A line of the file.
@@ -91,11 +93,23 @@ impl FileErrors {
     /// Lists the options that resolve the last error. It is dropped if they also resolve an earlier one.
     pub(super) fn offer(&mut self, answers: impl IntoIterator<Item = Answer>) {
         let (answers, is_full) = (Vec::from_iter(answers), self.errors.len() >= MAX);
+        self.offered = None;
         let Some((last, earlier)) = self.errors.split_last_mut().filter(|_| !is_full) else { return };
-        if !answers.is_empty() && earlier.iter().any(|question| question.answers == answers) {
+        let is_same = |question: &Question| {
+            question.answers.iter().map(|it| (it.option, &it.value)).eq(answers.iter().map(|it| (it.option, &it.value)))
+        };
+        if !answers.is_empty() && earlier.iter().any(is_same) {
             self.errors.pop();
         } else {
             last.answers = answers;
+            self.offered = Some(earlier.len());
+        }
+    }
+
+    /// Proposes one of the answers that were just offered, by its index.
+    pub(super) fn propose(&mut self, index: usize) {
+        if let Some(answer) = self.offered.and_then(|at| self.errors[at].answers.get_mut(index)) {
+            answer.is_proposed = true;
         }
     }
 

@@ -48,7 +48,8 @@ impl Unit {
             text if text == "¢" || CENTS.contains(&text) => Some(Self { is_cents: true, ..self }),
             text if PENCE.contains(&text) => Some(Self { is_cents: true, currency: Some("GBP") }),
             text => {
-                let named = currency::named(text)?;
+                // Only next to an amount is a single `R` the rand.
+                let named = if text == "r" { "ZAR" } else { currency::named(text)? };
                 let is_consistent = self.currency.is_none_or(|before| currency::fits(before, named));
                 is_consistent.then_some(Self { currency: Some(named), ..self })
             }
@@ -108,6 +109,11 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
         Some(amount) => Ok(Money::Amount(amount, unit)),
         None => problem(format!("{text:?} is not a price"), hint),
     }
+}
+
+/// Whether a cell is an amount of zero.
+pub(super) fn is_zero(text: &str) -> bool {
+    matches!(money(text, None), Ok(Money::Amount(amount, _)) if amount.is_zero())
 }
 
 /// Whether a point may be a thousands separator, given that the decimal separator is a comma.
@@ -173,6 +179,7 @@ mod tests {
             ("1 234,56", "1234.56", None),
             ("8.5E-05", "0.000085", None),
             ("0,45 kr/min", "0.45", Some("kr")),
+            ("R10.63", "10.63", Some("ZAR")),
             ("$0.02 CAD", "0.02", Some("CAD")),
         ] {
             let expected = Money::Amount(amount.parse().expect("a decimal"), Unit { is_cents: false, currency });

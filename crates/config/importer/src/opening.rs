@@ -44,10 +44,13 @@ pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<Opening, Closed> {
     let first_line = if start > 0 { 2 } else { 1 };
     let scans: Vec<Scan> =
         separators.into_iter().map(|separator| Scan::of(schema, head, start, first_line, separator)).collect();
-    let broken = scans.iter().find_map(|scan| scan.broken);
     // Without a header, choose the separator that yields the most fields.
     let widest = scans.iter().rev().filter_map(|scan| Some((scan.separator, scan.first.clone()?)));
     let first = widest.max_by_key(|(_, record)| record.len());
+    // Valid quotes look broken under the wrong separator.
+    let is_chosen =
+        |scan: &&Scan| first.as_ref().is_none_or(|(separator, line)| *separator == scan.separator || line.len() == 1);
+    let broken = scans.iter().filter(is_chosen).find_map(|scan| scan.broken);
     let mut openings: Vec<Opening> = scans.into_iter().filter_map(|scan| scan.best).collect();
     openings.sort_by_key(|opening| std::cmp::Reverse(opening.score));
     // A single field name may just be a value in a row, such as `Closed`, unless the field is required and the
@@ -62,6 +65,9 @@ pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<Opening, Closed> {
         let (separator, titles) = (*separator, Vec::new());
         return Ok(Opening { separator, titles, header, end: start, next_line: first_line, score: (false, 0) });
     }
+    let is_number =
+        |text: &str| text.contains(|sign: char| sign.is_ascii_digit()) && !text.contains(char::is_alphabetic);
+    openings.retain(|opening| has_header || opening.score.0 || !opening.header.written().any(is_number));
     if let [best, second, ..] = &openings[..]
         && best.score == second.score
     {

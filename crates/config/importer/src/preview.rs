@@ -36,16 +36,22 @@ pub struct Answer {
     pub value: String,
     /// What the operator must append to `value`, such as `FIELD` or `ZONE`.
     pub input: Option<&'static str>,
+    /// Whether the file suggests this answer. It still needs the operator's consent.
+    pub is_proposed: bool,
 }
 
 impl Answer {
     pub(super) fn new(option: &'static str, value: impl Into<String>) -> Self {
-        Self { option, value: value.into(), input: None }
+        Self { option, value: value.into(), input: None, is_proposed: false }
     }
 
     /// An answer whose value the operator completes.
     pub(super) fn input(option: &'static str, start: impl Into<String>, input: &'static str) -> Self {
-        Self { option, value: start.into(), input: Some(input) }
+        Self { option, value: start.into(), input: Some(input), is_proposed: false }
+    }
+
+    pub(super) fn proposed(self) -> Self {
+        Self { is_proposed: true, ..self }
     }
 
     /// One answer per keyword of an option.
@@ -54,6 +60,6 @@ impl Answer {
     }
 
     pub(super) fn timezones() -> Vec<Self> {
-        vec![Self::new("timezone", "UTC"), Self::input("timezone", "", "ZONE")]
+        vec![Self::new("timezone", "UTC").proposed(), Self::input("timezone", "", "ZONE")]
     }
 }

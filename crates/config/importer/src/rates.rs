@@ -3,9 +3,11 @@
 mod figures;
 mod form;
 mod header;
+mod history;
 mod notes;
 mod prefixes;
 mod prices;
+mod proposal;
 mod qualifiers;
 mod remark;
 mod review;
@@ -30,7 +32,7 @@ use schema::qualifier::{INVALID_ORIGIN, Qualifier};
 use schema::row::{Row, RowKey};
 use schema::tables::{Rates as Body, Tables};
 use schema::time::show_short;
-use schema::{Name, Price, Zone};
+use schema::{Name, Price, ShortCalls, Zone};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -84,6 +86,10 @@ pub struct RateList {
     /// The zones that the file defines by listing caller prefixes next to its rates.
     zones: BTreeMap<Name, Arc<Zone>>,
     now: Wall,
+    /// The deck's rates that had ended by then are deleted.
+    kept_since: Wall,
+    /// Whether the deck or its base had rates before, and so may have priced calls.
+    has_past: bool,
     /// The effective date of rows that have none.
     begin: Option<Wall>,
     /// Existing rates that are deleted although the list does not replace the whole deck.
@@ -125,6 +131,8 @@ struct Denomination {
 struct Silent {
     connect_fee: bool,
     steps: bool,
+    grace: bool,
+    short_call_fee: bool,
     destination: bool,
 }
 
@@ -139,6 +147,8 @@ impl RateList {
             removed: Vec::new(),
             zones: BTreeMap::new(),
             now: Wall(0),
+            kept_since: Wall(0),
+            has_past: false,
             begin: None,
             superseded: Body::default(),
             report: Report::default(),
@@ -243,16 +253,12 @@ impl List for RateList {
         let none = Body::default();
         let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
         for price in self.listed().iter() {
-            summary.same += usize::from(there.same(&price) == Some(price));
+            let stored = self.dated(price, there);
+            summary.same += usize::from(there.same(&stored) == Some(stored));
             summary.span(price.prefix);
             price.from.into_iter().for_each(|from| summary.begin(from));
         }
-        there.differences(&self.rates, |was, is| {
-            if is.is_some() || self.replace {
-                summary.count(was.is_some(), is.is_some(), false);
-            }
-        });
-        summary.removed += self.superseded.len();
+        self.count_changes(there, &mut summary);
         summary
     }
 
@@ -262,6 +268,7 @@ impl List for RateList {
 
     fn samples(&self) -> Vec<Sample> {
         let sample = |price: Price| {
+            let ShortCalls { grace_seconds, seconds, fee } = price.short_calls;
             let open = |text: String| if price.closed { String::new() } else { text };
             vec![
                 ("prefix", price.prefix.to_string()),
@@ -271,6 +278,9 @@ impl List for RateList {
                 ("first_rate", open(optional(price.first_rate))),
                 ("connect_fee", open(price.connect_fee.to_string())),
                 ("increment", open(format!("{}/{}", price.initial, price.next))),
+                ("grace_seconds", open(optional((grace_seconds > 0).then_some(grace_seconds)))),
+                ("short_call_seconds", open(optional((seconds > 0).then_some(seconds)))),
+                ("short_call_fee", open(optional((seconds > 0).then_some(fee)))),
                 ("from", optional(price.from.map(show_short))),
                 ("to", optional(price.to.map(show_short))),
             ]
@@ -281,6 +291,7 @@ impl List for RateList {
     fn complete(&mut self, tables: &Tables) {
         let none = Body::default();
         let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
+        self.has_past = tables.deck_chain(&self.deck).is_some_and(|chain| !chain.is_empty());
         self.fill_silent(there);
         self.end_redefined_origins(there, tables);
         self.merge(there);
@@ -308,15 +319,16 @@ impl List for RateList {
         if let Some((what, hint)) = self.undefined_qualifier(tables) {
             return wrong(what, hint.into());
         }
-        // An undated rate has always applied, so an existing rate with an effective date would override it.
-        let is_ended = |price: &Price| {
-            let was = deck.body().same(price);
-            price.to.is_some() && was.is_some_and(|was| Price { to: price.to, ..was } == *price)
-        };
-        let mut undated = self.prices().filter(|price| price.from.is_none() && !is_ended(price));
+        // An undated row does not say whether it withdraws a change that the deck has announced.
+        let mut undated = self.listed().iter().filter(|price| price.from.is_none() && !self.replace);
         let hidden = undated.find_map(|price| {
             let was = deck.body().version_at(&price, END_OF_TIME)?;
-            was.from.filter(|_| !self.replace).map(|from| (price.prefix, from))
+            let is_known = || {
+                price.to.is_some() && deck.body().same(&price).is_some_and(|was| Price { to: price.to, ..was } == price)
+            };
+            was.from
+                .filter(|from| (*from > self.now || !self.is_current(&price)) && !is_known())
+                .map(|from| (price.prefix, from))
         });
         if let Some((prefix, from)) = hidden {
             let what =

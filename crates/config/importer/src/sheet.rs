@@ -1,6 +1,7 @@
 //! Reads a file: finds its header, then passes each record to a [`Form`].
 
 mod lines;
+mod unreadable;
 
 use super::cells::Cells;
 use super::columns::{Column, Layout, MAX_COLUMNS, Schema, words};
@@ -8,8 +9,9 @@ use super::file_errors::{FileErrors, begin, excerpt};
 use super::list::Report;
 use super::opening::{Closed, Opening, first_records, open};
 use super::preview::{Answer, Preview};
-use super::record::{Broken, MAX_BYTES, Record, Records};
+use super::record::{MAX_BYTES, Record, Records};
 use super::stored::{self, LayoutChange};
+use super::survey::Survey;
 use super::workbook::{self, Chosen};
 use schema::ImportProfile;
 use schema::error::{Error, SourceLine};
@@ -18,6 +20,7 @@ use sheets::{Book, End, File, Unreadable};
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use unreadable::{report_broken, report_closed};
 
 /// An import format: turns the records of one kind of file into rows.
 pub(super) trait Form {
@@ -50,6 +53,9 @@ pub(super) trait Form {
 
     /// Adjusts the import profile to what the file contained, before the profile is stored.
     fn amend(&self, _profile: &mut Profile) {}
+
+    /// Proposes answers to the questions about columns.
+    fn propose(_preview: &mut Preview, _survey: &Survey) {}
 
     /// The required fields whose values come from import options, so that the file needs no column for them.
     fn given(&self) -> Vec<usize> {
@@ -113,6 +119,9 @@ const HEAD: usize = MAX_BYTES + 4096;
 /// The number of rows in a [`Preview`].
 const PREVIEW_ROWS: usize = 5;
 
+/// The number of rows from which a missing column is proposed.
+const SURVEYED_ROWS: usize = 200;
+
 /// The size limit of a file after decompression, in bytes.
 const MAX_FILE: u64 = 8 << 30;
 
@@ -130,6 +139,7 @@ pub(super) struct Sheet<F> {
     /// How the file's headers differ from the stored ones.
     change: Option<LayoutChange>,
     preview: Preview,
+    survey: Survey,
 }
 
 struct Body {
@@ -164,7 +174,19 @@ impl<F: Form> Sheet<F> {
         let (errors, schema, reading) = (FileErrors::of(file), Schema::unmapped(F::COLUMNS), Reading::default());
         let (file, skipped) = (Some(File::new(MAX_FILE)), Skipped::default());
         let preview = Preview { fields: F::COLUMNS.iter().map(|column| column.name).collect(), ..Preview::default() };
-        Self { form, errors, schema, reading, file, head: Vec::new(), body: None, skipped, change: None, preview }
+        Self {
+            form,
+            errors,
+            schema,
+            reading,
+            file,
+            head: Vec::new(),
+            body: None,
+            skipped,
+            change: None,
+            preview,
+            survey: Survey::default(),
+        }
     }
 
     pub(super) fn configure(&mut self, mut reading: Reading) {
@@ -259,6 +281,8 @@ impl<F: Form> Sheet<F> {
         *count += 1;
         if !record.is_blank() && !lines::take(&mut self.form, &self.schema, layout, record, &mut self.errors) {
             self.skipped.add(record.line);
+        } else {
+            self.survey.add(record, |place| self.preview.columns[place].1.is_none());
         }
         let fitting = self.reading.memory.map_or(u64::MAX, |bytes| bytes / F::ROW_BYTES as u64);
         if self.form.rows().max(*count) > F::MAX_ROWS {
@@ -288,10 +312,11 @@ impl<F: Form> Sheet<F> {
             let warnings = self.change.take().map(|change| change.what).into_iter().collect();
             self.form.finish(Report { columns, notes, warnings }, &mut self.errors);
         }
-        let Self { form, errors: file_errors, mut reading, mut preview, .. } = self;
+        let Self { form, errors: file_errors, mut reading, mut preview, survey, .. } = self;
         form.amend(&mut reading.profile);
         preview.profile = reading.profile.to_stored(std::mem::take(&mut preview.profile.headers));
         preview.questions = file_errors.into_questions();
+        F::propose(&mut preview, &survey);
         let errors: Vec<Error> = preview.questions.iter().map(|question| question.error.clone()).collect();
         (if errors.is_empty() { Ok(form) } else { Err(errors) }, preview)
     }
@@ -375,7 +400,11 @@ impl<F: Form> Sheet<F> {
             Ok(opening) => opening,
             Err(closed) => {
                 self.report_change(1);
-                return report_closed(&closed, &self.schema, &mut self.preview, &mut self.errors);
+                report_closed(&closed, &self.schema, &mut self.preview, &mut self.errors);
+                if let Closed::Nameless(table) = &closed {
+                    self.survey = Survey::of(self.preview.columns.len(), table);
+                }
+                return;
             }
         };
         self.report_change(opening.header.line);
@@ -411,7 +440,8 @@ impl<F: Form> Sheet<F> {
         let headers = stored::headers(&opening.header);
         let column = |(place, header): (usize, &String)| (header.clone(), layout.field(&self.schema, place));
         self.preview.columns = headers.iter().enumerate().map(column).collect();
-        self.preview.rows = shown(&first_records(&head[opening.end..], opening.separator, PREVIEW_ROWS));
+        let records = first_records(&head[opening.end..], opening.separator, SURVEYED_ROWS);
+        (self.preview.rows, self.survey) = (shown(&records), Survey::of(headers.len(), &records));
         self.preview.profile.headers = headers;
     }
 }
@@ -445,42 +475,6 @@ fn shown(records: &[Record]) -> Vec<Vec<String>> {
         (0..record.len().min(MAX_COLUMNS)).map(|at| excerpt(record.field(at).unwrap_or_default(), 80)).collect()
     };
     records.iter().take(PREVIEW_ROWS).map(cells).collect()
-}
-
-fn report_closed(closed: &Closed, schema: &Schema, preview: &mut Preview, errors: &mut FileErrors) {
-    match closed {
-        Closed::Empty => errors.fatal(1, "the file is empty", "check that it is the right file"),
-        Closed::Unclear(line) => {
-            let hint = "separate all columns of the header with the same one of comma, semicolon and tab";
-            errors.fatal(*line, "the column separator is ambiguous", hint);
-        }
-        Closed::Nameless(table) => {
-            let Some(first) = table.first() else { return report_closed(&Closed::Empty, schema, preview, errors) };
-            let is_header = first.written().all(|text| text.contains(char::is_alphabetic));
-            let numbers = Record::empty(first.len(), first.line);
-            let headers = stored::headers(if is_header { first } else { &numbers });
-            preview.rows = shown(&table[usize::from(is_header)..]);
-            let field = |at: usize| format!("{}: {}", at + 1, begin(first.field(at).unwrap_or_default()));
-            let listed = (0..first.len().min(12)).map(field).collect::<Vec<_>>().join(", ");
-            let what = format!("no header was recognized; the columns of this line are {listed}");
-            let example = schema.columns[0].name;
-            let hint = format!("map the columns by header or number, as in --column 1={example}; {}", schema.fields());
-            errors.fatal(first.line, &what, &hint);
-            errors.offer(headers.iter().take(30).map(|header| Answer::new("column", format!("{header}={example}"))));
-            preview.columns = headers.into_iter().map(|header| (header, None)).collect();
-        }
-        Closed::Broken(broken, line) => report_broken(*broken, *line, errors),
-    }
-}
-
-fn report_broken(broken: Broken, line: u32, errors: &mut FileErrors) {
-    match broken {
-        Broken::AfterQuote => {
-            errors.fatal(line, "text follows a closing quote", "double each quote inside a quoted field")
-        }
-        Broken::OpenQuote => errors.fatal(line, "the file ends inside a quoted field", "close the quote"),
-        Broken::Long => errors.fatal(line, "a line is longer than 64 KiB", "look for a quote that is not closed"),
-    }
 }
 
 /// Words in a header that switch a row on or off.

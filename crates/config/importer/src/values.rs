@@ -42,7 +42,7 @@ pub(super) fn seconds(text: &str, least: u32, most: u32) -> Read<u32> {
 
 /// Parses the initial and subsequent billing increments, in seconds.
 pub(super) fn steps(text: &str) -> Read<(u32, u32)> {
-    Ok(increment::steps(text)?)
+    Ok(increment::steps(&text.replace('_', " "))?)
 }
 
 /// Parses the name of a row.

@@ -2,6 +2,7 @@
 
 mod checks;
 mod row;
+mod short_calls;
 
 use super::header::names_destinations;
 use super::notes::{Dating, Notes, effective_date};
@@ -11,8 +12,8 @@ use super::qualifiers::{self, Qualifiers};
 use super::remark::{Remarks, known};
 use super::review::{Kind, Review};
 use super::spellings::{
-    self, AREA, AREA_CODE, CLOSED, CONNECT_FEE, COUNTRY_CODE, DELETED, DESTINATION, FIRST_RATE, INCREMENT, INITIAL,
-    NEXT, NPANXX, OPEN, PREFIX, RATE, STATUS,
+    self, AREA, AREA_CODE, CLOSED, CONNECT_FEE, COUNTRY_CODE, DELETED, DESTINATION, FIRST_RATE, GRACE, INCREMENT,
+    INITIAL, NEXT, NPANXX, OPEN, PREFIX, RATE, SHORT_CALL_FEE, STATUS,
 };
 use super::stored_options::{self, IgnoredNotes};
 use super::{Deleted, Denomination, RateList, RateOptions, Removal, Silent};
@@ -20,12 +21,13 @@ use crate::DateOrder;
 use crate::cells::Cells;
 use crate::columns::{Column, Layout, plain};
 use crate::currency;
-use crate::dates::{Dates, Stamp};
+use crate::dates::{DAY_MS, Dates, Stamp};
 use crate::file_errors::FileErrors;
 use crate::list::{Report, Seen};
 use crate::money::Unit;
-use crate::preview::Answer;
+use crate::preview::{Answer, Preview};
 use crate::sheet::{Form, Note};
+use crate::survey::Survey;
 use checks::check_setup_charge;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -55,9 +57,10 @@ pub(super) struct RateForm {
     dates: Dates,
     /// Rates held back until another date in the file shows whether day or month comes first.
     held: Vec<Draft>,
-    /// The units in the headers of the first increment's price and of the connect fee.
+    /// The units in the headers of the first increment's price and of the fees.
     first_unit: Unit,
     fee_unit: Unit,
+    short_call_unit: Unit,
     has_reported_fee_unit: bool,
     decimal: Option<DecimalSign>,
     /// Whether the end date is the last valid day rather than the day after.
@@ -129,6 +132,9 @@ impl Sums {
     }
 }
 
+/// How far from today a current sheet usually begins.
+const NEAR_MS: u64 = 21 * DAY_MS;
+
 /// The hint in the error for a file with several currencies.
 const ONE_CURRENCY: &str = "import each currency into a separate deck";
 
@@ -179,6 +185,7 @@ impl Form for RateForm {
         if is(layout, NPANXX, "npa") || is(layout, PREFIX, "npa") {
             adopt(layout, AREA_CODE, "nxx");
         }
+        adopt(layout, RATE, "rates");
         if is(layout, RATE, "pricen") {
             adopt(layout, FIRST_RATE, "price1");
         }
@@ -206,6 +213,10 @@ impl Form for RateForm {
 
     fn amend(&self, profile: &mut Profile) {
         self.ignored_notes.amend(profile);
+    }
+
+    fn propose(preview: &mut Preview, survey: &Survey) {
+        super::proposal::propose(preview, survey);
     }
 
     fn given(&self) -> Vec<usize> {
@@ -252,6 +263,8 @@ impl Form for RateForm {
         self.list.silent = Silent {
             destination: layout.place(DESTINATION).is_none(),
             connect_fee: layout.place(CONNECT_FEE).is_none(),
+            grace: layout.place(GRACE).is_none(),
+            short_call_fee: layout.place(SHORT_CALL_FEE).is_none(),
             steps: layout.lacks(&[INITIAL, NEXT, INCREMENT]).len() == 3 && self.profile.increment.is_none(),
         };
     }
@@ -282,8 +295,8 @@ impl Form for RateForm {
         let name = cells.text(DESTINATION);
         self.review.row(cells, name, errors);
         let codes = self.prefixes.read(cells, name, errors);
-        let is_nanp = codes.as_ref().is_ok_and(|codes| codes.iter().all(|code| code.symbols().next() == Some(b'1')));
-        if (self.last.is_empty() || !is_code_alone(cells)) && self.read(cells, is_nanp, errors).is_err() {
+        let known = codes.as_deref().unwrap_or_default();
+        if (self.last.is_empty() || !is_code_alone(cells)) && self.read(cells, known, errors).is_err() {
             return self.last.clear();
         }
         let (Ok(codes), Some(first)) = (codes, self.last.first()) else { return };
@@ -382,6 +395,7 @@ impl RateForm {
             held: Vec::new(),
             first_unit: Unit::default(),
             fee_unit: Unit::default(),
+            short_call_unit: Unit::default(),
             has_reported_fee_unit: false,
             decimal,
             is_last_day: false,
@@ -442,6 +456,17 @@ impl RateForm {
                 let what = format!("the date can be {one} or {other}, and no other date in the file settles it");
                 errors.line(first.line, what, "choose with --dates day-first or --dates month-first".into());
                 errors.offer(Answer::each("dates", &["day-first", "month-first"]));
+                // Only US carriers price by jurisdiction. Any other sheet most likely begins close to today.
+                let is_us = first.price.qualifier.jurisdiction().is_some();
+                let is_near = |order| {
+                    date.and_then(|date| date.begin(order, None))
+                        .is_some_and(|at| at.0.abs_diff(self.list.now.0) < NEAR_MS)
+                };
+                match [DateOrder::DayFirst, DateOrder::MonthFirst].map(is_near) {
+                    [true, false] if !is_us => errors.propose(0),
+                    [false, is_near] if is_near || is_us => errors.propose(1),
+                    _ => {}
+                }
             }
             (None, None) => {}
         }

@@ -5,6 +5,7 @@ use super::vocabulary::{Concern, OTHER_UNITS, PRICE_UNITS, ZONES};
 use crate::columns::{Layout, plain, words};
 use crate::currency;
 use crate::money::Unit;
+use crate::phrase::header_words;
 
 /// The error and its fix, if a header names a unit that a deck does not have or that is ambiguous.
 pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &'static str)> {
@@ -87,7 +88,7 @@ pub(super) enum Zone {
 }
 
 pub(super) fn zone(header: &str) -> Zone {
-    let words: Vec<String> = words(header).collect();
+    let words = header_words(header);
     let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(&word.as_str()));
     match () {
         () if ZONES.has_any(&words) || has(&["est", "local"]) => Zone::Other,
@@ -99,8 +100,12 @@ pub(super) fn zone(header: &str) -> Zone {
 
 /// The unmapped column that names the destination of each row; the most specific one if there are several.
 pub(super) fn names_destinations(layout: &Layout) -> Option<usize> {
-    const NAMES: [&str; 17] = [
+    const NAMES: [&str; 22] = [
         "destinationname",
+        "destinations",
+        "destname",
+        "prefixname",
+        "codename",
         "breakout",
         "description",
         "areaname",
@@ -110,6 +115,7 @@ pub(super) fn names_destinations(layout: &Layout) -> Option<usize> {
         "destino",
         "destinazione",
         "bestimmung",
+        "ratename",
         "name",
         "country",
         "countryname",

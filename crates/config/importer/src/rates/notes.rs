@@ -4,6 +4,7 @@
 //! boilerplate stops the import until the operator supplies the matching option or ignores the note.
 
 use super::figures::{Figures, is_month};
+use super::proposal::{is_skippable, stated_increment};
 use super::vocabulary::{BOILERPLATE, Concern, SENTENCE, START};
 use crate::DateOrder;
 use crate::columns::{plain, words};
@@ -131,11 +132,16 @@ impl Notes {
         let mut answers = Vec::from_iter(label.map(|label| Answer::new("from_note", label)));
         if concern == Concern::StartDate {
             answers.extend(date.map(|date| Answer::new("from", schema::time::show_short(date))));
+            if let Some(first) = answers.first_mut() {
+                first.is_proposed = date.is_some() && START.has_any(&words(&doubt.text).collect::<Vec<_>>());
+            }
             answers.push(Answer::input("from", "", "DATE"));
         }
         if concern == Concern::TimeZone {
             answers.push(Answer::input("timezone", "", "ZONE"));
         }
+        let increment = stated_increment(&doubt.text).filter(|_| concern == Concern::Increment);
+        answers.extend(increment.map(|both| Answer::new("increment", both).proposed()));
         if concern == Concern::Increment {
             answers.push(Answer::input("increment", "", "INITIAL/NEXT"));
             answers.push(Answer::input("prefix_increment", "", "PREFIX=INITIAL/NEXT"));
@@ -161,7 +167,11 @@ impl Notes {
             }
         };
         errors.at(doubt.place.clone(), format!("the note {:?} may affect {}", doubt.text, concern.subject()), hint);
+        let skip = answers.len();
         errors.offer(answers.into_iter().chain(doubt.answers.iter().cloned()));
+        if increment.is_some() || is_skippable(&doubt.text, concern) {
+            errors.propose(skip);
+        }
     }
 }
 

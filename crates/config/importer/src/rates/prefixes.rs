@@ -133,6 +133,8 @@ impl Prefixes {
         let (holds, layout) = (self.holds, cells.layout);
         let before = if holds == Holds::Whole { "" } else { self.country.as_str() };
         let found = cells.need(PREFIX, errors, |text| match holds {
+            // No NPA begins with 1, so that is the country code.
+            Holds::Exchange if text.len() < 11 && text.starts_with('1') => codes(&text.replace(['-', ' '], ""), ""),
             // `202-555` is an NPA and its NXX, never a range.
             Holds::Exchange if text.len() < 11 => codes(&text.replace(['-', ' '], ""), before),
             Holds::National => national(text, before, self.dash),
@@ -157,6 +159,9 @@ impl Prefixes {
             errors.offer(
                 ["prefix", "area_code"].map(|field| layout.map_answer(layout.place(PREFIX).unwrap_or(0), field)),
             );
+            if codes(cells.text(PREFIX), "").is_ok_and(|whole| whole == countries) {
+                errors.propose(0);
+            }
             return Err(AlreadyReported);
         }
         if self.nanp.as_mut().is_some_and(|nanp| !nanp.add(cells.text(PREFIX), name, &found)) {
@@ -198,6 +203,9 @@ impl Prefixes {
             let what = "all codes look like North American NPA-NXX without the country code 1";
             errors.cell(line, place, &header, what.into(), nanp.hint);
             errors.offer(nanp.answers);
+            if nanp.is_scattered || nanp.has_us_column {
+                errors.propose(0);
+            }
         }
     }
 }

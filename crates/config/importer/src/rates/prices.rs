@@ -4,6 +4,7 @@ use super::spellings::{FIRST_RATE, RATE};
 use crate::columns::{Layout, plain};
 use crate::file_errors::FileErrors;
 use crate::money::Unit;
+use crate::phrase::header_words;
 use schema::import_options::{Profile, normalized};
 use schema::qualifier::{Conditions, Jurisdiction, Qualifier};
 
@@ -23,7 +24,9 @@ pub(super) fn jurisdiction(text: &str) -> Option<Jurisdiction> {
         name if name.starts_with("internat") => None,
         name if name.starts_with("inter") => Some(Jurisdiction::Interstate),
         name if name.starts_with("intra") => Some(Jurisdiction::Intrastate),
-        name if name.starts_with("indet") || name.starts_with("ij") => Some(Jurisdiction::Indeterminate),
+        name if name == "ind" || name.starts_with("indet") || name.starts_with("ij") => {
+            Some(Jurisdiction::Indeterminate)
+        }
         _ => None,
     }
 }
@@ -34,7 +37,8 @@ pub(super) fn price_columns(layout: &Layout, profile: &Profile, errors: &mut Fil
         let header = &layout.headers[place];
         let is_meant = |key: &str| key.parse() == Ok(place + 1) || normalized(key) == normalized(header);
         let given = profile.qualified.iter().find(|(key, _)| is_meant(key)).map(|(_, qualifier)| *qualifier);
-        let jurisdiction = jurisdiction(header).filter(|_| !layout.is_mapped(place));
+        let by_word = || header_words(header).iter().find_map(|word| jurisdiction(word));
+        let jurisdiction = jurisdiction(header).or_else(by_word).filter(|_| !layout.is_mapped(place));
         let named = || Qualifier::new(Conditions { jurisdiction, ..Conditions::default() }).ok();
         PriceColumn { place, qualifier: given.or_else(named).unwrap_or_default(), unit: Unit::of_header(header) }
     };

@@ -76,25 +76,35 @@ impl Qualifiers {
             tables.bands().values().map(|band| (normalized(band.hours.as_str()), band.name.clone())).collect();
     }
 
-    /// The qualifier of a row of a sheet for `deck`.
+    /// The qualifier of a row of a sheet for `deck`. `country` is the calling code that all its prefixes share.
     pub(super) fn read(
         &mut self,
         cells: &Cells<'_>,
         (deck, profile): (&str, &Profile),
+        country: Option<Prefix>,
         errors: &mut FileErrors,
     ) -> Result<Qualifier, AlreadyReported> {
         let texts = COLUMNS.map(|column| cells.text(column));
         if texts.iter().all(|text| text.is_empty()) {
             return Ok(Qualifier::NONE);
         }
-        let key = texts.join("\n");
+        // The countries that share the codes 1 and 7 are not local to each other.
+        let is_local = cells.text(ORIGIN_PREFIXES).eq_ignore_ascii_case("local");
+        let local = country.filter(|code| is_local && code.len() > 1).map(|code| code.to_string());
+        let key = texts.join("\n") + "\n" + local.as_deref().unwrap_or_default();
         if let Some(known) = self.cache.get(&key) {
             return Ok(*known);
         }
         let layout = cells.layout;
-        let listed = cells.get(ORIGIN_PREFIXES, errors, |text| self.listed_zone(deck, text))?.flatten();
+        let listed = cells.get(ORIGIN_PREFIXES, errors, |text| match &local {
+            Some(code) => self.listed_zone(deck, code),
+            None if text.starts_with(char::is_alphabetic) && !is_unrestricted(text) => {
+                self.named(ORIGIN_PREFIXES, text, (deck, profile), layout)
+            }
+            None => self.listed_zone(deck, text),
+        })?;
         // Next to the caller prefixes, the label only describes them.
-        let origin = match listed {
+        let origin = match listed.flatten() {
             Some(zone) => Some(zone),
             None => cells.get(ORIGIN, errors, |text| self.named(ORIGIN, text, (deck, profile), layout))?.flatten(),
         };
@@ -137,7 +147,7 @@ impl Qualifiers {
         layout: &Layout,
     ) -> Read<Option<Name>> {
         let (option, input, given, known) = match column {
-            ORIGIN => ("origin", "ZONE", &profile.origins, &self.known_zones),
+            ORIGIN | ORIGIN_PREFIXES => ("origin", "ZONE", &profile.origins, &self.known_zones),
             _ => ("band", "BAND", &profile.bands, &self.known_bands),
         };
         if let Some((_, name)) = given.iter().rev().find(|(known, _)| *known == normalized(label)) {

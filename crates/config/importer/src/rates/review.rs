@@ -2,14 +2,17 @@
 //! descriptive.
 
 use super::figures::{Figures, USUAL_SECONDS, is_month};
+use super::spellings::{ORIGIN, ORIGIN_PREFIXES};
 use super::vocabulary::{
-    CATEGORIES, CHANGES, Concern, DATE_HEADERS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
+    CATEGORIES, CHANGES, Concern, DATE_HEADERS, EXTRAS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
     PRICING_WORDS, SENTENCE, SUPERSEDED,
 };
 use crate::cells::{Cells, is_nothing, is_struck};
 use crate::columns::{Layout, plain, words};
 use crate::currency;
 use crate::file_errors::{FileErrors, begin};
+use crate::money::is_zero;
+use crate::phrase::header_words;
 use crate::values::whole;
 
 /// The kind of content that a column's header indicates.
@@ -65,7 +68,8 @@ impl Review {
             if text.is_empty() || text == column.last {
                 return true;
             }
-            let concern = column.kind.concern(text, name);
+            let concern =
+                column.kind.concern(text, name).filter(|concern| !column.is_harmless(cells.layout, text, *concern));
             match concern {
                 None => text.clone_into(&mut column.last),
                 Some(concern) => column.report(cells, text, concern, errors),
@@ -76,6 +80,14 @@ impl Review {
 }
 
 impl Watched {
+    /// Whether a doubtful cell is an extra charge of zero, or a name that repeats what an origin column says.
+    fn is_harmless(&self, layout: &Layout, text: &str, concern: Concern) -> bool {
+        match self.field {
+            Some(_) => concern == Concern::Origin && layout.lacks(&[ORIGIN, ORIGIN_PREFIXES]).len() < 2,
+            None => is_zero(text) && EXTRAS.has_any(&header_words(&layout.headers[self.place])),
+        }
+    }
+
     fn report(&self, cells: &Cells<'_>, text: &str, concern: Concern, errors: &mut FileErrors) {
         let (layout, place) = (cells.layout, self.place);
         let (map, ignore) = (layout.map_option(place, self.field.unwrap_or("FIELD")), layout.ignore_option(place));
@@ -117,6 +129,9 @@ impl Watched {
         };
         errors.cell(cells.line(), place, &layout.headers[place], what, hint);
         errors.offer(self.field.map_or_else(|| layout.answers(place, likely), |field| layout.answers(place, &[field])));
+        if self.field.is_some() && matches!(concern, Concern::Unknown | Concern::StartDate) {
+            errors.propose(0);
+        }
     }
 }
 
@@ -126,7 +141,8 @@ impl Kind {
         let words = header_words(header);
         let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(&&**word));
         let is_price = PRICE_HEADERS.has_any(&words);
-        if matches!(words.concat().as_str(), "asr" | "acd" | "acdmin" | "acds" | "acdsec") {
+        let is_unit = |unit: &str| ["", "min", "s", "sec", "seconds", "percent", "percentage"].contains(&unit);
+        if ["asr", "acd"].iter().any(|name| words.concat().strip_prefix(name).is_some_and(is_unit)) {
             return Some(Self::Statistic);
         }
         if let Some(concern) = Concern::of(&words).next() {
@@ -183,18 +199,6 @@ impl Kind {
             Self::Name | Self::Category => by_figures(text).or_else(by_words),
         }
     }
-}
-
-/// The words of a header, with `CountryName` as two.
-fn header_words(header: &str) -> Vec<String> {
-    let mut spaced = String::new();
-    for sign in header.chars() {
-        if sign.is_uppercase() && spaced.ends_with(char::is_lowercase) {
-            spaced.push(' ');
-        }
-        spaced.push(sign);
-    }
-    words(&spaced).collect()
 }
 
 fn by_figures(text: &str) -> Option<Concern> {

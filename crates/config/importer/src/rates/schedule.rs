@@ -16,7 +16,7 @@ const NAMED: usize = 3;
 pub(super) const END_OF_TIME: Wall = Wall(u64::MAX >> 1);
 
 /// Whether two rates have the same prices and end time.
-fn has_same_terms(one: &Price, other: &Price) -> bool {
+pub(super) fn has_same_terms(one: &Price, other: &Price) -> bool {
     let terms = |price: &Price| Price { from: None, destination: Breakout::NONE, ..*price };
     terms(one) == terms(other)
 }
@@ -38,8 +38,8 @@ fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String
 impl RateList {
     /// Copies the fields that the file has no column for from the deck's existing rates.
     pub(super) fn fill_silent(&mut self, there: &Body) {
-        let super::Silent { connect_fee, steps, destination } = self.silent;
-        if !connect_fee && !steps && !destination {
+        let super::Silent { connect_fee, steps, grace, short_call_fee, destination } = self.silent;
+        if there.is_empty() && !steps {
             return;
         }
         let (mut rates, mut new) = (Body::default(), 0);
@@ -47,13 +47,20 @@ impl RateList {
             let was = there.version_at(&price, price.from.unwrap_or(END_OF_TIME));
             let steps = steps && !self.given_increments.iter().any(|start| start.begins(price.prefix));
             // A backdated rate may begin before all rates of its prefix.
-            match was.or_else(|| there.versions(&price).next()) {
+            match was.or_else(|| there.versions(&price).find(|was| !self.has_ended(was))) {
                 Some(was) => {
                     if connect_fee {
                         price.connect_fee = was.connect_fee;
                     }
                     if steps {
                         (price.initial, price.next) = (was.initial, was.next);
+                    }
+                    if grace {
+                        price.short_calls.grace_seconds = was.short_calls.grace_seconds;
+                    }
+                    if short_call_fee {
+                        (price.short_calls.seconds, price.short_calls.fee) =
+                            (was.short_calls.seconds, was.short_calls.fee);
                     }
                     if destination {
                         price.destination = was.destination;
@@ -73,6 +80,15 @@ impl RateList {
     /// Sets end dates on the deck's existing rates or marks them for deletion, so that the file's rates apply from
     /// their effective dates.
     pub(super) fn merge(&mut self, there: &Body) {
+        let file = self.rates.clone();
+        self.listed = Some(file.clone());
+        if self.has_past {
+            self.rates = Body::default();
+            for price in file.iter() {
+                let dated = self.dated(price, there);
+                self.rates.put(&dated);
+            }
+        }
         let listed = self.rates.clone();
         // A list of surcharges replaces only the surcharges.
         if self.replace && !self.is_empty() && listed.iter().all(|price| price.qualifier.is_surcharge()) {
@@ -81,10 +97,11 @@ impl RateList {
         self.end_removed(&listed, there);
         if !self.replace {
             self.supersede(&listed, there);
-            self.end_qualified(&listed, there);
+            self.end_qualified(&file, there);
         } else if !self.is_empty() {
             self.keep_until_begun(&listed, there);
         }
+        self.end_and_expire(&listed, there);
         let is_pending = |was: &Price| was.from.is_some_and(|from| from > self.now) && listed.same(was).is_none();
         let stays = |was: &Price| match self.replace {
             true => self.rates.same(was).is_some(),
@@ -93,7 +110,6 @@ impl RateList {
         let pending = there.iter().filter(is_pending).filter(|was| listed.versions(was).next().is_some() && stays(was));
         let warning = listing("future rates from earlier imports that still take effect", pending);
         self.report.warnings.extend(warning);
-        self.listed = Some(listed);
     }
 
     /// Withdraws the rates of an earlier list of caller prefixes where the file has an overlapping list for the same
@@ -196,7 +212,7 @@ impl RateList {
         for was in there.iter() {
             let Some(from) = was.from.filter(|_| listed.same(&was).is_none()) else { continue };
             let Some(newer) = listed.version_at(&was, from) else { continue };
-            if listed.versions(&was).all(is_repeated) {
+            if listed.versions(&was).all(is_repeated) || self.has_ended(&was) && is_repeated(newer) {
                 continue;
             }
             self.rates.delete(was.prefix, was.from, was.qualifier);
@@ -213,29 +229,27 @@ impl RateList {
         self.report.warnings.extend(warning);
     }
 
-    /// Keeps today's rates until those of a replacing list begin. A prefix that the list drops ends when the list takes
+    /// Ends the deck's rates when those of a replacing list begin. A prefix that the list drops ends when the list takes
     /// effect.
     fn keep_until_begun(&mut self, listed: &Body, there: &Body) {
         // Past dates do not count: a full list dates its unchanged rows by their last change.
-        let first_change = || listed.iter().filter_map(|price| price.from).filter(|from| *from > self.now).min();
+        let first_change = || self.listed().iter().filter_map(|price| price.from).filter(|from| *from > self.now).min();
         let list_begin = self.begin.or_else(first_change).filter(|begin| *begin > self.now);
         let (mut dropped, mut last) = (Vec::new(), None);
-        for was in there.iter().filter(|was| was.to.is_none_or(|to| to > self.now)) {
-            let new = listed.versions(&was).next();
+        for was in there.iter() {
+            let new = self.takeover(&was, listed, there);
             if new.is_none() && self.rates.same(&was) == Some(was) {
                 continue;
             }
-            if new.is_none() && last.replace(was.prefix) != Some(was.prefix) {
+            if new.is_none() && !self.has_ended(&was) && last.replace(was.prefix) != Some(was.prefix) {
                 dropped.push(was.prefix);
             }
             // A block for all calls does not wait for the rest of the list.
             let block =
-                || listed.versions(&Price { qualifier: Qualifier::NONE, ..was }).next().filter(|new| new.closed);
-            let Some(begin) = new.or_else(block).map_or(list_begin, |new| new.from).filter(|begin| *begin > self.now)
-            else {
-                continue;
-            };
-            if was.from.is_none_or(|from| from < begin) && self.rates.same(&was).is_none() {
+                || self.listed().versions(&Price { qualifier: Qualifier::NONE, ..was }).next().filter(|new| new.closed);
+            let begin =
+                new.unwrap_or_else(|| block().map_or(list_begin, |new| new.from).unwrap_or_default().max(self.now));
+            if was.from.unwrap_or_default() < begin && self.rates.same(&was).is_none() {
                 self.rates.put(&Price { to: Some(was.to.map_or(begin, |to| to.min(begin))), ..was });
             }
         }

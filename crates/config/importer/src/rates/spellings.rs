@@ -28,9 +28,12 @@ pub(super) const JURISDICTION: usize = 22;
 pub(super) const BAND: usize = 23;
 pub(super) const SURCHARGE: usize = 24;
 pub(super) const BAND_HOURS: usize = 25;
+pub(super) const GRACE: usize = 26;
+pub(super) const SHORT_CALL_SECONDS: usize = 27;
+pub(super) const SHORT_CALL_FEE: usize = 28;
 
 /// The fields of a rate sheet, in the order of the index constants above. Header spellings are normalised as by
-/// `columns::plain`.
+/// `columns::plain`. A header belongs here only if it has one meaning; `proposal` handles the likely ones.
 pub(super) const COLUMNS: &[Column] = &[
     Column::needed(
         "prefix",
@@ -59,9 +62,16 @@ pub(super) const COLUMNS: &[Column] = &[
             "prefisso",
             "prefissi",
             "kengetal",
+            "1npanxx",
+            "prefixe",
+            "префикс",
             "kod",
         ],
-    ),
+    )
+    .or(&[
+        "prefix|prefixes|code|codes|digits dial|dialing|dialling|dialed|dialled|destination|dest|dst|called|e164",
+        "prefix|prefixes phone|telephone|rate|code|international",
+    ]),
     Column::several(
         "rate",
         &[
@@ -105,11 +115,23 @@ pub(super) const COLUMNS: &[Column] = &[
             "prijs",
             "cena",
         ],
-    ),
+    )
+    .or(&[
+        "rate|rates|price|prices|cost|charge|tariff ?new ?call|voice permin",
+        "rate|price|cost voice|termination|outbound ?permin",
+        "rate cost|value",
+        "permin",
+        "inter|intra|interstate|intrastate|indeterminate|indet|ind|ij rate|price|cost ?permin",
+    ]),
     Column::optional(
         "connect_fee",
         &["connectionfee", "connectcharge", "connectioncharge", "setupfee", "setupcharge", "setup", "callsetup"],
-    ),
+    )
+    .or(&[
+        "connect|connection|conn|setup fee|cost|charge|price ?call|percall ?rate",
+        "fee|cost|charge|price|rate percall",
+        "flagfall",
+    ]),
     Column::optional(
         "initial",
         &[
@@ -125,7 +147,12 @@ pub(super) const COLUMNS: &[Column] = &[
             "minimumduration",
             "minduration",
         ],
-    ),
+    )
+    .or(&[
+        "initial|init|first|minimum|minimal|min duration|dur|time|seconds ?billing|billed|call ?seconds",
+        "initial|init|first increment|inc|incr|interval|block|pulse|period ?billing ?seconds",
+        "initblock",
+    ]),
     Column::optional(
         "next",
         &[
@@ -138,7 +165,8 @@ pub(super) const COLUMNS: &[Column] = &[
             "interval2",
             "subsequent",
         ],
-    ),
+    )
+    .or(&["next|subsequent|sub|additional increment|inc|incr|interval|block|pulse|period|duration ?billing ?seconds"]),
     Column::optional(
         "increment",
         &[
@@ -158,7 +186,12 @@ pub(super) const COLUMNS: &[Column] = &[
             "cadencia",
             "scatti",
         ],
-    ),
+    )
+    .or(&[
+        "increment|inc|incr duration|dur|time|billing|bill ?seconds",
+        "billing block|step|pulse ?seconds",
+        "billingblock",
+    ]),
     Column::optional(
         "from",
         &[
@@ -177,7 +210,12 @@ pub(super) const COLUMNS: &[Column] = &[
             "decorrenza",
             "ingangsdatum",
         ],
-    ),
+    )
+    .or(&[
+        "effective|eff date|from|on|at|since ?date ?utc|gmt",
+        "start|from|activation date ?utc|gmt",
+        "valid from|since ?date ?utc|gmt",
+    ]),
     Column::optional(
         "to",
         &[
@@ -193,7 +231,8 @@ pub(super) const COLUMNS: &[Column] = &[
             "gueltigbis",
             "validohasta",
         ],
-    ),
+    )
+    .or(&["end|expiry|expiration|expire date ?utc|gmt", "effective|valid until|till|to ?date ?utc|gmt"]),
     Column::optional("country_code", &["cc", "countryprefix", "landervorwahl", "landesvorwahl"]),
     Column::optional("area_code", &["areacodes", "ndc", "citycode", "citycodes"]),
     Column::optional("area", &[]),
@@ -201,8 +240,8 @@ pub(super) const COLUMNS: &[Column] = &[
         "status",
         &["state", "change", "comment", "comments", "remark", "remarks", "note", "notes", "bemerkung"],
     ),
-    Column::repeated("closed", &[]),
-    Column::repeated("open", &[]),
+    Column::repeated("closed", &[]).or(&["blocked|barred|closed|disabled ?is"]),
+    Column::repeated("open", &[]).or(&["enabled|active ?is|rate"]),
     Column::repeated("deleted", &[]),
     Column::optional("npanxx", &["npanxxx"]),
     Column::optional("from_time", &[]),
@@ -213,9 +252,12 @@ pub(super) const COLUMNS: &[Column] = &[
     Column::optional("destination", &[]),
     Column::optional("first_rate", &[]),
     Column::optional("origin", &["originzone", "origingroup", "originset"]),
-    Column::optional("origin_prefixes", &[]),
+    Column::optional("origin_prefixes", &[]).or(&["origin|origination|originating|caller prefix|prefixes"]),
     Column::optional("jurisdiction", &[]),
     Column::optional("band", &["timeband"]),
     Column::optional("surcharge", &[]),
     Column::optional("band_hours", &[]),
+    Column::optional("grace_seconds", &[]).or(&["grace ?time|period|duration ?seconds"]),
+    Column::optional("short_call_seconds", &[]).or(&["short call|duration seconds|threshold|duration ?seconds"]),
+    Column::optional("short_call_fee", &[]).or(&["short call|duration fee|surcharge|charge|penalty ?call|percall"]),
 ];

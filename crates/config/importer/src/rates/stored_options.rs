@@ -1,7 +1,7 @@
 //! Checks that the stored options of a deck still describe the columns and notes that they were given for.
 
 use super::figures::Figures;
-use super::spellings::{CONNECT_FEE, COUNTRY_CODE, FIRST_RATE, FROM, FROM_TIME, PREFIX, RATE, TO};
+use super::spellings::{CONNECT_FEE, COUNTRY_CODE, FIRST_RATE, FROM, FROM_TIME, PREFIX, RATE, SHORT_CALL_FEE, TO};
 use crate::columns::Layout;
 use crate::file_errors::{FileErrors, begin};
 use crate::money::Unit;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The options that say how to read the cells of some fields.
 const ABOUT_FIELDS: [(&str, &[usize]); 6] = [
     ("rate_unit", &[RATE, FIRST_RATE]),
-    ("fee_unit", &[CONNECT_FEE]),
+    ("fee_unit", &[CONNECT_FEE, SHORT_CALL_FEE]),
     ("timezone", &[FROM, FROM_TIME, TO]),
     ("dates", &[FROM, TO]),
     ("country_prefix", &[PREFIX, COUNTRY_CODE]),

@@ -14,7 +14,7 @@ pub(super) struct Words {
 }
 
 impl Words {
-    const fn new(text: &'static str) -> Self {
+    pub(super) const fn new(text: &'static str) -> Self {
         Self { text, index: OnceLock::new() }
     }
 
@@ -123,7 +123,7 @@ pub(super) static DATE_HEADERS: Words = Words::new("date* time day since from to
 /// Words that may occur in the unit of a price header, besides currencies and `min` or `call`.
 pub(super) static PRICE_UNITS: Words = Words::new(
     "per pro par por je in en the us c ct cts cent cents p pence kr net netto ht excl vat new peak off offpeak \
-     standard premium rate price cost fee charge",
+     standard premium rate price cost fee charge inter intra interstate intrastate indeterminate indet ind ij",
 );
 /// Unsupported or ambiguous units, which are rejected anywhere in a price header.
 pub(super) static OTHER_UNITS: Words = Words::new(
@@ -134,6 +134,9 @@ pub(super) static OTHER_UNITS: Words = Words::new(
 /// Words that, next to a price word, denote the previous price.
 pub(super) static SUPERSEDED: Words =
     Words::new("old previous prev prior former current existing alter bisheriger ancien anterior");
+
+/// Words in the headers of additions and deductions, which have no effect while they are zero.
+pub(super) static EXTRAS: Words = Words::new("surcharge fee discount penalty included addition minimum min");
 
 /// Words in the headers of identifier columns, whose cells may be numbers.
 pub(super) static IDENTIFIERS: Words = Words::new(

@@ -315,7 +315,7 @@ fn a_code_that_is_marked_as_deleted_is_closed_or_taken_out() {
     let options = RateOptions { deleted: Deleted::Removed, now, ..options() };
     let mut list = rates_with("Code,Rate,Status\n447,0.01,Deleted\n447,0.05,\n", options).expect("a good file");
     list.complete(&tables);
-    assert_eq!(shown(&list), ["447 0.05 0 1/1 - -"], "its new price stands there, too");
+    assert_eq!(shown(&list), ["447 0.01 0 1/1 - 20499", "447 0.05 0 1/1 20499 -"], "its new price stands there, too");
 }
 
 #[test]
@@ -338,10 +338,12 @@ fn the_prices_of_today_stay_until_those_of_a_whole_new_list_begin() {
     );
     assert_eq!(
         after("Code,Rate,From\n44,0.02,2026-02-01\n"),
-        ["44 0.02 20485 -"],
-        "it has begun, so it is all there is"
+        ["44 0.01 20454 20485", "44 0.02 20485 -", "45 0.01 20454 20499", "46 0.01 20454 20499"]
     );
-    assert_eq!(after("Code,Rate\n44,0.02\n"), ["44 0.02 - -"]);
+    assert_eq!(
+        after("Code,Rate\n44,0.02\n"),
+        ["44 0.01 20454 20499", "44 0.02 20499 -", "45 0.01 20454 20499", "46 0.01 20454 20499"]
+    );
 
     let ends = |text: &str| {
         let mut list = rates_with(text, RateOptions { replace: true, now, ..options() }).expect("a good file");
@@ -384,7 +386,7 @@ fn a_list_that_is_not_meant_for_a_deck_is_refused_and_completed_by_what_is_there
     let mut list = rates("Code,Rate\n44,0.02\n45,0.03\n");
     list.check(&tables).expect("it fits");
     list.complete(&tables);
-    assert_eq!(shown(&list), ["44 0.02 0.05 60/60 - -", "45 0.03 0 1/1 - -"]);
+    assert_eq!(shown(&list), ["44 0.01 0.05 60/60 - 0", "44 0.02 0.05 60/60 0 -", "45 0.03 0 1/1 0 -"]);
     assert!(list.report().warnings[0].starts_with("new prefixes billed per second"));
     let refused = |text: &str, tables: &Tables| rates(text).check(tables).expect_err("no fit")[0].to_string();
     assert_eq!(

@@ -77,11 +77,12 @@ impl Carrier {
     }
 }
 
-const WEEK: &str = "Dial,Gold,Barred,Promo,Start\n31,0.01,no,0.5,2027-02-01 10:00\n316,0.05,yes,0.5,2027-02-01 10:00\n";
+const WEEK: &str =
+    "Dial,Gold,Restricted,Promo,Start\n31,0.01,no,0.5,2027-02-01 10:00\n316,0.05,yes,0.5,2027-02-01 10:00\n";
 const ANSWERS: Options<'_> = &[
     ("column", "Dial=prefix"),
     ("column", "Gold=rate"),
-    ("column", "Barred=closed"),
+    ("column", "Restricted=closed"),
     ("ignore_column", "Promo"),
     ("column", "Start=from"),
     ("timezone", "+01:00"),
@@ -97,7 +98,7 @@ fn answered() -> Carrier {
 #[test]
 fn the_next_sheet_needs_no_options_and_given_ones_override_stored_ones() {
     let mut carrier = answered();
-    let next = "Dial,Gold,Barred,Promo,Start\n32,0.02,no,0.7,2027-02-08 10:00\n";
+    let next = "Dial,Gold,Restricted,Promo,Start\n32,0.02,no,0.7,2027-02-08 10:00\n";
     assert!(carrier.import(next, &[]).expect("stored").ends_with("32 0.02 60/1 from:2027-02-08T09:00:00Z"));
     assert_eq!(carrier.warnings, "");
     carrier.import(next, &[("column", "promo=connect_fee"), ("increment", "6/6")]).expect("overridden");
@@ -110,7 +111,10 @@ fn the_next_sheet_needs_no_options_and_given_ones_override_stored_ones() {
 fn a_changed_layout_is_named_and_stops_the_import_if_a_mapped_column_is_gone() {
     let renamed = "Dial,Gold,Closed?,Promo,Start\n32,0.02,yes,0.7,2027-02-08\n";
     let error = answered().import(renamed, &[]).expect_err("a mapped column is gone");
-    assert!(error.contains("layout has changed") && error.contains("`Closed?`; missing columns: `Barred`"), "{error}");
+    assert!(
+        error.contains("layout has changed") && error.contains("`Closed?`; missing columns: `Restricted`"),
+        "{error}"
+    );
     assert!(answered().import(renamed, &[("column", "Closed?=closed")]).expect("remapped").contains("32 blocked"));
     let shorter = "Dial,Gold,Promo,Start\n32,0.02,0.7,2027-02-08\n";
     answered().import(shorter, &[]).expect_err("the prefixes may be blocked in another way now");
@@ -122,7 +126,7 @@ fn a_changed_layout_is_named_and_stops_the_import_if_a_mapped_column_is_gone() {
     }
     let mut carrier = answered();
     carrier
-        .import("Gold,Dial,Barred,Start,ISO\n0.02,32,no,2027-02-08,BE\n", &[])
+        .import("Gold,Dial,Restricted,Start,ISO\n0.02,32,no,2027-02-08,BE\n", &[])
         .expect("every mapped column is there");
     assert!(carrier.warnings.contains("(new columns: `ISO`; missing columns: `Promo`)"), "{}", carrier.warnings);
 }
@@ -133,10 +137,10 @@ fn stored_options_never_reach_another_kind_of_sheet_unasked() {
     carrier.import("Area,Code,Price\nLondon,020,0.01\n", &[("country_prefix", "44")]).expect("national");
     let own = "prefix,rate\n33,0.02\n";
     assert!(carrier.import(own, &[]).expect_err("unrelated").contains("--layout new"));
-    assert_eq!(carrier.import(own, &[("layout", "new")]).as_deref(), Ok("33 0.02; 4420 0.01"));
+    assert_eq!(carrier.import(own, &[("layout", "new")]).as_deref(), Ok("33 0.02 from:2027-01-15; 4420 0.01"));
     let mut carrier = Carrier::new();
     carrier.import("31,0.01\n", &[("column", "1=prefix"), ("column", "2=rate")]).expect("by number");
-    assert_eq!(carrier.import("32,0.02\n", &[]).as_deref(), Ok("31 0.01; 32 0.02"));
+    assert_eq!(carrier.import("32,0.02\n", &[]).as_deref(), Ok("31 0.01; 32 0.02 from:2027-01-15"));
     assert!(carrier.import("33,0.5,0.03\n", &[]).expect_err("shifted").contains("layout has changed"));
 }
 
@@ -160,7 +164,7 @@ fn profiles_are_exported_kept_by_apply_and_hidden_from_customers() {
 #[test]
 fn following_the_answers_of_the_preview_leads_to_an_import() {
     let (mut carrier, mut options) = (Carrier::new(), Vec::new());
-    for wanted in ["Dial=prefix", "Gold=rate", "Barred=closed", "Promo", "Start=from", "UTC"] {
+    for wanted in ["Dial=prefix", "Gold=rate", "Restricted=closed", "Promo", "Start=from", "UTC"] {
         carrier.import(WEEK, &options).expect_err("a question is open");
         assert_eq!(carrier.preview.rows[1][..3], ["316", "0.05", "yes"]);
         let mut answers = carrier.preview.questions.iter().flat_map(|question| &question.answers);
@@ -168,7 +172,7 @@ fn following_the_answers_of_the_preview_leads_to_an_import() {
     }
     assert_eq!(carrier.preview.questions.len(), 1, "both rows lack the time zone, which is one question");
     carrier.import(WEEK, &options).expect("every question is answered");
-    assert_eq!(carrier.preview.columns[2..4], [("Barred".to_owned(), Some("closed")), ("Promo".to_owned(), None)]);
+    assert_eq!(carrier.preview.columns[2..4], [("Restricted".to_owned(), Some("closed")), ("Promo".to_owned(), None)]);
 }
 
 #[test]
@@ -263,7 +267,7 @@ fn origin_labels_and_surcharges_become_qualified_rates() {
     let options = [("column", "Extra=rate:origin=invalid,surcharge"), ("replace", "")];
     carrier.import("Code,Extra\n31,5\n", &options).expect("surcharges");
     let rates = carrier.import("Code,Extra\n32,6\n", &options[1..]);
-    assert_eq!(rates.as_deref(), Ok("31 1; 32 2; 32 origin=invalid,surcharge 6"));
+    assert_eq!(rates.as_deref(), Ok("31 1; 32 2; 32 origin=invalid,surcharge 6 from:2027-01-15"));
 }
 
 #[test]
@@ -300,7 +304,10 @@ fn a_stored_unit_is_asked_for_again_when_its_column_changes() {
         carrier.import("Name,Code,Rate\nUK,44,1.2\n", &[("rate_unit", "cents")]).expect("cents");
         assert!(carrier.import(later, &[]).expect_err(later).contains("--rate-unit"));
         carrier.import(later, &[("layout", "changed")]).expect_err("that does not confirm a unit");
-        assert_eq!(carrier.import(later, &[("rate_unit", "whole")]).as_deref(), Ok("44 0.013"));
+        assert_eq!(
+            carrier.import(later, &[("rate_unit", "whole")]).as_deref(),
+            Ok("44 0.012 to:2027-01-15; 44 0.013 from:2027-01-15")
+        );
     }
 }
 
@@ -325,8 +332,9 @@ fn a_flat_price_or_a_block_ends_qualified_rates_but_not_surcharges() {
         "prefix,origin,surcharge,rate\n31,,,2\n31,eea,,1\n31,invalid,true,5\n32,,,2\n32,eea,,1\n33,,,2\n33,eea,,1\n";
     carrier.import(first, &[]).expect("qualified");
     let rates = carrier.import("prefix,rate\n31,3\n32,blocked\n33,2\n", &[]).expect("flat");
-    let ended = "31 3; 31 origin=eea 1 to:2027-01-15; 31 origin=invalid,surcharge 5; 32 blocked; \
-                 32 origin=eea 1 to:2027-01-15; 33 2; 33 origin=eea 1";
+    let ended = "31 2 to:2027-01-15; 31 origin=eea 1 to:2027-01-15; 31 origin=invalid,surcharge 5; \
+                 31 3 from:2027-01-15; 32 2 to:2027-01-15; 32 origin=eea 1 to:2027-01-15; \
+                 32 blocked from:2027-01-15; 33 2; 33 origin=eea 1";
     assert_eq!(rates, ended);
     assert!(carrier.warnings.contains("precedence: 1 (33 for origin=eea at 1)"), "{}", carrier.warnings);
     let rates = carrier.import("prefix,rate,from,to\n33,blocked,2027-02-01,2027-03-01\n", &[]).expect("temporary");
@@ -356,4 +364,18 @@ fn a_list_of_origins_reports_the_prefixes_that_it_removes() {
     let mut list = reader.finish().expect("it reads");
     list.complete(&Carrier::new().tables);
     assert!(list.report().warnings.concat().ends_with("1 (first: 49 from eea)"));
+}
+
+#[test]
+fn local_callers_are_those_in_the_country_of_the_destination() {
+    let sheet = "Name,Origination Prefixes,Code,Rate\nSpain,,346,9\nSpain from EEA,33,346,2\nSpain,local,346,1\nItaly,local,393,3\n";
+    let mut carrier = Carrier::new();
+    carrier.import(sheet, &[]).expect("no option is needed");
+    let callers = |rate: u8| {
+        let price = carrier.tables.decks()["buy"].prices().find(|price| price.rate == rate.into()).expect("a rate");
+        carrier.tables.zones()[price.qualifier.conditions().origin.expect("a zone")].prefixes[0].to_string()
+    };
+    assert_eq!([1, 2, 3].map(callers), ["34", "33", "39"]);
+    let error = Carrier::new().import(&sheet.replace("393", "1876"), &[]).expect_err("many countries share the code 1");
+    assert!(error.contains("--origin \"local=ZONE\""), "{error}");
 }

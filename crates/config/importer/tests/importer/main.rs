@@ -4,6 +4,8 @@ mod documented;
 mod import;
 mod import_profiles;
 mod lists;
+mod proposals;
+mod rate_history;
 mod rate_sheets;
 mod workbooks;
 

@@ -43,7 +43,7 @@ pub(crate) fn import_file(file: &str, bytes: &[u8], options: Options<'_>) -> Res
     Ok(read(&tables_of(DECK), file, bytes, options)?.samples().into_iter().map(row).collect::<Vec<_>>().join("; "))
 }
 
-fn import(text: &str, options: Options<'_>) -> Result<String, String> {
+pub(crate) fn import(text: &str, options: Options<'_>) -> Result<String, String> {
     import_file("r.csv", text.as_bytes(), options)
 }
 
@@ -66,14 +66,18 @@ fn with_note(note: &str) -> [String; 3] {
 fn a_column_that_may_affect_money_stops_the_import_until_it_is_ignored() {
     let mut wrong = Vec::new();
     for (header, cells) in [
-        ("Barred", ["no", "yes"]),
-        ("Is Active", ["TRUE", "FALSE"]),
+        ("Restricted", ["no", "yes"]),
+        ("Not blocked", ["TRUE", "FALSE"]),
         ("Routable", ["1", "0"]),
         ("Zablokowany", ["", "tak"]),
         ("Durum", ["Açık", "Kapalı"]),
         ("Availability", ["Available", "On request"]),
         ("Action", ["Increase", "Drop"]),
-        ("Flagfall", ["0", "0.15"]),
+        ("Disconnect fee", ["0", "0.15"]),
+        ("ConnectFeeCents", ["0", "15"]),
+        ("Included seconds", ["0", "30"]),
+        ("Max duration", ["60", "60"]),
+        ("Peak connection cost", ["0", "1"]),
         ("Aufbau", ["0,00", "0,09"]),
         ("Min. charge", ["0.05", "0.05"]),
         ("Off-peak", ["0.01", "0.05"]),
@@ -86,7 +90,7 @@ fn a_column_that_may_affect_money_stops_the_import_until_it_is_ignored() {
         ("Zaokrąglenie", ["1/1", "60/60"]),
         ("Date", ["2027-03-01", "2027-03-01"]),
         ("Activation", ["1 Mar 2027", "1 Mar 2027"]),
-        ("Effective Date (UTC)", ["2027-03-01", "2027-03-01"]),
+        ("Effective Date (CET)", ["2027-03-01", "2027-03-01"]),
         ("Effective time", ["14:00", "14:00"]),
         ("Sunset", ["", "46500"]),
         ("Cur", ["USD", "USD"]),
@@ -151,6 +155,7 @@ fn descriptive_columns_pass() {
         ("Comments", ["Rate increase", "MEO and NOS networks"]),
         ("Segmento", ["Portugal Continental", "Mobile"]),
         ("Surcharge", ["", "-"]),
+        ("Minimum charge", ["0", "0.00"]),
     ] {
         let read = import(&with_column(header, cells), &[]);
         if read.as_deref() != Ok(PLAIN) {
@@ -163,7 +168,7 @@ fn descriptive_columns_pass() {
 #[test]
 fn a_mapped_column_is_read_as_its_field() {
     for (header, cells, field, expected) in [
-        ("Barred", ["no", "yes"], "closed", "351 0.02 0 1/1; 3519 blocked"),
+        ("Restricted", ["no", "yes"], "closed", "351 0.02 0 1/1; 3519 blocked"),
         ("Is Active", ["TRUE", "FALSE"], "open", "351 0.02 0 1/1; 3519 blocked"),
         ("Gone", ["", "x"], "deleted", "351 0.02 0 1/1; 3519 blocked"),
         ("Action", ["Increase", "Delete"], "status", "351 0.02 0 1/1; 3519 blocked"),
@@ -194,19 +199,19 @@ fn mapping_does_not_switch_off_the_other_checks() {
     for (header, cells, field, expected) in [
         ("Flagfall (SEK)", ["0", "1"], "connect_fee", "the deck is in EUR, but the file is in SEK"),
         ("Cur", ["ZAR", "ZAR"], "currency", "the deck is in EUR, but the file is in ZAR"),
-        ("Barred", ["no", "partly"], "closed", "the remark \"partly\" is not understood"),
+        ("Restricted", ["no", "partly"], "closed", "the remark \"partly\" is not understood"),
         ("Is Active", ["1", ""], "open", "the flag is empty"),
         ("Go live (CET)", ["2027-03-01", "2027-03-01"], "from", "the header names a time zone"),
         ("Go live", ["2027-03-01 14:00", "2027-03-01"], "from", "--timezone"),
         ("Rate 2", ["0.03", "0.08"], "rate", "columns 3 and 4 both hold `rate`"),
-        ("Barred", ["no", "yes"], "barred", "unknown field `barred`; the fields are prefix, rate,"),
+        ("Restricted", ["no", "yes"], "barred", "unknown field `barred`; the fields are prefix, rate,"),
     ] {
         let error = import(&with_column(header, cells), &[("column", &format!("{header}={field}"))]).expect_err(header);
         assert!(error.contains(expected), "{header}: {error}");
     }
     let error = import("Code,Rate\n44,1\n", &[("ignore_column", "Fee")]).expect_err("a changed layout");
     assert_eq!(error, "r.csv:1: the file has no column `Fee`; correct the option; the columns are `Code`, `Rate`");
-    assert!(import("", &[("column", "Barred")]).expect_err("no field").contains("HEADER=FIELD"));
+    assert!(import("", &[("column", "Restricted")]).expect_err("no field").contains("HEADER=FIELD"));
 }
 
 #[test]
@@ -433,11 +438,7 @@ fn in_turn(sheets: &[(&str, Options<'_>)]) -> (Tables, String) {
         warnings = list.report().warnings.join("\n");
         let (before, summary) = (tables.clone(), list.summary(&tables));
         let change = list.change(&tables).expect("it fits");
-        assert_eq!(
-            (summary.added + summary.changed, summary.removed),
-            (change.put.len(), change.delete.len()),
-            "{rows}"
-        );
+        assert_eq!(summary.added + summary.changed + summary.removed, change.put.len() + change.delete.len(), "{rows}");
         tables.apply(&change).expect("it applies");
         let mut staged = before.clone();
         if list.replaces() {

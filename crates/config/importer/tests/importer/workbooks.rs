@@ -327,10 +327,10 @@ fn page_headers_and_footers_are_reviewed() {
 fn a_join_keeps_every_column_of_both_sheets() {
     const CODES: Sheet = ("Codes", &[&["Destination", "Code"], &["Ghana", "233"], &["Ghana", "2333"]]);
     const RATES: Sheet =
-        ("Rates", &[&["Destination", "Rate (cents)", "Billing", "Barred"], &["Ghana", "20", "60/60", "N"]]);
+        ("Rates", &[&["Destination", "Rate (cents)", "Billing", "Restricted"], &["Ghana", "20", "60/60", "N"]]);
     for (file, bytes) in files(&[CODES, RATES]).into_iter().chain(files(&[RATES, CODES])) {
-        assert!(import_file(file, &bytes, &[]).expect_err(file).contains("`Barred`: the column is not mapped"));
-        let read = import_file(file, &bytes, &[("column", "Barred=closed")]);
+        assert!(import_file(file, &bytes, &[]).expect_err(file).contains("`Restricted`: the column is not mapped"));
+        let read = import_file(file, &bytes, &[("column", "Restricted=closed")]);
         assert_eq!(read.as_deref(), Ok("233 0.20 0 60/60; 2333 0.20 0 60/60"), "{file}");
     }
 }

@@ -6,7 +6,10 @@ use crate::file_errors::{FileErrors, begin};
 use crate::money::Unit;
 use crate::preview::Answer;
 use crate::rates::header::{Zone, other_unit, zone};
-use crate::rates::spellings::{CONNECT_FEE, FIRST_RATE, FROM, FROM_TIME, INCREMENT, INITIAL, NEXT, RATE, TO};
+use crate::rates::spellings::{
+    CONNECT_FEE, FIRST_RATE, FROM, FROM_TIME, GRACE, INCREMENT, INITIAL, NEXT, RATE, SHORT_CALL_FEE,
+    SHORT_CALL_SECONDS, TO,
+};
 use jiff::tz::TimeZone;
 
 /// Asks about a setup charge next to a rental, because it may be the one-off price of a number rather than of a call.
@@ -28,9 +31,16 @@ impl RateForm {
     pub(super) fn check_units(&mut self, layout: &Layout, errors: &mut FileErrors) {
         let unit = |column: usize| layout.header(column).map_or_else(Unit::default, Unit::of_header);
         (self.first_unit, self.fee_unit) = (unit(FIRST_RATE), unit(CONNECT_FEE));
-        let fields = [RATE, FIRST_RATE, CONNECT_FEE, INITIAL, NEXT, INCREMENT];
+        self.short_call_unit = unit(SHORT_CALL_FEE);
+        let fields =
+            [RATE, FIRST_RATE, CONNECT_FEE, SHORT_CALL_FEE, INITIAL, NEXT, INCREMENT, GRACE, SHORT_CALL_SECONDS];
         for (column, place) in fields.into_iter().flat_map(|column| layout.places(column).map(move |at| (column, at))) {
-            let (column, header) = (if column == FIRST_RATE { RATE } else { column }, &layout.headers[place]);
+            let header = &layout.headers[place];
+            let column = match column {
+                FIRST_RATE => RATE,
+                SHORT_CALL_FEE => CONNECT_FEE,
+                other => other,
+            };
             let named = Unit::of_header(header).currency.filter(|_| matches!(column, RATE | CONNECT_FEE));
             if let Some(what) =
                 named.and_then(|named| self.conflict(named, || format!("column `{}`", begin(header)), None))

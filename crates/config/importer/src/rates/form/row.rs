@@ -10,16 +10,18 @@ use crate::preview::Answer;
 use crate::rates::prices::PriceColumn;
 use crate::rates::qualifiers::{combined, qualifier};
 use crate::rates::spellings::{
-    COLUMNS, CONNECT_FEE, CURRENCY, DESTINATION, FIRST_RATE, FROM, FROM_TIME, INCREMENT, INITIAL, NEXT, RATE, TO,
+    COLUMNS, CONNECT_FEE, CURRENCY, DESTINATION, FIRST_RATE, FROM, FROM_TIME, INCREMENT, INITIAL, NEXT, RATE,
+    SHORT_CALL_FEE, TO,
 };
 use crate::values::steps;
 use crate::values::{DAY, on_one_line, seconds};
 use rust_decimal::Decimal;
 use schema::Breakout;
-use schema::Price;
+use schema::country::code_of;
 use schema::digits::Prefix;
 use schema::import_options::{Profile, Scale, Status};
 use schema::qualifier::{Conditions, Qualifier};
+use schema::{Price, ShortCalls};
 
 /// Whether a cell of the effective date says that the rate applies at once.
 fn is_at_once(text: &str) -> bool {
@@ -46,11 +48,14 @@ impl RateForm {
     pub(super) fn read(
         &mut self,
         cells: &Cells<'_>,
-        is_nanp: bool,
+        codes: &[Prefix],
         errors: &mut FileErrors,
     ) -> Result<(), AlreadyReported> {
         self.last.clear();
-        let of_row = self.qualifiers.read(cells, (&self.list.deck, &self.profile), errors)?;
+        let is_nanp = codes.iter().all(|code| code.symbols().next() == Some(b'1'));
+        let country = codes.first().filter(|_| self.is_qualified).and_then(|code| code_of(*code));
+        let country = country.filter(|country| codes.iter().all(|code| country.begins(*code)));
+        let of_row = self.qualifiers.read(cells, (&self.list.deck, &self.profile), country, errors)?;
         let text = |column: &PriceColumn| cells.record.field(column.place).unwrap_or_default();
         let is_optional = self.prices.iter().any(|column| !text(column).is_empty());
         let has_surcharges = self.prices.iter().any(|column| column.qualifier.is_surcharge());
@@ -85,7 +90,7 @@ impl RateForm {
         let (name, text) = (cells.text(DESTINATION), cells.record.field(column.place).unwrap_or_default());
         let status = self.remarks.status(cells, (name, is_nanp, text), &self.profile, errors)?;
         let closed = status != Status::Open;
-        if let Some(field) = [RATE, CONNECT_FEE].into_iter().find(|field| is_split(cells, *field)) {
+        if let Some(field) = [RATE, CONNECT_FEE, SHORT_CALL_FEE].into_iter().find(|field| is_split(cells, *field)) {
             let what =
                 "the line does not have as many fields as the header, so a decimal comma may have split this one";
             cells.wrong(field, errors, what, "use a decimal point, and write every field");
@@ -100,13 +105,19 @@ impl RateForm {
         let is_surcharge = column.qualifier.is_surcharge();
         let draft = self.read_terms(cells, closed || is_surcharge, errors)?;
         let (rate, mut fee) = (rate?, fee?.unwrap_or(Money::None));
+        let mut short_calls = self.read_short_calls(cells, (&rate, column.unit), errors)?;
         if is_surcharge
             && self.prices.iter().any(|other| other.place != column.place && !other.qualifier.is_surcharge())
         {
             // The fee belongs to the rate in the same row, and must not be charged twice.
-            fee = Money::None;
+            (fee, short_calls) = (Money::None, ShortCalls::NONE);
         }
-        self.check_fee_unit((&rate, column.unit), &fee, cells, errors);
+        if is_surcharge && !short_calls.is_none() {
+            let what = "a surcharge cannot have a grace period or a short-call fee";
+            errors.line(cells.line(), what.into(), "write them in the row of the destination's rate".into());
+            return Err(AlreadyReported);
+        }
+        self.check_fee_unit((&rate, column.unit), (CONNECT_FEE, &fee, self.fee_unit), cells, errors);
         let Profile { rate_unit, fee_unit, .. } = self.profile;
         let rate = self.amount(rate, (RATE, column.unit, rate_unit), cells, errors)?.unwrap_or_default();
         let connect_fee = self.amount(fee, (CONNECT_FEE, self.fee_unit, fee_unit), cells, errors)?.unwrap_or_default();
@@ -120,7 +131,8 @@ impl RateForm {
             Status::Open if is_absent => RateStatus::Absent,
             Status::Open | Status::Closed => RateStatus::Listed,
         };
-        let price = Price { qualifier: column.qualifier, rate, first_rate, connect_fee, closed, ..draft.price };
+        let price =
+            Price { qualifier: column.qualifier, rate, first_rate, connect_fee, short_calls, closed, ..draft.price };
         Ok(Draft { price, status: disposition, ..draft })
     }
 
@@ -157,6 +169,7 @@ impl RateForm {
             rate: Decimal::ZERO,
             first_rate: None,
             connect_fee: Decimal::ZERO,
+            short_calls: ShortCalls::NONE,
             initial: 1,
             next: 1,
             from: None,
@@ -167,22 +180,21 @@ impl RateForm {
         Ok(Draft { price, initial, next, from, to, status: RateStatus::Listed, line })
     }
 
-    /// Reports a connect fee without a unit next to a rate in cents, because the fee could be in cents or in whole
+    /// Reports a fee without a unit next to a rate in cents, because the fee could be in cents or in whole
     /// units. Mapping the column does not resolve that.
-    fn check_fee_unit(
+    pub(super) fn check_fee_unit(
         &mut self,
         (rate, header): (&Money, Unit),
-        fee: &Money,
+        (field, fee, fee_header): (usize, &Money, Unit),
         cells: &Cells<'_>,
         errors: &mut FileErrors,
     ) {
         let (Money::Amount(_, rate_unit), Money::Amount(amount, fee_unit)) = (rate, fee) else { return };
         let is_cents = rate_unit.is_cents || self.profile.rate_unit.map_or(header.is_cents, |scale| scale.is_cents);
-        let is_bare =
-            *fee_unit == Unit::default() && self.fee_unit == Unit::default() && self.profile.fee_unit.is_none();
+        let is_bare = *fee_unit == Unit::default() && fee_header == Unit::default() && self.profile.fee_unit.is_none();
         if is_cents && is_bare && !amount.is_zero() && !std::mem::replace(&mut self.has_reported_fee_unit, true) {
             let hint = "give it with --fee-unit cents or --fee-unit whole";
-            cells.wrong(CONNECT_FEE, errors, "the rate is in cents, but the fee has no unit", hint);
+            cells.wrong(field, errors, "the rate is in cents, but the fee has no unit", hint);
             errors.offer(Answer::each("fee_unit", &["cents", "whole"]));
         }
     }
@@ -230,7 +242,7 @@ impl RateForm {
     }
 
     /// An amount of a field in whole units of its currency, given the units of its header and of the options.
-    fn amount(
+    pub(super) fn amount(
         &mut self,
         money: Money,
         (field, header, given): (usize, Unit, Option<Scale>),
@@ -244,7 +256,7 @@ impl RateForm {
             cells.wrong(field, errors, what, ONE_CURRENCY);
             return Err(AlreadyReported);
         }
-        let option = if field == CONNECT_FEE { "fee_unit" } else { "rate_unit" };
+        let option = if matches!(field, CONNECT_FEE | SHORT_CALL_FEE) { "fee_unit" } else { "rate_unit" };
         if own.currency.is_some()
             && !own.is_cents
             && self.profile.recalled(option).any(|unit| unit.starts_with("cents"))

@@ -1,0 +1,37 @@
+//! Reads the grace period and the short-call fee of a row.
+
+use super::RateForm;
+use crate::cells::{AlreadyReported, Cells};
+use crate::file_errors::FileErrors;
+use crate::money::{Money, Unit, money};
+use crate::rates::spellings::{GRACE, SHORT_CALL_FEE, SHORT_CALL_SECONDS};
+use crate::values::seconds;
+use schema::ShortCalls;
+
+impl RateForm {
+    /// `rate` is the row's rate with the unit of its header.
+    pub(super) fn read_short_calls(
+        &mut self,
+        cells: &Cells<'_>,
+        rate: (&Money, Unit),
+        errors: &mut FileErrors,
+    ) -> Result<ShortCalls, AlreadyReported> {
+        let duration = |text: &str| seconds(text, 0, ShortCalls::MAX_SECONDS.into()).map(|seconds| seconds as u16);
+        let [grace, limit] = [GRACE, SHORT_CALL_SECONDS].map(|field| cells.get(field, errors, duration));
+        let fee = cells.get(SHORT_CALL_FEE, errors, |text| money(text, self.decimal))?.unwrap_or(Money::None);
+        let (grace_seconds, seconds) = (grace?.unwrap_or(0), limit?.unwrap_or(0));
+        self.check_fee_unit(rate, (SHORT_CALL_FEE, &fee, self.short_call_unit), cells, errors);
+        let fee = self.amount(fee, (SHORT_CALL_FEE, self.short_call_unit, self.profile.fee_unit), cells, errors)?;
+        let (field, what, hint) = match fee.filter(|fee| !fee.is_zero()) {
+            Some(fee) if seconds > 0 => return Ok(ShortCalls { grace_seconds, seconds, fee }),
+            Some(_) => (SHORT_CALL_FEE, "the row does not say which calls are short", "add `short_call_seconds`"),
+            None if seconds > 0 && cells.layout.place(SHORT_CALL_FEE).is_none() => {
+                (SHORT_CALL_SECONDS, "the row does not say what short calls cost", "add `short_call_fee`")
+            }
+            None => return Ok(ShortCalls { grace_seconds, ..ShortCalls::NONE }),
+        };
+        cells.wrong(field, errors, what, &format!("{hint} as a column, or skip this one with --ignore-column"));
+        errors.offer(cells.layout.place(field).map(|place| cells.layout.ignore_answer(place)));
+        Err(AlreadyReported)
+    }
+}

@@ -1,0 +1,277 @@
+//! Proposes the likely meaning of unknown columns and notes, for the operator to accept.
+//!
+//! A proposal is never applied unasked. Even so, none chooses between amounts, gives them a unit or skips a column of
+//! them, because sample rows would look plausible either way.
+
+use super::figures::USUAL_SECONDS;
+use super::remark::known;
+use super::review::flag;
+use super::vocabulary::{
+    BOILERPLATE, Concern, IDENTIFIERS, OTHER_UNITS, PRICE_HEADERS, PRICING_WORDS, START, SUPERSEDED, Words,
+};
+use crate::cells::is_nothing;
+use crate::codes::codes;
+use crate::columns::words;
+use crate::currency;
+use crate::dates::Dates;
+use crate::money::{Money, is_zero, money};
+use crate::phrase::header_words;
+use crate::preview::{Answer, Preview, Question};
+use crate::survey::Survey;
+use crate::values::steps;
+use jiff::tz::TimeZone;
+use schema::country::code_of;
+use schema::error::Error;
+
+static PREFIXES: Words = Words::new("prefi* code* digit* dial* numer* number* pattern e164 destination");
+static NOT_RATES: Words = Words::new("sms mms message month* asr acd tax vat minimum");
+static BLOCKS: Words = Words::new("block* restrict* clos* suspend* banned forbidden blacklist* inactive gesperrt");
+static ALLOWS: Words = Words::new("routable allow* available enable* supported aktiv");
+static FIRST: Words = Words::new("min minim* init* first mcd");
+static STEPS: Words = Words::new("inc incr* int next sub* step* round* resolution");
+static AMOUNTS: Words = Words::new("fee charge cost price amount surcharge peak offpeak weekend digits length");
+/// Headers of what the sender's own switch needs for routing and bookkeeping.
+static INTERNAL: Words =
+    Words::new("id priority precedence weight quality reliability strip prepend created updated modified");
+/// Words in conditions on the traffic as a whole, which no rate can express.
+static TRAFFIC: Words = Words::new("acd asr aloc penalt* completed incomplete");
+
+/// What to do with a column.
+enum Meaning {
+    Field(&'static str),
+    Skip,
+}
+
+/// A column of the file.
+struct Candidate<'s> {
+    /// How options refer to it.
+    key: String,
+    /// The words of its header; empty if it has none.
+    words: Vec<String>,
+    field: Option<&'static str>,
+    values: Vec<&'s str>,
+}
+
+impl Candidate<'_> {
+    fn all(&self, holds: impl Fn(&str) -> bool) -> bool {
+        !self.values.is_empty() && self.values.iter().all(|text| holds(text))
+    }
+
+    fn says(&self, list: &Words) -> bool {
+        list.has_any(&self.words)
+    }
+
+    fn concern(&self) -> Option<Concern> {
+        Concern::of(&self.words).next()
+    }
+
+    fn has_prefixes(&self) -> bool {
+        let is_international = |text: &str| {
+            !text.contains('.') && codes(text, "").is_ok_and(|codes| codes.iter().all(|code| code_of(*code).is_some()))
+        };
+        let may_be_npanxx = |text: &str| {
+            matches!(
+                text.as_bytes(),
+                [b'2'..=b'9', _, _, b'2'..=b'9', _, _] | [b'2'..=b'9', _, _, b'2'..=b'9', _, _, _]
+            )
+        };
+        matches!(self.field, None | Some("destination"))
+            && self.all(is_international)
+            && !self.all(may_be_npanxx)
+            && self.concern().is_none()
+            && (self.says(&PREFIXES) || !self.has_seconds() && !self.says(&IDENTIFIERS))
+    }
+
+    fn has_amounts(&self) -> bool {
+        let is_amount = |text: &&str| {
+            text.contains(['.', ',']) && matches!(money(text, None), Ok(Money::Amount(amount, _)) if !amount.is_zero())
+        };
+        self.field.is_none() && self.values.iter().any(is_amount)
+    }
+
+    fn has_seconds(&self) -> bool {
+        self.all(|text| text.parse().is_ok_and(|seconds| USUAL_SECONDS.contains(&seconds))) && !self.all(is_zero)
+    }
+
+    fn has_dates(&self) -> bool {
+        self.all(|text| {
+            let mut dates = Dates::default();
+            dates.zone = Some(TimeZone::UTC);
+            text.parse::<u64>().is_err() && dates.read(0, text).is_ok()
+        })
+    }
+
+    /// Whether neither the header nor a cell is a figure or a pricing term.
+    fn has_names(&self) -> bool {
+        let is_name = |text: &str| {
+            let words: Vec<String> = words(text).collect();
+            let is_term = PRICING_WORDS.has_any(&words)
+                || words.len() < 3 && (PRICE_HEADERS.has_any(&words) || Concern::of(&words).next().is_some());
+            text.starts_with(char::is_alphabetic)
+                && (flag(text).is_none() || text == "NO")
+                && !is_term
+                && known(text).is_none()
+        };
+        self.field.is_none()
+            && self.concern().is_none()
+            && self.all(is_name)
+            && !self.has_amounts()
+            && !self.has_dates()
+    }
+}
+
+struct Table<'s>(Vec<Candidate<'s>>);
+
+/// Marks or adds the likely answer to each question about a missing or unknown column.
+pub(super) fn propose(preview: &mut Preview, survey: &Survey) {
+    // Until the layout is settled, it is unknown which stored options apply.
+    if preview.questions.iter().flat_map(|question| &question.answers).any(|answer| answer.option == "layout") {
+        return;
+    }
+    let mut table = Table::of(&preview.columns, survey);
+    for question in &mut preview.questions {
+        let Some((place, meaning)) = table.answer(question) else { continue };
+        let column = &mut table.0[place];
+        let answer = match meaning {
+            Meaning::Field(field) => {
+                column.field = Some(field);
+                Answer::new("column", format!("{}={field}", column.key))
+            }
+            Meaning::Skip => Answer::new("ignore_column", column.key.clone()),
+        };
+        match question.answers.iter_mut().find(|known| **known == answer) {
+            Some(known) => known.is_proposed = true,
+            None => question.answers.insert(0, answer.proposed()),
+        }
+    }
+}
+
+impl<'s> Table<'s> {
+    fn of(columns: &[(String, Option<&'static str>)], survey: &'s Survey) -> Self {
+        let candidate = |(place, (header, field)): (usize, &(String, Option<&'static str>))| {
+            let number = (place + 1).to_string();
+            let is_unique = columns.iter().filter(|(other, _)| other.eq_ignore_ascii_case(header)).count() == 1;
+            Candidate {
+                words: if *header == number { Vec::new() } else { header_words(header) },
+                key: if is_unique && header.len() <= 64 { header.clone() } else { number },
+                field: *field,
+                values: survey.values(place).iter().map(String::as_str).filter(|text| !is_nothing(text)).collect(),
+            }
+        };
+        Self(columns.iter().enumerate().map(candidate).collect())
+    }
+
+    fn has(&self, field: &str) -> bool {
+        self.0.iter().any(|column| column.field == Some(field))
+    }
+
+    fn places(&self, holds: impl Fn(&Candidate<'s>) -> bool) -> Vec<usize> {
+        (0..self.0.len()).filter(|place| holds(&self.0[*place])).collect()
+    }
+
+    fn only(&self, holds: impl Fn(&Candidate<'s>) -> bool) -> Option<usize> {
+        if let [place] = self.places(holds)[..] { Some(place) } else { None }
+    }
+
+    fn answer(&self, question: &Question) -> Option<(usize, Meaning)> {
+        if !question.answers.iter().any(|answer| answer.option == "column") {
+            return None;
+        }
+        if let Error::Cell { column, .. } = question.error {
+            let place = column as usize - 1;
+            // A question with a choice of columns to skip is asked before the rows have been read.
+            let skips = question.answers.iter().filter(|answer| answer.option == "ignore_column").count();
+            self.0.get(place).filter(|column| column.field.is_none() && skips == 1)?;
+            return Some((place, self.meaning(place)?));
+        }
+        if !self.has("prefix") {
+            let named = || self.only(|column| column.has_prefixes() && column.says(&PREFIXES));
+            return Some((self.only(Candidate::has_prefixes).or_else(named)?, Meaning::Field("prefix")));
+        }
+        let place =
+            self.only(|column| column.has_amounts() && !column.says(&SUPERSEDED)).filter(|_| !self.has("rate"))?;
+        let column = &self.0[place];
+        let is_plain = column.concern().is_none() || column.words == ["charge"];
+        (is_plain && !column.says(&NOT_RATES) && !column.says(&OTHER_UNITS)).then_some((place, Meaning::Field("rate")))
+    }
+
+    /// The meaning of a column besides the prefix and the rate.
+    fn meaning(&self, place: usize) -> Option<Meaning> {
+        let column = &self.0[place];
+        let is_flag = column.words.len() == 1 && column.all(|text| flag(text).is_some());
+        let is_unset = column.values.iter().all(|text| is_zero(text) || flag(text) == Some(false));
+        let field = match () {
+            () if is_flag && column.says(&BLOCKS) => "closed",
+            () if is_flag && column.says(&ALLOWS) => "open",
+            () if column.has_amounts() => return None,
+            () if is_unset || column.says(&INTERNAL) && column.concern().is_none() => return Some(Meaning::Skip),
+            () if column.all(is_increment) && !self.has("initial") => "increment",
+            () if column.has_seconds() && !column.says(&AMOUNTS) => self.increment(place)?,
+            () if column.has_dates() => self.date(place)?,
+            () if column.all(|text| currency::named(text).is_some()) => "currency",
+            () if column.concern().is_none() && column.all(|text| known(text).is_some()) => {
+                return Some(Meaning::Field("status"));
+            }
+            () if column.has_names() => {
+                let length = |place: &usize| self.0[*place].values.iter().map(|text| text.len()).sum::<usize>();
+                let is_longest = self.places(Candidate::has_names).into_iter().max_by_key(length) == Some(place);
+                return Some(if is_longest && !self.has("destination") {
+                    Meaning::Field("destination")
+                } else {
+                    Meaning::Skip
+                });
+            }
+            () => return None,
+        };
+        (!self.has(field)).then_some(Meaning::Field(field))
+    }
+
+    /// The increment in a column of seconds.
+    fn increment(&self, place: usize) -> Option<&'static str> {
+        let column = &self.0[place];
+        let longest = |place: usize| self.0[place].values.iter().filter_map(|text| text.parse::<u32>().ok()).max();
+        let is_initial = match self.places(|other| other.words.is_empty() && other.has_seconds())[..] {
+            _ if column.says(&FIRST) => true,
+            _ if column.says(&STEPS) => false,
+            [only] if only == place => false,
+            [first, next] if column.words.is_empty() && next == first + 1 && longest(first) >= longest(next) => {
+                place == first
+            }
+            _ => return None,
+        };
+        match (is_initial, self.has("initial")) {
+            (true, _) => Some("initial"),
+            (false, true) => Some("next"),
+            (false, false) => Some("increment"),
+        }
+    }
+
+    fn date(&self, place: usize) -> Option<&'static str> {
+        let column = &self.0[place];
+        if column.concern() == Some(Concern::EndDate) {
+            return Some("to");
+        }
+        let is_bare = column.words.iter().all(|word| word == "date") && self.only(Candidate::has_dates).is_some();
+        (is_bare || column.says(&START)).then_some("from")
+    }
+}
+
+fn is_increment(text: &str) -> bool {
+    text.contains(['/', '+'])
+        && steps(text).is_ok_and(|(initial, next)| USUAL_SECONDS.contains(&initial) && USUAL_SECONDS.contains(&next))
+}
+
+/// The increment in a note that states nothing else, such as `Billing is 30/6`.
+pub(super) fn stated_increment(note: &str) -> Option<&str> {
+    let increment = note.split([' ', ':', '.']).find(|token| is_increment(token))?;
+    let is_plain = |word: String| BOILERPLATE.has(&word) || Concern::of(&[word]).next() == Some(Concern::Increment);
+    words(&note.replacen(increment, "", 1)).all(is_plain).then_some(increment)
+}
+
+/// Whether a note seems not to change what the rows mean.
+pub(super) fn is_skippable(note: &str, concern: Concern) -> bool {
+    let words: Vec<String> = words(note).collect();
+    let is_aside = !PRICE_HEADERS.has_any(&words) && !note.contains(|sign: char| sign.is_ascii_digit());
+    concern == Concern::Unknown && is_aside
+        || matches!(concern, Concern::Price | Concern::Increment) && TRAFFIC.has_any(&words)
+}

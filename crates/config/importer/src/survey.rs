@@ -1,0 +1,42 @@
+//! The distinct values in the columns of a file, from which their meaning can be proposed.
+
+use crate::record::Record;
+
+/// The most values that are kept per column.
+const MAX_VALUES: usize = 32;
+
+/// The most characters that are kept of a value.
+const MAX_LENGTH: usize = 80;
+
+#[derive(Debug, Default)]
+pub(super) struct Survey(Vec<Vec<String>>);
+
+impl Survey {
+    /// Starts with the first lines below a header of `width` columns, leaving out headings and notes.
+    pub(super) fn of(width: usize, records: &[Record]) -> Self {
+        let mut survey = Self(vec![Vec::new(); width]);
+        let has_digit = |text: &str| text.contains(|sign: char| sign.is_ascii_digit());
+        for record in records.iter().filter(|record| record.written().filter(|text| has_digit(text)).count() > 1) {
+            survey.add(record, |_| true);
+        }
+        survey
+    }
+
+    /// Adds the cells of a row in the wanted columns.
+    pub(super) fn add(&mut self, record: &Record, is_wanted: impl Fn(usize) -> bool) {
+        for (place, values) in self.0.iter_mut().enumerate() {
+            if values.len() < MAX_VALUES && is_wanted(place) {
+                let text = record.field(place).unwrap_or_default();
+                let text = text.char_indices().nth(MAX_LENGTH).map_or(text, |(end, _)| &text[..end]);
+                if !text.is_empty() && !values.iter().any(|known| known == text) {
+                    values.push(text.to_owned());
+                }
+            }
+        }
+    }
+
+    /// The first distinct values of a column, without the empty one.
+    pub(super) fn values(&self, place: usize) -> &[String] {
+        self.0.get(place).map_or(&[], Vec::as_slice)
+    }
+}
