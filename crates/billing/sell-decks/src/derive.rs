@@ -1,8 +1,8 @@
 //! Derives a sell deck from vendors' decks.
 //!
 //! For each prefix, each time at which one of its prices changes, and each class of call, this chooses a vendor, adds the
-//! markup and applies the notice period. The prefix gets rates of its own only while the result differs from that of
-//! the next shorter prefix.
+//! markup and applies the notice period. The prefix gets rates of its own only while its price or its name
+//! differs from that of the next shorter prefix.
 
 mod recipe;
 mod rows;
@@ -54,9 +54,21 @@ struct Quote {
     rank: i128,
 }
 
+/// Whether a prefix needs rates for the sake of its destination name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Naming {
+    /// The rates of a shorter prefix have the same name.
+    Inherited,
+    /// A vendor lists it, and its calls would otherwise be billed under another name.
+    Own,
+    /// No vendor lists it any more, so it goes with its price. Longer prefixes cannot rely on its name.
+    Leftover,
+}
+
 /// The prices of one prefix.
 struct Node {
     name: Breakout,
+    naming: Naming,
     /// What the sell deck has promised so far, then what each vendor charges.
     quotes: Vec<Rc<Schedule<Quote>>>,
     derived: Schedule<Terms>,
@@ -111,7 +123,7 @@ pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: f
         omitted.extend(node.is_omitted.then_some(prefix));
         ancestors.push(prefix, node);
     }
-    Ok(Derived { rates: rows::with_history(rates, deriver.chains[0].deck(), now), omitted })
+    Ok(Derived { rates: rows::with_history(rates, deriver.chains[0].deck(), now, recipe.kept_since), omitted })
 }
 
 impl Deriver<'_> {
@@ -127,6 +139,7 @@ impl Deriver<'_> {
         });
         Node {
             name: Breakout::NONE,
+            naming: Naming::Inherited,
             quotes: quotes.collect(),
             derived: Schedule::unoffered(vec![self.now]),
             is_omitted: false,
@@ -145,7 +158,15 @@ impl Deriver<'_> {
         times.dedup();
         check_cases(prefix, times.len(), self.classes.len())?;
         let (derived, is_omitted) = self.prices(prefix, times, &quotes);
-        Ok(Node { name: walk.name().unwrap_or(parent.name), quotes, derived, is_omitted })
+        let name = walk.name().unwrap_or(parent.name);
+        let naming = if name == parent.name && parent.naming != Naming::Leftover {
+            Naming::Inherited
+        } else if walk.rates[1..].iter().all(Vec::is_empty) {
+            Naming::Leftover
+        } else {
+            Naming::Own
+        };
+        Ok(Node { name, naming, quotes, derived, is_omitted })
     }
 
     /// Looks up a prefix in a deck, at each of `times`.

@@ -22,4 +22,4 @@ pub use error::Error;
 pub use export::{Period, export};
 pub use notice::{Change, ChangeKind, changes};
 pub use rust_decimal::Decimal;
-pub use terms::Terms;
+pub use terms::{Terms, is_increase};

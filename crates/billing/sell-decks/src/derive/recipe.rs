@@ -5,7 +5,7 @@ use crate::terms::Terms;
 use primitives::clock::Wall;
 use rust_decimal::{Decimal, RoundingStrategy};
 use schema::tables::DeckChain;
-use schema::{Currency, Deck, Name, Tables, Trunk};
+use schema::{Currency, Deck, Name, ShortCalls, Tables, Trunk};
 
 /// The most vendors of one derivation.
 const MAX_VENDORS: usize = 100;
@@ -18,7 +18,7 @@ pub struct Recipe {
     pub vendors: Vec<Name>,
     /// Which vendor sets the price: 1 is the cheapest for a three-minute call.
     pub nth: usize,
-    /// The markup on rates and connect fees, in percent.
+    /// The markup on rates and fees, in percent.
     pub markup: Decimal,
     /// Added to each rate per minute after the markup, in the sell deck's currency.
     pub add: Decimal,
@@ -28,6 +28,8 @@ pub struct Recipe {
     pub increment: Option<(u32, u32)>,
     /// The least number of days until an increase or closure takes effect.
     pub notice_days: u32,
+    /// The deck's rates that had ended by this time are deleted.
+    pub kept_since: Wall,
 }
 
 /// The exchange rate from a deck's currency.
@@ -71,7 +73,8 @@ impl Recipe {
             }
             None => None,
         };
-        Terms { rate, first_rate: first_rate.filter(|first| *first != rate), connect_fee, initial, next }
+        let short_calls = ShortCalls { fee: sell(cost.short_calls.fee, 1, Decimal::ZERO), ..cost.short_calls };
+        Terms { rate, first_rate: first_rate.filter(|first| *first != rate), connect_fee, initial, next, short_calls }
     }
 
     pub(super) fn check(

@@ -1,32 +1,38 @@
 //! Turns derived prices into the rates of a deck.
 
-use super::Node;
+use super::{Naming, Node};
 use crate::class::Class;
 use crate::terms::Terms;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::tables::DeckRows;
-use schema::{Prefix, Price, Qualifier};
-
-/// How long rates stay in the deck after they have ended, for rate notices and exports.
-const HISTORY_DAYS: u64 = 90;
+use schema::{Prefix, Price, Qualifier, ShortCalls};
 
 /// The terms of a blocked prefix.
-const CLOSED: Terms = Terms { rate: Decimal::ZERO, first_rate: None, connect_fee: Decimal::ZERO, initial: 1, next: 1 };
+const CLOSED: Terms = Terms {
+    rate: Decimal::ZERO,
+    first_rate: None,
+    connect_fee: Decimal::ZERO,
+    initial: 1,
+    next: 1,
+    short_calls: ShortCalls::NONE,
+};
 
-/// Appends the rates of a prefix, for the periods in which its prices differ from its parent's.
+/// Appends the rates of a prefix, for the periods in which its prices or its name differ from its parent's.
 pub(super) fn write(rates: &mut Vec<Price>, prefix: Prefix, node: &Node, parent: &Node, classes: &[Class]) {
     let first = rates.len();
     let occurring = || classes.iter().enumerate().filter(|(_, class)| class.occurs(prefix));
     // The parent's times are among these, because each deck's schedule extends its parent's.
     for (period, &at) in node.derived.times.iter().enumerate() {
-        if occurring().all(|(index, _)| node.derived.get(at, index) == parent.derived.get(at, index)) {
+        let shows_name =
+            node.naming == Naming::Own && occurring().any(|(index, _)| node.derived.get(at, index).is_some());
+        if !shows_name && occurring().all(|(index, _)| node.derived.get(at, index) == parent.derived.get(at, index)) {
             continue;
         }
         let wanted: Vec<_> = occurring().map(|(index, class)| (class, node.derived.get(at, index).copied())).collect();
         let (from, to) = (Some(at), node.derived.times.get(period + 1).copied());
         for (qualifier, terms) in qualified(&wanted) {
-            let Terms { rate, first_rate, connect_fee, initial, next } = terms.unwrap_or(CLOSED);
+            let Terms { rate, first_rate, connect_fee, initial, next, short_calls } = terms.unwrap_or(CLOSED);
             let (closed, destination) = (terms.is_none(), node.name);
             let new = Price {
                 prefix,
@@ -36,6 +42,7 @@ pub(super) fn write(rates: &mut Vec<Price>, prefix: Prefix, node: &Node, parent:
                 connect_fee,
                 initial,
                 next,
+                short_calls,
                 from,
                 to,
                 closed,
@@ -85,9 +92,9 @@ fn qualified(wanted: &[(&Class, Option<Terms>)]) -> Vec<(Qualifier, Option<Terms
 }
 
 /// Adds the deck's earlier rates, which end at `now` at the latest. A rate that continues keeps its effective date.
-pub(super) fn with_history(mut rates: Vec<Price>, deck: &DeckRows, now: Wall) -> Vec<Price> {
-    let (derived, oldest) = (rates.len(), Wall(now.0.saturating_sub(HISTORY_DAYS * 86_400_000)));
-    for old in deck.prices().filter(|old| old.from < Some(now) && old.to.is_none_or(|to| to > oldest)) {
+pub(super) fn with_history(mut rates: Vec<Price>, deck: &DeckRows, now: Wall, kept_since: Wall) -> Vec<Price> {
+    let derived = rates.len();
+    for old in deck.prices().filter(|old| old.from < Some(now) && old.to.is_none_or(|to| to > kept_since)) {
         let start = rates[..derived].partition_point(|rate| rate.prefix < old.prefix);
         let mut same_prefix = rates[start..derived].iter_mut().take_while(|rate| rate.prefix == old.prefix);
         let successor = same_prefix.find(|new| new.from == Some(now) && old.is_in_effect(now) && is_same(&old, new));

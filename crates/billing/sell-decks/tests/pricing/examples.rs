@@ -30,7 +30,12 @@ fn deriving_again_does_not_postpone_an_announced_increase() {
     let lines = ["33 decrease 0.0100 day 1", "44 increase 0.0300 day 9", "49 new 0.0100 day 1", "53 closed day 9"];
     assert_eq!(notice(&tables, day(1)), lines);
     assert_eq!(derive(&mut tables, &recipe, day(5)), announced);
-    assert_eq!(derive(&mut tables, &recipe, day(100)).len(), 3, "rates that ended long ago are dropped");
+    assert_eq!(derive(&mut tables, &recipe, day(100)), announced);
+    assert_eq!(
+        derive(&mut tables, &Recipe { kept_since: day(10), ..recipe }, day(100)).len(),
+        3,
+        "rates that ended long ago are dropped"
+    );
 }
 
 #[test]
@@ -154,4 +159,18 @@ fn an_exception_overrides_the_qualified_rates_of_its_base() {
     assert_eq!(Call::new("4930", &["eea"]).terms(&tables, "c", day(0)), None);
     let exported = sell_decks::export(&tables, &"c".into(), sell_decks::Period::From(day(0)), || {}).unwrap();
     assert_eq!(exported, [rate("49", "blocked")]);
+}
+
+#[test]
+fn equal_prices_are_merged_only_under_equal_names() {
+    let mut tables = tables();
+    let mut sold = |rows: &[(&str, &str)], at: Wall| {
+        let named = |(prefix, name): &(&str, &str)| Price { destination: Breakout::named(name), ..rate(prefix, "0.1") };
+        replace(&mut tables, "a", &rows.iter().map(named).collect::<Vec<_>>());
+        let current = derive(&mut tables, &recipe(&["a"]), at).into_iter().filter(|rate| rate.is_in_effect(at));
+        current.map(|rate| format!("{} {}", rate.prefix, rate.destination)).collect::<Vec<_>>()
+    };
+    let rows = [("7", "Russia"), ("74", "Russia"), ("75", ""), ("771", "Kazakhstan"), ("77", "Kazakhstan")];
+    assert_eq!(sold(&rows, day(0)), ["7 Russia", "77 Kazakhstan"]);
+    assert_eq!(sold(&rows[..4], day(1)), ["7 Russia", "771 Kazakhstan"]);
 }

@@ -3,7 +3,7 @@
 use crate::world::{Call, calls, day, derive, recipe, replace, tables, vendors};
 use primitives::clock::Wall;
 use proptest::prelude::*;
-use schema::{Prefix, Tables};
+use schema::{Prefix, ShortCalls, Tables};
 use sell_decks::{ChangeKind, Decimal, Period, Recipe, Terms};
 use std::collections::BTreeMap;
 
@@ -24,7 +24,9 @@ fn costs(terms: &Terms) -> impl Iterator<Item = i128> {
         if paid < seconds {
             (cost, paid) = (cost + increment, paid + terms.next);
         }
-        cost
+        let short = terms.short_calls;
+        let fee = if seconds <= u32::from(short.seconds) { units(short.fee) * 60 } else { 0 };
+        if seconds <= u32::from(short.grace_seconds) { 0 } else { cost + fee }
     })
 }
 
@@ -61,10 +63,19 @@ fn expected(tables: &Tables, recipe: &Recipe, call: &Call, at: Wall) -> Option<T
     };
     let (initial, next) = recipe.increment.unwrap_or((chosen.initial, chosen.next));
     let rate = sell(units(chosen.rate), 1, recipe.add);
-    let first_cost = || cost(&chosen, initial as usize) - units(chosen.connect_fee) * 60;
+    let first_cost =
+        || cost(&Terms { short_calls: ShortCalls::NONE, ..chosen }, initial as usize) - units(chosen.connect_fee) * 60;
     let first_rate =
         chosen.first_rate.map(|_| sell(first_cost(), initial.into(), recipe.add)).filter(|first| *first != rate);
-    Some(Terms { rate, first_rate, connect_fee: sell(units(chosen.connect_fee), 1, Decimal::ZERO), initial, next })
+    let short_calls = ShortCalls { fee: sell(units(chosen.short_calls.fee), 1, Decimal::ZERO), ..chosen.short_calls };
+    Some(Terms {
+        rate,
+        first_rate,
+        short_calls,
+        connect_fee: sell(units(chosen.connect_fee), 1, Decimal::ZERO),
+        initial,
+        next,
+    })
 }
 
 fn recipes() -> impl Strategy<Value = Recipe> {

@@ -4,7 +4,7 @@ use primitives::clock::Wall;
 use proptest::prelude::*;
 use proptest::sample::select;
 use schema::qualifier::Label;
-use schema::{Breakout, CallClass, Change, Document, Jurisdiction, Prefix, Price, Qualifier, Tables};
+use schema::{Breakout, CallClass, Change, Document, Jurisdiction, Prefix, Price, Qualifier, ShortCalls, Tables};
 use sell_decks::{Decimal, Recipe, Terms};
 
 pub(crate) const DAY: u64 = 86_400_000;
@@ -45,7 +45,16 @@ pub(crate) fn replace(tables: &mut Tables, deck: &str, rates: &[Price]) {
 /// The cheapest vendor without markup or notice.
 pub(crate) fn recipe(vendors: &[&str]) -> Recipe {
     let (vendors, zero) = (vendors.iter().map(|name| (*name).into()).collect(), Decimal::ZERO);
-    Recipe { vendors, nth: 1, markup: zero, add: zero, decimals: 4, increment: None, notice_days: 0 }
+    Recipe {
+        vendors,
+        nth: 1,
+        markup: zero,
+        add: zero,
+        decimals: 4,
+        increment: None,
+        notice_days: 0,
+        kept_since: Wall(0),
+    }
 }
 
 /// Derives and stores the deck `sell`.
@@ -66,6 +75,7 @@ pub(crate) fn rate(prefix: &str, rate: &str) -> Price {
         connect_fee: Decimal::ZERO,
         initial: 1,
         next: 1,
+        short_calls: ShortCalls::NONE,
         from: None,
         to: None,
         closed: rate == "blocked",
@@ -93,11 +103,14 @@ fn generated_rate(is_qualified: bool) -> impl Strategy<Value = Price> {
         (select(&[0, 101, 101, 150, 237, 400][..]), select(&[0, 0, 0, 55][..]), prop::option::weighted(0.1, 0..500i64));
     let increment = select(&[(1, 1), (1, 1), (60, 60), (30, 6), (200, 7)][..]);
     let dates = (prop::option::weighted(0.4, 0..10u64), prop::option::weighted(0.25, 1..6u64));
-    (prefix, qualifier, amounts, increment, dates, prop::bool::weighted(0.15)).prop_map(
-        move |(prefix, qualifier, (minute, fee, first), (initial, next), (from, days), closed)| {
+    let short = prop::option::weighted(0.3, select(&[(3, 0, 0), (0, 6, 100), (2, 70, 30), (65, 0, 0)][..]));
+    (prefix, qualifier, amounts, increment, dates, short, prop::bool::weighted(0.15)).prop_map(
+        move |(prefix, qualifier, (minute, fee, first), (initial, next), (from, days), short, closed)| {
             let qualifier: Qualifier = qualifier.filter(|_| is_qualified).unwrap_or_default().parse().unwrap();
+            let (grace_seconds, seconds, short_fee) = short.filter(|_| !qualifier.is_surcharge()).unwrap_or_default();
             Price {
                 qualifier,
+                short_calls: ShortCalls { grace_seconds, seconds, fee: Decimal::new(short_fee, 4) },
                 rate: Decimal::new(minute, 4),
                 first_rate: first.map(|first| Decimal::new(first, 4)),
                 connect_fee: Decimal::new(fee, 4),
