@@ -25,7 +25,14 @@ rate = [
 name = "acme"
 currency = "USD"
 base = "list"
-rate = [{ prefix = "44", rate = "0.0080", destination = "UK", to = "2080-01-01T00:00:00Z" }]
+[[deck.rate]]
+prefix = "44"
+rate = "0.0080"
+destination = "UK"
+to = "2080-01-01T00:00:00Z"
+grace_seconds = 2
+short_call_seconds = 6
+short_call_fee = "0.01"
 [[deck]]
 name = "csv"
 currency = "USD"
@@ -53,6 +60,7 @@ fn an_exported_deck_imports_back_unchanged() {
     node.put_tables(TABLES).expect("the tables are valid");
     let original = exported(node, "acme");
     assert_eq!(original.len(), 8, "{original:#?}");
+    assert!(original.iter().any(|rate| rate["grace_seconds"] == 2 && rate["short_call_fee"] == "0.01"));
     for format in ["csv", "xlsx"] {
         let file = lab.path(&format!("acme.{format}")).display().to_string();
         node.json(&["decks", "export", "acme", "--output", &file]);

@@ -67,21 +67,21 @@ fn a_sheet_is_imported_once_its_questions_are_answered_and_a_later_notice_supers
         let file = lab.write("rates.csv", text);
         node.cli(&[&["import", "rates", "--deck", "buy", &file.to_string_lossy()], options].concat())
     };
-    let sheet = "Billing is 30/6\nDestination,Code,Rate,Barred,Start (CET),Promo\n\
+    let sheet = "Billing is 30/6\nDestination,Code,Rate,Restricted,Start (CET),Promo\n\
                  Poland,48,0.03,N,2099-02-10,1\nPoland premium,4870,1.5,Y,2099-02-10,0\n";
     let (code, output) = import(sheet, &[]);
     assert_eq!(code, Some(2), "{output}");
-    for option in ["--ignore-note \"Billing is 30/6\"", "--column \"Barred=FIELD\"", "--ignore-column \"Promo\""] {
+    for option in ["--ignore-note \"Billing is 30/6\"", "--column \"Restricted=FIELD\"", "--ignore-column \"Promo\""] {
         assert!(output.contains(option), "{option}: {output}");
     }
-    let mapping = ["--column", "Barred=closed", "--column", "Start (CET)=from", "--ignore-column", "Promo"];
+    let mapping = ["--column", "Restricted=closed", "--column", "Start (CET)=from", "--ignore-column", "Promo"];
     let answers = ["--ignore-note", "Billing is", "--increment", "30/6", "--timezone", "+01:00"];
     let (code, output) = import(sheet, &[mapping, answers].concat());
     assert_eq!(code, Some(0), "{output}");
     let expected = [
-        "columns: Destination=destination, Code=prefix, Rate=rate, Barred=closed, Start (CET)=from",
+        "columns: Destination=destination, Code=prefix, Rate=rate, Restricted=closed, Start (CET)=from",
         "not imported: Promo",
-        "options stored with the deck: --column Barred=closed --column 'Start (CET)=from' --ignore-column Promo \
+        "options stored with the deck: --column Restricted=closed --column 'Start (CET)=from' --ignore-column Promo \
          --ignore-note 'Billing is 30/6' --increment 30/6 --timezone +01:00",
         "  PREFIX  DESTINATION     RATE     CONNECT FEE  INCREMENT  FROM",
         "  48      Poland          0.03     0            30/6       2099-02-09T23:00:00Z",
@@ -102,4 +102,19 @@ fn a_sheet_is_imported_once_its_questions_are_answered_and_a_later_notice_supers
     assert!(code == Some(0) && output.contains("1 added, 0 changed, 1 removed"), "{output}");
     let (_, tables) = node.cli(&["export"]);
     assert!(tables.contains("\"0.02\"") && !tables.contains("\"0.03\"") && tables.contains("\"4870\""), "{tables}");
+}
+
+#[test]
+fn a_script_is_shown_the_proposed_mapping_and_imports_with_it() {
+    let lab = Lab::shared();
+    let node = Node::start(&lab, &Tables::default().with(DECK));
+    let file = lab.write("rates.csv", "Peru,51,0.02,30,6\nChile,56,0.03,60,60\n").display().to_string();
+    let mut command = vec!["import", "rates", "--deck", "buy", &file];
+    let (code, refusal) = node.cli(&command);
+    assert!(code == Some(2) && refusal.contains("30/6"), "{refusal}");
+    command
+        .extend(refusal.lines().find_map(|line| line.strip_prefix("To accept it, add: ")).expect(&refusal).split(' '));
+    let (code, output) = node.cli(&command);
+    assert!(code == Some(0) && output.contains("2 added"), "{output}");
+    assert!(output.contains("1=destination, 2=prefix, 3=rate, 4=initial, 5=next"), "{output}");
 }

@@ -78,7 +78,7 @@ fn add_a_customer(demo: &Demo<'_>) {
 
 fn import_a_rate_sheet(demo: &Demo<'_>) {
     let browser = &demo.browser;
-    let sheet = "Destination,Digits to dial,Rate,Barred\nInternational networks,882,1.60,N\nSpain,34,0.007,N\nIridium,8816,4.20,Y\n";
+    let sheet = "Destination,Digits to dial,Rate,Restricted\nInternational networks,882,1.60,N\nSpain,34,0.007,N\nIridium,8816,4.20,Y\n";
     browser.open("/rates");
     browser.check("decks");
     browser.click("Import a sheet for delta");
@@ -92,10 +92,14 @@ fn import_a_rate_sheet(demo: &Demo<'_>) {
     browser.upload("Rate sheet", "delta.csv", sheet);
     browser.check("import-upload");
     browser.click("Upload");
-    browser.fill("Digits to dial", "prefix");
-    browser.click("Continue");
+    browser.expect("Column Digits to dial holds prefix");
+    browser.expect("8816 Iridium blocked");
+    browser.check("import-proposal");
+    browser.fill("Column Restricted holds closed", "false");
+    browser.click("Accept mapping");
+    browser.expect("may affect which prefixes are blocked");
     browser.check("import-columns");
-    browser.fill("Column Barred holds closed", "true");
+    browser.fill("Column Restricted holds closed", "true");
     browser.fill("Billing increment", "60/60");
     browser.click("Continue");
     browser.click("Back");

@@ -93,6 +93,12 @@ impl History {
         self.0.options.is_on
     }
 
+    /// See [`Options::keep_days`].
+    #[must_use]
+    pub fn keep_days(&self) -> Option<u32> {
+        self.0.options.keep_days
+    }
+
     /// Answers a request from [`Cluster::ask`] on another node.
     #[must_use]
     pub fn answer(&self, request: AccessHistoryRequest) -> AccessHistoryReply {

@@ -160,6 +160,26 @@ pub struct RateTerms {
     pub connect_fee: String,
     /// The initial and subsequent billing increments in seconds, such as `60/1`.
     pub increment: String,
+    /// Calls of at most this many seconds are free.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_seconds: Option<u16>,
+    /// Calls of at most this many seconds also cost `short_call_fee`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_call_seconds: Option<u16>,
+    /// The surcharge for a short call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_call_fee: Option<String>,
+}
+
+impl RateTerms {
+    /// The terms for short calls in words, such as `free up to 2 s, +0.01 up to 6 s`; `None` if there are none.
+    #[must_use]
+    pub fn short_calls(&self) -> Option<String> {
+        let grace = self.grace_seconds.map(|seconds| format!("free up to {seconds} s"));
+        let fee = self.short_call_fee.as_ref().zip(self.short_call_seconds);
+        let fee = fee.map(|(fee, seconds)| format!("+{fee} up to {seconds} s"));
+        grace.into_iter().chain(fee).reduce(|grace, fee| format!("{grace}, {fee}"))
+    }
 }
 
 /// The rates of a deck, including those that it inherits from its base deck.

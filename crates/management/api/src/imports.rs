@@ -94,6 +94,9 @@ pub struct ImportOption {
     /// What the operator must append to `value`, such as `FIELD` or `ZONE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input: Option<String>,
+    /// Whether the file suggests this answer. Show it to the operator before importing with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proposed: bool,
 }
 
 impl ImportOption {
@@ -118,21 +121,76 @@ impl ImportOption {
             ("layout", _) => "It is another kind of sheet; use no stored option".to_owned(),
             ("from", "") => "Enter the effective date".to_owned(),
             (option, "") => format!("Enter the {}", option.replace('_', " ")),
+            ("dates", order) => format!("Dates have the {}", order.replace('-', " ")),
+            ("timezone", zone) => format!("Times are in {zone}"),
+            ("increment", both) => format!("Rows without an increment are billed {both}"),
+            ("from", date) => format!("Rows without a date begin on {date}"),
             (_, _) => self.value.clone(),
         }
     }
 }
 
-/// Adds an answer to the names and values of import options. It replaces an earlier one for the same column.
-pub fn add_import_answer(options: &mut Vec<(String, String)>, answer: (String, String)) {
-    let column = |(option, value): &(String, String)| match option.as_str() {
+/// The column that an option is about.
+fn column((option, value): &(String, String)) -> Option<String> {
+    match option.as_str() {
         "column" => Profile::split(value).map(|(header, _)| header.trim().to_lowercase()),
         "ignore_column" => Some(value.trim().to_lowercase()),
         _ => None,
-    };
+    }
+}
+
+/// Adds an answer to the names and values of import options. It replaces an earlier one for the same column.
+pub fn add_import_answer(options: &mut Vec<(String, String)>, answer: (String, String)) {
     let answered = column(&answer);
     options.retain(|earlier| answered.is_none() || column(earlier) != answered);
     options.push(answer);
+}
+
+/// Collects the proposed answers of successive previews into one mapping, for the operator to accept.
+#[derive(Clone, Debug, Default)]
+pub struct ProposedMapping {
+    /// Each answer, with a sentence that describes it.
+    pub answers: Vec<(ImportOption, String)>,
+    /// The names and values of the options that have been proposed. None is proposed twice.
+    pub offered: Vec<(String, String)>,
+}
+
+impl ProposedMapping {
+    /// Bounds the number of previews, and the length of what the operator must read.
+    const MAX_ANSWERS: usize = 40;
+
+    /// Adds the answers that a preview proposes to `options`, without overriding any. Returns whether there were new
+    /// ones, so that the file must be previewed again.
+    pub fn adopt(&mut self, draft: &Imported, options: &mut Vec<(String, String)>) -> bool {
+        // The operator may have replaced an answer since.
+        self.answers.retain(|(it, _)| options.contains(&(it.option.clone(), it.value.clone())));
+        let known = self.answers.len();
+        for question in draft.preview.iter().flat_map(|preview| &preview.questions) {
+            for answer in question.answers.iter().filter(|answer| answer.proposed) {
+                let pair = (answer.option.clone(), answer.value.clone());
+                let overrides = |given: &(String, String)| match column(given) {
+                    None => given.0 == pair.0 && !Profile::is_repeatable(&pair.0),
+                    subject => subject == column(&pair),
+                };
+                if options.contains(&pair) {
+                    continue;
+                }
+                // A question's later answers rely on its earlier ones: a note is skipped once an option restates it.
+                if self.offered.contains(&pair) || options.iter().any(overrides) || known >= Self::MAX_ANSWERS {
+                    break;
+                }
+                let text = match answer.option.as_str() {
+                    "ignore_note" => format!("Skip, although {}", question.problem.error),
+                    "from_note" => format!("Take the effective date from the title `{}`", answer.value),
+                    _ => answer.label(),
+                };
+                self.answers.push((answer.clone(), text));
+                self.offered.push(pair.clone());
+                options.push(pair);
+            }
+        }
+        self.answers.len() > known
+    }
 }
 
 /// A column of an imported file.

@@ -51,7 +51,8 @@ pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
 pub use history::{CdrErasure, CdrPage, CdrSearch, CdrsErased};
 pub use imports::{
-    ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports, add_import_answer,
+    ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports, ProposedMapping,
+    add_import_answer,
 };
 pub use ladder::{CallQuery, MediaSide, Move, TraceStep};
 pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};

@@ -4,7 +4,9 @@ mod request;
 mod sheet;
 
 pub use sheet::Download;
+pub(crate) use sheet::terms;
 
+use crate::ControlPlane;
 use crate::advice::Difference;
 use crate::imports::failure;
 use api::{Principal, Problem, SheetFormat, show_time};
@@ -28,6 +30,8 @@ const WAIT: Duration = Duration::from_secs(10);
 const PREVIEW: usize = 20;
 /// Rows per batch when a derived deck is written.
 const BATCH: usize = 1_000;
+/// The least number of days for which ended rates are kept, for rate notices.
+const HISTORY_DAYS: u32 = 90;
 const DAY_MS: u64 = 86_400_000;
 
 static PROVIDER_JOBS: Semaphore = Semaphore::const_new(JOBS);
@@ -69,11 +73,19 @@ fn refused(error: sell_decks::Error) -> Problem {
     error.field().into_iter().fold(Problem::new(422, error.to_string()).hint(error.hint()), Problem::field)
 }
 
+/// The time by which a rate must have ended to be deleted: before the start of every call whose CDR is kept.
+pub(crate) fn kept_since(control: &dyn ControlPlane) -> Wall {
+    // CDRs expire by whole days after their end, and a call may have begun on the day before.
+    let kept_ms = |days: u32| u64::from(days.saturating_add(2).max(HISTORY_DAYS)) * DAY_MS;
+    control.cdr_keep_days().map_or(Wall(0), |days| Wall(api::now().0.saturating_sub(kept_ms(days))))
+}
+
 /// Derives the deck `name` from vendors' decks and commits it as one revision, unless this is a dry run.
 ///
 /// # Errors
 /// 404 for an unknown deck, 422 for invalid settings, 409 if the decks change meanwhile. Nothing has changed then.
 pub async fn derive(
+    control: &dyn ControlPlane,
     tables: &Handle,
     principal: &Principal,
     name: String,
@@ -85,7 +97,7 @@ pub async fn derive(
     for vendor in &request.vendors {
         visible(view.tables(), principal, vendor).map_err(|problem| problem.field("vendors"))?;
     }
-    let recipe = request::recipe(&request)?;
+    let recipe = request::recipe(&request, kept_since(control))?;
     if let Some(expected) = request.expect.filter(|expected| *expected != revision) {
         return Err(raft_store::Error::Moved { expected, found: revision }.into());
     }

@@ -1,12 +1,12 @@
 //! The effect of new rates and routes: old and new prices, and losses on the routes that calls take.
 
-use api::{RateChange, RateQualifiers, RateTerms, show_time};
+use api::{RateChange, RateQualifiers, show_time};
 use primitives::clock::Wall;
 use rating::{Bill, USUAL_MS};
 use routing::plan::{Buyers, Repricing, Warning};
 use routing::{Attempt, Query, Touched, View};
 use schema::{Change, Name, Order, Prefix, Price, Row, Trunk};
-use sell_decks::Decimal;
+use sell_decks::{Decimal, Terms};
 use std::collections::BTreeSet;
 
 /// The most price changes, and groups of customers, that are listed.
@@ -64,21 +64,16 @@ impl<'v> Forecast<'v> {
 
     /// The first changes of rates without qualifiers.
     pub(crate) fn price_changes(&self) -> Vec<RateChange> {
-        let terms = |price: Price| RateTerms {
-            rate: price.rate.to_string(),
-            first_rate: price.first_rate.map(|rate| rate.to_string()),
-            connect_fee: price.connect_fee.to_string(),
-            increment: format!("{}/{}", price.initial, price.next),
-        };
+        let terms = |price: Price| crate::decks::terms(Terms::of(&price));
         let change = |&prefix: &Prefix| {
             let [old, new] = [self.before, self.after].map(|view| view.deck(self.deck)?.price(prefix, self.then));
             let [was, is] = [old, new].map(|price| price.filter(|price| !price.closed));
-            let cost = |price: Price| (price.rate, price.connect_fee, price.first_rate, price.initial, price.next);
+            let cost = |price: Price| Terms::of(&price);
             let kind = match (was.map(cost), is.map(cost)) {
                 (was, is) if was == is => return None,
                 (None, _) => "new",
                 (_, None) => "closed",
-                (was, is) if is > was => "increase",
+                (was, is) if sell_decks::is_increase(was, is) => "increase",
                 _ => "decrease",
             };
             Some(RateChange {

@@ -400,7 +400,7 @@ impl ControlPlane for Control {
     }
 
     fn import(&self, import: Import) -> Answer<'_, api::Imported> {
-        Box::pin(imports::run(self.parts.tables.clone(), import))
+        Box::pin(imports::run(self.parts.tables.clone(), import, crate::decks::kept_since(self)))
     }
 
     fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs> {
@@ -411,6 +411,10 @@ impl ControlPlane for Control {
         let embedded = self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
         let stores: Vec<Arc<dyn cdr::Store>> = embedded.into_iter().chain(self.external_store.get().cloned()).collect();
         Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
+    }
+
+    fn cdr_keep_days(&self) -> Option<u32> {
+        self.local.history.keep_days()
     }
 
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {

@@ -167,6 +167,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Err(crate::cdr_search::switched_off()) })
     }
 
+    /// For how many days CDRs are kept; `None` for ever.
+    fn cdr_keep_days(&self) -> Option<u32> {
+        None
+    }
+
     /// The cluster's CDR history, or `None` if it is switched off. Its methods block.
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
         None

@@ -314,11 +314,13 @@ fn print_changes(notice: &RateNotice) {
 }
 
 /// A price in one cell, such as `0.0120 60/1 fee 0.01`.
-fn terms(RateTerms { rate, first_rate, connect_fee, increment }: &RateTerms) -> String {
+fn terms(terms: &RateTerms) -> String {
+    let RateTerms { rate, first_rate, connect_fee, increment, .. } = terms;
     let first = first_rate.as_ref().map(|rate| format!(" first {rate}")).unwrap_or_default();
     let is_free = connect_fee.trim_matches(['0', '.']).is_empty();
     let fee = if is_free { String::new() } else { format!(" fee {connect_fee}") };
-    format!("{rate} {increment}{first}{fee}")
+    let short = terms.short_calls().map(|text| format!(", {text}")).unwrap_or_default();
+    format!("{rate} {increment}{first}{fee}{short}")
 }
 
 fn print_comparison(comparison: &DeckComparison) {

@@ -22,7 +22,7 @@ use std::time::Duration;
 const FRAME: Duration = Duration::from_millis(200);
 
 /// The columns of sample rows, for all kinds of import.
-const SAMPLE: [text_table::Column; 15] = [
+const SAMPLE: [text_table::Column; 18] = [
     ("NAME", "name"),
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
@@ -31,6 +31,9 @@ const SAMPLE: [text_table::Column; 15] = [
     ("FIRST RATE", "first_rate"),
     ("CONNECT FEE", "connect_fee"),
     ("INCREMENT", "increment"),
+    ("GRACE", "grace_seconds"),
+    ("SHORT CALL", "short_call_seconds"),
+    ("SHORT-CALL FEE", "short_call_fee"),
     ("FROM", "from"),
     ("NUMBER", "number"),
     ("ACCOUNT", "account"),
@@ -215,6 +218,9 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
         Err(error) if is_rates && is_invalid(&error) && confirm::is_asked(&client, source.yes) => {
             dialogue::run(&mut request, error)?
         }
+        Err(error) if is_rates && is_invalid(&error) && !client.json => {
+            return Err(dialogue::suggest(&mut request, error));
+        }
         answer => answer?,
     };
     if client.json {
@@ -305,7 +311,6 @@ pub(super) fn summary_lines(answer: &Imported) -> Vec<String> {
         removed,
         summary,
         columns,
-        samples,
         notes,
         warnings,
         simulated,
@@ -338,19 +343,25 @@ pub(super) fn summary_lines(answer: &Imported) -> Vec<String> {
         };
         lines.push(format!("{label}: {}", profile.iter().map(profile::as_argument).collect::<Vec<_>>().join(" ")));
     }
-    if !samples.is_empty() {
-        let is_filled = |(_, field): &text_table::Column| {
-            samples.iter().any(|row| row.get(*field).is_some_and(|value| !value.is_empty()))
-        };
-        let shown: Vec<text_table::Column> = SAMPLE.into_iter().filter(is_filled).collect();
-        let rows: Vec<serde_json::Value> = samples.iter().map(|row| serde_json::json!(row)).collect();
-        lines.extend(text_table::table(&shown, &rows, usize::MAX).iter().map(|line| format!("  {line}")));
-    }
+    lines.extend(sample_lines(answer));
     let notes = notes.iter().filter(|line| !answer.below_cost.contains(line));
     lines.extend(notes.chain(simulated).map(|line| format!("note: {line}")));
     lines.extend(answer.below_cost.iter().chain(warnings).map(|line| format!("warning: {line}")));
     lines.push(made);
     lines
+}
+
+/// The sample rows as an indented table, without its empty columns.
+fn sample_lines(Imported { samples, .. }: &Imported) -> Vec<String> {
+    if samples.is_empty() {
+        return Vec::new();
+    }
+    let is_filled = |(_, field): &text_table::Column| {
+        samples.iter().any(|row| row.get(*field).is_some_and(|value| !value.is_empty()))
+    };
+    let shown: Vec<text_table::Column> = SAMPLE.into_iter().filter(is_filled).collect();
+    let rows: Vec<serde_json::Value> = samples.iter().map(|row| serde_json::json!(row)).collect();
+    text_table::table(&shown, &rows, usize::MAX).iter().map(|line| format!("  {line}")).collect()
 }
 
 /// A file reader that counts bytes.

@@ -141,7 +141,8 @@ pub(super) async fn derive(cx: Cx) -> Reply {
         ..DeriveDeck::default()
     };
     let notice_url = format!("{}/notice", page_url(&cx, "rates", name));
-    let draft = control::decks::derive(cx.tables(), cx.principal(), name.to_owned(), request.clone()).await?;
+    let draft =
+        control::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request.clone()).await?;
     if !draft.changed {
         return cx.redirect(notice_url, "The deck already has these prices.");
     }
@@ -157,7 +158,7 @@ pub(super) async fn derive(cx: Cx) -> Reply {
         .button("Apply prices")
         .confirm(&cx)?;
     let request = DeriveDeck { dry_run: false, who: by.who, comment: by.comment, ..request };
-    let derived = control::decks::derive(cx.tables(), cx.principal(), name.to_owned(), request).await?;
+    let derived = control::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request).await?;
     cx.audit(format!("Derive {name}: revision {}", derived.revision));
     cx.redirect(
         notice_url,

@@ -45,7 +45,8 @@ pub(super) async fn form(cx: Cx) -> Reply {
     if cx.value("mapped").is_some() && cx.problem.is_none() {
         // The user has gone back from the review.
         let (_, options) = mapping::options(&cx);
-        return mapping::page(&cx, &read(&cx, &options, Pass::Preview(None)).await?, &options, None);
+        let draft = read(&cx, &options, Pass::Preview(None)).await?;
+        return mapping::page(&cx, &draft, &options, &mapping::offered(&cx), None);
     }
     let view = cx.view();
     if view.tables().decks().is_empty() {
@@ -56,7 +57,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
     decks.sort_by_key(|deck| !usage.is_bought(&deck.head.name));
     let decks =
         decks.iter().map(|deck| (deck.head.name.to_string(), format!("{} ({})", deck.head.name, deck.head.currency)));
-    let scope = [("", "Changes: keep the deck's other rates"), ("true", "A full list: delete the deck's other rates")];
+    let scope = [("", "Changes: keep the deck's other rates"), ("true", "A full list: end the deck's other rates")];
     let fields = html! {
         (Field::select(&cx, "deck", "Deck", decks))
         (Field::select(&cx, "replace", "The sheet contains", scope))
@@ -76,23 +77,28 @@ fn steps(current: usize) -> Markup {
 }
 
 pub(super) async fn submit(cx: Cx) -> Reply {
-    let (deck, (earlier, options)) = (cx.required("deck")?, mapping::options(&cx));
+    let (deck, (earlier, mut options)) = (cx.required("deck")?, mapping::options(&cx));
     let (file, is_mapped) = (cx.file("file")?, cx.value("mapped").is_some());
     if is_binary(&file.bytes) {
         let what = format!("`{}` is neither text nor a workbook", file.name);
         return Err(Problem::parameter("file", what).hint("upload the rate sheet as CSV, XLSX, XLS or ODS").into());
     }
     let past = Past::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
-    let draft = match read(&cx, &options, Pass::Preview(past)).await {
+    let mut proposed = mapping::offered(&cx);
+    let mut draft = match read(&cx, &options, Pass::Preview(past)).await {
         Ok(draft) => draft,
         // A mistyped answer must not lose the earlier ones.
         Err(problem) if options != earlier => {
-            return mapping::page(&cx, &read(&cx, &earlier, Pass::Preview(None)).await?, &earlier, Some(&problem));
+            let draft = read(&cx, &earlier, Pass::Preview(None)).await?;
+            return mapping::page(&cx, &draft, &earlier, &proposed, Some(&problem));
         }
         Err(problem) => return Err(problem.into()),
     };
     if !is_mapped || draft.preview.as_ref().is_some_and(|preview| !preview.questions.is_empty()) {
-        return mapping::page(&cx, &draft, &options, None);
+        while proposed.adopt(&draft, &mut options) {
+            draft = read(&cx, &options, Pass::Preview(None)).await?;
+        }
+        return mapping::page(&cx, &draft, &options, &proposed, None);
     }
     let by = Review::new(format!("Import {} into {deck}", file.name))
         .lines(vec![format!("~ deck {deck}: {}", draft.summary)])

@@ -162,7 +162,7 @@ pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, Halt> {
             } else {
                 Cell::number(&rate.price.connect_fee)
             },
-            if rate.closed { Cell::none() } else { Cell::text(&rate.price.increment) },
+            if rate.closed { Cell::none() } else { Cell::text(increment(&rate.price)) },
             validity,
         ]
     };
@@ -262,9 +262,14 @@ fn change_column(name: &'static str) -> Column {
     if matches!(name, "Before" | "After") { Column::number(name) } else { Column::text(name) }
 }
 
+/// The increment, with the terms for short calls.
+fn increment(terms: &api::RateTerms) -> String {
+    terms.short_calls().map_or_else(|| terms.increment.clone(), |short| format!("{}, {short}", terms.increment))
+}
+
 /// A price with its increment, which may be all that changes.
 fn terms(terms: Option<&api::RateTerms>) -> Markup {
-    html! { @if let Some(terms) = terms { (terms.rate) " " span.muted { (terms.increment) } } }
+    html! { @if let Some(terms) = terms { (terms.rate) " " span.muted { (increment(terms)) } } }
 }
 
 fn change_tone(change: &RateChange) -> Tone {

@@ -15,7 +15,7 @@ pub(super) fn time(name: &str, text: Option<&str>) -> Result<Option<Wall>, Probl
     text.map(|text| api::parse_time(text).ok_or_else(|| wrong(text))).transpose()
 }
 
-pub(super) fn recipe(request: &api::DeriveDeck) -> Result<Recipe, Problem> {
+pub(super) fn recipe(request: &api::DeriveDeck, kept_since: Wall) -> Result<Recipe, Problem> {
     let amount = |text: &str| {
         let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         Decimal::from_str_exact(text).ok().filter(|_| is_plain)
@@ -35,6 +35,7 @@ pub(super) fn recipe(request: &api::DeriveDeck) -> Result<Recipe, Problem> {
         decimals: request.decimals.unwrap_or(4),
         increment: field("increment", request.increment.as_deref(), increment, "write seconds such as 60/1")?,
         notice_days: request.notice_days.unwrap_or(7),
+        kept_since,
     })
 }
 

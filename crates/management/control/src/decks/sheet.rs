@@ -2,7 +2,7 @@
 
 use api::{ComparedDeck, ExportedRate, Problem, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat};
 use primitives::clock::Wall;
-use schema::{Conditions, Deck, Price, Qualifier, Tables};
+use schema::{Conditions, Deck, Price, Qualifier, ShortCalls, Tables};
 use sell_decks::{Comparison, Destination, Terms};
 use serde::Serialize;
 use sheets::write::Content::{self, Amount, Count, Text};
@@ -43,12 +43,16 @@ fn short(time: &str) -> String {
     time.trim_end_matches("T00:00:00.000Z").replace(".000Z", "Z")
 }
 
-fn terms(terms: Terms) -> RateTerms {
+pub(crate) fn terms(terms: Terms) -> RateTerms {
+    let ShortCalls { grace_seconds, seconds, fee } = terms.short_calls;
     RateTerms {
         rate: terms.rate.to_string(),
         first_rate: terms.first_rate.map(|rate| rate.to_string()),
         connect_fee: terms.connect_fee.to_string(),
         increment: format!("{}/{}", terms.initial, terms.next),
+        grace_seconds: (grace_seconds > 0).then_some(grace_seconds),
+        short_call_seconds: (seconds > 0).then_some(seconds),
+        short_call_fee: (seconds > 0).then(|| fee.to_string()),
     }
 }
 
@@ -121,7 +125,7 @@ pub(super) fn rates(tables: &Tables, deck: &Deck, rates: &[Price], format: Sheet
         let (deck, currency) = (deck.name.to_string(), deck.currency.to_string());
         return json(&api::ExportedDeck { deck, currency, rates: rows.collect() });
     }
-    let columns: [Column<ExportedRate>; 15] = [
+    let columns: [Column<ExportedRate>; 18] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         optional("origin", Text, |row| row.qualifiers.origin.clone()),
@@ -135,6 +139,9 @@ pub(super) fn rates(tables: &Tables, deck: &Deck, rates: &[Price], format: Sheet
         column("connect_fee", Amount, |row| Some(row.price.connect_fee.clone())),
         column("initial", Count, |row| Some(row.price.increment.split_once('/')?.0.to_owned())),
         column("next", Count, |row| Some(row.price.increment.split_once('/')?.1.to_owned())),
+        optional("grace_seconds", Count, |row| Some(row.price.grace_seconds?.to_string())),
+        optional("short_call_seconds", Count, |row| Some(row.price.short_call_seconds?.to_string())),
+        optional("short_call_fee", Amount, |row| row.price.short_call_fee.clone()),
         column("from", Text, |row| row.from.as_deref().map(short)),
         column("to", Text, |row| row.to.as_deref().map(short)),
     ];
@@ -145,7 +152,7 @@ pub(super) fn notice(notice: &RateNotice, format: SheetFormat) -> Result<Downloa
     if format == SheetFormat::Json {
         return json(notice);
     }
-    let columns: [Column<&RateChange>; 18] = [
+    let columns: [Column<&RateChange>; 24] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         optional("origin", Text, |row| row.qualifiers.origin.clone()),
@@ -159,10 +166,18 @@ pub(super) fn notice(notice: &RateNotice, format: SheetFormat) -> Result<Downloa
         optional("first_rate", Amount, |row| row.price.as_ref()?.first_rate.clone()),
         column("connect_fee", Amount, |row| Some(row.price.as_ref()?.connect_fee.clone())),
         column("increment", Text, |row| Some(row.price.as_ref()?.increment.clone())),
+        optional("grace_seconds", Count, |row| Some(row.price.as_ref()?.grace_seconds?.to_string())),
+        optional("short_call_seconds", Count, |row| Some(row.price.as_ref()?.short_call_seconds?.to_string())),
+        optional("short_call_fee", Amount, |row| row.price.as_ref()?.short_call_fee.clone()),
         column("previous_rate", Amount, |row| Some(row.previous.as_ref()?.rate.clone())),
         optional("previous_first_rate", Amount, |row| row.previous.as_ref()?.first_rate.clone()),
         column("previous_connect_fee", Amount, |row| Some(row.previous.as_ref()?.connect_fee.clone())),
         column("previous_increment", Text, |row| Some(row.previous.as_ref()?.increment.clone())),
+        optional("previous_grace_seconds", Count, |row| Some(row.previous.as_ref()?.grace_seconds?.to_string())),
+        optional("previous_short_call_seconds", Count, |row| {
+            Some(row.previous.as_ref()?.short_call_seconds?.to_string())
+        }),
+        optional("previous_short_call_fee", Amount, |row| row.previous.as_ref()?.short_call_fee.clone()),
         optional("remark", Text, |row| row.remark()),
     ];
     let name = format!("{}-notice", notice.deck);

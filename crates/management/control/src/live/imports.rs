@@ -11,6 +11,7 @@ use importer::{
     Dno, DnoList, List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, UserList,
     Users, ZoneList, Zones,
 };
+use primitives::clock::Wall;
 use raft_store::{Handle, Proposal, Rebase};
 use routing::View;
 use schema::{Change, Deck, Error, Row, RowKey, Withheld};
@@ -39,7 +40,7 @@ enum Rows {
 ///
 /// # Errors
 /// Returns the file's errors by line, or why the tables reject it. Nothing has changed then.
-pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
+pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Result<api::Imported, Problem> {
     if matches!(import.what, ImportOf::Backup) {
         return restore::run(tables, import).await;
     }
@@ -66,6 +67,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
             replace,
             dry_run,
             withheld,
+            kept_since,
             past,
             permits,
         };
@@ -195,6 +197,8 @@ struct ImpactEstimator<'a> {
     dry_run: bool,
     /// The columns that some node does not support.
     withheld: Withheld,
+    /// Rates that had ended by this time are deleted.
+    kept_since: Wall,
     /// Past calls for the simulation.
     past: Option<&'a Past>,
     /// The requested exceptions to the ownership rules; `None` if the imported rows belong to no account.

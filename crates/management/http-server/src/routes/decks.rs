@@ -47,7 +47,7 @@ async fn derive(
 ) -> Result<Json<DerivedDeck>, Problem> {
     // The result reveals prices, which need the scope `records` everywhere else.
     principal.require(Scope::Records)?;
-    decks::derive(&state.tables, &principal, name, request).await.map(Json)
+    decks::derive(&*state.control, &state.tables, &principal, name, request).await.map(Json)
 }
 
 async fn export(

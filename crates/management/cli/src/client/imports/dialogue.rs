@@ -1,12 +1,12 @@
-//! Asks the operator the open questions of a rate sheet at a terminal, until the node can read it.
+//! Proposes a mapping for a rate sheet at a terminal, and asks the operator the questions that it leaves open.
 //!
 //! The node finds the questions and their possible answers. Each answer is an option of the next request.
 
 use super::profile::as_argument;
-use super::{Request, summary_lines};
+use super::{Request, sample_lines, summary_lines};
 use crate::client::{confirm, text_table};
 use anyhow::{Context as _, bail};
-use api::{ImportOption, ImportPreview, ImportQuestion, Imported};
+use api::{ImportOption, ImportPreview, ImportQuestion, Imported, ProposedMapping};
 use std::io::{self, BufRead, Write};
 
 /// The widest cell of the table of sample rows, in characters.
@@ -18,46 +18,105 @@ const CELL: usize = 22;
 /// Fails if no option can resolve an error, or the operator gives up. Nothing has changed then.
 pub(super) fn run(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::Result<Imported> {
     let mut terminal = Terminal { input: io::stdin().lock(), output: io::stderr() };
-    let expect = request.source.expect;
     // An older node has no preview.
-    let Ok(mut answer) = request.send("preview=true", expect) else { return Err(refusal) };
-    let (mut shown, mut earlier) = (Vec::new(), Vec::new());
-    while let Some(preview) = answer.preview.as_ref().filter(|preview| !preview.questions.is_empty()) {
-        // An answer can change the meaning of everything below it, so only one question is asked per preview.
-        let Some(question) = preview.questions.iter().find(|question| !question.answers.is_empty()) else {
-            terminal.show_options(&answer.profile)?;
-            return request.send("dry_run=true", expect);
-        };
-        if shown != preview.rows {
-            table(preview, text_table::terminal()).iter().try_for_each(|line| writeln!(terminal.output, "{line}"))?;
-            shown.clone_from(&preview.rows);
+    let Ok(first) = preview(request) else { return Err(refusal) };
+    let (given, mut mapping) = (request.options.clone(), Some(ProposedMapping::default()));
+    loop {
+        let answer = settle(request, first.clone(), &mut mapping, &mut terminal)?;
+        let proposed = mapping.take().filter(|mapping| !mapping.answers.is_empty());
+        if let Some((mapping, preview)) = proposed.as_ref().zip(answer.preview.as_ref()) {
+            writeln!(terminal.output, "\n{}", table(preview, text_table::terminal()).join("\n"))?;
+            writeln!(terminal.output, "\nProposed mapping:\n{}", described(mapping))?;
         }
-        let Some(chosen) = terminal.ask(question, &preview.fields)? else {
+        if !questions(&answer).is_empty() {
+            terminal.show_options(&answer.profile)?;
+            return request.send("dry_run=true", request.source.expect);
+        }
+        if request.source.dry_run {
+            return Ok(Imported { preview: None, ..answer });
+        }
+        let report = summary_lines(&answer);
+        writeln!(terminal.output, "\n{}", report[..report.len() - 1].join("\n"))?;
+        match terminal.line("Import these rates and store the options? (yes, no or edit)")?.to_lowercase().as_str() {
+            // The report has shown the deletions that `--replace` would otherwise ask about.
+            reply if confirm::is_yes(reply) => return request.send_confirmed(&answer),
+            "e" | "edit" => request.options.clone_from(&given),
+            _ => bail!("nothing has changed"),
+        }
+    }
+}
+
+/// Prints the proposed mapping, if it is complete, where nobody can be asked. Returns the `refusal`.
+pub(super) fn suggest(request: &mut Request<'_>, refusal: anyhow::Error) -> anyhow::Error {
+    let mut mapping = ProposedMapping::default();
+    // A file that no option can help is not worth another upload.
+    if format!("{refusal:#}").contains(" --")
+        && let Ok(answer) = preview(request).and_then(|first| propose(request, first, &mut mapping))
+        && questions(&answer).is_empty()
+    {
+        let options: Vec<String> = mapping.answers.iter().map(|(answer, _)| as_argument(answer)).collect();
+        let (mapping, rates, options) = (described(&mapping), sample_lines(&answer).join("\n"), options.join(" "));
+        let _ = writeln!(io::stderr(), "Proposed mapping:\n{mapping}\n\n{rates}\n\nTo accept it, add: {options}\n");
+    }
+    refusal
+}
+
+fn preview(request: &Request<'_>) -> anyhow::Result<Imported> {
+    request.send("preview=true", request.source.expect)
+}
+
+fn questions(answer: &Imported) -> &[ImportQuestion] {
+    answer.preview.as_ref().map_or(&[], |preview| &preview.questions)
+}
+
+/// Follows the node's proposals as far as they go, and returns the last preview.
+fn propose(request: &mut Request<'_>, mut answer: Imported, mapping: &mut ProposedMapping) -> anyhow::Result<Imported> {
+    while mapping.adopt(&answer, &mut request.options) {
+        answer = preview(request)?;
+    }
+    Ok(answer)
+}
+
+fn described(mapping: &ProposedMapping) -> String {
+    let lines = mapping.answers.iter().map(|(_, text)| format!("  {}", text.replace(char::is_control, " ")));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Adds options until no question with an answer is left. Without a `mapping`, the operator answers every one.
+fn settle(
+    request: &mut Request<'_>,
+    mut answer: Imported,
+    mapping: &mut Option<ProposedMapping>,
+    terminal: &mut Terminal<impl BufRead, impl Write>,
+) -> anyhow::Result<Imported> {
+    let (mut shown, mut earlier) = (Vec::new(), Vec::new());
+    loop {
+        if let Some(mapping) = mapping {
+            answer = propose(request, answer, mapping)?;
+        }
+        // An answer can change the meaning of everything below it, so only one question is asked per preview.
+        let question = questions(&answer).iter().find(|question| !question.answers.is_empty());
+        let Some((question, sheet)) = question.zip(answer.preview.as_ref()) else { return Ok(answer) };
+        if shown != sheet.rows {
+            writeln!(terminal.output, "{}", table(sheet, text_table::terminal()).join("\n"))?;
+            shown.clone_from(&sheet.rows);
+        }
+        let Some(chosen) = terminal.ask(question, &sheet.fields)? else {
             if let Some(step) = earlier.pop() {
-                (request.options, answer) = step;
+                (request.options, *mapping, answer) = step;
             }
             continue;
         };
         let before = request.options.clone();
         api::add_import_answer(&mut request.options, chosen);
-        match request.send("preview=true", expect) {
-            Ok(next) => earlier.push((before, std::mem::replace(&mut answer, next))),
+        match preview(request) {
+            Ok(next) => earlier.push((before, mapping.clone(), std::mem::replace(&mut answer, next))),
             Err(error) => {
                 writeln!(terminal.output, "{error:#}")?;
                 request.options = before;
             }
         }
     }
-    if request.source.dry_run {
-        return Ok(Imported { preview: None, ..answer });
-    }
-    let report = summary_lines(&answer);
-    writeln!(terminal.output, "\n{}", report[..report.len() - 1].join("\n"))?;
-    if !confirm::is_yes(&terminal.line("Import these rates and store the options? (yes or no)")?) {
-        bail!("nothing has changed");
-    }
-    // The report has shown the deletions that `--replace` would otherwise ask about.
-    request.send_confirmed(&answer)
 }
 
 /// The headers, their fields and the first rows. Columns that do not fit into `width` continue in a further block.
@@ -102,7 +161,7 @@ impl<I: BufRead, O: Write> Terminal<I, O> {
                 return Ok(None);
             }
             let chosen = choice.parse::<usize>().ok().and_then(|number| answers.get(number.checked_sub(1)?));
-            let Some(ImportOption { option, value, input }) = chosen else { continue };
+            let Some(ImportOption { option, value, input, .. }) = chosen else { continue };
             let Some(input) = input else { return Ok(Some((option.clone(), value.clone()))) };
             let is_field = input.ends_with("FIELD");
             if is_field {
@@ -147,6 +206,7 @@ mod tests {
             option: "column".into(),
             value: value.into(),
             input: input.map(str::to_owned),
+            proposed: false,
         };
         let answers = vec![answer("Fee=rate", None), answer("Fee=", Some("FIELD"))];
         let question = ImportQuestion { answers, ..ImportQuestion::default() };

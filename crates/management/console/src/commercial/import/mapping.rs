@@ -3,7 +3,7 @@
 use super::{Options, reworded, steps};
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
-use api::{ImportOption, ImportPreview, ImportQuestion, Imported, Problem, add_import_answer};
+use api::{ImportOption, ImportPreview, ImportQuestion, Imported, Problem, ProposedMapping, add_import_answer};
 use maud::{Markup, html};
 
 /// The most questions on one page. An answer often settles those that follow.
@@ -15,9 +15,33 @@ const DEFAULTS: [(&str, &str); 2] = [
     ("from", "Effective date for rows without one, such as 2027-01-31"),
 ];
 
+/// The fields of the sample rates, with their headings.
+const SAMPLE: [(&str, &str); 12] = [
+    ("prefix", "Prefix"),
+    ("destination", "Destination"),
+    ("qualifier", "Applies to"),
+    ("rate", "Per minute"),
+    ("first_rate", "First increment"),
+    ("connect_fee", "Connect fee"),
+    ("increment", "Increment"),
+    ("grace_seconds", "Grace seconds"),
+    ("short_call_seconds", "Short-call seconds"),
+    ("short_call_fee", "Short-call fee"),
+    ("from", "From"),
+    ("to", "To"),
+];
+
+fn pair(text: &str) -> Option<(String, String)> {
+    text.split_once('=').map(|(option, value)| (option.to_owned(), value.to_owned()))
+}
+
+/// What earlier pages proposed, whether or not the user accepted it.
+pub(super) fn offered(cx: &Cx) -> ProposedMapping {
+    ProposedMapping { answers: Vec::new(), offered: cx.values("offered").into_iter().filter_map(pair).collect() }
+}
+
 /// The options that earlier pages collected, and those together with this form's answers.
 pub(super) fn options(cx: &Cx) -> (Options, Options) {
-    let pair = |text: &str| text.split_once('=').map(|(option, value)| (option.to_owned(), value.to_owned()));
     let earlier: Options = cx.values("option").into_iter().filter_map(pair).collect();
     let mut all = earlier.clone();
     for question in 0..QUESTIONS {
@@ -46,13 +70,26 @@ pub(super) fn options(cx: &Cx) -> (Options, Options) {
     (earlier, all)
 }
 
-pub(super) fn page(cx: &Cx, draft: &Imported, options: &Options, problem: Option<&Problem>) -> Reply {
+pub(super) fn page(
+    cx: &Cx,
+    draft: &Imported,
+    options: &Options,
+    proposed: &ProposedMapping,
+    problem: Option<&Problem>,
+) -> Reply {
     let preview = draft.preview.clone().unwrap_or_default();
+    let is_given = |(option, value): &&(String, String)| {
+        !proposed.answers.iter().any(|(it, _)| it.option == *option && it.value == *value)
+    };
+    let is_complete = preview.questions.is_empty() && !proposed.answers.is_empty();
     let fields = html! {
         @for name in ["deck", "replace", "file"] { (ui::hidden(name, cx.value(name).unwrap_or_default())) }
         (ui::hidden("mapped", "true"))
-        @for (option, value) in options { (ui::hidden("option", format!("{option}={value}"))) }
+        @for (option, value) in options.iter().filter(is_given) { (ui::hidden("option", format!("{option}={value}"))) }
+        @for (option, value) in &proposed.offered { (ui::hidden("offered", format!("{option}={value}"))) }
         @if !preview.columns.is_empty() { (columns(&preview)) }
+        @if !proposed.answers.is_empty() { (proposal(proposed)) }
+        @if !draft.samples.is_empty() { (samples(draft)) }
         @for (place, one) in preview.questions.iter().take(QUESTIONS).enumerate() { (question(place, one)) }
         @if preview.questions.len() > QUESTIONS { p.muted { (preview.questions.len() - QUESTIONS) " more follow." } }
         div.pair {
@@ -76,11 +113,49 @@ pub(super) fn page(cx: &Cx, draft: &Imported, options: &Options, problem: Option
                 "The sheet leaves questions open. The deck remembers your answers for the next one.",
             ))
         }
-        div.card.mapping { (ui::form(cx, "", "Continue", fields)) }
+        div.card.mapping { (ui::form(cx, "", if is_complete { "Accept mapping" } else { "Continue" }, fields)) }
     };
     let actions =
         ui::link_button(crate::url("/rates/import", &[("deck", cx.required("deck")?)]), "Upload another file");
     cx.page_with(format!("Columns of {}", cx.file("file")?.name), actions, body)
+}
+
+fn proposal(proposed: &ProposedMapping) -> Markup {
+    html! {
+        fieldset.question {
+            legend { "Proposed mapping" }
+            p.muted { "Clear what is wrong, and you will be asked about it." }
+            @for (answer, text) in &proposed.answers {
+                // These are changed in their own fields below.
+                @let has_field = DEFAULTS.iter().any(|(option, _)| *option == answer.option);
+                div { label {
+                    input type="checkbox" name="option" value={ (answer.option) "=" (answer.value) }
+                        checked disabled[has_field];
+                    span { (ui::prose(text)) }
+                } }
+            }
+        }
+    }
+}
+
+fn samples(draft: &Imported) -> Markup {
+    let is_filled = |(field, _): &(&str, &str)| {
+        draft.samples.iter().any(|row| row.get(*field).is_some_and(|value| !value.is_empty()))
+    };
+    let shown: Vec<_> = SAMPLE.into_iter().filter(is_filled).collect();
+    html! {
+        div.scroll tabindex="0" role="region" aria-label="Sample rates" {
+            table.sheet {
+                caption { "Sample rates, as they will be imported" }
+                thead { tr { @for (_, heading) in &shown { th { (heading) } } } }
+                tbody {
+                    @for row in &draft.samples {
+                        tr { @for (field, _) in &shown { td { (row.get(*field).map_or("", String::as_str)) } } }
+                    }
+                }
+            }
+        }
+    }
 }
 
 fn columns(preview: &ImportPreview) -> Markup {

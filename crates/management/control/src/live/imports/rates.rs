@@ -27,6 +27,8 @@ pub(super) fn read(
     })?;
     let (list, preview) = reader.finish_with_preview();
     let list = list.map(|list| if weigher.withheld.has("destination") { list.without_names() } else { list });
+    // The upload may have taken a while, and calls were priced with the old rates meanwhile.
+    let list = list.map(|list| list.at(supervise::now().wall, weigher.kept_since));
     // The deck's other rates are deleted without being listed.
     let staged = |list: RateList| Rows::Rates(list.into(), None);
     let (rows, mut answer, refusal) = match weigher.weigh(list, staged, true) {
@@ -36,8 +38,11 @@ pub(super) fn read(
     };
     let changed =
         head.filter(|_| refusal.is_none()).and_then(|head| remember(head, &preview.profile, &mut answer, weigher));
-    let option =
-        |(option, value): &(String, String)| ImportOption { option: option.clone(), value: value.clone(), input: None };
+    let option = |(option, value): &(String, String)| ImportOption {
+        option: option.clone(),
+        value: value.clone(),
+        ..ImportOption::default()
+    };
     answer.profile = preview.profile.options.iter().map(option).collect();
     answer.profile_changed = changed.is_some();
     answer.preview = is_preview.then(|| shown(preview, refusal));
@@ -74,10 +79,11 @@ fn remember(
 /// Converts a preview. `refusal` is the error that the import would have ended with.
 fn shown(preview: Preview, refusal: Option<Problem>) -> ImportPreview {
     let Preview { columns, rows, fields, questions, profile: _ } = preview;
-    let option = |Answer { option, value, input }| ImportOption {
+    let option = |Answer { option, value, input, is_proposed }| ImportOption {
         option: option.to_owned(),
         value,
         input: input.map(str::to_owned),
+        proposed: is_proposed,
     };
     let question = |Question { error, answers }| ImportQuestion {
         problem: Problem::of_tables(&[error]),
