@@ -1,18 +1,19 @@
 //! Rates a period's calls again, and posts the difference. The CDRs stay as they are.
 
-use crate::calls::Charge;
+mod legacy;
+
+use crate::calls::label;
 use crate::error::Error;
-use crate::history::{Body, Correction};
-use crate::invoice::{Invoice, Lines};
+use crate::history::Correction;
 use crate::period::Period;
 use crate::snapshot::Billing;
-use cdr::{Cdr, Column};
+use cdr::{Cdr, Charge, Column, Terms};
 use ledger::credit::{Day, Money};
 use ledger::{Change, Item, LedgerEntry};
+use legacy::Continuing;
 use primitives::clock::Wall;
-use rating::{Quote, Role, Tariff};
-use schema::qualifier::Label;
-use schema::{CallClass, E164, Jurisdiction, Name, Prefix};
+use rating::{Quote, Tariff};
+use schema::{Name, Prefix};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -20,8 +21,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The most destinations in a preview.
 const MAX_DESTINATIONS: usize = 20;
-/// A number with fewer digits is a short code.
-const MIN_E164_DIGITS: usize = 7;
 /// How long before a period the earlier legs of its calls are looked for, in milliseconds.
 const LOOK_BACK_MS: u64 = 86_400_000;
 
@@ -30,7 +29,7 @@ const LOOK_BACK_MS: u64 = 86_400_000;
 pub struct RerateOptions {
     /// The days on which the calls ended.
     pub period: Period,
-    /// The deck for outbound calls, instead of the current one of the account or trunk.
+    /// The deck for outbound calls, instead of the one that priced each call.
     pub deck: Option<Name>,
     /// The explanation for the customer.
     pub reason: String,
@@ -121,56 +120,31 @@ struct Sums {
     days: BTreeMap<(Day, Option<Name>), Comparison>,
 }
 
-/// The part of a charge that transferred legs have billed before a later leg of the same call.
-#[derive(Clone)]
-struct Earlier {
-    /// The ingress trunk of the first leg, which determines the deck.
-    trunk: Name,
-    /// Whether the last leg went to a menu or stream.
-    is_local: bool,
-    /// The start of the first leg, which determines the rate.
-    started: Wall,
-    duration_ms: u64,
-    /// The attempt number of the last leg.
-    attempt: u64,
+/// The outcome for one charge.
+#[derive(Default)]
+struct Rerated {
+    /// `None` if it cannot be rated.
+    amount: Option<Money>,
+    bundle: Option<Name>,
 }
 
-/// The charges that continue in a later CDR, by call, role and number.
-#[derive(Default)]
-struct Continuing(BTreeMap<[String; 3], Earlier>);
-
-impl Continuing {
-    /// Returns what precedes a charge, and notes the charge if it continues. Rows must come oldest first.
-    fn follow(&mut self, row: &Cdr, charge: &Charge) -> Option<Earlier> {
-        let is_local = ["menu:", "stream:"].iter().any(|kind| row.get(Column::EgressTrunk).starts_with(kind));
-        let continues = row.get(Column::Reason) == "transferred";
-        if !continues && self.0.is_empty() {
-            return None;
+impl Sums {
+    fn add(&mut self, day: Day, charge: &Charge, old: Money, Rerated { amount, bundle }: Rerated) {
+        self.unrated += u64::from(amount.is_none());
+        self.rated.entry(day).or_default().rated += u64::from(amount.is_some());
+        let new = amount.unwrap_or(old);
+        self.all.add(old, new);
+        if new != old {
+            self.changed.entry(label(charge)).or_default().add(old, new);
         }
-        // The sell columns have the caller's number as it was dialled, and `other_charges` has it normalised.
-        let number = if charge.is(Role::Caller) { "" } else { charge.number.as_str() };
-        let key = [row.get(Column::CallId), charge.role.as_str(), number].map(str::to_owned);
-        let attempt = row.integer(Column::Attempt)?;
-        // After a REFER, a caller in the sell columns is the transferor, whose charge is new.
-        let may_be_new = charge.is_main && charge.is(Role::Caller);
-        let precedes = |earlier: &&Earlier| earlier.attempt < attempt && (earlier.is_local || !may_be_new);
-        let earlier = self.0.get(&key).filter(precedes).cloned();
-        if continues {
-            let earlier = earlier.as_ref();
-            let trunk = earlier.map_or_else(|| row.get(Column::IngressTrunk).into(), |earlier| earlier.trunk.clone());
-            let started = earlier.map(|earlier| earlier.started).or_else(|| row.time(Column::Started))?;
-            let duration_ms = earlier.map_or(0, |earlier| earlier.duration_ms) + row.integer(Column::DurationMs)?;
-            self.0.insert(key, Earlier { trunk, is_local, started, duration_ms, attempt });
-        } else if earlier.is_some() {
-            self.0.remove(&key);
-        }
-        earlier
+        // A free call has used no minutes.
+        self.days.entry((day, bundle.filter(|_| old != Money::ZERO))).or_default().add(old, new);
     }
 }
 
 impl Billing<'_> {
-    /// Rates the calls of a period with the current decks. Returns the preview, and the change that posts it unless
-    /// there is no difference.
+    /// Rates the calls of a period by the rates that their decks now have for their time. Returns the preview, and the
+    /// change that posts it unless there is no difference.
     ///
     /// # Errors
     /// The store lacks calls of past days, or one credit note cannot cover the period.
@@ -197,8 +171,8 @@ impl Billing<'_> {
         days.retain(|day, due| due.amount != Money::ZERO && !skipped.contains(day));
         let difference: Money = days.values().map(|due| due.amount).sum();
         let rerated = days.into_iter().map(|(day, due)| Correction { day, ..due }).collect();
-        let body = Body { rerated, token: options.token.clone(), ..Body::default() };
-        let posting = (difference != Money::ZERO).then(|| self.post(options, difference, body)).transpose()?;
+        let posting =
+            (difference != Money::ZERO).then(|| self.post_rerating(options, difference, rerated)).transpose()?;
         let mut changed: Vec<_> = sums.changed.into_iter().collect();
         changed.sort_by_key(|(_, sum)| Reverse(sum.change().0.unsigned_abs()));
         let destination = |(description, sum): (String, Comparison)| ReratedDestination {
@@ -227,91 +201,55 @@ impl Billing<'_> {
 
     fn compare(&self, options: &RerateOptions) -> Result<Sums, Error> {
         let (mut sums, mut calendar) = (Sums::default(), self.calendar());
-        let (calls, mut unpriced) = (self.calls(), 0);
-        let mut add = |row: &Cdr, charge: &Charge, old: Money, earlier: Option<Earlier>| {
-            let number = rated_number(row, charge);
-            let new = number.and_then(|number| self.price(row, charge, number, old, options.deck.as_ref(), earlier));
-            let day = calendar.day(row.ended());
-            sums.unrated += u64::from(new.is_none());
-            sums.rated.entry(day).or_default().rated += u64::from(new.is_some());
-            let new = new.unwrap_or(old);
-            sums.all.add(old, new);
-            if new != old {
-                sums.changed.entry(charge.label()).or_default().add(old, new);
-            }
-            // Free and inbound calls use no bundle.
-            let number = number.filter(|_| old != Money::ZERO && !charge.is(Role::Called));
-            let prefix = Prefix::leading(&charge.prefix);
-            let bundle = number.and_then(|number| ledger::covering_bundle(&self.account.bundles, number, prefix));
-            sums.days.entry((day, bundle.map(|it| it.name.clone()))).or_default().add(old, new);
-        };
-        let (span, mut continuing) = (self.span(options.period), Continuing::default());
+        let (calls, span) = (self.calls(), self.span(options.period));
+        let (mut continuing, uncertain_days) = (Continuing::default(), self.days_of_cancelled_bundles());
         calls.scan_answered(&(Wall(span.start.0.saturating_sub(LOOK_BACK_MS))..span.end), |row| {
-            if row.ended() < span.start {
-                for (charge, _) in calls.charges(row) {
-                    continuing.follow(row, &charge);
-                }
-                return Ok(());
-            }
-            let is_outbound = row.customer() == calls.account && row.get(Column::Direction) == "outbound";
-            unpriced += u64::from(is_outbound && row.get(Column::SellAmount).is_empty());
+            let (is_in_period, day) = (row.ended() >= span.start, calendar.day(row.ended()));
+            sums.unpriced += u64::from(is_in_period && row.is_unpriced() && row.customer() == calls.account);
             for (charge, usage) in calls.charges(row) {
-                add(row, &charge, usage.amount, continuing.follow(row, &charge));
+                let earlier = continuing.follow(row, &charge);
+                if !is_in_period {
+                    continue;
+                }
+                let deck = options.deck.as_deref().filter(|_| charge.role.pays_outbound());
+                let rerated = match &charge.terms {
+                    Some(terms) => Rerated {
+                        amount: self
+                            .tariff(row, terms, deck.unwrap_or(&charge.deck))
+                            .map(|it| self.amount(row, &charge, &it)),
+                        bundle: charge.bundle().map(Name::from),
+                    },
+                    None if charge.role.pays_outbound() && uncertain_days.contains(&day) => Rerated::default(),
+                    None => self.rerate_legacy((row, &charge), usage.amount, deck, earlier.as_ref()),
+                };
+                sums.add(day, &charge, usage.amount, rerated);
             }
             Ok::<_, Error>(())
         })?;
-        Ok(Sums { unpriced, ..sums })
+        Ok(sums)
     }
 
-    /// A charge's amount by the current decks, with the rates that they have for the time of the call.
-    fn price(
-        &self,
-        row: &Cdr,
-        charge: &Charge,
-        number: Prefix,
-        old: Money,
-        deck: Option<&Name>,
-        earlier: Option<Earlier>,
-    ) -> Option<Money> {
-        let deck = if charge.is(Role::Called) {
-            self.account.inbound_deck.as_ref()
-        } else {
-            let trunk = earlier.as_ref().map_or(row.get(Column::IngressTrunk), |earlier| &earlier.trunk);
-            let trunk = self.view.trunk(trunk).filter(|_| charge.is(Role::Caller));
-            deck.or_else(|| trunk?.sell_deck()).or(self.account.sell_deck.as_ref())
+    /// Repeats a charge's rate lookup in `deck`; `None` without a rate, or if a needed number is masked or erased.
+    fn tariff(&self, row: &Cdr, terms: &Terms, deck: &str) -> Option<Tariff> {
+        let digits = |stored: Option<&str>, column| {
+            stored.unwrap_or(row.get(column)).trim_start_matches('+').parse::<Prefix>().ok()
         };
-        let (chain, at) = (self.view.tables().deck_chain(deck?)?, row.time(Column::Started)?);
-        let (at, earlier_ms) = earlier.map_or((at, 0), |earlier| (earlier.started, earlier.duration_ms));
-        let duration_ms = row.integer(Column::DurationMs)?;
-        let tariff = |class: &CallClass<'_>| {
-            Quote::of_call(&chain, number, number.len() < MIN_E164_DIGITS, at, class)
-                .tariff()
-                .map(|tariff| tariff.after(earlier_ms))
-        };
-        let amount = |tariff: Tariff| {
-            let billed = tariff.charge(duration_ms);
-            self.calls().convert(row, Money::of_charge(billed.amount), tariff.currency)
-        };
-        let caller = caller(row);
-        let by_number = self.view.classify(caller, number, at);
-        let (mut recorded, origin) = (by_number.clone(), row.get(Column::OriginClass));
-        let zone = (!origin.is_empty()).then(|| [Label::of(origin)]);
-        // The CDR records the class that was applied, but not the asserted identity that may have decided it.
-        match (Jurisdiction::of_word(origin), &zone) {
-            (Some(jurisdiction), _) => recorded.jurisdiction = recorded.jurisdiction.and(Some(jurisdiction)),
-            (None, Some(zone)) if !recorded.origins.contains(&zone[0]) => recorded.origins = zone,
-            // The number may have been erased or be in a national format, which must not draw the rate for `invalid`.
-            (None, None) if caller.is_empty() => recorded.origins = &[],
-            (None, Some(_) | None) => {}
-        }
-        // Where the CDR allows two readings, the one that explains the old amount is right: the recorded class may be
-        // the carrier's, and older releases began a new increment for a charge that continued after a transfer.
-        let is_to_did = charge.is(Role::Caller) && row.get(Column::Direction) != "outbound";
-        let may_continue =
-            (charge.is(Role::Called) || is_to_did) && row.integer(Column::Attempt).is_some_and(|attempt| attempt > 1);
-        let likely = tariff(&recorded)?;
-        let others = [tariff(&by_number).filter(|_| !caller.is_empty()), may_continue.then(|| likely.continued())];
-        Some(others.into_iter().flatten().map(amount).find(|new| *new == old).unwrap_or_else(|| amount(likely)))
+        let chain = self.view.tables().deck_chain(deck)?;
+        let number = digits(terms.rated_number.as_deref(), Column::CalledE164)?;
+        let caller =
+            if chain.is_qualified() { digits(terms.rated_caller.as_deref(), Column::CallerIn)? } else { Prefix::EMPTY };
+        let at = terms.rated_at_ms.map(Wall).or_else(|| row.time(Column::Started))?;
+        let mut class = self.view.classify(caller, number, at);
+        // The caller may have been ported since.
+        class.jurisdiction = terms.jurisdiction.or(class.jurisdiction);
+        let tariff = Quote::of_call(&chain, number, terms.short_code, at, &class).tariff()?;
+        Some(tariff.after(terms.earlier_ms.unwrap_or(0).into()))
+    }
+
+    /// What a charge would have posted with another tariff.
+    fn amount(&self, row: &Cdr, charge: &Charge, tariff: &Tariff) -> Money {
+        let billed = tariff.charge(row.integer(Column::DurationMs).unwrap_or(0));
+        ledger::converted(billed.amount, self.calls().exchange_rate(row, charge, tariff.currency.as_str()))
     }
 
     /// The part of a day's change that falls on the calls that a bundle has credited.
@@ -323,64 +261,4 @@ impl Billing<'_> {
         let share = (i128::from(sum.change().0) * i128::from(credit.0)).checked_div(sum.old.0.into());
         Money(share.and_then(|share| i64::try_from(share).ok()).unwrap_or(0))
     }
-
-    /// A credit note if the customer has been invoiced too much, and otherwise an adjustment for the next invoice.
-    fn post(&self, options: &RerateOptions, difference: Money, body: Body) -> Result<(&'static str, Change), Error> {
-        let (period, name, sequence) = (options.period, &self.account.name, self.history.sequence());
-        let (today, credit) = (self.today(), Money::ZERO - difference);
-        let reason = format!("Re-rating of the calls of {period}: {}", options.reason);
-        let invoices = || self.history.invoices();
-        let is_invoiced = |day: &Day| invoices().any(|(_, billed)| billed.period.contains(*day));
-        let corrects = invoices().filter(|(_, billed)| body.rerated.iter().any(|it| billed.period.contains(it.day)));
-        let corrects: Vec<&Invoice> = corrects.map(|(invoice, _)| invoice).collect();
-        let is_refund = credit > Money::ZERO && body.rerated.iter().all(|it| is_invoiced(&it.day));
-        let Some(original) = corrects.first().copied().filter(|_| is_refund) else {
-            // It is dated with its last call, so that the invoice for those calls has it if that is still to come.
-            let is_open = |day: &Day| invoices().all(|(_, billed)| billed.period.last < *day);
-            let day = body.rerated.last().map(|it| it.day).filter(is_open).unwrap_or(today);
-            let (id, item) = (format!("rerating-{sequence}"), Item::Adjustment { reason });
-            let entry = LedgerEntry { account: name.clone(), day, id, at: Some(self.now.0), amount: credit, item };
-            return Ok(("adjustment", self.history.append(name, None, &body, vec![entry])));
-        };
-        let terms =
-            |it: &Invoice| [&it.seller.name, &it.customer.name, &it.currency, &it.tax_percent].map(String::clone);
-        if corrects.iter().any(|other| terms(other) != terms(original)) {
-            return Err(Error::MixedTerms);
-        }
-        let tax_percent = original.tax_percent.parse().map_err(|_| Error::Unreadable("its tax rate".to_owned()))?;
-        let mut lines = Lines::new(self.account.currency, tax_percent);
-        lines.add("adjustment", reason, difference);
-        let entries = lines.entries(name, sequence, (today, self.now.0), credit);
-        let note = lines.fill(Invoice {
-            kind: "credit_note".to_owned(),
-            number: String::new(),
-            date: today.to_string(),
-            due: None,
-            from: period.first.to_string(),
-            through: period.last.to_string(),
-            corrects: corrects.iter().map(|invoice| invoice.number.clone()).collect(),
-            summary: None,
-            ..original.clone()
-        });
-        let series = Some(self.parties()?.1.series.clone());
-        Ok(("credit_note", self.history.append(name, series, &Body { invoice: Some(note), ..body }, entries)))
-    }
-}
-
-/// The digits by which a charge was rated: the first of the row's numbers that has the prefix of its rate.
-fn rated_number(row: &Cdr, charge: &Charge) -> Option<Prefix> {
-    let (lrn, own) = (row.get(Column::Lrn), charge.number.as_str());
-    let main = [lrn, row.get(Column::CalledE164), own, row.get(Column::CalledOut)];
-    let numbers = if charge.is_main { &main[..] } else { &[own, lrn][..] };
-    let prefix = Prefix::leading(&charge.prefix);
-    // A masked number could match a shorter prefix than the whole one.
-    let whole = numbers.iter().filter(|number| number.trim_start_matches('+').bytes().all(|it| it.is_ascii_digit()));
-    whole.map(|number| Prefix::leading(number)).find(|number| !number.is_empty() && prefix.begins(*number))
-}
-
-/// The caller's number in E.164, as received or else as sent; empty if neither is one.
-fn caller(row: &Cdr) -> Prefix {
-    let numbers = [Column::CallerIn, Column::CallerOut].map(|column| row.get(column));
-    let with_plus = numbers.iter().find_map(|number| number.parse::<E164>().ok());
-    with_plus.or_else(|| numbers.into_iter().find_map(E164::dialled)).map_or(Prefix::EMPTY, E164::digits)
 }

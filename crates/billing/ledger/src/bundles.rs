@@ -229,6 +229,12 @@ impl BundleStatus {
 }
 
 impl Ledger {
+    /// The accounts that have ever used a bundle.
+    #[must_use]
+    pub fn bundle_users(&self) -> Vec<Name> {
+        self.plans.iter().filter(|(_, plan)| !plan.bundles.0.is_empty()).map(|(name, _)| name.clone()).collect()
+    }
+
     /// The state of an account's bundle in the month of `day`.
     #[must_use]
     pub fn bundle_status(&self, account: &str, bundle: &Bundle, day: Day) -> BundleStatus {

@@ -28,7 +28,7 @@ pub use entry::{InvoicePart, Item, LedgerEntry, Position};
 pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
 pub use payment::{BadPayment, Payment, amount, places, shown};
 pub use plan::{PlanBackup, ServicePlan, total};
-pub use worth::{converted, costs, worth};
+pub use worth::{converted, costs};
 
 use crate::bundle_book::BundleBook;
 use crate::credit::{Book, Books, Entry, Money, Settled};

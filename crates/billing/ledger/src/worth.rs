@@ -2,15 +2,9 @@
 
 use crate::credit::Money;
 use primitives::clock::Wall;
-use rating::{Deal, Tariff, exchange};
+use rating::{Deal, Tariff};
 use rust_decimal::Decimal;
-use schema::{Currency, Name, Tables};
-
-/// Converts an amount at the exchange rate in effect at `at`; `None` if there is no rate.
-#[must_use]
-pub fn worth(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at: Wall) -> Option<Money> {
-    exchange::rate(tables, from, to, at)?.checked_mul(amount).map(Money::of_charge)
-}
+use schema::{Name, Tables};
 
 /// An amount as it is posted at an exchange rate.
 #[must_use]
@@ -36,23 +30,4 @@ pub fn costs<'a>(
         let total: Money = deal.tariffs_of(payer).map(cost).sum();
         (total != Money::ZERO).then_some((payer, total))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use schema::{Change, Document};
-
-    #[test]
-    fn another_currency_counts_by_its_rate() {
-        let text = "[[exchange]]\nfrom = \"USD\"\nto = \"EUR\"\nrate = \"0.9213\"\n";
-        let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
-        let mut tables = Tables::default();
-        tables.apply(&Change { put: document.rows().cloned().collect(), delete: Vec::new() }).expect("it is valid");
-        let [usd, eur, gbp] = ["USD", "EUR", "GBP"].map(|text| text.parse::<Currency>().expect("a currency"));
-        let tenth: Decimal = "0.100000".parse().expect("a decimal");
-        assert_eq!(worth(&tables, tenth, usd, eur, Wall(0)), Some(Money(92_130)));
-        assert_eq!(worth(&tables, tenth, eur, eur, Wall(0)), Some(Money(100_000)));
-        assert_eq!(worth(&tables, tenth, gbp, eur, Wall(0)), None);
-    }
 }

@@ -2,7 +2,7 @@
 
 use super::csv_cell::csv_cell;
 use super::finished::{Finished, Origin};
-use super::other_charges;
+use super::{charge_terms, other_charges};
 use call::record::{EndedBy, Row};
 pub use cdr::COLUMNS;
 use csv::ByteRecord;
@@ -137,9 +137,8 @@ impl Line {
         self.figure(format_args!("{}", row.duration_ms));
         let bill = row.bill();
         self.figure(format_args!("{}", bill.billed_seconds));
-        for text in [&row.ingress_trunk, &row.egress_trunk, &row.ingress_account, &row.egress_account] {
-            self.text(text);
-        }
+        let parties = [&row.ingress_trunk, &row.egress_trunk, &row.ingress_account, &row.egress_account];
+        parties.into_iter().for_each(|text| self.text(text));
         for text in [&row.caller_in, &row.called_in, &row.caller_out, &row.called_out, &row.lrn, &row.prefix] {
             self.text(text);
         }
@@ -190,7 +189,18 @@ impl Line {
         self.text(findings.map_or("", |findings| findings.emergency().name()));
         self.text(findings.map_or("", |findings| &findings.address));
         self.some(row.extension.is_recorded.then(|| format!("/api/v1/calls/{}/recording/audio", row.call)));
+        self.decks_and_terms(row);
         &self.columns
+    }
+
+    /// Appends the columns from `sell_deck` to `buy_terms`.
+    fn decks_and_terms(&mut self, row: &Row) {
+        let [sold, bought] = row.deal.as_deref().map_or([None; 2], |deal| [deal.sold.as_ref(), deal.bought.as_ref()]);
+        for tariff in [sold, bought] {
+            self.text(tariff.and_then(|tariff| tariff.basis).map_or("", |basis| basis.deck.as_str()));
+        }
+        self.text(&charge_terms::written(row, sold, true));
+        self.text(&charge_terms::written(row, bought, false));
     }
 
     /// Appends the columns from `sell_destination` to `buy_connect_fee`.

@@ -53,7 +53,9 @@ const CARRIER: [&str; 13] = [
 /// The ingress columns, which are hidden for a call that the customer forwarded. They describe a carrier or another
 /// customer, and may include a withheld number.
 const INGRESS: [&str; 4] = ["ingress_trunk", "ingress_account", "caller_in", "ingress_call_id"];
-const SOLD: [&str; 9] = [
+const SOLD: [&str; 11] = [
+    "sell_deck",
+    "sell_terms",
     "sell_rate",
     "sell_amount",
     "currency",
@@ -64,7 +66,9 @@ const SOLD: [&str; 9] = [
     "exchange_rate",
     "profit",
 ];
-const BOUGHT: [&str; 10] = [
+const BOUGHT: [&str; 12] = [
+    "buy_deck",
+    "buy_terms",
     "buy_rate",
     "buy_amount",
     "buy_billed_seconds",
@@ -102,9 +106,10 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
     let total = amounts.filter_map(|amount| amount.parse().ok()).fold(Decimal::ZERO, Decimal::saturating_add);
     // No one rate explains the sum of several charges, so they are listed.
     let all = charges.iter().cloned().chain(sold.map(|_| sold_charge(row)));
-    let all: Vec<_> = all.map(|charge| OtherCharge { deck: String::new(), ..charge }).collect();
+    let all: Vec<_> = all.map(|charge| OtherCharge { deck: String::new(), terms: None, ..charge }).collect();
     let listed = if is_single { String::new() } else { serde_json::to_string(&all).unwrap_or_default() };
     let of_single = |value: &str| if is_single { value.to_owned() } else { String::new() };
+    let terms = first.terms.as_ref().and_then(|terms| serde_json::to_string(terms).ok());
     let columns = [
         ("payer", account.to_owned()),
         (other_charges::COLUMN, listed),
@@ -118,6 +123,8 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
         ("payer_role", first.role.clone()),
         ("sell_increments", of_single(&first.increments)),
         ("sell_connect_fee", of_single(&first.connect_fee)),
+        ("sell_deck", of_single(&first.deck)),
+        ("sell_terms", of_single(&terms.unwrap_or_default())),
         ("exchange_rate", String::new()),
         ("profit", String::new()),
     ];
@@ -141,6 +148,7 @@ fn sold_charge(row: &Columns) -> OtherCharge {
         currency: value("currency"),
         increments: value("sell_increments"),
         connect_fee: value("sell_connect_fee"),
+        terms: None,
     }
 }
 

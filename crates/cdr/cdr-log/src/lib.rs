@@ -8,6 +8,7 @@
 //! closed, synced and renamed.
 
 mod booking;
+mod charge_terms;
 mod cluster;
 mod consumer;
 mod copying;

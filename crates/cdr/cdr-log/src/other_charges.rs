@@ -25,6 +25,8 @@ pub(crate) struct OtherCharge {
     pub(crate) increments: String,
     #[serde(default)]
     pub(crate) connect_fee: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) terms: Option<cdr::Terms>,
 }
 
 /// Formats a CDR row's `other_charges` column; empty if the row has no such charges.
@@ -45,6 +47,7 @@ pub(crate) fn written(row: &Row) -> String {
             currency: tariff.currency.to_string(),
             increments: format!("{}/{}", tariff.initial, tariff.next),
             connect_fee: tariff.connect_fee.to_string(),
+            terms: crate::charge_terms::of(row, tariff, role.pays()),
         }
     };
     // Strings and integers always serialise.

@@ -105,7 +105,8 @@ fn columns_are_the_documented_ones_and_text_is_quoted() {
         loss_percent,takeovers,ingress_call_id,egress_call_id,buy_billed_seconds,buy_currency,exchange_rate,profit,\
         destination,sell_prefix,buy_prefix,attestation,payer,other_charges,sell_destination,buy_destination,\
         called_e164,direction,origin_class,payer_role,sell_increments,buy_increments,sell_connect_fee,buy_connect_fee,\
-        ingress_user,egress_user,headers,origid,verstat,x5u,lookups,caller_name,emergency,emergency_location,recording\n";
+        ingress_user,egress_user,headers,origid,verstat,x5u,lookups,caller_name,emergency,emergency_location,recording,\
+        sell_deck,buy_deck,sell_terms,buy_terms\n";
     assert!(text.starts_with(documented), "{text}");
     let rows = all(dir.path());
     assert_eq!(

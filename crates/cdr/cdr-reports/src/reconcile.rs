@@ -62,7 +62,7 @@ pub fn reconcile(
     for (their, found) in theirs.calls.iter().zip(matcher.pair(offset_ms)) {
         match found {
             Match::Ours(index) => {
-                paired.insert(&*ours[index].id);
+                paired.insert((&*ours[index].id, ours[index].part));
                 compare(their, &ours[index], period.as_ref(), precision, &mut result)?;
             }
             Match::Duplicate => result.add_theirs(their, None, Some(Cause::Duplicate)),
@@ -75,7 +75,7 @@ pub fn reconcile(
             let (from, to) = our.span(theirs.has_end_times);
             to >= first && from <= last
         };
-        if is_covered && !paired.contains(&*our.id) {
+        if is_covered && !paired.contains(&(&*our.id, our.part)) {
             let began_earlier = period.as_ref().is_some_and(|period| our.started < period.start);
             let cause = if our.is_masked { Some(Cause::Masked) } else { began_earlier.then_some(Cause::PeriodEdge) };
             result.add_ours(our, cause)?;

@@ -1,5 +1,6 @@
 //! Builds a report's rows, each with the search that lists its CDRs.
 
+use crate::bundles::{BundleCredit, refunds};
 use crate::figures::{Figures, Side};
 use crate::range::{Range, Times};
 use cdr::{Dimension, Error, Filter, Group, Key, Measures, Outcome, Period, Store, TotalsQuery};
@@ -43,6 +44,8 @@ pub struct Request {
     /// If the report is for a customer: its own trunks. Rows then name no other trunk, and only destinations from the
     /// customer's rate deck. The caller must limit `only` to that payer, and allow no dimension of the vendor side.
     pub customer_trunks: Option<BTreeSet<String>>,
+    /// The credits to deduct from the revenue.
+    pub bundle_credits: Vec<BundleCredit>,
 }
 
 /// One group of a report.
@@ -134,8 +137,10 @@ impl Request {
         };
         let filters_destination = self.only.iter().any(|(dimension, _)| *dimension == Dimension::Destination);
         let mut groups = Groups::new();
-        for Group { start, mut key, measures } in store.totals(&query)?.groups {
-            if self.account_zones.get(&key.payer).unwrap_or(&self.timezone) != zone {
+        let is_in_zone = |account: &str| self.account_zones.get(account).unwrap_or(&self.timezone) == zone;
+        let refunds = refunds(store, &query, self.bundle_credits.iter().filter(|credit| is_in_zone(&credit.account)))?;
+        for Group { start, mut key, measures } in store.totals(&query)?.groups.into_iter().chain(refunds) {
+            if !is_in_zone(&key.payer) {
                 continue;
             }
             if let Some(trunks) = &self.customer_trunks {

@@ -69,6 +69,7 @@ pub(crate) fn search_keys(row: &Cdr) -> Vec<i32> {
     let charged = charges.iter().flat_map(|charge| [charge.account.as_str(), charge.destination.as_str()]);
     let texts = cdr::CALL_IDS.into_iter().chain(names).chain(users).map(|column| row.get(column)).chain(charged);
     let mut keys: Vec<i32> = texts.map(hash).chain(cdr::NUMBERS.map(|column| number_key(row.get(column)))).collect();
+    keys.extend(row.charged_numbers().iter().map(|number| number_key(number)));
     keys.sort_unstable();
     keys.dedup();
     keys

@@ -86,6 +86,7 @@ impl Term {
             terms.extend(field.columns().iter().filter_map(|column| Self::new(field, row.get(*column))));
         }
         terms.extend(NUMBERS.iter().filter_map(|column| Self::number(row.get(*column))));
+        terms.extend(row.charged_numbers().iter().filter_map(|number| Self::number(number)));
         terms.extend(Self::prefix(row.called_number()));
         for charge in row.other_charges() {
             terms.extend(Self::new(Field::Account, &charge.account));

@@ -1,5 +1,6 @@
 //! Amounts as CDRs state them.
 
+use rust_decimal::{Decimal, RoundingStrategy};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
@@ -12,6 +13,20 @@ const UNIT: u64 = 1_000_000;
 pub struct Amount(pub i64);
 
 impl Amount {
+    /// Rounds a decimal number to six places, halves away from zero.
+    #[must_use]
+    pub fn of(value: Decimal) -> Self {
+        let millionths =
+            value.saturating_mul(UNIT.into()).round_dp_with_strategy(0, RoundingStrategy::MidpointAwayFromZero);
+        Self(millionths.try_into().unwrap_or(if value.is_sign_negative() { i64::MIN } else { i64::MAX }))
+    }
+
+    /// The amount in currency units.
+    #[must_use]
+    pub fn to_decimal(self) -> Decimal {
+        Decimal::new(self.0, rating::PLACES)
+    }
+
     /// Parses a decimal number with at most six decimal places.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {

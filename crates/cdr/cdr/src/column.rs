@@ -117,6 +117,10 @@ columns! {
     Emergency "emergency" Text,
     EmergencyLocation "emergency_location" Text,
     Recording "recording" Text,
+    SellDeck "sell_deck" Text,
+    BuyDeck "buy_deck" Text,
+    SellTerms "sell_terms" Json,
+    BuyTerms "buy_terms" Json,
 }
 
 impl Column {

@@ -1,8 +1,10 @@
 //! What one CDR row adds to the totals. Rollups are sums of these facts, so every store counts alike.
 
 use crate::amount::Amount;
+use crate::charge::Charge;
 use crate::column::Column;
-use crate::row::{Cdr, Charge};
+use crate::row::Cdr;
+use rating::Role;
 use serde::{Deserialize, Serialize};
 use std::ops::AddAssign;
 
@@ -74,7 +76,7 @@ measures! {
     charges: u64,
     /// The seconds billed to the payer.
     billed_seconds: u64,
-    /// What the payer pays.
+    /// What the payer pays, as posted in its own currency.
     revenue: Amount,
     /// What the vendors charge, converted to the currency of the revenue if the row has an exchange rate.
     cost: Amount,
@@ -98,38 +100,43 @@ pub struct Fact {
 }
 
 impl Fact {
-    /// The facts of a row. The first has the traffic, and the others only amounts.
+    /// The facts of a row. The first has the traffic, and the others only amounts. Those that count a charge are in the
+    /// order of the paid ones among [`Cdr::charges`].
     #[must_use]
     pub fn of(row: &Cdr) -> Vec<Self> {
         let text = |column| row.get(column).to_owned();
+        let (sell, profit) = (row.sell_charge(), row.amount(Column::Profit));
         let key = Key {
             payer: row.customer().to_owned(),
             ingress_trunk: text(Column::IngressTrunk),
             vendor: text(Column::EgressAccount),
             egress_trunk: text(Column::EgressTrunk),
             destination: text(Column::Destination),
-            currency: text(Column::Currency),
+            currency: sell.as_ref().map_or(row.get(Column::Currency), |sell| sell.posted().1).to_owned(),
         };
         let mut facts = vec![Self { key: key.clone(), measures: traffic(row) }];
-        let (sell, profit) = (row.sell_charge(), row.amount(Column::Profit));
         if let Some(sell) = &sell {
-            facts[0].measures += Measures { cost: profit.map_or(Amount(0), |it| sell.amount - it), ..money(sell) };
+            let cost = profit.map_or(Amount(0), |it| sell.amount - it);
+            let cost = sell.exchange_rate().map_or(cost, |rate| Amount::of(cost.to_decimal().saturating_mul(rate)));
+            facts[0].measures += Measures { cost, ..money(sell) };
         }
         if let Some(buy) = row.buy_charge() {
+            let (owed, currency) = buy.posted();
             let is_converted = sell.is_some() && profit.is_some();
-            let measures = Measures { cost: if is_converted { Amount(0) } else { buy.amount }, ..money(&buy) };
-            if buy.currency == key.currency {
+            let measures = Measures { cost: if is_converted { Amount(0) } else { owed }, ..money(&buy) };
+            if currency == key.currency {
                 facts[0].measures += measures;
             } else {
-                facts.push(Self { key: Key { currency: buy.currency, ..key.clone() }, measures });
+                facts.push(Self { key: Key { currency: currency.to_owned(), ..key.clone() }, measures });
             }
         }
         let others = row.other_charges();
         // The cost of inbound minutes is set against the revenue from the account that was called.
-        let called = others.iter().find(|charge| charge.role == "called").map_or(&key.payer, |charge| &charge.account);
+        let called =
+            others.iter().find(|charge| charge.role == Role::Called).map_or(&key.payer, |charge| &charge.account);
         for charge in &others {
             let mut key =
-                Key { destination: charge.destination.clone(), currency: charge.currency.clone(), ..key.clone() };
+                Key { destination: charge.destination.clone(), currency: charge.posted().1.to_owned(), ..key.clone() };
             if charge.pays() {
                 key.payer.clone_from(&charge.account);
             } else {
@@ -142,10 +149,11 @@ impl Fact {
 }
 
 fn money(charge: &Charge) -> Measures {
+    let (amount, _) = charge.posted();
     if charge.pays() {
-        Measures { charges: 1, billed_seconds: charge.billed_seconds, revenue: charge.amount, ..Measures::default() }
+        Measures { charges: 1, billed_seconds: charge.billed_seconds, revenue: amount, ..Measures::default() }
     } else {
-        Measures { cost: charge.amount, owed: charge.amount, ..Measures::default() }
+        Measures { cost: amount, owed: amount, ..Measures::default() }
     }
 }
 

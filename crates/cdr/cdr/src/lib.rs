@@ -2,6 +2,7 @@
 //! sinks that hold rows. Every store must give the same answers as [`MemoryStore`].
 
 mod amount;
+mod charge;
 mod column;
 mod error;
 mod facts;
@@ -13,11 +14,12 @@ mod totals;
 mod wire;
 
 pub use amount::Amount;
+pub use charge::{Charge, Conversion, Terms};
 pub use column::{COLUMNS, COUNT, Column, Kind};
 pub use error::Error;
 pub use facts::{Fact, Key, Measures};
 pub use privacy::digits_to_erase;
-pub use row::{Cdr, Charge};
+pub use row::Cdr;
 pub use search::{CALL_IDS, Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};
-pub use store::{MemoryStore, Rejected, Sink, Store};
+pub use store::{MemoryStore, Rejected, Sink, Store, scan};
 pub use totals::{Dimension, Group, Grouper, Period, Totals, TotalsQuery};

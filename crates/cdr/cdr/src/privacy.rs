@@ -26,6 +26,12 @@ pub fn digits_to_erase(number: &str) -> Result<String, Error> {
 }
 
 impl Cdr {
+    /// Whether a party's number has been erased from the row.
+    #[must_use]
+    pub fn has_erased_party(&self) -> bool {
+        self.erased(|number| number == ERASED).is_some()
+    }
+
     /// A copy with `x` for the last characters of each number, and without users, names, addresses, SIP Call-IDs and
     /// recorded headers.
     #[must_use]
@@ -34,7 +40,7 @@ impl Cdr {
             let length = if number == ERASED { 0 } else { number.chars().count().min(MASKED) };
             number.chars().take(number.chars().count() - length).chain(std::iter::repeat_n('x', length)).collect()
         };
-        replace(self, true, true, hide)
+        replace(self, true, true, |_| true, hide)
     }
 
     /// A copy without the parties that have a number for which `is_erased` holds; `None` if there is no such party.
@@ -43,12 +49,19 @@ impl Cdr {
         let has = |columns: &[Column]| columns.iter().any(|column| is_erased(self.get(*column)));
         // Many subscribers share an LRN, so it identifies none of them.
         let (caller, called) = (has(&CALLER), has(&CALLED[..3]));
-        (caller || called).then(|| replace(self, caller, called, |_| ERASED.to_owned()))
+        let is_found = caller || called || self.charged_numbers().iter().any(|number| is_erased(number));
+        is_found.then(|| replace(self, caller, called, &is_erased, |_| ERASED.to_owned()))
     }
 }
 
-/// Replaces the numbers of the caller, the called party or both.
-fn replace(row: &Cdr, caller: bool, called: bool, hide: impl Fn(&str) -> String) -> Cdr {
+/// Replaces the numbers of the caller, the called party or both, and the charges' other numbers that are `selected`.
+fn replace(
+    row: &Cdr,
+    caller: bool,
+    called: bool,
+    selected: impl Fn(&str) -> bool,
+    hide: impl Fn(&str) -> String,
+) -> Cdr {
     // A user agent may put its number or address into the Call-ID.
     let mut changes = vec![(Column::IngressCallId, String::new()), (Column::EgressCallId, String::new())];
     // A recorded header may hold the number or name of either party.
@@ -62,11 +75,54 @@ fn replace(row: &Cdr, caller: bool, called: bool, hide: impl Fn(&str) -> String)
     if caller {
         changes.extend([Column::CallerName, Column::EmergencyLocation].map(|column| (column, String::new())));
     }
-    if called && let Ok(mut charges) = serde_json::from_str::<Vec<Value>>(row.get(Column::OtherCharges)) {
-        for number in charges.iter_mut().filter_map(|charge| charge.get_mut("number")) {
-            *number = hide(number.as_str().unwrap_or_default()).into();
+    let hide_at = |value: &mut Value, pointer: &str, is_hidden: bool| {
+        let Some(Value::String(number)) = value.pointer_mut(pointer) else { return is_hidden };
+        let is_hidden = is_hidden || selected(number);
+        if is_hidden && !number.is_empty() {
+            *number = hide(number);
         }
-        changes.push((Column::OtherCharges, Value::from(charges).to_string()));
+        is_hidden
+    };
+    if let Ok(mut terms) = serde_json::from_str::<Value>(row.get(Column::SellTerms)) {
+        hide_at(&mut terms, "/rated_number", called);
+        hide_at(&mut terms, "/rated_caller", caller);
+        changes.push((Column::SellTerms, terms.to_string()));
+    }
+    if let Ok(before) = serde_json::from_str::<Vec<Value>>(row.get(Column::OtherCharges)) {
+        let mut charges = before.clone();
+        for charge in &mut charges {
+            let is_hidden = hide_at(charge, "/number", called);
+            hide_at(charge, "/terms/rated_number", is_hidden);
+            hide_at(charge, "/terms/rated_caller", caller);
+        }
+        changes.extend((charges != before).then(|| (Column::OtherCharges, Value::from(charges).to_string())));
     }
     row.with(&changes.iter().map(|(column, value)| (*column, value.as_str())).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Fact, Filter};
+
+    #[test]
+    fn number_that_only_a_charge_names_is_found_erased_and_masked() {
+        let others = r#"[{"role":"forwarder","account":"acme","number":"+441632960001","amount":"1","currency":"EUR",
+            "terms":{"rated_number":"441632960001","rated_caller":"441632960002"}}]"#;
+        let row = Cdr::default().with(&[
+            (Column::CalledIn, "+442079460000"),
+            (Column::OtherCharges, others),
+            (Column::SellAmount, "2"),
+            (Column::SellTerms, r#"{"rated_caller":"441632960003"}"#),
+        ]);
+        for number in ["441632960001", "441632960002", "441632960003"] {
+            assert!(Filter { number: Some(number.to_owned()), ..Filter::default() }.matches(&row));
+            let erased = row.erased(|it| it.ends_with(number)).unwrap();
+            assert!(erased.has_erased_party() && erased.get(Column::CalledIn) == "+442079460000");
+            for hidden in [erased, row.masked()] {
+                assert!(hidden.values().all(|value| !value.contains(number)), "{hidden:?}");
+                assert_eq!(Fact::of(&hidden), Fact::of(&row));
+            }
+        }
+    }
 }

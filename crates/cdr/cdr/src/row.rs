@@ -1,10 +1,9 @@
-//! One CDR row and the charges in it.
+//! One CDR row.
 
 use crate::amount::Amount;
 use crate::column::{COUNT, Column};
 use jiff::Timestamp;
 use primitives::clock::Wall;
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -13,42 +12,6 @@ use std::fmt;
 pub struct Cdr {
     text: String,
     ends: [u32; COUNT],
-}
-
-/// One party's charge for a CDR row.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Charge {
-    /// `caller`, `forwarder` or `called` if the account pays; `vendor` or `ingress_vendor` if it is owed the amount.
-    pub role: String,
-    /// The account; empty for a vendor's trunk without one.
-    pub account: String,
-    /// The destination name from this party's rate deck.
-    pub destination: String,
-    /// The duration after rounding to the billing increments.
-    pub billed_seconds: u64,
-    /// The amount, in `currency`.
-    pub amount: Amount,
-    /// The ISO 4217 code.
-    pub currency: String,
-}
-
-impl Charge {
-    /// Whether the account pays the amount. Otherwise it is owed to the account.
-    #[must_use]
-    pub fn pays(&self) -> bool {
-        !self.role.ends_with("vendor")
-    }
-}
-
-/// The fields of an element of `other_charges` that a [`Charge`] needs.
-#[derive(Deserialize)]
-struct OtherCharge {
-    role: String,
-    account: String,
-    destination: String,
-    billed_seconds: u64,
-    amount: String,
-    currency: String,
 }
 
 impl Cdr {
@@ -152,53 +115,7 @@ impl Cdr {
         self.first_of(Column::CalledE164, Column::CalledIn)
     }
 
-    /// The charge in the sell columns.
-    #[must_use]
-    pub fn sell_charge(&self) -> Option<Charge> {
-        let amount = self.amount(Column::SellAmount)?;
-        Some(Charge {
-            role: if self.get(Column::PayerRole) == "forwarder" { "forwarder" } else { "caller" }.to_owned(),
-            account: self.customer().to_owned(),
-            destination: self.get(Column::SellDestination).to_owned(),
-            billed_seconds: self.integer(Column::BilledSeconds).unwrap_or(0),
-            amount,
-            currency: self.get(Column::Currency).to_owned(),
-        })
-    }
-
-    /// The charge in the buy columns.
-    #[must_use]
-    pub fn buy_charge(&self) -> Option<Charge> {
-        let amount = self.amount(Column::BuyAmount)?;
-        Some(Charge {
-            role: "vendor".to_owned(),
-            account: self.get(Column::EgressAccount).to_owned(),
-            destination: self.get(Column::BuyDestination).to_owned(),
-            billed_seconds: self.integer(Column::BuyBilledSeconds).unwrap_or(0),
-            amount,
-            currency: self.first_of(Column::BuyCurrency, Column::Currency).to_owned(),
-        })
-    }
-
-    /// The charges in the column `other_charges`.
-    #[must_use]
-    pub fn other_charges(&self) -> Vec<Charge> {
-        let text = self.get(Column::OtherCharges);
-        if text.is_empty() {
-            return Vec::new();
-        }
-        let charge = |OtherCharge { role, account, destination, billed_seconds, amount, currency }| {
-            Some(Charge { role, account, destination, billed_seconds, amount: Amount::parse(&amount)?, currency })
-        };
-        serde_json::from_str::<Vec<OtherCharge>>(text).unwrap_or_default().into_iter().filter_map(charge).collect()
-    }
-
-    /// All charges of the row.
-    pub fn charges(&self) -> impl Iterator<Item = Charge> {
-        self.sell_charge().into_iter().chain(self.buy_charge()).chain(self.other_charges())
-    }
-
-    fn first_of(&self, column: Column, fallback: Column) -> &str {
+    pub(crate) fn first_of(&self, column: Column, fallback: Column) -> &str {
         Some(self.get(column)).filter(|value| !value.is_empty()).unwrap_or_else(|| self.get(fallback))
     }
 }

@@ -21,7 +21,7 @@ pub struct Filter {
     pub since: Option<Wall>,
     /// The row ended before this time.
     pub until: Option<Wall>,
-    /// The calling or called number, as received, as sent or in E.164.
+    /// The calling or called number, as received, as sent, in E.164 or as charged.
     pub number: Option<String>,
     /// The first digits of the called number.
     pub prefix: Option<String>,
@@ -126,6 +126,10 @@ impl Filter {
         let is_destination = |name: &str| {
             is(name, &[Column::Destination]) || row.other_charges().iter().any(|it| it.destination == name)
         };
+        let has_number = |wanted: &str| {
+            NUMBERS.iter().any(|column| is_number(row.get(*column), wanted))
+                || row.charged_numbers().iter().any(|number| is_number(number, wanted))
+        };
         self.since.is_none_or(|since| row.ended() >= since)
             && self.until.is_none_or(|until| row.ended() < until)
             && self.payer.as_deref().is_none_or(is_payer)
@@ -143,7 +147,7 @@ impl Filter {
             && self.call_id.as_deref().is_none_or(|it| is(it, &CALL_IDS))
             && self.attestation.as_deref().is_none_or(|it| is(it, &[Column::Attestation]))
             && self.outcome.is_none_or(|outcome| outcome.matches(row))
-            && self.number.as_deref().is_none_or(|it| NUMBERS.iter().any(|column| is_number(row.get(*column), it)))
+            && self.number.as_deref().is_none_or(has_number)
             && self.prefix.as_deref().is_none_or(|it| digits(row.called_number()).starts_with(&digits(it)))
     }
 }

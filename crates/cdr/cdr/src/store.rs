@@ -4,7 +4,7 @@
 use crate::error::Error;
 use crate::facts::Fact;
 use crate::row::Cdr;
-use crate::search::{Order, Page, Position, Search};
+use crate::search::{Filter, Order, Page, Position, Search};
 use crate::totals::{Grouper, Totals, TotalsQuery};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
@@ -56,6 +56,24 @@ pub trait Store: Send + Sync {
     /// rows may still have the number, and the request can be repeated.
     fn erase(&self, _number: &str) -> Result<(), Error> {
         Err(Error::Invalid("this store cannot erase numbers".to_owned()))
+    }
+}
+
+/// Visits all matching rows, oldest first.
+///
+/// # Errors
+/// The store or `visit` failed.
+pub fn scan<E: From<Error>>(
+    store: &dyn Store,
+    filter: Filter,
+    mut visit: impl FnMut(&Cdr) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut search = Search { filter, order: Order::Oldest, after: None, limit: 5_000 };
+    loop {
+        let page = store.search(&search)?;
+        page.rows.iter().try_for_each(&mut visit)?;
+        let Some(next) = page.next else { return Ok(()) };
+        search.after = Some(next);
     }
 }
 

@@ -5,7 +5,9 @@ use crate::cdr_search::{problem, switched_off};
 use api::{Principal, Problem, ReportQuery, ReportRow, show_time};
 use cdr::{Dimension, Filter, Outcome, Period, Store};
 pub use cdr_reports::Kind;
-use cdr_reports::{Figures, Request, Row, Side, Times};
+use cdr_reports::{BundleCredit, Figures, Request, Row, Side, Times};
+use ledger::Item;
+use ledger::credit::{Calendar, Day};
 use primitives::clock::Wall;
 use schema::Tables;
 use std::collections::BTreeMap;
@@ -37,7 +39,10 @@ pub async fn report(
     query: ReportQuery,
 ) -> Result<api::Report, Problem> {
     let now = api::now();
-    let request = request(tables.view().tables(), principal, kind, query, now)?;
+    let mut request = request(tables.view().tables(), principal, kind, query, now)?;
+    if kind == Kind::Profit {
+        request.bundle_credits = bundle_credits(tables, &request, now).await?;
+    }
     let slots = if principal.account.is_some() { &ACCOUNT_JOBS } else { &PROVIDER_JOBS };
     with_store(control, slots, move |store| {
         let report = request.run(store, now).map_err(problem)?;
@@ -58,6 +63,35 @@ pub async fn report(
         })
     })
     .await
+}
+
+/// The bundle credits of the days that a report may cover in any time zone.
+async fn bundle_credits(
+    tables: &raft_store::Handle,
+    request: &Request,
+    now: Wall,
+) -> Result<Vec<BundleCredit>, Problem> {
+    let (range, view) = (request.times.resolve(&request.timezone, now).map_err(problem)?, tables.view());
+    let mut accounts = tables.ledger().bundle_users();
+    accounts.retain(|name| request.only.iter().all(|(by, value)| *by != Dimension::Payer || **value == **name));
+    let mut credits = Vec::new();
+    for name in accounts {
+        let Some(account) = view.account(&name) else { continue };
+        let mut calendar = Calendar::of(account.timezone.as_deref());
+        let days = Day((calendar.day(range.since).0 - 2).max(0))..Day(calendar.day(range.until).0 + 3);
+        let entries = tables.entries(&name, days, None, usize::MAX).await;
+        for entry in entries.map_err(|error| Problem::new(503, error.to_string()))? {
+            let Item::Bundle { name: bundle, .. } = entry.item else { continue };
+            credits.push(BundleCredit {
+                account: name.to_string(),
+                bundle: bundle.to_string(),
+                day: calendar.start(entry.day)..calendar.start(Day(entry.day.0 + 1)),
+                amount: cdr::Amount(entry.amount.0),
+                currency: account.currency.to_string(),
+            });
+        }
+    }
+    Ok(credits)
 }
 
 /// Runs a job with the CDR store on a blocking thread at low priority, once one of the slots is free.

@@ -137,3 +137,27 @@ fn charge_that_continues_after_a_transfer_is_rerated_as_one_call() {
     world.set_rates("{ prefix = '44', rate = '2', initial = 60, next = 60 }");
     assert_eq!(world.rerate("2027-01"), "2.00 adjustment");
 }
+
+#[test]
+fn cancelled_bundle_gets_no_refund_whether_or_not_the_cdr_names_it() {
+    let named = [(Column::SellDeck, "sell"), (Column::SellTerms, r#"{"bundle":"uk"}"#)];
+    for (columns, unrated) in [(&named[..], 0), (&[], 1)] {
+        let mut world = World::new("EUR", "bundle = [{ name = 'uk', minutes = 3, prefixes = ['44'] }]");
+        world.call("01-10T10:00", "1", columns);
+        world.configure(&TABLES.replace("MORE", "").replace("CURRENCY", "EUR"));
+        world.set_rates("{ prefix = '44', rate = '0.25' }");
+        assert_eq!((world.rerate("2027-01").as_str(), world.preview("2027-01").0.unrated), ("0.00 nothing", unrated));
+    }
+}
+
+#[test]
+fn corrected_rate_comes_from_the_recorded_deck_and_is_converted_at_the_recorded_rate() {
+    let mut world = World::new("EUR", "");
+    let terms = r#"{"posted":{"amount":"0.9","currency":"EUR","exchange_rate":"0.9"}}"#;
+    let columns =
+        [(Column::SellDeck, "gold"), (Column::SellTerms, terms), (Column::SellAmount, "1"), (Column::Currency, "USD")];
+    world.call("01-10T10:00", "0.9", &columns);
+    world.configure("[[deck]]\nname = 'gold'\ncurrency = 'USD'\nrate = [{ prefix = '44', rate = '3' }]");
+    world.configure("[[exchange]]\nfrom = 'USD'\nto = 'EUR'\nrate = '0.5'");
+    assert_eq!(world.rerate("2027-01"), "1.80 adjustment");
+}

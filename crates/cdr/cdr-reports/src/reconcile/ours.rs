@@ -1,11 +1,11 @@
 //! Our CDRs as one partner should have them.
 
-use cdr::{Amount, Cdr, Charge, Column, Error, Filter, Order, Outcome, Search, Store};
+use super::MAX_CALL_MS;
+use cdr::{Amount, Cdr, Charge, Column, Error, Filter, Outcome, Store};
 use primitives::clock::Wall;
+use rating::Role;
+use std::collections::BTreeMap;
 use std::ops::Range;
-
-/// The rows per search request.
-const PAGE: usize = 5_000;
 
 /// The partner whose file is compared.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,7 +21,7 @@ pub enum Party {
 /// One of our calls or attempts, with the partner's charge.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OurCall {
-    /// The CDR's `id`.
+    /// The `id` of its first CDR.
     pub id: Box<str>,
     /// When the partner sent or received the INVITE.
     pub started: Wall,
@@ -45,13 +45,15 @@ pub struct OurCall {
     pub currency: Box<str>,
     /// Whether the called number is masked or erased, so that the call cannot be paired.
     pub(crate) is_masked: bool,
+    /// Distinguishes the calls of one row, which has one for each of the partner's charges.
+    pub(crate) part: usize,
     pub(crate) connect_fee: Amount,
     /// The initial and the next billing increment, in seconds.
     pub(crate) increments: (u64, u64),
 }
 
 impl Party {
-    /// Visits the partner's calls that ended in a range, oldest first.
+    /// Visits the partner's calls that ended in a range. A charge that continues through several rows is one call.
     pub(crate) fn scan(
         &self,
         store: &dyn Store,
@@ -60,19 +62,40 @@ impl Party {
         mut visit: impl FnMut(OurCall) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let outcome = only_answered.then_some(Outcome::Answered);
-        let all = Filter { since: Some(ended.start), until: Some(ended.end), outcome, ..Filter::default() };
+        // A call that ends in the range may have earlier rows, and one that seems to may have later ones.
+        let (since, until) =
+            (Wall(ended.start.0.saturating_sub(MAX_CALL_MS)), Wall(ended.end.0.saturating_add(MAX_CALL_MS)));
+        let all = Filter { since: Some(since), until: Some(until), outcome, ..Filter::default() };
         let filter = match self.clone() {
             Self::Payer(name) => Filter { payer: Some(name), ..all },
             Self::Vendor(name) => Filter { vendor: Some(name), ..all },
             Self::Carrier(name) => Filter { egress_trunk: Some(name), ..all },
         };
-        let mut search = Search { filter, order: Order::Oldest, after: None, limit: PAGE };
-        loop {
-            let page = store.search(&search)?;
-            page.rows.iter().filter_map(|row| self.call(row)).try_for_each(&mut visit)?;
-            let Some(next) = page.next else { return Ok(()) };
-            search.after = Some(next);
-        }
+        let mut finish = |call: OurCall| if ended.contains(&call.ended) { visit(call) } else { Ok(()) };
+        // The calls that may continue, by call ID and by whether the charge is for inbound minutes.
+        let mut open = BTreeMap::<(String, bool), Vec<OurCall>>::new();
+        cdr::scan(store, filter, |row| {
+            let charges = self.charges(row);
+            if charges.is_empty() && self.has_uncharged(row) {
+                finish(self.call(row, None))?;
+            }
+            for (part, charge) in charges.iter().enumerate() {
+                let key = (row.get(Column::CallId).to_owned(), charge.role.is_inbound());
+                let mut call = OurCall { part, ..self.call(row, Some(charge)) };
+                let mut earlier = open.remove(&key).unwrap_or_default();
+                if let Some(at) = call.predecessor(charge, &earlier) {
+                    call = earlier.remove(at).continued_by(&call);
+                }
+                if row.is_final() || charge.role == Role::Vendor {
+                    finish(call)?
+                } else {
+                    earlier.push(call)
+                }
+                open.extend((!earlier.is_empty()).then_some((key, earlier)));
+            }
+            Ok::<_, Error>(())
+        })?;
+        open.into_values().flatten().try_for_each(finish)
     }
 
     fn charges(&self, row: &Cdr) -> Vec<Charge> {
@@ -83,50 +106,75 @@ impl Party {
         }
     }
 
-    /// A row as the partner sees it; `None` if the partner would have no CDR to bill or to check for it.
-    fn call(&self, row: &Cdr) -> Option<OurCall> {
-        let (charges, is_payer) = (self.charges(row), matches!(self, Self::Payer(_)));
-        // A customer sees only a call's last attempt, and a vendor does not bill the calls that it receives from us as
-        // a customer.
-        let is_foreign = match self {
-            Self::Payer(_) => !row.is_final() || row.get(Column::Direction) == "internal",
-            Self::Vendor(_) => matches!(row.get(Column::Direction), "internal" | "inbound"),
-            Self::Carrier(_) => false,
-        };
-        if charges.is_empty() && is_foreign {
-            return None;
+    /// Whether the partner has a CDR for a row without a charge. A customer sees only a call's last attempt, and a
+    /// vendor does not bill the calls that it receives from us as a customer.
+    fn has_uncharged(&self, row: &Cdr) -> bool {
+        match self {
+            Self::Payer(_) => row.is_final() && row.get(Column::Direction) != "internal",
+            Self::Vendor(_) => !matches!(row.get(Column::Direction), "internal" | "inbound"),
+            Self::Carrier(_) => true,
         }
-        let [caller, called, fee, increments] = match is_payer {
-            true => [Column::CallerIn, Column::CalledIn, Column::SellConnectFee, Column::SellIncrements],
-            false => [Column::CallerOut, Column::CalledOut, Column::BuyConnectFee, Column::BuyIncrements],
+    }
+
+    /// One charge of a row, or a row without any, as the partner sees it.
+    fn call(&self, row: &Cdr, charge: Option<&Charge>) -> OurCall {
+        let is_ingress = charge.map_or(matches!(self, Self::Payer(_)), |charge| charge.role != Role::Vendor);
+        let [caller, called] =
+            if is_ingress { [Column::CallerIn, Column::CalledIn] } else { [Column::CallerOut, Column::CalledOut] };
+        let numbers = match charge.filter(|charge| !charge.is_main) {
+            Some(other) => [other.number.as_str(); 2],
+            None => [row.get(called), row.get(Column::CalledE164)],
         };
-        let digits = |column| row.get(column).chars().filter(char::is_ascii_digit).collect::<String>().into();
+        let digits = |number: &str| -> Box<str> { number.chars().filter(char::is_ascii_digit).collect() };
         let (ringing, answered, ended) = (row.time(Column::Ringing), row.time(Column::Answered), row.ended());
         // After a failover, the customer's call began before this attempt.
-        let dialled = ringing.or(answered).zip(row.integer(Column::PddMs)).filter(|_| is_payer);
+        let dialled = ringing.or(answered).zip(row.integer(Column::PddMs)).filter(|_| is_ingress);
         let started = dialled.map(|(time, delay)| Wall(time.0.saturating_sub(delay)));
         let duration_ms = row.integer(Column::DurationMs).unwrap_or(0);
-        let increments = row.get(increments).split_once('/');
-        Some(OurCall {
+        let (initial, next) = charge.and_then(|charge| charge.increments).unwrap_or((1, 1));
+        OurCall {
             id: row.id().into(),
+            part: 0,
             started: started.or_else(|| row.time(Column::Started)).unwrap_or(ended),
             ringing,
             answered,
             ended,
-            caller: digits(caller),
-            numbers: [digits(called), digits(Column::CalledE164)],
+            caller: digits(row.get(caller)),
+            numbers: numbers.map(digits),
             duration_ms,
-            billed_seconds: charges.first().map_or(duration_ms.div_ceil(1_000), |charge| charge.billed_seconds),
-            amount: charges.iter().fold(Amount(0), |sum, charge| sum + charge.amount),
-            currency: charges.first().map_or("", |charge| &charge.currency).into(),
-            is_masked: row.get(called).ends_with("xxxx") || row.get(called) == "erased",
-            connect_fee: row.amount(fee).unwrap_or_default(),
-            increments: increments.and_then(|(a, b)| a.parse().ok().zip(b.parse().ok())).unwrap_or((1, 1)),
-        })
+            billed_seconds: charge.map_or(duration_ms.div_ceil(1_000), |charge| charge.billed_seconds),
+            amount: charge.map_or(Amount(0), |charge| charge.amount),
+            currency: charge.map_or("", |charge| &charge.currency).into(),
+            is_masked: numbers[0].ends_with("xxxx") || numbers[0] == "erased",
+            connect_fee: charge.map_or(Amount(0), |charge| Amount::of(charge.connect_fee)),
+            increments: (initial.into(), next.into()),
+        }
     }
 }
 
 impl OurCall {
+    /// Which of the `earlier` parts of the same call this one continues. Without terms, the number has to decide.
+    fn predecessor(&self, charge: &Charge, earlier: &[Self]) -> Option<usize> {
+        let has_number =
+            |it: &Self| it.numbers.iter().any(|number| !number.is_empty() && self.numbers.contains(number));
+        let Some(terms) = &charge.terms else {
+            return earlier.iter().position(|it| it.id != self.id && has_number(it));
+        };
+        let earlier_ms = u64::from(terms.earlier_ms?);
+        let others = earlier.iter().enumerate().filter(|(_, it)| it.id != self.id);
+        others.min_by_key(|(_, it)| (it.duration_ms.abs_diff(earlier_ms), !has_number(it))).map(|(at, _)| at)
+    }
+
+    fn continued_by(self, rest: &Self) -> Self {
+        Self {
+            ended: rest.ended,
+            duration_ms: self.duration_ms + rest.duration_ms,
+            billed_seconds: self.billed_seconds + rest.billed_seconds,
+            amount: self.amount + rest.amount,
+            ..self
+        }
+    }
+
     /// The earliest and the latest time that the partner's file may give for this call. What a file calls the start may
     /// be the INVITE or the answer.
     pub(crate) fn span(&self, has_end_times: bool) -> (Wall, Wall) {

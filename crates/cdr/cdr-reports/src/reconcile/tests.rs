@@ -177,3 +177,37 @@ fn a_masked_call_is_reported_as_masked() {
         [None, Some(crate::reconcile::Cause::Masked)]
     );
 }
+
+#[test]
+fn inbound_call_that_a_menu_forwards_is_one_call_to_the_did_and_one_to_the_target() {
+    let row = |attempt: u64, terms: &str| {
+        let time = |second: u64| format!("2026-03-02T10:00:{second:02}.000Z");
+        let inbound = format!(
+            r#"[{{"role":"ingress_vendor","account":"telco","number":"+442071230000","billed_seconds":10,
+            "amount":"0.01","currency":"EUR","terms":{terms}}}]"#
+        );
+        Cdr::default().with(&[
+            (Column::Id, &format!("c-{attempt}")),
+            (Column::Started, &time(attempt * 10)),
+            (Column::Answered, &time(attempt * 10)),
+            (Column::Ended, &time(attempt * 10 + 10)),
+            (Column::DurationMs, "10000"),
+            (Column::OtherCharges, &inbound),
+        ])
+    };
+    let forwarded = [
+        (Column::Final, "true"),
+        (Column::EgressAccount, "telco"),
+        (Column::CalledE164, "+447700900100"),
+        (Column::BuyAmount, "0.5"),
+        (Column::BuyCurrency, "EUR"),
+    ];
+    let file = b"Start,Called,Duration,Cost\n\
+        2026-03-02 10:00:10,442071230000,20,0.0200\n2026-03-02 10:00:20,447700900100,10,0.5000\n";
+    for (first, rest) in [("{}", r#"{"earlier_ms":10000}"#), ("null", "null")] {
+        let mut store = MemoryStore::default();
+        store.write(&[row(1, first), row(2, rest).with(&forwarded)]).unwrap();
+        let result = reconcile(&store, &Party::Vendor("telco".into()), &read(file, UTC).unwrap(), None).unwrap();
+        assert_eq!((findings(&result), result.ours.amount), (Vec::new(), Amount(520_000)));
+    }
+}

@@ -142,7 +142,7 @@ fn stats(total: &ReportRow) -> Markup {
     let margin = total.margin.map(|margin| format!("A margin of {margin:.1} %")).unwrap_or_default();
     let minutes = ui::grouped(&format!("{:.0}", total.billed_minutes.unwrap_or_default()));
     ui::stats(html! {
-        (ui::stat("Revenue", money(&total.revenue), "From calls, without fees", Tone::Neutral))
+        (ui::stat("Revenue", money(&total.revenue), "From calls, less bundle credits, without fees", Tone::Neutral))
         (ui::stat("Cost", money(&total.cost), "What vendors charge", Tone::Neutral))
         (ui::stat("Profit", money(&total.profit), margin, tone))
         (ui::stat(
