@@ -1,0 +1,271 @@
+//! The wording of an invoice or credit note, without a layout.
+
+use crate::{decimal, is_zero, negated};
+use invoicing::{AccountSummary, Invoice, InvoiceLine, InvoiceParty, InvoiceTax, InvoiceUnit};
+use schema::TaxCategory;
+
+/// Everything that a reader sees, in order.
+pub(crate) struct Content {
+    pub(crate) title: String,
+    pub(crate) seller: Party,
+    pub(crate) customer: Party,
+    pub(crate) facts: Vec<(&'static str, String)>,
+    pub(crate) charges: Table,
+    pub(crate) notes: Vec<String>,
+    pub(crate) summaries: Vec<Table>,
+}
+
+pub(crate) struct Party {
+    pub(crate) name: String,
+    pub(crate) lines: Vec<String>,
+}
+
+/// A column of text, followed by columns of figures.
+pub(crate) struct Table {
+    pub(crate) header: Vec<String>,
+    pub(crate) rows: Vec<Row>,
+    pub(crate) totals: Vec<Total>,
+}
+
+pub(crate) struct Row {
+    pub(crate) text: String,
+    /// Small print below the text; may be empty.
+    pub(crate) detail: String,
+    pub(crate) figures: Vec<String>,
+}
+
+pub(crate) struct Total {
+    pub(crate) label: String,
+    pub(crate) amount: String,
+    pub(crate) is_bold: bool,
+}
+
+impl Row {
+    fn new(text: &str, amount: &str) -> Self {
+        Self { text: text.to_owned(), detail: String::new(), figures: vec![amount.to_owned()] }
+    }
+}
+
+impl Total {
+    fn plain(label: &str, amount: &str) -> Self {
+        Self { label: label.to_owned(), amount: amount.to_owned(), is_bold: false }
+    }
+
+    fn bold(label: &str, amount: &str, invoice: &Invoice) -> Self {
+        Self { label: label.to_owned(), amount: format!("{amount} {}", invoice.currency), is_bold: true }
+    }
+}
+
+/// The kind and number, such as "Invoice INV-000042".
+#[must_use]
+pub fn title(invoice: &Invoice) -> String {
+    format!("{} {}", if invoice.is_credit_note() { "Credit note" } else { "Invoice" }, invoice.number)
+}
+
+/// The text of a mail to which the invoice is attached.
+#[must_use]
+pub fn cover_letter(invoice: &Invoice) -> String {
+    let Invoice { customer, seller, from, through, total, currency, .. } = invoice;
+    let (title, terms) = (title(invoice), payment_terms(invoice));
+    format!(
+        "{title} for {} is attached.\n\nPeriod: {from} to {through}\nTotal: {total} {currency}\n\n{terms}\n\n{}\n",
+        customer.name, seller.name
+    )
+}
+
+/// The total less what was paid on the day of issue.
+pub(crate) fn amount_due(invoice: &Invoice) -> String {
+    let rest = |paid: &str| Some((decimal(&invoice.total).ok()? - decimal(paid).ok()?).to_string());
+    invoice.prepaid.as_deref().and_then(rest).unwrap_or_else(|| invoice.total.clone())
+}
+
+pub(crate) fn payment_terms(invoice: &Invoice) -> String {
+    let due = amount_due(invoice);
+    if is_zero(&due) {
+        return "No payment is due.".to_owned();
+    }
+    if due.starts_with('-') {
+        return "The amount is credited to your account.".to_owned();
+    }
+    let mut terms = format!("Please pay {due} {}", invoice.currency);
+    terms.extend(invoice.due.iter().map(|day| format!(" by {day}")));
+    terms.extend(invoice.seller.iban.iter().map(|iban| format!(" to IBAN {iban}")));
+    terms.extend(invoice.seller.bic.iter().map(|bic| format!(" (BIC {bic})")));
+    format!("{terms}, quoting {}.", invoice.number)
+}
+
+/// Why no tax is charged. The words "Reverse charge" are mandatory (VAT Directive, Article 226(11a)).
+pub(crate) fn exemption(tax: &InvoiceTax) -> Option<String> {
+    let category = match tax.category {
+        TaxCategory::Standard | TaxCategory::Zero => return tax.reason.clone(),
+        TaxCategory::Exempt => "Exempt",
+        TaxCategory::ReverseCharge => "Reverse charge",
+        TaxCategory::OutsideScope => "Not subject to tax",
+    };
+    Some(match &tax.reason {
+        Some(reason) if reason.to_lowercase().contains(&category.to_lowercase()) => reason.clone(),
+        Some(reason) => format!("{category}: {reason}"),
+        None => category.to_owned(),
+    })
+}
+
+impl Content {
+    pub(crate) fn of(invoice: &Invoice) -> Self {
+        let (charges, mut notes) = if invoice.taxes.is_empty() {
+            (charges_without_prices(invoice), Vec::new())
+        } else {
+            (charges(invoice), notes(invoice))
+        };
+        notes.extend(invoice.customer.note.iter().chain(&invoice.seller.note).cloned());
+        let balance = invoice.summary.as_ref().map(|summary| balance(invoice, summary));
+        Self {
+            title: title(invoice),
+            seller: party(&invoice.seller),
+            customer: party(&invoice.customer),
+            facts: facts(invoice),
+            charges,
+            notes,
+            summaries: jurisdictions(invoice).into_iter().chain(balance).collect(),
+        }
+    }
+}
+
+fn party(party: &InvoiceParty) -> Party {
+    let mut place: Vec<&str> = party.postcode.iter().chain(&party.city).map(String::as_str).collect();
+    if matches!(party.country.as_deref(), Some("US" | "CA" | "GB" | "IE" | "AU" | "NZ" | "IN")) {
+        place.reverse();
+    }
+    let mut lines = party.address.clone();
+    lines.extend((!place.is_empty()).then(|| place.join(" ")));
+    lines.extend(party.country.clone());
+    lines.extend(party.tax_id.iter().map(|id| format!("Tax ID: {id}")));
+    lines.extend(party.registration.iter().map(|number| format!("Registration: {number}")));
+    Party { name: party.name.clone(), lines }
+}
+
+fn facts(invoice: &Invoice) -> Vec<(&'static str, String)> {
+    let facts = [
+        ("Date", invoice.date.clone()),
+        ("Due", invoice.due.clone().unwrap_or_default()),
+        ("Corrects", invoice.corrects.join(", ")),
+        ("Replaces", invoice.replaces.clone().unwrap_or_default()),
+        ("Period", format!("{} to {}", invoice.from, invoice.through)),
+        ("Time zone", invoice.timezone.clone()),
+        ("Account", invoice.account.clone()),
+        ("Your reference", invoice.customer.reference.clone().unwrap_or_default()),
+    ];
+    facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+}
+
+fn header(invoice: &Invoice, columns: &[&str]) -> Vec<String> {
+    columns.iter().map(ToString::to_string).chain([format!("Amount ({})", invoice.currency)]).collect()
+}
+
+/// The mark that links a tax to its lines, if there are several taxes.
+fn tax_mark(invoice: &Invoice, index: usize) -> String {
+    if invoice.taxes.len() > 1 { format!("({}) ", index + 1) } else { String::new() }
+}
+
+fn charges(invoice: &Invoice) -> Table {
+    let row = |line: &InvoiceLine| {
+        let quantity =
+            format!("{} {}", line.quantity.as_deref().unwrap_or_default(), line.unit.map_or("", InvoiceUnit::symbol));
+        let tax = match &invoice.taxes[..] {
+            [only] => format!("{} %", only.percent),
+            _ => line.taxes.iter().map(|index| tax_mark(invoice, *index)).collect(),
+        };
+        let figures = [quantity.trim(), line.unit_price.as_deref().unwrap_or_default(), tax.trim(), &line.amount];
+        Row {
+            text: line.description.clone(),
+            detail: detail(invoice, line),
+            figures: figures.map(str::to_owned).into(),
+        }
+    };
+    let mut totals = vec![Total::plain("Net", &invoice.net)];
+    totals.extend(invoice.taxes.iter().enumerate().map(|(index, tax)| {
+        Total::plain(
+            &format!("{}{} {} % of {}", tax_mark(invoice, index), tax.name, tax.percent, tax.base),
+            &tax.amount,
+        )
+    }));
+    totals.push(Total::bold("Total", &invoice.total, invoice));
+    if let Some(prepaid) = &invoice.prepaid {
+        totals.push(Total::plain("Already paid", &negated(prepaid)));
+        totals.push(Total::bold("Amount due", &amount_due(invoice), invoice));
+    }
+    let header = header(invoice, &["Description", "Quantity", "Unit price", "Tax"]);
+    Table { header, rows: invoice.lines.iter().map(row).collect(), totals }
+}
+
+fn detail(invoice: &Invoice, line: &InvoiceLine) -> String {
+    let calls = line.calls.filter(|calls| *calls > 0 && line.unit != Some(InvoiceUnit::Call));
+    let days = line.from.as_ref().zip(line.through.as_ref()).filter(|days| *days != (&invoice.from, &invoice.through));
+    let parts = [
+        calls.map(|calls| format!("{calls} {}", if calls == 1 { "call" } else { "calls" })),
+        days.map(|(from, through)| if from == through { from.clone() } else { format!("{from} to {through}") }),
+        line.corrects.clone().filter(|_| invoice.corrects.len() > 1),
+        line.note.clone(),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(" · ")
+}
+
+/// A document from before data format 10 keeps the columns with which it was issued.
+fn charges_without_prices(invoice: &Invoice) -> Table {
+    let row = |line: &InvoiceLine| {
+        let minutes = line.billed_seconds.map(|seconds| format!("{}:{:02}", seconds / 60, seconds % 60));
+        let figures = [line.calls.map(|calls| calls.to_string()), minutes, Some(line.amount.clone())];
+        Row {
+            text: line.description.clone(),
+            detail: String::new(),
+            figures: figures.map(Option::unwrap_or_default).into(),
+        }
+    };
+    let totals = vec![
+        Total::plain("Net", &invoice.net),
+        Total::plain(&format!("{} {} %", invoice.tax_name, invoice.tax_percent), &invoice.tax),
+        Total::bold("Total", &invoice.total, invoice),
+    ];
+    let header = header(invoice, &["Description", "Calls", "Minutes"]);
+    Table { header, rows: invoice.lines.iter().map(row).collect(), totals }
+}
+
+fn notes(invoice: &Invoice) -> Vec<String> {
+    let taxes = invoice.taxes.iter().enumerate();
+    let mut notes: Vec<String> =
+        taxes.filter_map(|(index, tax)| Some(tax_mark(invoice, index) + &exemption(tax)?)).collect();
+    notes.extend(invoice.seller_tax.iter().map(|tax| {
+        format!("The tax is {} {2}, at {} {2} per {3}.", tax.amount, tax.rate, tax.currency, invoice.currency)
+    }));
+    notes.extend(invoice.reason.iter().map(|reason| format!("Reason: {reason}")));
+    notes.push(payment_terms(invoice));
+    notes
+}
+
+fn jurisdictions(invoice: &Invoice) -> Option<Table> {
+    let rows = invoice.jurisdictions.iter().map(|total| {
+        let (initial, rest) = total.jurisdiction.as_str().split_at(1);
+        Row::new(&(initial.to_uppercase() + rest), &total.amount)
+    });
+    let table = Table { header: header(invoice, &["Calls by jurisdiction"]), rows: rows.collect(), totals: Vec::new() };
+    (!table.rows.is_empty()).then_some(table)
+}
+
+fn balance(invoice: &Invoice, summary: &AccountSummary) -> Table {
+    let mut rows = vec![
+        Row::new("Previous balance", &summary.previous_balance),
+        Row::new("Payments and corrections", &summary.payments),
+    ];
+    let optional = [
+        ("Credit notes and other invoices", &summary.credit_notes),
+        ("Calls that are not itemised", &summary.not_itemised),
+    ];
+    rows.extend(
+        optional.into_iter().filter(|(_, amount)| !is_zero(amount)).map(|(text, amount)| Row::new(text, amount)),
+    );
+    rows.push(Row::new(
+        if invoice.is_credit_note() { "This credit note" } else { "This invoice" },
+        &negated(&invoice.total),
+    ));
+    let totals = vec![Total::bold(&format!("Balance on {}", invoice.through), &summary.closing_balance, invoice)];
+    Table { header: header(invoice, &["Account balance (negative if you owe it)"]), rows, totals }
+}
