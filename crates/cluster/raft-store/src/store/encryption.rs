@@ -27,9 +27,14 @@ fn is_secret(family: Family, key: &[u8], value: &[u8]) -> bool {
         Family::Changes => SECRET_TAGS.iter().any(|tag| memmem::find(value, tag.as_bytes()).is_some()),
         // These may be compressed, so they cannot be searched.
         Family::Log | Family::Staged => true,
-        Family::Cluster => key.starts_with(LOGINS) || key.starts_with(MAIL),
+        Family::Cluster => key.starts_with(LOGINS) || (key.starts_with(MAIL) && has_body(value)),
         Family::History | Family::Meta => false,
     }
+}
+
+/// Whether a stored mail still has its text. Other mails stay readable if a release without mail changes the key.
+fn has_body(mail: &[u8]) -> bool {
+    memmem::find(mail, br#""body":"#).is_some() && memmem::find(mail, br#""body":"""#).is_none()
 }
 
 impl Batch {
