@@ -110,6 +110,7 @@ impl ImportOption {
             ("column", "rate:origin=") => "It is the rate for the callers in a zone".to_owned(),
             ("origin" | "band", "any") => "The rate is for all other calls".to_owned(),
             ("origin", "invalid") => "The rate is for a missing or invalid caller ID".to_owned(),
+            ("column", "grace_seconds") => format!("Calls within `{subject}` are free; longer ones are billed in full"),
             ("column", field) => format!("Column `{subject}` holds `{field}`"),
             ("ignore_column", _) => format!("Skip column `{}`", self.value),
             ("ignore_note", _) => "Skip it; the rows and options reflect it".to_owned(),

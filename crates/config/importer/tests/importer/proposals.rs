@@ -32,7 +32,7 @@ fn headers_with_one_meaning_need_no_option() {
         ("Code,Rate,Inc Dur\n31,1,6\n", "31 1 0 6/6"),
         ("Code,Rate,is_blocked,Enabled\n31,1,N,1\n32,1,Y,1\n33,1,N,0\n", "31 1 0 1/1; 32 blocked; 33 blocked"),
         ("Code,Rate,EffectiveDateUTC\n31,1,2027-03-01 08:00\n", "31 1 0 1/1 2027-03-01T08:00:00Z"),
-        ("Code,Rate,Grace Period,Short Call Seconds,Short Duration Fee\n31,1,2,6,0.01\n", "31 1 0 1/1 2 6 0.01"),
+        ("Code,Rate,grace_seconds,Short Call Seconds,Short Duration Fee\n31,1,2,6,0.01\n", "31 1 0 1/1 2 6 0.01"),
     ] {
         assert_eq!(import(text, &[]).as_deref(), Ok(expected), "{text}");
     }
@@ -63,6 +63,7 @@ fn the_proposed_mapping_is_complete_but_never_applied_unasked() {
         ("Dial,Gold,Min,Inc,Restricted,Priority\n51,0.02,30,6,N,7\n53,0.9,60,60,Y,7\n", "51 0.02 0 30/6; 53 blocked"),
         ("Destination,Description,Price\n51,Peru,0.02\n", "51 0.02 0 1/1"),
         ("Billing is 30/6\nValid from 1 Feb 2027\nCode,Rate\n51,1\n", "51 1 0 30/6 2027-02-01"),
+        ("Code,Rate,Grace Period\n51,1,3\n", "51 1 0 1/1 3"),
         ("Code,Rate,Date\n51,1,01/02/2027\n", "51 1 0 1/1 2027-02-01"),
         ("ACD must be above 60 seconds\nCode,LATA,Rate\n617555,128,1\n", "1617555 1 0 1/1"),
     ] {

@@ -39,7 +39,7 @@ fn is_split(cells: &Cells<'_>, column: usize) -> bool {
 }
 
 /// Whether a column has the header of our own format, in which an empty cell means the default.
-fn has_own_header(layout: &Layout, column: usize) -> bool {
+pub(super) fn has_own_header(layout: &Layout, column: usize) -> bool {
     column != INCREMENT && layout.header(column) == Some(COLUMNS[column].name)
 }
 

@@ -1,6 +1,7 @@
 //! Reads the grace period and the short-call fee of a row.
 
 use super::RateForm;
+use super::row::has_own_header;
 use crate::cells::{AlreadyReported, Cells};
 use crate::file_errors::FileErrors;
 use crate::money::{Money, Unit, money};
@@ -20,6 +21,9 @@ impl RateForm {
         let [grace, limit] = [GRACE, SHORT_CALL_SECONDS].map(|field| cells.get(field, errors, duration));
         let fee = cells.get(SHORT_CALL_FEE, errors, |text| money(text, self.decimal))?.unwrap_or(Money::None);
         let (grace_seconds, seconds) = (grace?.unwrap_or(0), limit?.unwrap_or(0));
+        if grace_seconds > 0 {
+            confirm_grace(cells, errors);
+        }
         self.check_fee_unit(rate, (SHORT_CALL_FEE, &fee, self.short_call_unit), cells, errors);
         let fee = self.amount(fee, (SHORT_CALL_FEE, self.short_call_unit, self.profile.fee_unit), cells, errors)?;
         let (field, what, hint) = match fee.filter(|fee| !fee.is_zero()) {
@@ -33,5 +37,16 @@ impl RateForm {
         cells.wrong(field, errors, what, &format!("{hint} as a column, or skip this one with --ignore-column"));
         errors.offer(cells.layout.place(field).map(|place| cells.layout.ignore_answer(place)));
         Err(AlreadyReported)
+    }
+}
+
+/// Asks what a carrier means by grace: most bill a longer call in full, but some deduct the seconds from every call.
+fn confirm_grace(cells: &Cells<'_>, errors: &mut FileErrors) {
+    let layout = cells.layout;
+    if let Some(place) = layout.place(GRACE).filter(|_| !layout.is_explicit(GRACE) && !has_own_header(layout, GRACE)) {
+        let what = "the grace period can make short calls free, or be deducted from every call";
+        let (map, ignore) = (layout.map_option(place, "grace_seconds"), layout.ignore_option(place));
+        cells.wrong(GRACE, errors, what, &format!("confirm the former with {map}, or skip it with {ignore}"));
+        errors.offer([layout.map_answer(place, "grace_seconds").proposed(), layout.ignore_answer(place)]);
     }
 }
