@@ -246,3 +246,33 @@ fn figure_ninety_five_of_a_hundred_paid_calls_ask_no_other_node() {
     report(&format!("{kept} of {} paid calls found their money on their node", kept + asked));
     assert!(kept >= 0.95 * (kept + asked));
 }
+
+#[test]
+fn bundle_works_without_money_and_a_takeover_does_not_count_spent_credit_twice() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    // Each call is billed for ten minutes, however long this test takes.
+    let bundle = "bundle = [{ name = 'london', minutes = 25, prefixes = ['4420'] }]\nsell_deck";
+    let tables = thrifty(&lab, "0", 10).replace("[[trunk]]", "initial = 600\n[[trunk]]").replace("sell_deck", bundle);
+    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT);
+    let (pbx, _carrier) = (Agent::bind(&lab, THRIFTY, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let [fra, lon, ams] = ["fra-1", "lon-1", "ams-1"].map(|name| cluster.member(name).sip());
+    let dial = |node: &str, number: &str| pbx.dial(node, number, WAIT).map(drop);
+    assert_eq!(dial(&fra, "4421123456"), Err(402), "the bundle does not cover it");
+    assert_eq!([&fra, &lon, &ams].map(|node| dial(node, "4420123456")), [Ok(()), Ok(()), Err(402)]);
+    assert!(pbx.hang_up_all(WAIT));
+    wait_until("both calls are charged and credited", WAIT, || {
+        let accounts = cluster.member("fra-1").json(&["accounts"]);
+        row(&accounts, "thrifty").is_some_and(|row| row["bundle_usage"][0]["used_seconds"] == 1_200)
+    });
+    assert_eq!(balance(cluster.member("fra-1")), Some(0));
+
+    cluster.member("lon-1").json(&["accounts", "pay", "thrifty", "2.50", "--ref", "1"]);
+    wait_until("money pays where the bundle is too small", WAIT, || dial(&lon, "4420123456").is_ok());
+    wait_until("the call has a copy", WAIT, || all(&cluster, "tandem_checkpoints_kept", "") >= active(&cluster));
+    cluster.kill("lon-1");
+    let moved = |name: &str| cluster.member(name).metric("tandem_takeover_calls_total", "");
+    wait_until("the call is taken over", WAIT, || moved("fra-1") + moved("ams-1") > 0.0);
+    wait_until("the rest pays for one more call", WAIT, || dial(&fra, "4421123456").is_ok());
+    assert_eq!(dial(&ams, "4421123456"), Err(402));
+}

@@ -98,6 +98,7 @@ fn candidates(store: &dyn Store, party: &Party, theirs: &CallList, ended: Range<
         }
         Ok(())
     })?;
+    ours.sort_by_key(|our| our.ended);
     Ok(ours)
 }
 

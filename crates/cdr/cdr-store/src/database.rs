@@ -94,8 +94,9 @@ impl Database {
 
     /// Searches until the page is full or about `blocks` blocks are read.
     pub(crate) fn search_within(&self, search: &Search, blocks: usize) -> Result<Page> {
-        let pending = Arc::clone(&self.erasures.read().1);
-        let mut finder = Finder::new(search, &pending, blocks);
+        // Not only the pending ones: older releases did not index the numbers of further charges, so rewriting misses them.
+        let erasures = self.erasures();
+        let mut finder = Finder::new(search, &erasures, blocks);
         let (first, last) = finder.times().into_inner();
         let mut days = self.days_between(first, last);
         if search.order == Order::Newest {

@@ -24,3 +24,4 @@ pub use cluster::{Cluster, Member};
 pub use engine::Memory;
 pub use files::CsvFiles;
 pub use node::{History, Options};
+pub use privacy::Redaction;

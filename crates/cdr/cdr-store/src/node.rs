@@ -9,7 +9,7 @@ use crate::day::day_of;
 use crate::engine::Memory;
 use crate::error::{Result, failed};
 use crate::files::{forget_loaded_files, is_storable};
-use crate::privacy::Erasure;
+use crate::privacy::{Erasure, Redaction};
 use crate::wire::legacy::{self, LongReplies};
 use crate::wire::{DayCopy, Reply, Request, Rows, Status};
 use cdr::{Cdr, Error, Page, Rejected, Search, Sink, Store, Totals, TotalsQuery};
@@ -99,6 +99,18 @@ impl History {
         self.0.options.keep_days
     }
 
+    /// What to remove from copies of CDRs before they are served. It asks no other node.
+    ///
+    /// # Errors
+    /// This node's database cannot be opened.
+    pub fn redaction(&self) -> Result<Redaction> {
+        if !self.is_on() {
+            return Ok(Redaction::default());
+        }
+        let (first_day, first_unmasked_day) = (self.0.first_day(), self.0.first_unmasked_day());
+        Ok(Redaction { erasures: self.0.database()?.erasures(), first_day, first_unmasked_day })
+    }
+
     /// Answers a request from [`Cluster::ask`] on another node.
     #[must_use]
     pub fn answer(&self, request: AccessHistoryRequest) -> AccessHistoryReply {
@@ -165,7 +177,13 @@ impl Store for History {
     /// Also covers the calls in progress. Every node rewrites its files in the background; one that is down does so
     /// when it returns.
     fn erase(&self, number: &str) -> Result<()> {
-        self.0.write(&Request::Erase(Erasure::new(number, self.0.cluster.now())?), true)
+        let request = Request::Erase(Erasure::new(number, self.0.cluster.now())?);
+        self.0.write(&request, true)?;
+        // Every node serves CSV files, traces and events. One that misses this learns it in its next round of copying.
+        for member in self.0.stores().into_iter().filter(|member| !member.is_down).skip(COPIES) {
+            let _ = self.0.ask(member.id, &request, TIMEOUT);
+        }
+        Ok(())
     }
 }
 
@@ -197,6 +215,10 @@ impl Node {
     /// The oldest day that is kept.
     fn first_day(&self) -> u64 {
         self.options.keep_days.map_or(0, |days| day_of(self.cluster.now()).saturating_sub(days.into()))
+    }
+
+    fn first_unmasked_day(&self) -> u64 {
+        self.options.mask_days.map_or(0, |days| day_of(self.cluster.now()).saturating_sub(days.into()))
     }
 
     /// Sends a change to two nodes: the holders, or other nodes in place of holders that fail. One node suffices if all
@@ -290,7 +312,9 @@ impl Node {
                 Reply::HasCopied(days.iter().filter(|it| it.day >= self.first_day()).all(has))
             }
             Request::Erasures => Reply::Erasures(database.erasures().iter().collect()),
-            Request::Erase(erasure) => database.erase(&[*erasure], self.cluster.now()).map(|()| Reply::Done)?,
+            Request::Erase(erasure) => {
+                database.erase(&[*erasure], self.cluster.now(), self.first_day()).map(|()| Reply::Done)?
+            }
             Request::Search(search) => {
                 let Page { rows, next } = ready().and_then(|_| database.search(search))?;
                 Reply::Page(Rows::new(&rows), next)

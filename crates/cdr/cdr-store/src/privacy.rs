@@ -1,11 +1,13 @@
-//! The erasures that a node remembers, so that it can apply them to rows that arrive later.
+//! The erasures that a node remembers, for rows that arrive later and for copies outside the history.
 
+use crate::day::day_of;
 use crate::error::{Result, failed};
 use crate::term::{self, Term};
 use cdr::{Cdr, Column, digits};
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A request to erase a number from the calls that started before a time. It holds only hashes of the number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -75,9 +77,45 @@ impl Erasures {
         if self.0.is_empty() {
             return None;
         }
-        row.erased(|number| {
-            let mut erasures = Term::number(number).and_then(|term| self.0.get(&term)).into_iter().flatten();
-            erasures.any(|it| it.matches(number) && row.time(Column::Started).unwrap_or_default() < it.until)
-        })
+        row.erased(|number| self.covers(number, || row.time(Column::Started).unwrap_or_default()))
+    }
+
+    fn covers(&self, number: &str, started: impl Fn() -> Wall) -> bool {
+        let mut erasures = Term::number(number).and_then(|term| self.0.get(&term)).into_iter().flatten();
+        erasures.any(|it| it.matches(number) && started() < it.until)
+    }
+}
+
+/// The history's erasures and retention, for data that is served from elsewhere: CSV files, events and SIP traces.
+#[derive(Clone, Debug, Default)]
+pub struct Redaction {
+    pub(crate) erasures: Arc<Erasures>,
+    pub(crate) first_day: u64,
+    pub(crate) first_unmasked_day: u64,
+}
+
+impl Redaction {
+    /// The row without the numbers that the history no longer has; `None` if it has them all.
+    #[must_use]
+    pub fn apply(&self, row: &Cdr) -> Option<Cdr> {
+        let day = day_of(row.ended());
+        if day < self.first_day {
+            return row.erased(|_| true);
+        }
+        let erased = self.erasures.apply(row);
+        if day < self.first_unmasked_day { Some(erased.as_ref().unwrap_or(row).masked()) } else { erased }
+    }
+
+    /// Whether any number is erased.
+    #[must_use]
+    pub fn has_erasures(&self) -> bool {
+        !self.erasures.0.is_empty()
+    }
+
+    /// Whether text about a call that `started` then contains an erased number.
+    #[must_use]
+    pub fn is_mentioned(&self, text: &str, started: Wall) -> bool {
+        let mut numbers = text.split(|sign: char| !sign.is_ascii_digit()).filter(|it| it.len() >= cdr::SUFFIX_DIGITS);
+        self.has_erasures() && numbers.any(|number| self.erasures.covers(number, || started))
     }
 }

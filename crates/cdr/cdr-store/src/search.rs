@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 /// A search in progress.
 pub(crate) struct Finder<'s> {
     search: &'s Search,
-    /// The erasures that the stored rows do not reflect yet.
+    /// The erasures, which the stored rows may not reflect yet.
     erasures: &'s Erasures,
     terms: Vec<Term>,
     /// The first matching rows so far, with one more than the limit.

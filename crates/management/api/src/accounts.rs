@@ -37,6 +37,9 @@ pub struct Account {
     /// Whether calls to its DIDs are diverted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub diverted: bool,
+    /// Whether it is prepaid but has had no opening balance or payment, so that its credit is unlimited.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfunded: bool,
     /// The currency of all amounts; absent if the account was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub currency: Option<String>,

@@ -244,6 +244,9 @@ pub struct Charge {
     /// The deck's rounding rules in words; absent if they are the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rounding: Option<String>,
+    /// The grace period and the short-call fee in words; absent if the rate has neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_calls: Option<String>,
 }
 
 /// A trunk or SIP user that was considered.

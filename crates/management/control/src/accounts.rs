@@ -80,6 +80,7 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
         billing: account.billing.as_str().to_owned(),
         suspended: account.suspended,
         diverted: account.divert.is_some(),
+        unfunded: is_unfunded(account, ledger),
         currency: Some(account.currency.to_string()),
         balance: amount(balance, currency),
         reserved: amount(books.lent(&account.name), currency),
@@ -209,9 +210,21 @@ impl Advice {
         for account in changed.into_iter().filter_map(|name| after.accounts().get(name)) {
             advice.warnings.extend(without_exchange_rate(after, account, now));
             advice.warnings.extend(forwards_for_free(after, account));
+            if is_unfunded(account, ledger) {
+                advice.warnings.push(format!(
+                    "account {}: it is prepaid but has no balance, so its credit is unlimited until its first payment; \
+                     set `balance = \"0\"`",
+                    account.name
+                ));
+            }
         }
         advice
     }
+}
+
+/// Whether a prepaid account has had neither an opening balance nor a payment, so that no balance limits its calls.
+fn is_unfunded(account: &Account, ledger: &Ledger) -> bool {
+    account.billing == Billing::Prepaid && ledger.books().terms(account).credit.is_none()
 }
 
 /// A warning if one of the account's decks is in a currency that cannot be converted to the account's.
@@ -273,6 +286,17 @@ mod tests {
         let put = document.rows().cloned().collect();
         tables.apply(&schema::Change { put, delete: Vec::new() }).expect("it is valid");
         tables
+    }
+
+    #[test]
+    fn prepaid_account_without_a_balance_gets_a_warning_until_it_is_paid() {
+        let (after, mut ledger) =
+            (tables("[[account]]\nname = 'a'\ncurrency = 'EUR'\nbilling = 'prepaid'"), Ledger::default());
+        let warnings = |ledger: &Ledger| Advice::on(&Tables::default(), &after, ledger, Wall(0)).warnings.concat();
+        assert!(warnings(&ledger).contains("its credit is unlimited"));
+        let around = ApplyContext { tables: &after, cluster: &Cluster::default() };
+        ledger.apply(&Change::Enter(vec![Entry::Pay { account: "a".into(), amount: Money(1) }]), around, &[]);
+        assert_eq!(warnings(&ledger), "");
     }
 
     #[test]

@@ -242,11 +242,18 @@ fn charge(reasons: Vec<String>, Charge { role, account, number, deck, tariff }: 
         origin_class: tariff.origin_class.map(|class| class.as_str().to_owned()),
         reasons,
         first_rate: tariff.first_rate.map(|rate| rate.normalize().to_string()),
+        short_calls: short_calls(tariff.short_calls),
         rounding: Some(tariff.rounding).filter(|rounding| !rounding.is_default()).map(|rounding| {
             let schema::Rounding { seconds, amount, decimals } = rounding;
             format!("seconds rounded {seconds}, amount rounded {amount} to {decimals} decimals")
         }),
     }
+}
+
+fn short_calls(schema::ShortCalls { grace_seconds, seconds, fee }: schema::ShortCalls) -> Option<String> {
+    let grace = (grace_seconds > 0).then(|| format!("free up to {grace_seconds} s"));
+    let fee = (seconds > 0).then(|| format!("{} more for a call of up to {seconds} s", fee.normalize()));
+    grace.into_iter().chain(fee).reduce(|grace, fee| format!("{grace}, {fee}"))
 }
 
 fn candidate(candidate: routing::Candidate) -> api::Candidate {

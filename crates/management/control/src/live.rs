@@ -4,6 +4,7 @@ mod actors;
 mod aors;
 mod bans;
 mod cluster;
+mod erasure;
 mod events;
 mod explain;
 mod fraud;
@@ -69,7 +70,7 @@ impl Control {
     ) -> Result<Self, ::events::Error> {
         let parts = Arc::clone(node.parts());
         let history = history::open(Arc::clone(&parts), node.options().site.clone(), options);
-        let local = Arc::new(Local::new(node, events::open(node, event_storage)?, history));
+        let local = Arc::new(Local::new(node, events::open(node, event_storage, history.clone())?, history));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
         Ok(Self { peers, parts, local, machine, external_store: OnceLock::new() })
@@ -300,7 +301,7 @@ impl ControlPlane for Control {
             let parts =
                 own.into_iter().chain(others.replies.into_iter().filter_map(|(_, part)| part.map(|part| *part)));
             match merge::call(parts, &others.missing) {
-                Some(call) => Ok(Some(call)),
+                Some(call) => Ok((!self.is_trace_erased(&call)?).then_some(call)),
                 None => self.not_found(&id, self.numbered(others.missing)).map(|()| None),
             }
         })

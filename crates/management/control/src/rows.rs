@@ -5,8 +5,19 @@ use schema::{FraudAction, Kind, Withheld};
 
 /// Gives new rows the defaults that are safer than those of a TOML file, whose meaning must not change.
 pub fn add_defaults(edits: &mut Edits, tables: &raft_store::Handle) {
+    edits.edits.iter_mut().for_each(start_prepaid_at_zero);
     if !Withheld::from(&tables.cluster()).has("fraud") {
         edits.edits.iter_mut().for_each(block_fraud_by_default);
+    }
+}
+
+/// Without an opening balance, a prepaid account has unlimited credit until its first payment.
+fn start_prepaid_at_zero(edit: &mut Edit) {
+    if let Action::Create { kind: Kind::Account, row, .. } = &mut edit.action
+        && row["billing"] == "prepaid"
+        && row["balance"].is_null()
+    {
+        row["balance"] = "0".into();
     }
 }
 

@@ -71,8 +71,9 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// The event as this subscriber receives it; `None` if the filter excludes it.
-    pub(crate) fn message(&self, event: &Event) -> Option<Message> {
+    /// The event as this subscriber receives it; `None` if the filter excludes it. `redact` is
+    /// [`Cluster::redacted`](crate::Cluster::redacted).
+    pub(crate) fn message(&self, event: &Event, redact: impl Fn(&str, &str) -> Option<String>) -> Option<Message> {
         if !self.types.is_empty() && !self.types.iter().any(|kind| kind.as_str() == event.kind) {
             return None;
         }
@@ -80,7 +81,8 @@ impl Filter {
             Some(account) => event.views.get(account).map(|view| if self.is_operator { &event.data } else { view })?,
             None => &event.data,
         };
-        Some(Message::new(event.id.clone(), &event.kind, &event.timestamp, data))
+        let redacted = redact(&event.data, data);
+        Some(Message::new(event.id.clone(), &event.kind, &event.timestamp, redacted.as_ref().unwrap_or(data)))
     }
 }
 

@@ -80,6 +80,12 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Whether this node delivers the named webhook. It should be true on one node at a time.
     fn delivers(&self, webhook: &str) -> bool;
+
+    /// The JSON data `shown` to a subscriber without erased numbers; `None` if it has none. `all` is the same event's
+    /// data for operators.
+    fn redacted(&self, _all: &str, _shown: &str) -> Option<String> {
+        None
+    }
 }
 
 /// A node's event log.

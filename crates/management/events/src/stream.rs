@@ -69,10 +69,12 @@ impl Subscription {
                     _ = stopping.changed() => {}
                 }
             }
+            let redact = |all: &str, shown: &str| self.events.cluster.redacted(all, shown);
             let mut messages = Vec::new();
             for entry in entries {
                 self.cursor.advance(&entry.origin, entry.sequence);
-                messages.extend(self.filter.message(&entry.event).map(|message| (self.cursor.clone(), message)));
+                messages
+                    .extend(self.filter.message(&entry.event, redact).map(|message| (self.cursor.clone(), message)));
             }
             if !messages.is_empty() {
                 return Some(messages);

@@ -111,7 +111,9 @@ async fn reader_gets_a_gap_after_size_limit_interruption_and_expiry() {
 fn account_gets_only_its_own_view() {
     let event = event("cost").visible_to("acme", &json!("price"));
     let body = |account: &str, is_operator, types| {
-        Filter { types, account: Some(account.to_owned()), is_operator }.message(&event).map(|message| message.body)
+        Filter { types, account: Some(account.to_owned()), is_operator }
+            .message(&event, |_, _| None)
+            .map(|message| message.body)
     };
     assert!(body("acme", false, vec![]).is_some_and(|body| body.contains("price") && !body.contains("cost")));
     assert!(body("acme", true, vec![EventType::CallEnded]).is_some_and(|body| body.contains("cost")));

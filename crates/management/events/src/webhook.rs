@@ -126,7 +126,8 @@ impl Sender {
                 let has_more = entries.len() == PAGE;
                 for entry in entries {
                     self.read.advance(&entry.origin, entry.sequence);
-                    let Some(message) = self.filter.message(&entry.event) else { continue };
+                    let redact = |all: &str, shown: &str| self.events.cluster.redacted(all, shown);
+                    let Some(message) = self.filter.message(&entry.event, redact) else { continue };
                     let before = Cursor([(entry.origin, entry.sequence - 1)].into());
                     let stored = primitives::clock::Wall(entry.sequence / 1000);
                     self.window.push(Pending::new(before, entry.event.subject, stored, message));

@@ -4,7 +4,9 @@
 //!
 //! `MONTH_CALLS` and `MONTH_SEED` select another size and month.
 
+mod books;
 mod business;
+mod changing;
 mod reference;
 
 use super::booked::Node;
@@ -57,17 +59,17 @@ struct Switch {
 }
 
 impl Switch {
-    async fn start(business: &Business) -> Self {
+    async fn start(tables: &str) -> Self {
         let first = Node::new();
         let second = first.next(2);
         let sites = [Site::start(first).await, Site::start(second).await];
         let mut switch = Self { view: testkit::tables::view(""), revision: 0, sites };
-        switch.configure(business);
+        switch.configure(tables);
         switch
     }
 
-    fn configure(&mut self, business: &Business) {
-        (self.view, self.revision) = (testkit::tables::view(&business.toml()), self.revision + 1);
+    fn configure(&mut self, tables: &str) {
+        (self.view, self.revision) = (testkit::tables::view(tables), self.revision + 1);
         self.sites.iter_mut().for_each(|site| site.node.tables = self.view.tables().clone());
     }
 
@@ -158,7 +160,7 @@ fn setting(name: &str, default: u64) -> u64 {
 async fn month_with_every_rating_feature_agrees_with_the_reference_model() {
     let (calls, mut random) = (setting("MONTH_CALLS", 1_000), Random(setting("MONTH_SEED", 1)));
     let mut business = Business::generate(&mut random, calls);
-    let (mut switch, mut books) = (Switch::start(&business).await, Books::default());
+    let (mut switch, mut books) = (Switch::start(&business.toml()).await, Books::default());
     let (mut expected, mut events) = (BTreeMap::new(), EVENTS.iter().peekable());
     for id in 0..calls {
         let now = FIRST + id * DAYS * DAY / calls + random.below(DAYS * DAY / calls);
@@ -167,7 +169,7 @@ async fn month_with_every_rating_feature_agrees_with_the_reference_model() {
         }
         while let Some((_, change)) = events.next_if(|(hour, _)| MARCH * DAY + hour * DAY / 24 <= now) {
             change(&mut business);
-            switch.configure(&business);
+            switch.configure(&business.toml());
         }
         switch.post_fees(now);
         books.charge_fees(&business, now);

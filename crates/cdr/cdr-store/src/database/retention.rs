@@ -11,7 +11,7 @@ use cdr::{Cdr, Error};
 use primitives::clock::Wall;
 use std::sync::Arc;
 
-/// How long an erasure is remembered for rows that arrive late and for nodes that are down.
+/// How long an erasure is remembered at least, for rows that arrive late and for nodes that are down.
 const ERASURE_MS: u64 = 90 * DAY_MS;
 /// The most remembered erasures.
 const ERASURES: usize = 20_000;
@@ -75,18 +75,22 @@ impl Database {
     }
 
     /// Records erasures. Searches and new rows reflect them at once, and [`Self::apply_erasures`] changes the files.
-    pub(crate) fn erase(&self, erasures: &[Erasure], now: Wall) -> Result<()> {
+    /// They are remembered until their calls are older than `first_day`, because the CSV files still have the numbers.
+    pub(crate) fn erase(&self, erasures: &[Erasure], now: Wall, first_day: u64) -> Result<()> {
         let _writing = self.writing.lock();
         let (all, pending) = self.erasures.read().clone();
         let is_recent = |erasure: &Erasure| erasure.until.0 + ERASURE_MS > now.0;
-        let new: Vec<Erasure> = erasures.iter().copied().filter(|it| is_recent(it) && !all.contains(it)).collect();
-        if new.is_empty() && all.iter().all(|erasure| is_recent(&erasure)) {
+        let is_needed = |erasure: &Erasure| is_recent(erasure) || erasure.until.0 / DAY_MS + 1 >= first_day;
+        let new: Vec<Erasure> = erasures.iter().copied().filter(|it| is_needed(it) && !all.contains(it)).collect();
+        if new.is_empty() && all.iter().all(|erasure| is_needed(&erasure)) {
             return Ok(());
         }
-        let all: Vec<Erasure> = all.iter().filter(is_recent).chain(new.iter().copied()).collect();
-        if all.len() > ERASURES {
+        let mut all: Vec<Erasure> = all.iter().filter(is_needed).chain(new.iter().copied()).collect();
+        all.sort_unstable_by_key(|erasure| std::cmp::Reverse((erasure.until, *erasure)));
+        if all.get(ERASURES).is_some_and(is_recent) {
             return Err(Error::Invalid(format!("at most {ERASURES} numbers can be erased within 90 days")));
         }
+        all.truncate(ERASURES);
         self.save_erasures(all, pending.iter().chain(new).collect())
     }
 

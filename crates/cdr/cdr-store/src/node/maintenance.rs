@@ -89,7 +89,7 @@ impl History {
         let (node, database) = (&*self.0, self.0.database()?);
         let _changing = node.changing_days.lock();
         let today = day_of(node.cluster.now());
-        let first_unmasked = node.options.mask_days.map_or(0, |days| today.saturating_sub(days.into()));
+        let first_unmasked = node.first_unmasked_day();
         database.apply_erasures()?;
         for (day, state) in database.days() {
             if day < node.first_day() {
@@ -122,7 +122,7 @@ impl Node {
         if status.erasures != database.erasures().checksum()
             && let Reply::Erasures(erasures) = self.ask(member.id, &Request::Erasures, TIMEOUT)?
         {
-            database.erase(&erasures, self.cluster.now())?;
+            database.erase(&erasures, self.cluster.now(), self.first_day())?;
         }
         Ok(Some(status))
     }

@@ -217,3 +217,19 @@ fn csv_files_of_earlier_releases_are_loaded_once_and_old_days_expire() {
     lab.settle(1);
     assert_eq!(lab.stored(), [0]);
 }
+
+#[test]
+fn every_node_redacts_other_copies_of_erased_masked_and_expired_rows() {
+    let (lab, rows) = (Lab::new(&["fra", "ams", "lon"], None), rows(5, 1));
+    let number = rows[0].get(Column::CallerIn);
+    assert_eq!(lab.node(3).redaction().unwrap().apply(&rows[0]), None);
+    lab.node(1).erase(number).unwrap();
+    let redaction = lab.node(3).redaction().unwrap();
+    assert_eq!(redaction.apply(&rows[0]).unwrap().get(Column::CallerIn), "erased");
+    let header = format!("From: <sip:{number}@pbx.example>");
+    assert!(redaction.is_mentioned(&header, Wall(0)) && !redaction.is_mentioned(&header, Wall(u64::MAX)));
+    let masking = crate::Redaction { first_unmasked_day: u64::MAX, ..Default::default() };
+    assert_eq!(masking.apply(&rows[0]), Some(rows[0].masked()));
+    let expired = crate::Redaction { first_day: u64::MAX, ..masking }.apply(&rows[0]).unwrap();
+    assert_eq!([Column::CallerIn, Column::CalledIn].map(|column| expired.get(column)), ["erased"; 2]);
+}

@@ -150,7 +150,7 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
     let (_folder, database, reference) = filled(&rows, 150);
     let (caller, called) = (rows[7].get(Column::CallerIn), rows[357].get(Column::CalledIn));
     let erasures = [caller, called].map(|number| Erasure::new(number, after_hours(50)).unwrap());
-    database.erase(&erasures, after_hours(50)).unwrap();
+    database.erase(&erasures, after_hours(50), 0).unwrap();
     assert_eq!(database.search(&number(caller)).unwrap().rows, [], "before the files are rewritten");
     database.apply_erasures().unwrap();
     assert_eq!(database.pending_erasures(), 0);

@@ -321,7 +321,9 @@ impl WarningKinds<'_> {
 
     fn number(&mut self, row: &Number) {
         self.location(row);
-        if let (None, crate::Destination::Number(to)) = (&row.account, &row.to)
+        let stream = if let crate::Destination::Stream(name) = &row.to { self.after.streams().get(name) } else { None };
+        let last = stream.and_then(|stream| stream.on_disconnect.as_ref()).unwrap_or(&row.to);
+        if let (None, crate::Destination::Number(to)) = (&row.account, last)
             && self.after.numbers().get(to).is_none()
         {
             self.doubt("unpaid forward", &RowKey::Number(row.number), "to", || {
@@ -448,6 +450,9 @@ mod tests {
     fn a_did_that_forwards_off_net_without_an_account_is_warned_of() {
         let did = "[[number]]\nnumber = \"+441134960000\"\nto = \"number:+447700900123\"\n";
         assert!(warnings_for(did).concat().contains("no account pays for its calls to +447700900123"));
+        let stream = "[[stream]]\nname = 's'\nurl = 'wss://a.example'\non_disconnect = 'number:+447700900123'\n";
+        let streamed = did.replace("number:+447700900123", "stream:s") + stream;
+        assert!(warnings_for(&streamed).concat().contains("no account pays for its calls to +447700900123"));
         assert_eq!(
             warnings_for(&format!("{did}account = \"a\"\n[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n")),
             [""; 0]

@@ -136,11 +136,12 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
         print_line("");
         text_table::print(&VENDORS, &vendors, "");
     }
-    for state in ["suspended", "diverted"] {
+    let unfunded = ("unfunded", "prepaid without a balance, so with unlimited credit");
+    for (state, words) in [("suspended", "suspended"), ("diverted", "diverted"), unfunded] {
         let names: Vec<&str> =
             shown.iter().filter(|row| row[state] == true).filter_map(|row| row["name"].as_str()).collect();
         if !names.is_empty() {
-            print_line(&format!("{state}: {}", names.join(", ")));
+            print_line(&format!("{words}: {}", names.join(", ")));
         }
     }
     waits.iter().chain(&notes).for_each(|why| print_line(why));

@@ -182,8 +182,8 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             None => {}
         }
         remark(
-            "an erased number stays in CSV files and in sinks other than `search_sink`, \
-             and in SIP traces and events until they expire",
+            "Tandem no longer serves the number. It stays in the CSV files on disk and in sinks other than \
+             `search_sink`, and in stored SIP traces, events and recordings until they expire",
         );
         return Ok(ExitCode::SUCCESS);
     }
@@ -242,7 +242,7 @@ fn first_of_search(client: &Client, arguments: &Arguments, now: Wall) -> anyhow:
         return page.map(Some);
     }
     if let Err(error) = page {
-        remark(&format!("{error}; reading the nodes' CSV files instead, in which no number is erased or masked"));
+        remark(&format!("{error}; reading the nodes' CSV files instead"));
     }
     Ok(None)
 }

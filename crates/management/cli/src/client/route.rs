@@ -112,9 +112,10 @@ fn charge_line(charge: &Value) -> String {
     let fee = if fee == "0" { String::new() } else { format!(" and {fee} per call") };
     let optional = |name: &str| charge.get(name).and_then(Value::as_str);
     let first = optional("first_rate").map_or_else(String::new, |rate| format!(", first increment at {rate}"));
+    let short = optional("short_calls").map_or_else(String::new, |terms| format!(", {terms}"));
     let rounding = optional("rounding").map_or_else(String::new, |rounding| format!(", {rounding}"));
     format!(
         "   {role}{account} {verb} {rate} {currency} per minute{fee} for {number} \
-         (deck {deck}, prefix {prefix}, increments {initial}/{next}{first}{rounding})"
+         (deck {deck}, prefix {prefix}, increments {initial}/{next}{first}{short}{rounding})"
     )
 }

@@ -62,6 +62,8 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
     of_limit(amount::float(&account.spent_today), &account.daily_spend_limit, "daily limit");
     if account.billing != "prepaid" {
         of_limit(-balance, &account.credit_limit, "credit limit");
+    } else if account.unfunded {
+        usages.push(Usage { share: 1.0, text: "No balance: unlimited credit".to_owned() });
     } else if balance > 0.0 {
         usages.push(Usage { share: 0.0, text: "In credit".to_owned() });
     } else {

@@ -16,10 +16,14 @@ use supervise::Service;
 use switch::{Node, Parts};
 
 /// Opens a node's event log.
-pub(super) fn open(node: &Node, storage: events::Storage) -> Result<Arc<Events>, events::Error> {
+pub(super) fn open(
+    node: &Node,
+    storage: events::Storage,
+    history: cdr_store::History,
+) -> Result<Arc<Events>, events::Error> {
     let parts = Arc::clone(node.parts());
     let is_recording = Arc::clone(&parts.feed.is_on);
-    let members = Members { peers: Peers::new(Arc::clone(&parts)), parts };
+    let members = Members { peers: Peers::new(Arc::clone(&parts)), parts, history };
     Events::open(storage, is_recording, Box::new(members))
 }
 
@@ -41,6 +45,7 @@ fn reports_for_cluster(parts: &Parts) -> bool {
 struct Members {
     parts: Arc<Parts>,
     peers: Peers,
+    history: cdr_store::History,
 }
 
 impl events::Cluster for Members {
@@ -56,6 +61,10 @@ impl events::Cluster for Members {
             let read = |answer| if let Answer::Events { reply } = answer { Some(reply) } else { None };
             self.peers.one(&member, &Question::Events { request }, read).await.ok()
         })
+    }
+
+    fn redacted(&self, all: &str, shown: &str) -> Option<String> {
+        super::erasure::event_data(&self.history.redaction().ok()?, all, shown)
     }
 
     fn delivers(&self, webhook: &str) -> bool {

@@ -58,6 +58,9 @@ impl Control {
         let Some(timeline) = Timeline::new(holders.keys().cloned()) else {
             return self.not_found(&call, self.numbered(missing)).map(|()| None);
         };
+        if self.has_erased_party(&call).await? {
+            return Ok(None);
+        }
         let (parts, store) = (Arc::clone(&self.parts), Arc::clone(store));
         let fetch = Box::new(move |name: Name| {
             let nodes = holders.get(&name).cloned().unwrap_or_default();

@@ -74,8 +74,11 @@ impl Control {
         let Heard { mut replies, missing } = self.gather_by_name(limit + 2, question, read).await?;
         let api::CdrFilter { trunk, account, payer, carrier, .. } = filter.clone();
         let parties = Filter { trunk, account, payer, carrier, ..Filter::default() };
+        let redaction = self.redaction()?;
         for recorded in replies.iter_mut().flat_map(|(_, page)| &mut page.rows) {
-            recorded.row = recorded.row.take().and_then(|row| match &parties.account {
+            let row =
+                recorded.row.take().and_then(|row| super::erasure::file_row(&redaction, filter.number.as_deref(), row));
+            recorded.row = row.and_then(|row| match &parties.account {
                 Some(account) if filter.customer_view => export::customer_row(account, row),
                 Some(_) | None => export::row(&parties, row),
             });

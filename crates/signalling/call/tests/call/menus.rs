@@ -406,3 +406,11 @@ fn everything_is_given_back_on_a_lossy_network() {
         world.assert_settled_for(seed);
     }
 }
+
+#[test]
+fn group_whose_only_member_is_blocked_is_refused_like_that_member() {
+    let finals = |did| calling(did, [rings(), rings(), rings(), rings()]).agents[0].seen.finals.clone();
+    let of_group = finals("to = 'group:g'\n[[group]]\nname = 'g'\nmembers = ['number:+449090000000']");
+    assert_eq!(of_group, finals("to = 'number:+449090000000'"));
+    assert_ne!(of_group, [404]);
+}

@@ -8,6 +8,12 @@ use std::sync::Arc;
 /// Maximum attempts per member of a ring group, such as the carriers for an outside number.
 pub(super) const MEMBER_ATTEMPTS: usize = 4;
 
+/// Success if either has succeeded. Otherwise the first refusal with a reason, so that a block does not look like a
+/// missing route.
+fn either(earlier: Result<(), Refusal>, later: Result<(), Refusal>) -> Result<(), Refusal> {
+    if matches!(earlier, Err(Refusal::NoRoute)) { later } else { later.or(earlier) }
+}
+
 impl<'a> Planner<'a> {
     /// Plans a group's members, then its fallback. `row` is the DID that leads to it.
     pub(super) fn through_group(&mut self, row: &'a Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
@@ -31,11 +37,11 @@ impl<'a> Planner<'a> {
         let mut planned = Err(Refusal::NoRoute);
         for (index, member) in (0..).zip(&group.members) {
             let led = Led { ring_seconds: Some(seconds), ..led };
-            planned = self.call_member(row, group, (index, member), led).or(planned);
+            planned = either(planned, self.call_member(row, group, (index, member), led));
         }
         if let Some(to) = &group.on_failure {
             let via = self.words(|| format!(" group {name} on failure"));
-            planned = self.lead_to(row, to, Led { via: &via, ..led }).or(planned);
+            planned = either(planned, self.lead_to(row, to, Led { via: &via, ..led }));
         }
         planned
     }
