@@ -19,6 +19,7 @@ mod ladder;
 mod ledger;
 mod live;
 mod logins;
+mod mail;
 mod operations;
 pub mod pcap;
 mod principal;
@@ -62,6 +63,7 @@ pub use live::{
 };
 
 pub use logins::{Invitation, Login, Logins, NewLogin};
+pub use mail::{Mail, MailCancel, MailFilter, MailInvoice, MailNotice, MailRetry, MailTest, Mails};
 pub use operations::{Disabling, Diversion, Hangup, HungUp, Intervention, Operation, Suspension};
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;

@@ -23,6 +23,7 @@ pub(crate) mod invoices;
 pub(crate) mod ladder;
 pub(crate) mod lists;
 pub(crate) mod logins;
+pub(crate) mod mail;
 #[cfg(test)]
 pub(crate) mod mock;
 mod moment;

@@ -66,6 +66,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List, send and retry mail to customers.
+    Mail {
+        #[command(flatten)]
+        arguments: client::mail::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// Rate a period's calls again, and show or post the difference.
     Rerate {
         #[command(flatten)]
@@ -257,6 +264,7 @@ impl Command {
                 Some(what) => client::accounts::run(&reach.client(), &what),
             },
             Self::Invoices { arguments, reach } => client::invoices::run(&reach.client(), arguments),
+            Self::Mail { arguments, reach } => client::mail::run(&reach.client(), arguments),
             Self::Rerate { arguments, reach } => client::invoices::rerate(&reach.client(), arguments),
             Self::Decks { action, reach } => client::decks::run(&reach.client(), action),
             Self::Numbers { page, reach } => client::lists::numbers(&reach.client(), &page),

@@ -9,7 +9,9 @@ mod balances;
 mod customers;
 mod derive;
 mod import;
+pub(crate) mod invoice_files;
 pub(crate) mod invoices;
+mod mail;
 mod new_customer;
 mod payment;
 mod profit;
@@ -18,6 +20,7 @@ pub(crate) mod settings;
 
 use crate::{Cx, Menu, Page, icon, segment, ui};
 use api::Scope;
+use control::invoice_files::Format;
 use maud::{Markup, Render, html};
 use std::time::Duration;
 
@@ -44,6 +47,7 @@ pub(crate) fn pages() -> Vec<Page> {
         records(Page::get("/rates/{deck}", rates::show)),
         bulk(records(Page::get("/rates/{deck}/export", rates::export))),
         bulk(records(Page::get("/rates/{deck}/notice", rates::notice))),
+        bulk(Page::post("/rates/{deck}/notice/mail", mail::send_notice)).scope(Scope::Accounts),
         Page::get("/rates/{deck}/derive", derive::form).scope(Scope::Tables),
         bulk(Page::post("/rates/{deck}/derive", derive::derive)),
         records(Page::get("/profit", profit::page)).menu(Menu::Business, "Profit", icon::CHART),
@@ -51,8 +55,18 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/invoices/close", invoices::close_form).scope(Scope::Accounts),
         bulk(Page::post("/invoices/close", invoices::close)).scope(Scope::Accounts),
         records(Page::get("/invoices/{number}", invoices::show)),
-        records(Page::get("/invoices/{number}/html", invoices::html)),
+        records(Page::get("/invoices/{number}/html", |cx| invoice_files::invoice(cx, Format::Html))),
+        records(Page::get("/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, Format::Pdf))),
+        records(Page::get("/invoices/{number}/xml", |cx| invoice_files::invoice(cx, Format::Xml))),
         records(Page::get("/invoices/{number}/calls", invoices::calls)),
+        Page::get("/invoices/{number}/mail", mail::invoice_form).scope(Scope::Accounts),
+        Page::post("/invoices/{number}/mail", mail::send_invoice).scope(Scope::Accounts),
+        bulk(records(Page::get("/invoices/journal", invoice_files::journal))),
+        records(Page::get("/mail", mail::list)).menu(Menu::Business, "Mail", icon::MAIL),
+        Page::get("/mail/test", mail::test_form).scope(Scope::Accounts),
+        bulk(Page::post("/mail/test", mail::send_test)).scope(Scope::Accounts),
+        Page::post("/mail/retry", mail::retry).scope(Scope::Accounts),
+        Page::post("/mail/cancel", mail::cancel).scope(Scope::Accounts),
     ]
 }
 

@@ -24,6 +24,7 @@ pub(crate) const TAG: Icon = Icon("M4 4h8l9 9-8 8-9-9zM8.5 8.5h.1");
 pub(crate) const WALLET: Icon = Icon("M3 6h18v13H3zM3 10h18M7 15h3");
 pub(crate) const CHART: Icon = Icon("M4 4v16h16M9 16v-4M14 16V7M19 16v-6");
 pub(crate) const FILE: Icon = Icon("M6 3h8l5 5v13H6zM14 3v5h5M9 13h7M9 17h5");
+pub(crate) const MAIL: Icon = Icon("M3 6h18v13H3zM3 7l9 7 9-7");
 pub(crate) const HASH: Icon = Icon("M5 9h15M4 15h15M10 4L8 20M16 4l-2 16");
 pub(crate) const DOWNLOAD: Icon = Icon("M4 16v4h16v-4M12 4v11M7 10l5 5 5-5");
 pub(crate) const TABLE: Icon = Icon("M4 5h16v14H4zM4 10h16M10 10v9");

@@ -7,10 +7,11 @@ mod calls;
 mod equipment;
 mod numbers;
 
-use crate::commercial::{TIMEOUT_BULK, account, amount, invoices, rates};
+use crate::commercial::{TIMEOUT_BULK, account, amount, invoice_files, invoices, rates};
 use crate::ui::{self, Field};
 use crate::{Cx, Menu, Page, Reply, icon};
 use api::Problem;
+use control::invoice_files::Format;
 use maud::{Markup, html};
 use schema::resource::Shown;
 use schema::{Kind, Row, RowKey};
@@ -35,7 +36,9 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/portal/rates/{deck}/notice", rates::notice).timeout(TIMEOUT_BULK),
         Page::get("/portal/invoices", billing).menu(Menu::Portal, "Billing", icon::FILE),
         Page::get("/portal/invoices/{number}", invoices::show),
-        Page::get("/portal/invoices/{number}/html", invoices::html),
+        Page::get("/portal/invoices/{number}/html", |cx| invoice_files::invoice(cx, Format::Html)),
+        Page::get("/portal/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, Format::Pdf)),
+        Page::get("/portal/invoices/{number}/xml", |cx| invoice_files::invoice(cx, Format::Xml)),
         Page::get("/portal/invoices/{number}/calls", invoices::calls),
     ];
     pages.into_iter().map(Page::for_customers).collect()

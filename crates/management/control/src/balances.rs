@@ -105,7 +105,7 @@ impl Warnings {
             // Without a payment or a table change, an account cannot fall below its threshold a second time.
             let occurrence = format!("{} {}", paid.0, tables.revision());
             if let Some(below) = below
-                && let Err(error) = self.alert(control, &account, &occurrence, low(&account, left, below)).await
+                && let Err(error) = self.alert(tables, control, &account, &occurrence, low(&account, left, below)).await
             {
                 tracing::warn!(account = &*account.name, %error, "ledger: failed to send a low-balance warning; retrying");
                 self.failed.insert(account.name.clone(), Instant::now());
@@ -122,9 +122,10 @@ impl Warnings {
         }
     }
 
-    /// Publishes `balance.low`, and then posts to the account's `warn_url`, which has its own unsigned payload.
+    /// Publishes `balance.low`, queues the mail, and then posts to `warn_url`, which has its own unsigned payload.
     async fn alert(
         &mut self,
+        tables: &Handle,
         control: &Control,
         account: &Account,
         occurrence: &str,
@@ -137,6 +138,10 @@ impl Warnings {
             control
                 .events()
                 .blocking(move |events| events.publish(&[event]))
+                .await
+                .map_err(|error| error.to_string())?;
+            let amounts = ["balance", "below"].map(|key| data[key].as_str().unwrap_or_default());
+            crate::mail::warn_of_low_balance(tables, account, occurrence, amounts)
                 .await
                 .map_err(|error| error.to_string())?;
             self.published.insert(account.name.clone());

@@ -39,14 +39,15 @@ static PROVIDER_JOBS: Semaphore = Semaphore::const_new(JOBS);
 static ACCOUNT_JOBS: Semaphore = Semaphore::const_new(JOBS);
 
 /// Runs a job on a blocking thread at low priority, once a slot is free.
-async fn run<T: Send + 'static>(
+pub(crate) async fn run<T: Send + 'static>(
     principal: &Principal,
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
     let slots = if principal.account.is_some() { &ACCOUNT_JOBS } else { &PROVIDER_JOBS };
     let Ok(Ok(slot)) = tokio::time::timeout(WAIT, slots.acquire()).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "decks").increment(1);
-        return Err(Problem::new(503, "this node is busy with other requests for rate decks").hint("try again later"));
+        return Err(Problem::new(503, "this node is busy with other requests for rate decks or invoices")
+            .hint("try again later"));
     };
     let job = tokio::task::spawn_blocking(move || {
         let _held = (slot, raft_store::LowPriority::begin());
@@ -283,11 +284,26 @@ pub async fn notice(
     query: api::NoticeQuery,
 ) -> Result<Download, Problem> {
     let deck = visible(view.tables(), principal, name)?;
-    let since = request::time("since", query.since.as_deref())?.unwrap_or_else(|| Wall(api::now().0 / DAY_MS * DAY_MS));
+    let since = notice_start(query.since.as_deref())?;
     run(principal, move || {
         sheet::notice(&rate_notice(view.tables(), &deck, since, usize::MAX)?, query.format.unwrap_or_default())
     })
     .await
+}
+
+/// The counts of a deck's [`notice`], without the changes.
+pub(crate) async fn notice_counts(
+    view: Arc<View>,
+    principal: &Principal,
+    name: &str,
+    since: Option<&str>,
+) -> Result<api::RateNotice, Problem> {
+    let (deck, since) = (visible(view.tables(), principal, name)?, notice_start(since)?);
+    run(principal, move || rate_notice(view.tables(), &deck, since, 0)).await
+}
+
+fn notice_start(since: Option<&str>) -> Result<Wall, Problem> {
+    Ok(request::time("since", since)?.unwrap_or_else(|| Wall(api::now().0 / DAY_MS * DAY_MS)))
 }
 
 /// Compares vendors' decks by destination.

@@ -265,6 +265,7 @@ impl ControlPlane for Control {
         all.extend(crate::balances::samples(&self.parts.tables));
         all.extend(crate::incidents::samples(&self.parts.tables));
         all.extend(crate::schedules::sample(&self.parts.tables));
+        all.extend(crate::mail::samples(&self.parts.tables));
         all
     }
 

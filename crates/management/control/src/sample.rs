@@ -100,6 +100,7 @@ pub const MEANINGS: &[(&str, &str, &str)] = &[
         "gauge",
         "Open fraud incidents in which the action is active; exported by the Raft leader",
     ),
+    ("tandem_mail_unsent", "gauge", "Mail that is queued, being retried or failed; exported by the Raft leader"),
     ("tandem_schedules_failed", "gauge", "Scheduled changes that could not be made; exported by the Raft leader"),
     ("tandem_node_up", "gauge", "1 if this node can reach the peer node"),
     ("tandem_mesh_detour", "gauge", "Whether traffic to the peer node goes through a third node"),

@@ -47,6 +47,10 @@ pub(crate) struct Page {
 }
 
 impl Page {
+    pub(super) const fn has_account(&self) -> bool {
+        self.account.is_some()
+    }
+
     /// The request for this page of a resource.
     pub(super) fn path(&self, resource: &str) -> String {
         let mut path = format!("{resource}?limit={}", self.most.limit);

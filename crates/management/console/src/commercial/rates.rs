@@ -210,7 +210,7 @@ fn format(cx: &Cx) -> Option<SheetFormat> {
     cx.value("format").map(|format| if format == "xlsx" { SheetFormat::Xlsx } else { SheetFormat::Csv })
 }
 
-fn download(cx: &Cx, Download { media_type, file_name, bytes }: Download) -> Reply {
+pub(super) fn download(cx: &Cx, Download { media_type, file_name, bytes }: Download) -> Reply {
     cx.download(file_name.as_deref().unwrap_or("rates"), media_type, bytes)
 }
 
@@ -238,6 +238,10 @@ pub(crate) async fn notice(cx: Cx) -> Reply {
         (ui::card(format!("Changes in {} per minute", notice.currency), list))
     };
     let actions = html! {
+        @if cx.may(Scope::Accounts) && !notice.changes.is_empty() {
+            @let target = url(&format!("{}/mail", cx.path()), &[("since", &notice.since)]);
+            (ui::action(&cx, target, "Mail to customers", Tone::Neutral))
+        }
         (ui::link_button(cx.url_with(&[("format", "csv")]), "Download CSV"))
         (ui::primary_link(cx.url_with(&[("format", "xlsx")]), "Download XLSX"))
     };

@@ -1,7 +1,7 @@
 //! Declares the control plane's services, and starts and stops them in a node's supervision tree.
 
 use super::{Control, events, fraud, history, publish, traces};
-use crate::{balances, fees, schedules, vendors};
+use crate::{balances, fees, mail, schedules, vendors};
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
 use std::sync::Arc;
@@ -50,6 +50,7 @@ impl Services {
             Service::new("low_balances", Arc::clone(control), |control| async move {
                 balances::warn(&control.parts.tables, &control).await;
             }),
+            Service::new("mail", parts(), |parts| async move { mail::sender::run(&parts.tables).await }),
             Service::new("vendor_credit", parts(), |parts| async move {
                 vendors::watch(&parts.tables, &parts.trunks.quality.exhausted).await;
             }),

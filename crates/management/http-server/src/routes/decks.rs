@@ -76,7 +76,7 @@ async fn compare(
     decks::compare(state.tables.view(), &principal, query).await.map(respond)
 }
 
-fn respond(Download { media_type, file_name, bytes }: Download) -> Response {
+pub(super) fn respond(Download { media_type, file_name, bytes }: Download) -> Response {
     let disposition = file_name.map(|name| [(CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))]);
     ([(CONTENT_TYPE, media_type)], disposition, bytes).into_response()
 }

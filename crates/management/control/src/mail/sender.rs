@@ -1,0 +1,63 @@
+//! The Raft leader's duty of sending the queued mail, one message at a time.
+
+use super::{compose, mailer};
+use mail_queue::{Change, Failure, FailureKind, Mail, Message, Outcome};
+use raft_store::Handle;
+use schema::Mailer;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval at which due mail is looked for.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Sends mail while this node leads, until it stops.
+pub(crate) async fn run(tables: &Handle) {
+    loop {
+        tokio::time::sleep(EVERY).await;
+        while let Some(mail) = begin_next(tables).await {
+            attempt(tables, &mail).await;
+        }
+    }
+}
+
+async fn begin_next(tables: &Handle) -> Option<Mail> {
+    let (leads, now_ms) = (tables.leadership().borrow().me, supervise::now().wall.0);
+    if !leads {
+        return None;
+    }
+    let mail = tables.mail().next_due(now_ms).cloned()?;
+    let begun = tables.change_mail(Change::Begin { id: mail.id, now_ms }).await;
+    let outcome =
+        begun.inspect_err(|error| tracing::debug!(%error, "mail: failed to record an attempt; retrying")).ok()?;
+    (outcome == Outcome::Done(vec![mail.id])).then_some(mail)
+}
+
+async fn attempt(tables: &Handle, mail: &Mail) {
+    let failure = match mailer(tables) {
+        Ok(mailer) => deliver(tables, &mailer, &mail.message).await.err(),
+        Err(problem) => Some(Failure { kind: FailureKind::Unavailable, error: problem.error }),
+    };
+    if let Some(Failure { error, .. }) = &failure {
+        tracing::warn!(mail = mail.id, %error, "mail: failed to send a message; see `tandem mail --failed`");
+    }
+    let finish = Change::Finish { id: mail.id, now_ms: supervise::now().wall.0, failure };
+    // Without this record, the message would be sent again.
+    while let Err(error) = tables.change_mail(finish.clone()).await {
+        tracing::debug!(%error, "mail: failed to record the result of an attempt; retrying");
+        tokio::time::sleep(EVERY).await;
+    }
+}
+
+/// Composes a message and submits it to the server.
+pub(super) async fn deliver(tables: &Handle, mailer: &Arc<Mailer>, message: &Message) -> Result<(), Failure> {
+    let email = compose::email(tables, message).await;
+    let email = email.map_err(|problem| Failure { kind: FailureKind::Deferred, error: problem.error })?;
+    // Every node and attempt uses the same Message-ID, by which a mailbox can discard a duplicate.
+    let id = BuildHasherDefault::<DefaultHasher>::new().hash_one((&tables.cluster().id, &message.key, &message.to));
+    let (from, to, now) = (Arc::clone(mailer), message.to.clone(), supervise::now().wall);
+    let prepare =
+        move || (email.encode(&from, &to, &format!("{id:016x}"), now), net::certificates::trust::rustls_config(None));
+    let (bytes, tls) = supervise::blocking(prepare).await;
+    smtp::send(mailer, Arc::new(tls), &message.to, &bytes).await
+}

@@ -1,0 +1,58 @@
+//! Routes for invoices as files, and for the journal.
+
+use super::decks::respond;
+use super::{AppState, Route, TIMEOUT_TABLES};
+use crate::request::Parameters;
+use crate::route::Content;
+use api::{Principal, Problem, Scope};
+use axum::extract::{Path, State};
+use axum::http::Method;
+use axum::http::header::CONTENT_SECURITY_POLICY;
+use axum::response::{IntoResponse, Response};
+use control::invoice_files::{self, Format};
+use control::invoices::Invoicing;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub(super) fn routes() -> Vec<Route> {
+    let readable = |route: Route| route.scope(Scope::Records).timeout(TIMEOUT_TABLES);
+    let file = |format: Format, path: &'static str, summary: &'static str| {
+        let handler = move |State(state): State<AppState>, principal: Principal, Path(number): Path<String>| {
+            render(state, principal, number, format)
+        };
+        readable(Route::new(Method::GET, path, summary, handler)).for_accounts()
+    };
+    vec![
+        file(Format::Html, "/api/v1/invoices/{number}/html", "An invoice or credit note for printing")
+            .response_as(Content::text("text/html")),
+        file(Format::Pdf, "/api/v1/invoices/{number}/pdf", "An invoice or credit note as PDF")
+            .response_as(Content::binary("application/pdf")),
+        file(Format::Xml, "/api/v1/invoices/{number}/xml", "An invoice or credit note as EN 16931 XML")
+            .response_as(Content::text("application/xml")),
+        readable(Route::new(Method::GET, "/api/v1/journal", "A period's postings for accounting, as CSV", journal))
+            .query::<JournalQuery>()
+            .response_as(Content::text("text/csv")),
+    ]
+}
+
+async fn render(state: AppState, principal: Principal, number: String, format: Format) -> Result<Response, Problem> {
+    let invoice = Invoicing::new(&state.tables, &*state.control, principal.clone()).get(&number).await?;
+    let mut file = invoice_files::render(&principal, invoice, format).await?;
+    // Without a name, a browser shows the page instead of saving it.
+    file.file_name.take_if(|_| format == Format::Html);
+    Ok(([(CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'")], respond(file)).into_response())
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct JournalQuery {
+    /// The dates of the documents: a month, a day or a range, such as `2026-12` or `2026-12-01..2026-12-15`.
+    period: String,
+}
+
+async fn journal(
+    State(state): State<AppState>,
+    principal: Principal,
+    Parameters(query): Parameters<JournalQuery>,
+) -> Result<Response, Problem> {
+    invoice_files::journal(&state.tables, &principal, &query.period).await.map(respond)
+}
