@@ -15,6 +15,7 @@ mod decks;
 mod dialog;
 mod distance;
 mod environment_faults;
+mod erasure;
 mod events;
 mod faults;
 mod fees;
