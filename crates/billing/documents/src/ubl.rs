@@ -81,10 +81,6 @@ impl Ubl<'_> {
             (country(customer).is_some(), "the customer's `country` (BR-11)"),
             (seller.tax_id.is_some() || self.vat.has("O"), "the seller's `tax_id` (BR-S-02)"),
             (
-                seller.tax_id.is_some() || seller.registration.is_some(),
-                "the seller's `tax_id` or `registration` (BR-CO-26)",
-            ),
-            (
                 !self.vat.has("AE") || vat_id(customer).is_some() || customer.registration.is_some(),
                 "the customer's `tax_id` with its country prefix, or its `registration` (BR-AE-02)",
             ),
@@ -156,6 +152,8 @@ impl Ubl<'_> {
         let (identifier, tax) = match (vat_id(party).filter(|_| !self.vat.has("O")), party.tax_id.as_ref()) {
             (Some(id), _) => (None, registered(&id, "VAT")),
             (None, Some(id)) if is_seller => (Some(id), registered(id, "FC")),
+            // A seller needs some identifier (BR-CO-26).
+            (None, None) if is_seller && party.registration.is_none() => (Some(&party.name), String::new()),
             (None, id) => (id, String::new()),
         };
         let entity = [field("RegistrationName", &party.name), optional("CompanyID", party.registration.as_ref())];

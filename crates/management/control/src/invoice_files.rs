@@ -67,7 +67,8 @@ fn payment_rows(view: &View, payment: &Payment, period: Period) -> Result<Vec<Ro
     let is_correction = !payment.correction.is_empty();
     // Such a correction replaces the call charges of a restored backup, which invoices cover.
     let stands_for_calls = is_correction && payment.reference.starts_with(Payment::RESTORED);
-    if stands_for_calls || !(period.first..=period.last).contains(&day) {
+    let is_to_vendor = ledger::vendor::account_of(&payment.account).is_some();
+    if stands_for_calls || is_to_vendor || !(period.first..=period.last).contains(&day) {
         return Ok(Vec::new());
     }
     let (kind, contra) = if is_correction { ("correction", "corrections") } else { ("payment", "bank") };

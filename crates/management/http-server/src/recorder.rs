@@ -319,6 +319,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "workbook",
             "reports",
             "decks",
+            "mail",
             "traces",
         ],
     ),
