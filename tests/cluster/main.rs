@@ -32,6 +32,7 @@ mod kernel;
 mod ladder;
 mod limits;
 mod lookups;
+mod mail;
 mod media_services;
 mod menus;
 mod newer;

@@ -48,6 +48,8 @@ pub enum Tool {
     Postgres,
     /// The ClickHouse engine and a mock Kafka broker, as Python packages.
     SinkPeers,
+    /// Receives mail.
+    Smtp,
 }
 
 impl Tool {
@@ -68,6 +70,7 @@ impl Tool {
             Self::Namespaces => "network namespaces (ip, nft, /dev/net/tun), and root for them",
             Self::Keepalived => "keepalived",
             Self::Nsd => "nsd",
+            Self::Smtp => "aiosmtpd",
             Self::Postgres => "postgresql",
             Self::SinkPeers => "chdb-core and confluent-kafka",
         }
@@ -91,6 +94,7 @@ impl Tool {
             Self::Nft => Links::can_be_cut(),
             Self::Tshark | Self::Sngrep | Self::Prometheus | Self::Linphone => program(self.name()).is_some(),
             Self::Pjsua => pjsua::folder().join("bin/pjsua-dtls").is_file(),
+            Self::Smtp => pjsua::folder().join("bin/aiosmtpd").is_file(),
             Self::Chromium => {
                 program("chromium").is_some()
                     && ["sip.js", "axe-core"].iter().all(|name| browser::npm_package(name).is_dir())

@@ -166,9 +166,18 @@ pub(super) fn see_nothing_else(demo: &Demo<'_>) {
     demo.cli(&["invoices", "close", &browser.read("document.querySelector('[name=period]').value")]);
     demo.sign_in_as("customer", Some("acme"));
     let seen = crawl(demo);
-    for part in
-        ["/pcap", "/html", "0001/calls", "/notice?format=csv", "/export?format=csv", "export=calls", "0801", "users/"]
-    {
+    for part in [
+        "/pcap",
+        "/html",
+        "/pdf",
+        "/xml",
+        "0001/calls",
+        "/notice?format=csv",
+        "/export?format=csv",
+        "export=calls",
+        "0801",
+        "users/",
+    ] {
         assert!(seen.iter().any(|url| url.contains(part)), "no URL has `{part}`: {seen:?}");
     }
 
@@ -188,7 +197,7 @@ pub(super) fn see_nothing_else(demo: &Demo<'_>) {
         ];
         assert_eq!(browser.post(&format!("/portal/{row}"), &form).0, 404, "{row}");
     }
-    let documents = ["", "/html", "/calls"].map(|part| format!("invoices/{invoice}{part}"));
+    let documents = ["", "/html", "/pdf", "/xml", "/calls"].map(|part| format!("invoices/{invoice}{part}"));
     let calls = [format!("calls/{live}"), format!("calls/{live}/pcap"), format!("calls/{past}")];
     let decks = ["rates?deck=alpha", "rates/wholesale/export", "rates/alpha/notice"];
     for foreign in rows.into_iter().chain(decks).chain(documents.iter().chain(&calls).map(String::as_str)) {

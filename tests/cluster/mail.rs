@@ -1,0 +1,198 @@
+//! Mail from real nodes to a real SMTP server.
+
+use std::net::IpAddr;
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use serde_json::{Value, json};
+use tests::cluster::Member;
+use tests::need::{self, Tool};
+use tests::process::{Process, wait_until};
+use tests::wall_clock::{HOUR, WallClock};
+use tests::{Cluster, Lab};
+
+const WAIT: Duration = Duration::from_secs(30);
+const NODES: [&str; 3] = ["fra-1", "lon-1", "ams-1"];
+/// 2031-01-31T22:00:00Z
+const EVENING: i64 = 22_310 * 24 * HOUR + 22 * HOUR;
+const LOGIN: &str = "username = 'tandem'\npassword = 'correct horse'";
+const ACCOUNTS: &str = r#"
+[[account]]
+name = "us"
+currency = "EUR"
+invoice = { name = "Связь, Ltd", address = ["Hamburg"], country = "DE", tax_id = "DE123456789" }
+[[account]]
+name = "acme"
+currency = "EUR"
+sell_deck = "special"
+email = ["ap@acme.example", "gone@acme.example"]
+fee = [{ name = "line", price = "310" }]
+invoice = { seller = "us", name = "=Acme", address = ["München"], country = "DE", tax_percent = "19" }
+[[account]]
+name = "quiet"
+currency = "EUR"
+sell_deck = "retail"
+[[deck]]
+name = "retail"
+currency = "EUR"
+rate = [{ prefix = "44", rate = "0.01", to = "2031-03-01" }, { prefix = "44", rate = "0.02", from = "2031-03-01" }]
+[[deck]]
+name = "special"
+currency = "EUR"
+base = "retail"
+"#;
+
+struct Server {
+    process: Process,
+    host: IpAddr,
+    certificate: String,
+}
+
+impl Server {
+    fn start(lab: &Lab, last: u8) -> Self {
+        let host = lab.host(last);
+        let made = rcgen::generate_simple_self_signed([host.to_string()]).expect("a certificate");
+        lab.write("smtp.pem", &(made.cert.pem() + &made.signing_key.serialize_pem()));
+        let mut command = Command::new(need::python());
+        command
+            .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/cluster/mail/server.py"))
+            .arg(host.to_string())
+            .arg(lab.dir());
+        let process = Process::start(&mut command, lab.dir(), &format!("smtp-{last}"));
+        wait_until("the SMTP server listens", WAIT, || process.output().contains("listening"));
+        Self { process, host, certificate: made.cert.pem() }
+    }
+
+    fn mailer(&self, port: u16, keys: &str) -> String {
+        format!(
+            "[[mailer]]\nname = 'relay'\nserver = '{}:{port}'\nfrom = 'billing@carrier.example'\n{keys}\n",
+            self.host
+        )
+    }
+
+    fn received(&self, subject: &str) -> Vec<Value> {
+        let output = self.process.output();
+        let messages = output.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        messages.filter(|message| message["subject"] == subject).collect()
+    }
+}
+
+/// The statuses in the queue, newest first.
+fn statuses(member: &Member) -> String {
+    let listing = member.json(&["mail"]);
+    let mails = listing["mail"].as_array().expect("a list");
+    mails.iter().filter_map(|mail| mail["status"].as_str()).collect::<Vec<_>>().join(" ")
+}
+
+fn run(member: &Member, command: &str) -> String {
+    let (status, output) = member.cli(&command.split(' ').collect::<Vec<_>>());
+    assert_eq!(status, Some(0), "{command}: {output}");
+    output
+}
+
+#[test]
+fn mail_is_encrypted_retried_and_survives_the_leader() {
+    if !need::has(Tool::Smtp) {
+        return;
+    }
+    let lab = Lab::shared();
+    let (server, untrusted) = (Server::start(&lab, 201), Server::start(&lab, 202));
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
+    let [clock, ..] = NODES.map(|name| WallClock::of(&mut cluster, &lab, name));
+    let ahead = EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
+    clock.set(ahead);
+    for name in NODES {
+        cluster.set_variable(name, "SSL_CERT_FILE", &lab.write("trusted.pem", &server.certificate).to_string_lossy());
+    }
+    cluster.start_all();
+    cluster.wait_formed();
+    only_safe_settings_deliver(&cluster, &server, &untrusted);
+
+    cluster.wait_revision(cluster.apply(NODES[0], ACCOUNTS), WAIT);
+    wait_until("the fee is posted", WAIT, || run(cluster.member(NODES[0]), "accounts").contains("-10"));
+    let greylisted = lab.write("ap@acme.example", "451 4.7.1 Greylisted");
+    let unknown = lab.write("gone@acme.example", "550 5.1.1 No such user");
+    clock.set(ahead + 3 * HOUR);
+    let close = ["invoices", "close", "2031-01", "--account", "acme"];
+    wait_until("the month is closed", WAIT, || cluster.member(NODES[0]).cli(&close).0 == Some(0));
+    wait_until("both are refused", WAIT, || cluster.members().iter().all(|it| statuses(it) == "failed retrying"));
+    let shown = run(cluster.member(NODES[1]), "mail --failed");
+    assert!(shown.contains("451 Greylisted") && shown.contains("550 No such user"), "{shown}");
+    let failed = |member: &Member| member.metric("tandem_mail_unsent", "status=\"failed\"");
+    wait_until("the metric shows it", WAIT, || cluster.members().iter().map(failed).sum::<f64>() == 1.0);
+
+    let leader = cluster.leader().expect("a leader");
+    cluster.kill(&leader);
+    std::fs::remove_file(greylisted).and(std::fs::remove_file(unknown)).expect("removed");
+    wait_until("the next leader sends it", WAIT, || statuses(cluster.other_than(&leader)) == "failed sent");
+    cluster.restart(&leader);
+    cluster.wait_formed();
+    let member = cluster.member(&leader);
+    run(member, "mail retry");
+    wait_until("the failed one is sent", WAIT, || statuses(member) == "sent sent");
+    invoice_has_arrived_once(&lab, member, &server);
+    notice_and_warning_arrive(&cluster, &server);
+    assert!(!cluster.logs().contains("correct horse"));
+}
+
+fn only_safe_settings_deliver(cluster: &Cluster<'_>, server: &Server, untrusted: &Server) {
+    for (mailer, expected) in [
+        (untrusted.mailer(2587, LOGIN), "TLS failed"),
+        (server.mailer(2525, LOGIN), "STARTTLS was answered with 454"),
+        (server.mailer(2587, ""), "MAIL FROM was answered with 530"),
+        (server.mailer(2587, &LOGIN.replace("correct", "wrong")), "AUTH was answered with 535"),
+        (server.mailer(2526, LOGIN), "Connection refused"),
+        (server.mailer(2525, "tls = 'off'"), "Test message"),
+        (server.mailer(2465, &format!("tls = 'implicit'\n{LOGIN}")), "Test message"),
+        (server.mailer(2587, LOGIN), "Test message"),
+    ] {
+        cluster.apply(NODES[0], &mailer);
+        let (status, output) = cluster.member(NODES[0]).cli(&["mail", "test", "noc@carrier.example"]);
+        assert!(output.contains(expected) && (status == Some(0)) == (expected == "Test message"), "{mailer}{output}");
+    }
+    let secure: Vec<Value> = server.received("Test message").iter().map(|it| it["secure"].clone()).collect();
+    assert_eq!(secure, [false, true, true]);
+}
+
+fn invoice_has_arrived_once(lab: &Lab, member: &Member, server: &Server) {
+    let received = server.received("Invoice INV-000001 from Связь, Ltd");
+    assert_eq!(
+        received.iter().map(|it| it["to"].clone()).collect::<Vec<_>>(),
+        ["ap@acme.example", "gone@acme.example"]
+    );
+    assert_eq!(received[0]["from"], "Связь, Ltd");
+    assert!(received[0]["body"].to_string().contains("Please pay 11.90 EUR"), "{received:?}");
+    for format in ["pdf", "xml"] {
+        let show = ["invoices", "show", "INV-000001", &format!("--{format}"), "--node", &member.node().url()];
+        let downloaded = Command::new(member.executable()).args(show).output().expect("it runs").stdout;
+        assert!(std::fs::read(lab.path(&format!("INV-000001.{format}"))).expect("attached") == downloaded, "{format}");
+    }
+    run(member, "accounts pay acme 11.90 --ref bank-1");
+    let journal = run(member, "invoices journal 2031-02");
+    for posting in [
+        ",%3DAcme,,receivable,,11.90,,",
+        ",revenue,fees,,10.00,",
+        ",tax,,,1.90,",
+        ",bank,,11.90,,",
+        ",receivable,,,11.90,",
+    ] {
+        assert!(journal.contains(posting), "{posting}: {journal}");
+    }
+    assert_eq!((journal.lines().count(), run(member, "invoices journal 2031-01").lines().count()), (6, 1));
+}
+
+fn notice_and_warning_arrive(cluster: &Cluster<'_>, server: &Server) {
+    let member = cluster.member(NODES[0]);
+    assert!(run(member, "mail notice retail --dry-run").contains("quiet gets no notice"));
+    assert_eq!(statuses(member).split(' ').count(), 2);
+    for _ in 0..2 {
+        run(member, "mail notice retail");
+    }
+    cluster.apply(NODES[0], &ACCOUNTS.replace("email =", "warn_below = '5'\nemail ="));
+    wait_until("all are sent", WAIT, || statuses(member) == ["sent"; 6].join(" "));
+    let (notices, warnings) =
+        (server.received("Rate notice for account acme"), server.received("Low balance on account acme"));
+    assert_eq!((notices.len(), warnings.len(), &notices[0]["files"]), (2, 2, &json!(["special-notice.xlsx"])));
+    assert!(notices[0]["body"].to_string().contains("Increases: 1"), "{notices:?}");
+    assert!(warnings[0]["body"].to_string().contains("below 5.00 EUR"), "{warnings:?}");
+}
