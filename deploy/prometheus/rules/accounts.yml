@@ -36,6 +36,14 @@ groups:
             `tandem schedule` shows the error. If it was a cut-over, calls to the number may fail until the change is
             made by hand.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#scheduledchangefailed"
+      - alert: MailNotSent
+        expr: sum(max by (status) (tandem_mail_unsent{status=~"retrying|failed"})) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Mail to customers is not being sent"
+          description: "`tandem mail --failed` shows the errors."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#mailnotsent"
       # Only the Raft leader exports this counter. After a leader change, the new leader continues from the same value.
       - record: account:tandem_account_charged:max
         expr: max by (account) (tandem_account_charged_total)

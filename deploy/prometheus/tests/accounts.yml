@@ -62,6 +62,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScheduledChangeFailed",alertstate="firing",severity="page"}', value: 1}
       - {expr: ALERTS, eval_time: 12m, exp_samples: []}
+  - name: mail that fails for half an hour opens a ticket, but a long queue does not
+    interval: 5m
+    input_series:
+      - {series: 'tandem_mail_unsent{status="retrying",node="fra-1",site="fra"}', values: 1x8 0}
+      - {series: 'tandem_mail_unsent{status="queued",node="fra-1",site="fra"}', values: 500x9}
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 37m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MailNotSent",alertstate="firing",severity="ticket"}', value: 1}
+      - {expr: ALERTS, eval_time: 47m, exp_samples: []}
   - name: premium calls of an account that Prometheus has only just seen, next to a large ordinary one
     interval: 5m
     input_series:
