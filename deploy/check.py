@@ -17,7 +17,9 @@ ROOT = HERE.parent
 # Series that Prometheus generates itself.
 OF_PROMETHEUS = {"up", "ALERTS"}
 # Cluster-wide alerts, which have no trunk or site label.
-OF_ALL = {"RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone", "WebhookBehind", "ScheduledChangeFailed"}
+OF_ALL = {
+    "RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone", "WebhookBehind", "ScheduledChangeFailed", "MailNotSent",
+}
 mistakes = []
 
 

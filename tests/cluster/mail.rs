@@ -26,7 +26,7 @@ name = "acme"
 currency = "EUR"
 sell_deck = "special"
 email = ["ap@acme.example", "gone@acme.example"]
-fee = [{ name = "line", price = "310" }]
+fee = [{ name = "line", amount = "310" }]
 invoice = { seller = "us", name = "=Acme", address = ["München"], country = "DE", tax_percent = "19" }
 [[account]]
 name = "quiet"

@@ -235,4 +235,28 @@ fn close_the_month(demo: &Demo<'_>) {
     browser.open("/invoices/close");
     browser.click("Preview");
     browser.expect("Nothing is left to invoice");
+    browser.open("/invoices");
+    browser.click("Journal");
+    browser.check("journal");
+    let month = browser.read("document.querySelector('[name=period]').value");
+    assert!(browser.fetch(&format!("/invoices/journal?period={month}")).1.starts_with("date,kind,document,"));
+    mail_an_invoice(demo);
+}
+
+fn mail_an_invoice(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    // A server that hangs up on its first client.
+    let server = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = server.local_addr().expect("bound");
+    apply(demo, &format!("[[mailer]]\nname = 'relay'\nserver = '{address}'\nfrom = 'billing@carrier.example'"));
+    browser.open("/invoices/INV-000001/mail");
+    browser.check("invoice-mail");
+    browser.fill("Recipient", "ap@acme.example");
+    browser.click("Send");
+    browser.expect("Queued INV-000001 for ap@acme.example");
+    drop(server.accept());
+    browser.expect("the server closed the connection");
+    browser.check("mail");
+    browser.click_in("INV-000001", "Cancel");
+    browser.expect("Cancelled mail 1");
 }
