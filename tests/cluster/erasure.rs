@@ -1,7 +1,7 @@
 //! An erased number disappears from everything that a node serves.
 
 use tests::audio::G711::Pcma;
-use tests::node::{cli, send};
+use tests::node::send;
 use tests::process::wait_until;
 use tests::{Lab, Node};
 
@@ -30,10 +30,10 @@ fn erased_number_leaves_files_searches_events_traces_and_recordings() {
     };
     let served = || {
         let texts = [get("cdrs").1, get("cdrs/search").1, get(&call).1, events()];
-        (texts.map(|text| text.contains(number.trim_start_matches('+'))), get(&format!("{call}/recording")).0)
+        (texts.map(|text| text.contains(&number)), get(&format!("{call}/recording")).0)
     };
     wait_until("everything has the number", WAIT, || served() == ([true; 4], 200));
-    assert_eq!(cli(&node.url(), &["cdr", "--erase", &number]).0, Some(0));
+    assert_eq!(node.cli(&["cdr", "--erase", &number]).0, Some(0));
     assert_eq!(served(), ([false; 4], 404));
     assert!(get("cdrs").1.contains("erased"), "the row stays, for its amounts");
 }
