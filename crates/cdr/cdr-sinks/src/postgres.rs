@@ -37,7 +37,8 @@ impl Sink for Postgres {
 
 async fn insert(client: &mut Client, rows: &[Cdr]) -> Result<(), Error> {
     let transaction = client.transaction().await.map_err(failed)?;
-    let mut new = insert_rows(&transaction, rows).await.map_err(failed)?;
+    let written = tables::writable(&transaction).await?;
+    let mut new = insert_rows(&transaction, &written, rows).await.map_err(failed)?;
     // In key order, so that the transactions of several nodes cannot deadlock.
     let mut totals = BTreeMap::<(u64, Key), Measures>::new();
     for row in rows.iter().filter(|row| new.remove(row.id())) {
@@ -51,12 +52,17 @@ async fn insert(client: &mut Client, rows: &[Cdr]) -> Result<(), Error> {
 }
 
 /// Inserts rows from one array per column, and returns the IDs that were not stored before.
-async fn insert_rows(transaction: &Transaction<'_>, rows: &[Cdr]) -> Result<HashSet<String>, tokio_postgres::Error> {
+async fn insert_rows(
+    transaction: &Transaction<'_>,
+    written: &[Column],
+    rows: &[Cdr],
+) -> Result<HashSet<String>, tokio_postgres::Error> {
     let keys: Vec<String> = rows.iter().map(|row| format!("{{{}}}", list(schema::search_keys(row)))).collect();
-    let columns = Column::ALL.map(|column| rows.iter().map(|row| row.get(column)).collect::<Vec<_>>());
+    let columns: Vec<Vec<&str>> =
+        written.iter().map(|column| rows.iter().map(|row| row.get(*column)).collect()).collect();
     let parameters: Vec<Parameter<'_>> =
         columns.iter().map(|values| values as Parameter<'_>).chain([&keys as Parameter<'_>]).collect();
-    let typed = Column::ALL.map(|column| match column.kind() {
+    let typed = written.iter().map(|&column| match column.kind() {
         Kind::Text => format!("\"{}\"", column.name()),
         Kind::Integer | Kind::Decimal | Kind::Time | Kind::Boolean | Kind::Json => {
             format!("nullif(\"{}\", '')::{}", column.name(), tables::type_of(column))
@@ -65,7 +71,7 @@ async fn insert_rows(transaction: &Transaction<'_>, rows: &[Cdr]) -> Result<Hash
     let sql = format!(
         "INSERT INTO cdr ({names}, search_keys) SELECT {typed}, search_keys::integer[] \
          FROM unnest({arrays}) AS batch ({names}, search_keys) ON CONFLICT (id) DO NOTHING RETURNING id",
-        names = list(cdr::COLUMNS.map(|name| format!("\"{name}\""))),
+        names = list(written.iter().map(|column| format!("\"{}\"", column.name()))),
         typed = list(typed),
         arrays = list((1..=parameters.len()).map(|number| format!("${number}::text[]"))),
     );

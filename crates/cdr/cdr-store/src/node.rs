@@ -9,7 +9,7 @@ use crate::day::day_of;
 use crate::engine::Memory;
 use crate::error::{Result, failed};
 use crate::files::{forget_loaded_files, is_storable};
-use crate::privacy::{Erasure, Redaction};
+use crate::privacy::{Erasure, Erasures, Redaction};
 use crate::wire::legacy::{self, LongReplies};
 use crate::wire::{DayCopy, Reply, Request, Rows, Status};
 use cdr::{Cdr, Error, Page, Rejected, Search, Sink, Store, Totals, TotalsQuery};
@@ -67,6 +67,8 @@ struct Progress {
     /// The same for this node, at present.
     own_delivered: Wall,
     has_loaded_files: bool,
+    /// A holder's erasures, while this node's database cannot be opened.
+    borrowed_erasures: Option<Arc<Erasures>>,
     /// Each past day's number of rows at the last check for retention.
     rows_seen: BTreeMap<u64, u64>,
     /// Whether this node is a holder that has caught up, and so answers queries.
@@ -100,15 +102,14 @@ impl History {
     }
 
     /// What to remove from copies of CDRs before they are served. It asks no other node.
-    ///
-    /// # Errors
-    /// This node's database cannot be opened.
-    pub fn redaction(&self) -> Result<Redaction> {
+    #[must_use]
+    pub fn redaction(&self) -> Redaction {
         if !self.is_on() {
-            return Ok(Redaction::default());
+            return Redaction::default();
         }
-        let (first_day, first_unmasked_day) = (self.0.first_day(), self.0.first_unmasked_day());
-        Ok(Redaction { erasures: self.0.database()?.erasures(), first_day, first_unmasked_day })
+        let borrowed = self.0.progress.lock().borrowed_erasures.clone();
+        let erasures = borrowed.or_else(|| Some(self.0.database().ok()?.erasures())).unwrap_or_default();
+        Redaction { erasures, first_day: self.0.first_day(), first_unmasked_day: self.0.first_unmasked_day() }
     }
 
     /// Answers a request from [`Cluster::ask`] on another node.

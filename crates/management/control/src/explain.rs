@@ -251,9 +251,13 @@ fn charge(reasons: Vec<String>, Charge { role, account, number, deck, tariff }: 
 }
 
 fn short_calls(schema::ShortCalls { grace_seconds, seconds, fee }: schema::ShortCalls) -> Option<String> {
-    let grace = (grace_seconds > 0).then(|| format!("free up to {grace_seconds} s"));
-    let fee = (seconds > 0).then(|| format!("{} more for a call of up to {seconds} s", fee.normalize()));
-    grace.into_iter().chain(fee).reduce(|grace, fee| format!("{grace}, {fee}"))
+    let terms = api::RateTerms {
+        grace_seconds: (grace_seconds > 0).then_some(grace_seconds),
+        short_call_seconds: Some(seconds),
+        short_call_fee: (seconds > 0).then(|| fee.normalize().to_string()),
+        ..api::RateTerms::default()
+    };
+    terms.short_calls()
 }
 
 fn candidate(candidate: routing::Candidate) -> api::Candidate {

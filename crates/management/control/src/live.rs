@@ -302,7 +302,7 @@ impl ControlPlane for Control {
             let parts =
                 own.into_iter().chain(others.replies.into_iter().filter_map(|(_, part)| part.map(|part| *part)));
             match merge::call(parts, &others.missing) {
-                Some(call) => Ok((!self.is_trace_erased(&call)?).then_some(call)),
+                Some(call) => Ok((!self.is_trace_erased(&call)).then_some(call)),
                 None => self.not_found(&id, self.numbered(others.missing)).map(|()| None),
             }
         })

@@ -31,8 +31,18 @@ pub(super) async fn migrate(client: &mut Client, is_searched: bool) -> Result<()
     if !existing.is_empty() && !cdr::COLUMNS[..FIRST_COLUMNS].iter().all(|name| existing.iter().any(|it| it == name)) {
         return Err(unavailable("the database has a table `cdr` that is not Tandem's; use another database or schema"));
     }
-    let rows = Column::ALL.map(|column| (column.name(), type_of(column)));
-    let rows: Vec<_> = rows.into_iter().chain([("search_keys", "integer[]")]).collect();
+    // Invoices need the terms of charges, so a table that answers searches must get their columns.
+    let is_usable = !is_searched && present(&existing).len() >= Column::SellDeck as usize;
+    let wanted = if is_usable && !may_alter(&transaction).await? { present(&existing) } else { Column::ALL.to_vec() };
+    if wanted.len() < cdr::COUNT {
+        let missing = list(&cdr::COLUMNS[wanted.len()..]);
+        tracing::warn!(
+            missing,
+            "sink: not the owner of the PostgreSQL table `cdr`; writing rows without its missing columns"
+        );
+    }
+    let rows = wanted.into_iter().map(|column| (column.name(), type_of(column)));
+    let rows: Vec<_> = rows.chain([("search_keys", "integer[]")]).collect();
     ensure(&transaction, "cdr", &rows, "id").await?;
     let mut totals = vec![("quarter", "timestamptz")];
     totals.extend(DIMENSIONS.map(|(_, name)| (name, "text COLLATE \"C\"")));
@@ -47,6 +57,22 @@ pub(super) async fn migrate(client: &mut Client, is_searched: bool) -> Result<()
         }
     }
     transaction.commit().await.map_err(failed)
+}
+
+/// The CDR columns up to the first that is not `existing`.
+fn present(existing: &[String]) -> Vec<Column> {
+    Column::ALL.into_iter().take_while(|column| existing.iter().any(|name| name == column.name())).collect()
+}
+
+/// The columns to write. Those since data format 10 are left out while the table lacks them.
+pub(super) async fn writable(transaction: &Transaction<'_>) -> Result<Vec<Column>, Error> {
+    let count = present(&columns(transaction, "cdr").await?).len().max(Column::SellDeck as usize);
+    Ok(Column::ALL[..count].to_vec())
+}
+
+async fn may_alter(transaction: &Transaction<'_>) -> Result<bool, Error> {
+    let sql = "SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = to_regclass('cdr')";
+    transaction.query_one(sql, &[]).await.and_then(|row| row.try_get(0)).map_err(failed)
 }
 
 /// Creates a table with this primary key, or adds the columns that it lacks.

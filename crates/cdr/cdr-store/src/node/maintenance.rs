@@ -9,6 +9,7 @@ use crate::files::CsvFiles;
 use crate::wire::{DayCopy, Reply, Request, Status};
 use cdr::Sink as _;
 use primitives::clock::Wall;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The pause between two rounds of copying, and between two checks for retention.
@@ -68,9 +69,10 @@ impl History {
 
     /// One round of copying: a holder fetches the rows that it lacks, and another node gives up those it has handed over.
     pub(crate) fn synchronise(&self, fed_until: Option<Wall>) -> Result<()> {
-        let (node, database) = (&*self.0, self.0.database()?);
+        let (node, database) = (&*self.0, self.0.database().inspect_err(|_| self.0.borrow_erasures())?);
         {
             let mut progress = node.progress.lock();
+            progress.borrowed_erasures = None;
             progress.own_delivered = fed_until.filter(|_| progress.has_loaded_files).unwrap_or_default();
         }
         let holders: Vec<Member> = node.stores().into_iter().take(COPIES).collect();
@@ -113,6 +115,14 @@ impl Node {
     /// Whether a day has had no new row since the last check, and so is not being loaded or copied.
     fn is_settled(&self, day: u64, rows: u64) -> bool {
         self.progress.lock().rows_seen.insert(day, rows) == Some(rows)
+    }
+
+    /// Keeps [`History::redaction`] up to date without a database.
+    fn borrow_erasures(&self) {
+        self.progress.lock().borrowed_erasures.get_or_insert_default();
+        if let Ok(Reply::Erasures(erasures)) = self.ask_holders(&Request::Erasures, TIMEOUT) {
+            self.progress.lock().borrowed_erasures = Some(Arc::new(erasures.into_iter().collect()));
+        }
     }
 
     /// Gets another node's status and takes over its erasures; `None` if it does not answer or has no history.

@@ -222,9 +222,9 @@ fn csv_files_of_earlier_releases_are_loaded_once_and_old_days_expire() {
 fn every_node_redacts_other_copies_of_erased_masked_and_expired_rows() {
     let (lab, rows) = (Lab::new(&["fra", "ams", "lon"], None), rows(5, 1));
     let number = rows[0].get(Column::CallerIn);
-    assert_eq!(lab.node(3).redaction().unwrap().apply(&rows[0]), None);
+    assert_eq!(lab.node(3).redaction().apply(&rows[0]), None);
     lab.node(1).erase(number).unwrap();
-    let redaction = lab.node(3).redaction().unwrap();
+    let redaction = lab.node(3).redaction();
     assert_eq!(redaction.apply(&rows[0]).unwrap().get(Column::CallerIn), "erased");
     let header = format!("From: <sip:{number}@pbx.example>");
     assert!(redaction.is_mentioned(&header, Wall(0)) && !redaction.is_mentioned(&header, Wall(u64::MAX)));

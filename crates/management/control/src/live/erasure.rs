@@ -9,24 +9,20 @@ use cdr_store::Redaction;
 use primitives::clock::Wall;
 
 impl Control {
-    pub(super) fn redaction(&self) -> Result<Redaction, Problem> {
-        self.local.history.redaction().map_err(problem)
-    }
-
     /// Whether an ended call's trace has an erased number. It is then withheld as a whole, because SIP messages
     /// identify a party in too many ways. A live call stays visible, so that it can be ended.
-    pub(super) fn is_trace_erased(&self, call: &api::Call) -> Result<bool, Problem> {
+    pub(super) fn is_trace_erased(&self, call: &api::Call) -> bool {
         if call.ended.is_none() {
-            return Ok(false);
+            return false;
         }
         let (redaction, started) =
-            (self.redaction()?, call.started.as_deref().and_then(api::parse_time).unwrap_or_default());
-        Ok(redaction.has_erasures() && redaction.is_mentioned(&serde_json::json!(call).to_string(), started))
+            (self.local.history.redaction(), call.started.as_deref().and_then(api::parse_time).unwrap_or_default());
+        redaction.has_erasures() && redaction.is_mentioned(&serde_json::json!(call).to_string(), started)
     }
 
     /// Whether a party has been erased from a call's CDRs.
     pub(super) async fn has_erased_party(&self, call: &str) -> Result<bool, Problem> {
-        if !self.redaction()?.has_erasures() {
+        if !self.local.history.redaction().has_erasures() {
             return Ok(false);
         }
         let (history, filter) =

@@ -64,7 +64,7 @@ impl events::Cluster for Members {
     }
 
     fn redacted(&self, all: &str, shown: &str) -> Option<String> {
-        super::erasure::event_data(&self.history.redaction().ok()?, all, shown)
+        super::erasure::event_data(&self.history.redaction(), all, shown)
     }
 
     fn delivers(&self, webhook: &str) -> bool {

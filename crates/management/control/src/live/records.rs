@@ -74,7 +74,7 @@ impl Control {
         let Heard { mut replies, missing } = self.gather_by_name(limit + 2, question, read).await?;
         let api::CdrFilter { trunk, account, payer, carrier, .. } = filter.clone();
         let parties = Filter { trunk, account, payer, carrier, ..Filter::default() };
-        let redaction = self.redaction()?;
+        let redaction = self.local.history.redaction();
         for recorded in replies.iter_mut().flat_map(|(_, page)| &mut page.rows) {
             let row =
                 recorded.row.take().and_then(|row| super::erasure::file_row(&redaction, filter.number.as_deref(), row));

@@ -5,7 +5,7 @@ use super::changing::{CUSTOMERS, Provider, place};
 use super::*;
 use cdr::{Amount, Cdr, Dimension, MemoryStore, Sink as _};
 use cdr_reports::{BundleCredit, Kind, Request, Times};
-use invoicing::{Billing, Closing, History, RerateOptions, invoice_of};
+use invoicing::{Amendment, Billing, Closing, History, OneOffCharge, RerateOptions, invoice_of};
 use ledger::credit::{Calendar, Day};
 use ledger::{BillingRecord, LedgerEntry};
 
@@ -18,9 +18,15 @@ struct Quarter {
     store: MemoryStore,
     /// The rows that each node has yet to post and to deliver to the store.
     pending: [Vec<Cdr>; 2],
-    /// Each invoice with its itemised calls at the time of issue.
-    issued: Vec<(BillingRecord, BTreeSet<String>)>,
+    issued: Vec<Issued>,
     now: u64,
+}
+
+/// A billing record, with its itemised calls at the time of issue and the IDs of the rows that were late for it.
+struct Issued {
+    record: BillingRecord,
+    calls: BTreeSet<String>,
+    late: Vec<String>,
 }
 
 fn money(text: &str) -> i64 {
@@ -34,7 +40,7 @@ impl Quarter {
     }
 
     fn records(&self, account: &str) -> Vec<BillingRecord> {
-        self.issued.iter().map(|(record, _)| record.clone()).filter(|record| *record.account == *account).collect()
+        self.issued.iter().map(|it| it.record.clone()).filter(|record| *record.account == *account).collect()
     }
 
     fn billing(&self, account: &str) -> Billing<'_> {
@@ -52,10 +58,10 @@ impl Quarter {
         }
     }
 
-    fn itemised(&self, record: &BillingRecord) -> BTreeSet<String> {
+    fn itemised(&self, record: &BillingRecord, except: &[String]) -> BTreeSet<String> {
         let mut calls = BTreeSet::new();
         invoicing::itemise(record, self.switch.view.tables(), &self.store, |row| {
-            calls.extend((!row[0].is_empty()).then(|| row.join(",")));
+            calls.extend((!row[0].is_empty() && except.iter().all(|id| id != row[0])).then(|| row.join(",")));
             Ok::<_, invoicing::Error>(())
         })
         .unwrap();
@@ -64,15 +70,40 @@ impl Quarter {
 
     fn close(&mut self, month: &str) {
         for (account, ..) in CUSTOMERS {
-            let Closing::Draft(_, change) = self.billing(account).close(month.parse().unwrap(), "").unwrap() else {
-                continue;
-            };
-            assert_eq!(self.switch.sites[0].node.apply(&change), ledger::Outcome::Done);
-            let Change::Bill { record, .. } = *change else { panic!("an invoice is a billing record") };
-            let record = BillingRecord { serial: self.issued.len() as u64 + 1, ..record };
-            let calls = self.itemised(&record);
-            self.issued.push((record, calls));
+            if let Closing::Draft(_, change) = self.billing(account).close(month.parse().unwrap(), "").unwrap() {
+                self.issue(*change);
+            }
         }
+    }
+
+    fn issue(&mut self, change: Change) {
+        assert_eq!(self.switch.sites[0].node.apply(&change), ledger::Outcome::Done);
+        let Change::Bill { record, .. } = change else { panic!("{change:?}") };
+        let serial = self.issued.iter().filter(|it| it.record.series == record.series).count() as u64 + 1;
+        let record = BillingRecord { serial, ..record };
+        let late = self.pending.iter().flatten().map(|row| row.id().to_owned()).collect();
+        self.issued.push(Issued { calls: self.itemised(&record, &[]), record, late });
+    }
+
+    /// Credits, cancels or reissues an account's last invoice, or posts a one-off charge. Returns which it did.
+    fn correct(&mut self, random: &mut Random) -> &'static str {
+        let (account, amount, reference) = (random.pick(&CUSTOMERS).0, "0.37".to_owned(), self.now.to_string());
+        let (billing, records) = (self.billing(account), self.records(account));
+        let last =
+            records.iter().rev().find_map(|record| invoice_of(record).unwrap()).filter(|it| !it.is_credit_note());
+        let (kind, changes) = if let Some(invoice) = last {
+            let (kind, amendment) = match random.below(4) {
+                0 => ("credit", Amendment::Credit { amount, line: None, reference }),
+                1 => ("cancel", Amendment::Cancel),
+                _ => ("reissue", Amendment::Reissue),
+            };
+            (kind, billing.amend(&invoice.number, &amendment, "Mistake", "").unwrap().changes)
+        } else {
+            let charge = OneOffCharge { description: "Setup".into(), amount, quantity: Some(3), date: None, reference };
+            ("one_off", Vec::from_iter(billing.charge(&charge, "").unwrap().1))
+        };
+        changes.into_iter().for_each(|change| self.issue(change));
+        kind
     }
 
     /// An account's revenue in a month, summed over a report's rows.
@@ -119,8 +150,7 @@ impl Quarter {
                 "{result:?}"
             );
         }
-        let invoices: Vec<_> =
-            self.records(account).iter().map(|record| invoice_of(record).unwrap().unwrap()).collect();
+        let invoices: Vec<_> = self.records(account).iter().filter_map(|record| invoice_of(record).unwrap()).collect();
         let invoiced: i64 = invoices.iter().map(|invoice| money(&invoice.total)).sum();
         assert_eq!([balance, -invoiced], [billing.book.balance().0; 2], "{invoices:#?}");
         assert!(invoices.iter().flat_map(|it| &it.summary).all(|it| money(&it.not_itemised) == 0), "{invoices:#?}");
@@ -130,6 +160,11 @@ impl Quarter {
 /// Checks a new row's conversions against the rate of the moment, and names the features that it has.
 fn features(row: &Cdr, provider: &Provider) -> Vec<&'static str> {
     let mut all = Vec::new();
+    // Searches, exports, events and the portal all give customers this view.
+    for shown in CUSTOMERS.iter().filter_map(|(account, ..)| export::customer_row(account, row.to_map())) {
+        let shown = format!("{shown:?}");
+        assert!(!["deck", "terms", "buy_", "rated_", "gold", "cost"].iter().any(|it| shown.contains(it)), "{shown}");
+    }
     for charge in row.charges() {
         if (charge.currency.as_str(), charge.posted().1) == ("USD", "EUR") {
             assert_eq!(charge.exchange_rate(), provider.exchange_rate.parse().ok());
@@ -165,6 +200,9 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
         if let Some((month, _)) = months.next_if(|(_, day)| (MARCH + day) * DAY <= quarter.now) {
             quarter.close(month);
         }
+        if random.below(8) == 0 {
+            seen.insert(quarter.correct(&mut random));
+        }
         // The second node posts weeks late.
         let site = usize::from(random.below(3) == 0);
         if random.below([2, 12][site]) == 0 {
@@ -185,8 +223,8 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
         quarter.close(month);
     }
     CUSTOMERS.iter().for_each(|(account, ..)| quarter.check(account));
-    for (record, calls) in &quarter.issued {
-        assert!(calls.is_subset(&quarter.itemised(record)), "the calls of {:?} have changed", record.number());
+    for Issued { record, calls, late } in &quarter.issued {
+        assert_eq!(quarter.itemised(record, late), *calls, "{:?}", record.number());
     }
 }
 
@@ -197,6 +235,7 @@ async fn books_agree_while_rates_taxes_bundles_and_exchange_rates_change() {
         println!("seed {seed}");
         run(seed, &mut seen).await;
     }
-    let all = "bundle called caller continued converted forwarder ingress_vendor jurisdiction menu trunk_deck vendor";
+    let all = "bundle called caller cancel continued converted credit forwarder ingress_vendor jurisdiction menu \
+               one_off reissue trunk_deck vendor";
     assert_eq!(Vec::from_iter(seen).join(" "), all);
 }
