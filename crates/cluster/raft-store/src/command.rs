@@ -39,26 +39,8 @@ impl RequestId {
 /// [`Command::CommitStaged`] were staged earlier. Both are applied the same way ([`Rows`]).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Consecutive revisions of the tables, which the leader computed on top of revision `base`.
-    Change {
-        base: Revision,
-        revisions: Vec<Made>,
-        /// A change of account balances. An entry that has one changes no tables. Releases without balances ignore it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        money: Option<Box<ledger::Change>>,
-        /// A change of the API tokens, in an entry of its own. Releases without tokens ignore it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        tokens: Option<Box<access::tokens::Change>>,
-        /// A change of fraud control, in an entry of its own. Releases without fraud control ignore it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        fraud: Option<Box<fraud::Change>>,
-        /// A change of the logins or the audit log, in an entry of its own. Releases without a console ignore it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        logins: Option<Box<access::logins::Change>>,
-        /// A change of the mail queue, in an entry of its own. Releases without mail ignore it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        mail: Option<Box<mail_queue::Change>>,
-    },
+    /// A change of the tables, or of the state that is stored next to them.
+    Change(ChangeEntry),
     /// A change of the cluster state.
     Cluster { id: RequestId, change: ClusterChange },
     /// Stores one chunk of the rows of a large change, which a later entry commits. The rows follow the entry as a
@@ -75,6 +57,28 @@ pub(crate) enum Command {
     CommitStaged { id: RequestId, import: RequestId, pieces: u32, base: Revision, info: RevisionInfo },
     /// Discards the chunks staged under `import` without committing them.
     Discard { import: RequestId },
+}
+
+/// Consecutive revisions of the tables, which the leader computed on top of revision `base`, or one other change.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ChangeEntry {
+    pub(crate) base: Revision,
+    pub(crate) revisions: Vec<Made>,
+    /// A change of account balances. An entry that has one changes no tables. Releases without balances ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) money: Option<Box<ledger::Change>>,
+    /// A change of the API tokens, in an entry of its own. Releases without tokens ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tokens: Option<Box<access::tokens::Change>>,
+    /// A change of fraud control, in an entry of its own. Releases without fraud control ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fraud: Option<Box<fraud::Change>>,
+    /// A change of the logins or the audit log, in an entry of its own. Releases without a console ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) logins: Option<Box<access::logins::Change>>,
+    /// A change of the mail queue, in an entry of its own. Releases without mail ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) mail: Option<Box<mail_queue::Change>>,
 }
 
 /// One revision of a [`Command::Change`].
@@ -99,12 +103,12 @@ pub(crate) enum Rows {
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Change { money: Some(_), .. } => write!(f, "a change of the ledger"),
-            Self::Change { tokens: Some(_), .. } => write!(f, "a change of the API tokens"),
-            Self::Change { fraud: Some(_), .. } => write!(f, "a change of fraud control"),
-            Self::Change { logins: Some(_), .. } => write!(f, "a change of the logins"),
-            Self::Change { mail: Some(_), .. } => write!(f, "a change of the mail queue"),
-            Self::Change { base, revisions, .. } => write!(f, "{} revisions on {base}", revisions.len()),
+            Self::Change(ChangeEntry { money: Some(_), .. }) => write!(f, "a change of the ledger"),
+            Self::Change(ChangeEntry { tokens: Some(_), .. }) => write!(f, "a change of the API tokens"),
+            Self::Change(ChangeEntry { fraud: Some(_), .. }) => write!(f, "a change of fraud control"),
+            Self::Change(ChangeEntry { logins: Some(_), .. }) => write!(f, "a change of the logins"),
+            Self::Change(ChangeEntry { mail: Some(_), .. }) => write!(f, "a change of the mail queue"),
+            Self::Change(ChangeEntry { base, revisions, .. }) => write!(f, "{} revisions on {base}", revisions.len()),
             Self::Cluster { .. } => write!(f, "a change of the cluster"),
             Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),
             Self::CommitStaged { pieces, base, .. } => write!(f, "a revision of {pieces} chunks based on {base}"),
@@ -126,27 +130,16 @@ mod tests {
     #[test]
     fn a_change_of_the_ledger_is_nothing_to_older_members() {
         let money = Some(Box::new(ledger::Change::Enter(Vec::new())));
-        let written = serde_json::to_string(&Command::Change {
+        let written = serde_json::to_string(&Command::Change(ChangeEntry {
             base: 7,
             revisions: Vec::new(),
             money,
-            tokens: None,
-            fraud: None,
-            logins: None,
-            mail: None,
-        })
+            ..ChangeEntry::default()
+        }))
         .expect("written");
         let Older::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
         assert!(base == 7 && revisions.is_empty());
-        let usual = Command::Change {
-            base: 7,
-            revisions: Vec::new(),
-            money: None,
-            tokens: None,
-            fraud: None,
-            logins: None,
-            mail: None,
-        };
+        let usual = Command::Change(ChangeEntry { base: 7, revisions: Vec::new(), ..ChangeEntry::default() });
         assert_eq!(serde_json::to_string(&usual).expect("written"), r#"{"Change":{"base":7,"revisions":[]}}"#);
     }
 }

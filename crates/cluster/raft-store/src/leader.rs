@@ -3,7 +3,7 @@
 use crate::Error;
 use crate::ask::Ask;
 use crate::blocking::blocking;
-use crate::command::{Command, Made, RequestId};
+use crate::command::{ChangeEntry, Command, Made, RequestId};
 use crate::compatibility::{
     all_can_apply, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_tokens, may_join_with,
     may_join_with_blocks, may_join_with_logins,
@@ -106,10 +106,9 @@ async fn queued(
 
 async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) -> Result<Reply, Error> {
     let cluster = || shared.core.replica.publisher.cluster();
-    let beside_rows = |money, tokens, fraud, logins, mail| async move {
+    let beside_rows = |entry: ChangeEntry| async move {
         let base = shared.core.replica.publisher.guard().revision;
-        let (index, outcome) =
-            running.write(Command::Change { base, revisions: Vec::new(), money, tokens, fraud, logins, mail }).await?;
+        let (index, outcome) = running.write(Command::Change(ChangeEntry { base, ..entry })).await?;
         Ok(Reply { index, outcome })
     };
     let index = match ask {
@@ -120,23 +119,23 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
         }
         Ask::Money(change) => {
             all_can_apply(&cluster(), change)?;
-            return beside_rows(Some(change.clone()), None, None, None, None).await;
+            return beside_rows(ChangeEntry { money: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Tokens(change) => {
             all_keep_tokens(&cluster())?;
-            return beside_rows(None, Some(change.clone()), None, None, None).await;
+            return beside_rows(ChangeEntry { tokens: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Fraud(change) => {
             all_keep_incidents(&cluster())?;
-            return beside_rows(None, None, Some(change.clone()), None, None).await;
+            return beside_rows(ChangeEntry { fraud: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Logins(change) => {
             all_keep_logins(&cluster())?;
-            return beside_rows(None, None, None, Some(change.clone()), None).await;
+            return beside_rows(ChangeEntry { logins: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Mail(change) => {
             all_keep_mail(&cluster())?;
-            return beside_rows(None, None, None, None, Some(change.clone())).await;
+            return beside_rows(ChangeEntry { mail: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await?,
         Ask::Discard { import } => running.write(Command::Discard { import: *import }).await?.0,
@@ -237,7 +236,7 @@ async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Pl
         return Ok(None);
     }
     running
-        .write(Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None, mail: None })
+        .write(Command::Change(ChangeEntry { base, revisions, ..ChangeEntry::default() }))
         .await
         .map(|(index, _)| Some(index))
 }

@@ -431,15 +431,7 @@ mod tests {
         let (there, import) = (rows(deck), id(7));
         let info = describe(1, Counts::default(), &Signature::default(), None);
         let made = crate::command::Made { id: id(1), info, change: Change { put: there.clone(), delete: Vec::new() } };
-        apply(Command::Change {
-            base: 0,
-            revisions: vec![made],
-            money: None,
-            tokens: None,
-            fraud: None,
-            logins: None,
-            mail: None,
-        });
+        apply(Command::Change(crate::command::ChangeEntry { base: 0, revisions: vec![made], ..Default::default() }));
         let rate = rows(&deck.replace("44", "49")).into_iter().filter(|row| matches!(row, Row::Rate(_))).collect();
         apply(staged(import, 0, &Change { put: rate, delete: Vec::new() }));
         let replace = vec![RowKey::Deck("d".into())];

@@ -117,7 +117,7 @@ mod tests {
     fn logs_of_earlier_releases_are_read() {
         for release in ["protocol-3", "protocol-4"] {
             let commands = log_of(release);
-            let changes = commands.iter().filter(|command| matches!(command, Command::Change { .. })).count();
+            let changes = commands.iter().filter(|command| matches!(command, Command::Change(_))).count();
             let commits = commands.iter().filter(|command| matches!(command, Command::CommitStaged { .. })).count();
             let staged = commands
                 .iter()

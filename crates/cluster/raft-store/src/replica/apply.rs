@@ -3,7 +3,7 @@
 use super::{APPLIED_KEY, CLUSTER_KEY, MEMBERS_KEY, Replica, State, imports, money};
 use crate::Error;
 use crate::Revision;
-use crate::command::{Command, Made, RequestId, Rows};
+use crate::command::{ChangeEntry, Command, Made, RequestId, Rows};
 use crate::delta::{self, Between};
 use crate::history::RevisionInfo;
 use crate::outcome::{Answer, Outcome};
@@ -120,22 +120,32 @@ impl Replica {
 
     fn command(&self, state: &mut State, effects: &mut Effects, command: Command) -> Result<Answer, Error> {
         match command {
-            Command::Change { money: Some(change), .. } => {
+            Command::Change(ChangeEntry { money: Some(change), .. }) => {
                 effects.money = true;
                 self.enter(state, &mut effects.batch, &change).map(Ok)
             }
-            Command::Change { tokens: Some(change), .. } => {
+            Command::Change(ChangeEntry { tokens: Some(change), .. }) => {
                 self.change_tokens(state, &mut effects.batch, &change).map(Ok)
             }
-            Command::Change { fraud: Some(change), .. } => {
+            Command::Change(ChangeEntry { fraud: Some(change), .. }) => {
                 effects.fraud = true;
                 self.change_fraud(state, &mut effects.batch, &change).map(Ok)
             }
-            Command::Change { logins: Some(change), .. } => {
+            Command::Change(ChangeEntry { logins: Some(change), .. }) => {
                 self.change_logins(state, &mut effects.batch, &change).map(Ok)
             }
-            Command::Change { mail: Some(change), .. } => self.change_mail(state, &mut effects.batch, &change).map(Ok),
-            Command::Change { base, revisions, money: None, tokens: None, fraud: None, logins: None, mail: None } => {
+            Command::Change(ChangeEntry { mail: Some(change), .. }) => {
+                self.change_mail(state, &mut effects.batch, &change).map(Ok)
+            }
+            Command::Change(ChangeEntry {
+                base,
+                revisions,
+                money: None,
+                tokens: None,
+                fraud: None,
+                logins: None,
+                mail: None,
+            }) => {
                 let rows = |Made { id, info, change }: Made| (id, info, Rows::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }

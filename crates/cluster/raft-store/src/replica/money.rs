@@ -5,7 +5,7 @@
 
 use super::{Replica, State};
 use crate::Error;
-use crate::command::Command;
+use crate::command::{ChangeEntry, Command};
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
 use ledger::{ApplyContext, Change, Counter, Kept, Key, Ledger, Payment, Writes};
@@ -90,7 +90,7 @@ impl State {
 /// Whether applying this command reads stored payments, which an earlier entry of the same batch may not have written
 /// yet.
 pub(super) fn looks_at_payments(command: &Command) -> bool {
-    let Command::Change { money: Some(change), .. } = command else { return false };
+    let Command::Change(ChangeEntry { money: Some(change), .. }) = command else { return false };
     matches!(**change, Change::Pay(_) | Change::Restore(_))
 }
 
