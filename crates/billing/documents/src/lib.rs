@@ -59,6 +59,14 @@ impl Format {
     }
 }
 
+/// Checks that a draft can be written as XML, at a fraction of the cost of writing it.
+///
+/// # Errors
+/// Those of [`Format::render`].
+pub fn check_xml(draft: &Invoice) -> Result<(), Error> {
+    ubl::Ubl::new(draft).map(drop)
+}
+
 /// Why a file was not written.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
@@ -69,7 +77,7 @@ pub enum Error {
     #[error("the font {0} cannot be embedded ({1}); replace it on this node")]
     BadFont(String, String),
     /// The invoice was issued without a detail that EN 16931 requires.
-    #[error("EN 16931 requires {0}; set it in [account.invoice], then cancel and reissue the invoice")]
+    #[error("EN 16931 requires {0}; set it in [account.invoice], and reissue any invoice that lacks it")]
     Missing(&'static str),
     /// EN 16931 has no way to express the invoice.
     #[error("EN 16931 does not allow {0}; use the PDF")]

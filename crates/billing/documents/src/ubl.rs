@@ -7,14 +7,13 @@ use crate::content::{amount_due, payment_terms};
 use crate::{Error, decimal, is_zero, negated};
 use invoicing::{Invoice, InvoiceLine, InvoiceParty, InvoiceUnit};
 use quick_xml::escape::escape;
+use rust_decimal::Decimal;
 use vat::{Category, OUTSIDE_SCOPE, Vat, country, vat_id};
 
 const NAMESPACE: &str = "urn:oasis:names:specification:ubl:schema:xsd";
 
 pub(crate) fn render(invoice: &Invoice) -> Result<String, Error> {
-    let ubl =
-        Ubl { invoice, vat: Vat::of(invoice)?, root: if invoice.is_credit_note() { "CreditNote" } else { "Invoice" } };
-    ubl.check()?;
+    let ubl = Ubl::new(invoice)?;
     let root = ubl.root;
     let mut xml = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<{root} xmlns=\"{NAMESPACE}:{root}-2\" \
@@ -61,18 +60,31 @@ fn group(name: &str, children: impl IntoIterator<Item = String>) -> String {
     if children.is_empty() { children } else { format!("<cac:{name}>\n{indented}</cac:{name}>\n") }
 }
 
+/// An amount that has at most two decimal places (BR-DEC).
+fn cents(amount: &str) -> Result<Decimal, Error> {
+    let amount = decimal(amount)?.normalize();
+    if amount.scale() > 2 { Err(Error::Unsupported("amounts with more than two decimal places")) } else { Ok(amount) }
+}
+
 fn tax_category(name: &str, Category { code, percent }: Category, reason: &str) -> String {
     let scheme = group("TaxScheme", [field("ID", "VAT")]);
     group(name, [field("ID", code), optional("Percent", percent), field("TaxExemptionReason", reason), scheme])
 }
 
-struct Ubl<'i> {
+pub(crate) struct Ubl<'i> {
     invoice: &'i Invoice,
     vat: Vat<'i>,
     root: &'static str,
 }
 
-impl Ubl<'_> {
+impl<'i> Ubl<'i> {
+    pub(crate) fn new(invoice: &'i Invoice) -> Result<Self, Error> {
+        let root = if invoice.is_credit_note() { "CreditNote" } else { "Invoice" };
+        let ubl = Self { invoice, vat: Vat::of(invoice)?, root };
+        ubl.check()?;
+        Ok(ubl)
+    }
+
     /// Refuses an invoice that a recipient's validator would reject.
     fn check(&self) -> Result<(), Error> {
         let Invoice { seller, customer, lines, .. } = self.invoice;
@@ -88,7 +100,10 @@ impl Ubl<'_> {
         match required.into_iter().find(|(is_met, _)| !is_met) {
             Some((_, what)) => Err(Error::Missing(what)),
             None if lines.is_empty() => Err(Error::Unsupported("an invoice without lines")),
-            None => Ok(()),
+            None => {
+                lines.iter().try_for_each(|line| cents(&line.amount).map(drop))?;
+                self.taxes().and(self.totals()).map(drop)
+            }
         }
     }
 
@@ -102,10 +117,7 @@ impl Ubl<'_> {
     }
 
     fn amount_in(&self, name: &str, amount: &str, currency: &str) -> Result<String, Error> {
-        let amount = decimal(&self.signed(amount))?.normalize();
-        if amount.scale() > 2 {
-            return Err(Error::Unsupported("amounts with more than two decimal places"));
-        }
+        let amount = cents(&self.signed(amount))?;
         Ok(field_with(name, &[("currencyID", currency)], &format!("{amount:.2}")))
     }
 

@@ -10,7 +10,7 @@ use ledger::{Change, shown};
 use raft_store::Handle;
 use schema::{Account, EventType, Name};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -75,8 +75,9 @@ struct Watched {
 #[derive(Default)]
 struct Warnings {
     failed: BTreeMap<Name, Instant>,
-    /// The accounts whose `balance.low` event is stored, but whose alert is not yet recorded in the ledger.
-    published: BTreeSet<Name>,
+    /// The accounts whose `balance.low` event is stored, but whose alert is not yet recorded in the ledger. Each has
+    /// the occurrence of its first attempt, so that a retry queues no second mail.
+    published: BTreeMap<Name, String>,
     /// Since when each alerted account has been above its threshold.
     risen: BTreeMap<Name, Instant>,
 }
@@ -132,7 +133,7 @@ impl Warnings {
         mut data: Value,
     ) -> Result<(), String> {
         let at = show_time(supervise::now().wall);
-        if !self.published.contains(&account.name) {
+        if !self.published.contains_key(&account.name) {
             let event = Event::new(EventType::BalanceLow, (&account.name, occurrence), at.clone(), &data);
             let event = event.visible_to(&account.name, &data);
             control
@@ -140,16 +141,17 @@ impl Warnings {
                 .blocking(move |events| events.publish(&[event]))
                 .await
                 .map_err(|error| error.to_string())?;
-            let amounts = ["balance", "below"].map(|key| data[key].as_str().unwrap_or_default());
-            crate::mail::warn_of_low_balance(tables, account, occurrence, amounts)
-                .await
-                .map_err(|error| error.to_string())?;
-            self.published.insert(account.name.clone());
         }
-        let Some(url) = &account.warn_url else { return Ok(()) };
+        let occurrence = self.published.entry(account.name.clone()).or_insert_with(|| occurrence.to_owned());
+        let amounts = ["balance", "below"].map(|key| data[key].as_str().unwrap_or_default());
+        let mailed = crate::mail::warn_of_low_balance(tables, account, occurrence, amounts)
+            .await
+            .map_err(|error| error.to_string());
+        let Some(url) = &account.warn_url else { return mailed };
         (data["event"], data["at"]) = (json!("balance_below"), json!(at));
         let client = events::Client::new(url);
-        tokio::time::timeout(TIMEOUT, client.post(data.to_string())).await.map_err(|error| error.to_string())?
+        tokio::time::timeout(TIMEOUT, client.post(data.to_string())).await.map_err(|error| error.to_string())??;
+        mailed
     }
 
     /// Whether an account has newly fallen below this threshold, or has definitely recovered.

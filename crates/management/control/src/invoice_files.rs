@@ -22,6 +22,13 @@ pub async fn render(principal: &Principal, invoice: Invoice, format: Format) -> 
     Ok(Download { media_type: format.media_type(), file_name, bytes: decks::run(principal, job).await? })
 }
 
+/// Why a draft would have no XML once it is issued.
+#[must_use]
+pub fn xml_warning(draft: &Invoice) -> Option<String> {
+    let error = documents::check_xml(draft).err()?;
+    Some(format!("the invoice to {} has no XML: {error}", draft.account))
+}
+
 pub(crate) fn file_name(invoice: &Invoice, format: Format) -> String {
     format!("{}.{}", invoice.number.replace('+', "_"), format.extension())
 }

@@ -4,7 +4,6 @@ use super::{compose, mailer};
 use mail_queue::{Change, Failure, FailureKind, Mail, Message, Outcome};
 use raft_store::Handle;
 use schema::Mailer;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,10 +53,9 @@ pub(super) async fn deliver(tables: &Handle, mailer: &Arc<Mailer>, message: &Mes
     let email = compose::email(tables, message).await;
     let email = email.map_err(|problem| Failure { kind: FailureKind::Deferred, error: problem.error })?;
     // Every node and attempt uses the same Message-ID, by which a mailbox can discard a duplicate.
-    let id = BuildHasherDefault::<DefaultHasher>::new().hash_one((&tables.cluster().id, &message.key, &message.to));
+    let id = access::tokens::hash([&*tables.cluster().id, &message.key, &message.to].join("\n").as_bytes());
     let (from, to, now) = (Arc::clone(mailer), message.to.clone(), supervise::now().wall);
-    let prepare =
-        move || (email.encode(&from, &to, &format!("{id:016x}"), now), net::certificates::trust::rustls_config(None));
+    let prepare = move || (email.encode(&from, &to, &id[..32], now), net::certificates::trust::rustls_config(None));
     let (bytes, tls) = supervise::blocking(prepare).await;
     smtp::send(mailer, Arc::new(tls), &message.to, &bytes).await
 }
