@@ -167,6 +167,9 @@ fn invoice_has_arrived_once(lab: &Lab, member: &Member, server: &Server) {
         let downloaded = Command::new(member.executable()).args(show).output().expect("it runs").stdout;
         assert!(std::fs::read(lab.path(&format!("INV-000001.{format}"))).expect("attached") == downloaded, "{format}");
     }
+    let validator = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/billing/documents/tests/documents/validate.py");
+    let report = Command::new(need::python()).arg(validator).arg(lab.path("INV-000001.xml")).output().expect("it runs");
+    assert!(report.status.success() && report.stdout.is_empty(), "{report:?}");
     run(member, "accounts pay acme 11.90 --ref bank-1");
     let journal = run(member, "invoices journal 2031-02");
     for posting in [

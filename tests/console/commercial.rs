@@ -248,7 +248,7 @@ fn mail_an_invoice(demo: &Demo<'_>) {
     // A server that hangs up on its first client.
     let server = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = server.local_addr().expect("bound");
-    apply(demo, &format!("[[mailer]]\nname = 'relay'\nserver = '{address}'\nfrom = 'billing@carrier.example'"));
+    portal::apply(demo, &format!("[[mailer]]\nname = 'relay'\nserver = '{address}'\nfrom = 'billing@carrier.example'"));
     browser.open("/invoices/INV-000001/mail");
     browser.check("invoice-mail");
     browser.fill("Recipient", "ap@acme.example");

@@ -21,7 +21,7 @@ const HIDDEN: [&str; 13] = [
     "wholesale",
 ];
 
-fn apply(demo: &Demo<'_>, tables: &str) {
+pub(super) fn apply(demo: &Demo<'_>, tables: &str) {
     demo.cli(&["apply", "-f", &demo.lab.write("portal.toml", tables).to_string_lossy()]);
 }
 
