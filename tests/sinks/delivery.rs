@@ -108,3 +108,22 @@ fn kafka_consumers_read_every_row() {
     let consumed = server.rows();
     assert!(batch.iter().all(|row| consumed.contains(row)));
 }
+
+#[test]
+fn postgres_user_that_may_not_add_the_newest_columns_writes_without_them() {
+    if !tests::has(Tool::Postgres) {
+        return;
+    }
+    let lab = Lab::shared();
+    let server = Postgres::new(&lab);
+    let run = |statement: &str| server.psql(statement).expect(statement);
+    assert_eq!(server.config().open().expect("valid").write(&rows(0..1)), Ok(Vec::new()));
+    run("ALTER TABLE cdr DROP sell_deck, DROP buy_deck, DROP sell_terms, DROP buy_terms");
+    run("CREATE USER writer PASSWORD 'p@ss'; GRANT SELECT, INSERT, UPDATE ON cdr, cdr_totals, cdr_progress TO writer");
+    let limited = SinkConfig { url: server.config().url.replace("tandem:", "writer:"), ..server.config() };
+    let mut sink = limited.open().expect("valid");
+    assert_eq!(sink.write(&rows(1..3)), Ok(Vec::new()));
+    run("ALTER TABLE cdr ADD sell_deck text, ADD buy_deck text, ADD sell_terms json, ADD buy_terms json");
+    assert_eq!(sink.write(&rows(3..4)), Ok(Vec::new()));
+    assert_eq!(run("SELECT count(*), count(sell_deck) FROM cdr"), "4|1");
+}
