@@ -111,6 +111,7 @@ impl ImportOption {
             ("origin" | "band", "any") => "The rate is for all other calls".to_owned(),
             ("origin", "invalid") => "The rate is for a missing or invalid caller ID".to_owned(),
             ("column", "grace_seconds") => format!("Calls within `{subject}` are free; longer ones are billed in full"),
+            ("column", "unused") => format!("Skip column `{subject}` while it has only zeros or names"),
             ("column", field) => format!("Column `{subject}` holds `{field}`"),
             ("ignore_column", _) => format!("Skip column `{}`", self.value),
             ("ignore_note", _) => "Skip it; the rows and options reflect it".to_owned(),

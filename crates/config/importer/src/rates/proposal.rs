@@ -36,6 +36,9 @@ static INTERNAL: Words =
 /// Words in conditions on the traffic as a whole, which no rate can express.
 static TRAFFIC: Words = Words::new("acd asr aloc penalt* completed incomplete");
 
+/// The field of a column that is not imported, but is checked again in every sheet.
+const UNUSED: &str = "unused";
+
 /// What to do with a column.
 enum Meaning {
     Field(&'static str),
@@ -198,32 +201,43 @@ impl<'s> Table<'s> {
     /// The meaning of a column besides the prefix and the rate.
     fn meaning(&self, place: usize) -> Option<Meaning> {
         let column = &self.0[place];
+        if column.has_amounts() {
+            return None;
+        }
+        if column.says(&INTERNAL) && !column.says(&AMOUNTS) && column.concern().is_none() {
+            return Some(Meaning::Skip);
+        }
         let is_flag = column.words.len() == 1 && column.all(|text| flag(text).is_some());
-        let is_unset = column.values.iter().all(|text| is_zero(text) || flag(text) == Some(false));
-        let field = match () {
-            () if is_flag && column.says(&BLOCKS) => "closed",
-            () if is_flag && column.says(&ALLOWS) => "open",
-            () if column.has_amounts() => return None,
-            () if is_unset || column.says(&INTERNAL) && column.concern().is_none() => return Some(Meaning::Skip),
-            () if column.all(is_increment) && !self.has("initial") => "increment",
-            () if column.has_seconds() && !column.says(&AMOUNTS) => self.increment(place)?,
-            () if column.has_dates() => self.date(place)?,
-            () if column.all(|text| currency::named(text).is_some()) => "currency",
-            () if column.concern().is_none() && column.all(|text| known(text).is_some()) => {
-                return Some(Meaning::Field("status"));
-            }
-            () if column.has_names() => {
-                let length = |place: &usize| self.0[*place].values.iter().map(|text| text.len()).sum::<usize>();
-                let is_longest = self.places(Candidate::has_names).into_iter().max_by_key(length) == Some(place);
-                return Some(if is_longest && !self.has("destination") {
-                    Meaning::Field("destination")
-                } else {
-                    Meaning::Skip
-                });
-            }
-            () => return None,
+        let field = if is_flag && column.says(&BLOCKS) {
+            "closed"
+        } else if is_flag && column.says(&ALLOWS) {
+            "open"
+        } else if column.values.iter().all(|text| is_zero(text) || flag(text) == Some(false)) {
+            UNUSED
+        } else if column.all(is_increment) && !self.has("initial") {
+            "increment"
+        } else if column.has_seconds() && !column.says(&AMOUNTS) {
+            self.increment(place)?
+        } else if column.has_dates() {
+            self.date(place)?
+        } else {
+            self.text(place)?
         };
-        (!self.has(field)).then_some(Meaning::Field(field))
+        (matches!(field, UNUSED | "status") || !self.has(field)).then_some(Meaning::Field(field))
+    }
+
+    /// The field of a column of text. Of several columns of names, the most detailed one is the destination.
+    fn text(&self, place: usize) -> Option<&'static str> {
+        let column = &self.0[place];
+        if column.all(|text| currency::named(text).is_some()) {
+            return Some("currency");
+        }
+        if column.concern().is_none() && column.all(|text| known(text).is_some()) {
+            return Some("status");
+        }
+        let length = |place: &usize| self.0[*place].values.iter().map(|text| text.len()).sum::<usize>();
+        let is_longest = self.places(Candidate::has_names).into_iter().max_by_key(length) == Some(place);
+        column.has_names().then_some(if is_longest && !self.has("destination") { "destination" } else { UNUSED })
     }
 
     /// The increment in a column of seconds.

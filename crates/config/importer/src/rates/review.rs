@@ -2,7 +2,7 @@
 //! descriptive.
 
 use super::figures::{Figures, USUAL_SECONDS, is_month};
-use super::spellings::{ORIGIN, ORIGIN_PREFIXES};
+use super::spellings::{ORIGIN, ORIGIN_PREFIXES, UNUSED};
 use super::vocabulary::{
     CATEGORIES, CHANGES, Concern, DATE_HEADERS, EXTRAS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
     PRICING_WORDS, SENTENCE, SUPERSEDED,
@@ -26,6 +26,8 @@ pub(super) enum Kind {
     Category,
     /// Route quality figures: `ASR`, `ACD`.
     Statistic,
+    /// Mapped to `unused`: zeros, unset flags and names.
+    Unused,
     /// An unrecognised header, so the cells decide.
     Unknown,
     /// A term that may affect pricing.
@@ -53,7 +55,8 @@ impl Review {
         let watched = |&place: &usize| {
             Some(Watched { place, kind: Kind::of(&layout.headers[place])?, field: None, last: String::new() })
         };
-        Self { columns: layout.unmapped.iter().filter_map(watched).collect() }
+        let unused = |place| Watched { place, kind: Kind::Unused, field: None, last: String::new() };
+        Self { columns: layout.unmapped.iter().filter_map(watched).chain(layout.places(UNUSED).map(unused)).collect() }
     }
 
     /// Adds a column of names to those checked for pricing terms, although it is imported as `field`.
@@ -182,6 +185,9 @@ impl Kind {
             Self::Unknown if is_change(&words) || describes(text, name) => None,
             Self::Unknown => by_figures(text).or_else(by_words).or(Some(Concern::Unknown)),
             Self::Other(concern) => Some(concern),
+            Self::Unused if is_zero(text) || flag(text) == Some(false) => None,
+            Self::Unused if text.contains(char::is_alphabetic) => Self::Name.concern(text, name),
+            Self::Unused => by_figures(text).or(Some(Concern::Unknown)),
             Self::Statistic => text
                 .contains(|sign: char| !matches!(sign, '0'..='9' | '.' | ',' | ':' | '%' | ' '))
                 .then_some(Concern::Unknown),

@@ -31,6 +31,7 @@ pub(super) const BAND_HOURS: usize = 25;
 pub(super) const GRACE: usize = 26;
 pub(super) const SHORT_CALL_SECONDS: usize = 27;
 pub(super) const SHORT_CALL_FEE: usize = 28;
+pub(super) const UNUSED: usize = 29;
 
 /// The fields of a rate sheet, in the order of the index constants above. Header spellings are normalised as by
 /// `columns::plain`. A header belongs here only if it has one meaning; `proposal` handles the likely ones.
@@ -260,4 +261,5 @@ pub(super) const COLUMNS: &[Column] = &[
     Column::optional("grace_seconds", &[]).or(&["grace ?time|period|duration ?seconds"]),
     Column::optional("short_call_seconds", &[]).or(&["short call|duration seconds|threshold|duration ?seconds"]),
     Column::optional("short_call_fee", &[]).or(&["short call|duration fee|surcharge|charge|penalty ?call|percall"]),
+    Column::repeated("unused", &[]),
 ];

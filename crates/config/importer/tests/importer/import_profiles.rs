@@ -379,3 +379,15 @@ fn local_callers_are_those_in_the_country_of_the_destination() {
     let error = Carrier::new().import(&sheet.replace("393", "1876"), &[]).expect_err("many countries share the code 1");
     assert!(error.contains("--origin \"local=ZONE\""), "{error}");
 }
+
+#[test]
+fn a_column_of_zeros_is_asked_about_once_it_has_a_value() {
+    let (mut carrier, sheet) = (Carrier::new(), |cell: &str| format!("Code,Rate,Aufbau\n31,1,{cell}\n"));
+    carrier.import(&sheet("0"), &[]).expect_err("an unknown column");
+    let proposed = carrier.preview.questions[0].answers.iter().find(|answer| answer.is_proposed).unwrap().clone();
+    carrier.import(&sheet("0"), &[(proposed.option, &proposed.value)]).expect("accepted");
+    carrier.import(&sheet("0.00"), &[]).expect("still zero");
+    for cell in ["0.05", "3", "Y", "blocked"] {
+        assert!(carrier.import(&sheet(cell), &[]).expect_err(cell).contains("`Aufbau`"));
+    }
+}
