@@ -118,3 +118,27 @@ fn a_script_is_shown_the_proposed_mapping_and_imports_with_it() {
     assert!(code == Some(0) && output.contains("2 added"), "{output}");
     assert!(output.contains("1=destination, 2=prefix, 3=rate, 4=initial, 5=next"), "{output}");
 }
+
+#[test]
+fn the_undated_key_of_a_rate_follows_undated_imports() {
+    let lab = Lab::shared();
+    let node = Node::start(&lab, &Tables::default().with(DECK));
+    let send = |method: &str, path: &str, kind: &str, body: &str| {
+        let (status, reply) = tests::node::send(method, &format!("{}/api/v1/{path}", node.url()), kind, body);
+        assert!((200..300).contains(&status), "{method} {path}: {reply}");
+        reply
+    };
+    for rows in ["44,0.01", "44,0.02\n49,0.03"] {
+        send("POST", "import/rates?deck=buy", "text/csv", &format!("prefix,rate\n{rows}\n"));
+    }
+    let json = "application/json";
+    assert!(send("GET", "decks/buy/rates/44", json, "").contains("\"0.02\""));
+    send("PATCH", "decks/buy/rates/44", json, r#"{"rate":"0.04"}"#);
+    send("DELETE", "decks/buy/rates/49?confirm=true", json, "");
+    let tables = node.cli(&["export"]).1;
+    assert_eq!(
+        [1, 2, 3, 4].map(|cents| tables.contains(&format!("\"0.0{cents}\""))),
+        [true, false, false, true],
+        "{tables}"
+    );
+}

@@ -101,6 +101,23 @@ impl RowKey {
 type Rows<'t> = Box<dyn Iterator<Item = Row> + 't>;
 
 impl Tables {
+    /// The row that a request for `key` means. A rate sheet without dates ends the undated rate and stamps its successor
+    /// with the time of the import, which is never a whole second. The key without a date follows such successors.
+    pub(super) fn addressed(&self, key: &RowKey) -> RowKey {
+        let successor = || {
+            let RowKey::Rate { deck, prefix, from: None, qualifier } = key else { return None };
+            let rates = self.decks().get(deck)?.body();
+            let stamped =
+                rates.of_prefix(*prefix).filter(|rate| rate.from.is_some_and(|from| !from.0.is_multiple_of(1000)));
+            let latest = stamped.filter(|rate| rate.qualifier == *qualifier).last()?;
+            let has_ended = rates
+                .get(*prefix, None, *qualifier)
+                .is_none_or(|undated| undated.to.is_some() && undated.to <= latest.from);
+            has_ended.then(|| latest.key(deck))
+        };
+        successor().unwrap_or_else(|| key.clone())
+    }
+
     /// The rows of a table, or of one deck or plan, in key order and following the key `after`.
     pub fn list<'t>(
         &'t self,

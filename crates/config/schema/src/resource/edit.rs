@@ -163,6 +163,7 @@ impl Edits {
             Action::Create { kind, parent, row } => return self.create(tables, *kind, parent.as_ref(), row),
             Action::Patch(key, _) | Action::Entries { key, .. } | Action::Delete { key, .. } => key,
         };
+        let key = &tables.addressed(key);
         let was = tables.get(key).filter(|row| self.audience.sees(tables, row));
         let was = was.ok_or_else(|| vec![Refusal::not_found(key)])?;
         // A sell deck is visible to its accounts, but belongs to none of them.

@@ -43,6 +43,7 @@ impl Tables {
     /// The row with this key, if it exists and `audience` may see it.
     #[must_use]
     pub fn show(&self, key: &RowKey, audience: &Audience) -> Option<Shown> {
+        let key = &self.addressed(key);
         let mut row = self.to_json(&self.get(key).filter(|row| audience.sees(self, row))?, audience);
         if let Some(child) = key.kind().child() {
             let id = key.id();

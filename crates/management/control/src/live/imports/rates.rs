@@ -4,6 +4,7 @@ use super::{ImpactEstimator, Rows, feed};
 use crate::Upload;
 use api::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, Imported, Problem};
 use importer::{Answer, Deleted, Preview, Question, RateList, RateOptions, Rates, Reading};
+use primitives::clock::Wall;
 use schema::{Change, Deck, ImportProfile, Row};
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub(super) fn read(
     let (list, preview) = reader.finish_with_preview();
     let list = list.map(|list| if weigher.withheld.has("destination") { list.without_names() } else { list });
     // The upload may have taken a while, and calls were priced with the old rates meanwhile.
-    let list = list.map(|list| list.at(supervise::now().wall, weigher.kept_since));
+    // The odd millisecond tells this date from one that the sheet gives; see `Tables::addressed`.
+    let list = list.map(|list| list.at(Wall(supervise::now().wall.0 | 1), weigher.kept_since));
     // The deck's other rates are deleted without being listed.
     let staged = |list: RateList| Rows::Rates(list.into(), None);
     let (rows, mut answer, refusal) = match weigher.weigh(list, staged, true) {
