@@ -518,6 +518,11 @@ impl Turn<'_> {
                 },
             }
         }
+        self.await_input(now, permission);
+    }
+
+    /// Prepares the call for its next input, or for the time at which its held effects may resume.
+    fn await_input(&self, now: Now, permission: SendPermission) {
         let waits = permission == SendPermission::Mute || self.memory.stash.is_some();
         // The audio of an ended call stops with its billing, even if its BYEs must wait. A moving call may continue on
         // its new node.
