@@ -8,6 +8,7 @@ mod bans;
 mod calls;
 mod changes;
 mod clocks;
+mod closing;
 mod consoles;
 mod credit;
 mod days;

@@ -39,6 +39,8 @@ pub(crate) fn label(charge: &Charge) -> String {
         (true, "") => "Inbound calls".to_owned(),
         (true, name) => format!("Inbound calls: {name}"),
         (false, "") if charge.prefix.is_empty() => "Calls".to_owned(),
+        // A North American deck has a prefix per exchange, which is no destination to a customer.
+        (false, "") if charge.prefix.starts_with('1') => "Calls to North America".to_owned(),
         (false, "") => format!("Calls to +{}", charge.prefix),
         (false, name) => format!("Calls to {name}"),
     }

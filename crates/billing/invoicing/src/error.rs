@@ -23,9 +23,27 @@ pub enum Error {
     NoSellerDetails(Name),
     /// One credit note cannot correct invoices with different terms.
     #[error(
-        "the invoices of the period differ in seller, customer, currency or tax; re-rate each one's period separately"
+        "the invoices of the period differ in seller, customer, currency or exchange rate; re-rate each one's period separately"
     )]
     MixedTerms,
+    /// The invoice would lack these legal details.
+    #[error("the invoice would lack legal details: {}", .0.join("; "))]
+    MissingDetails(Vec<String>),
+    /// A field of the request is invalid.
+    #[error("{1}")]
+    Invalid(&'static str, String),
+    /// The reference belongs to another charge or credit note.
+    #[error("the reference `{0}` belongs to another charge or credit note of the account; use a new one")]
+    ReferenceInUse(String),
+    /// Only invoices can be corrected.
+    #[error("{0} is not an invoice; to undo a credit note, post a one-off charge")]
+    NotAnInvoice(String),
+    /// A cancelled invoice cannot be corrected.
+    #[error("{0} is cancelled; reissue it, and correct its replacement")]
+    Cancelled(String),
+    /// The account's currency has changed since the invoice.
+    #[error("the invoice is not in the account's present currency; post a one-off charge instead")]
+    OtherCurrency,
     /// A stored record does not parse.
     #[error("a billing record is unreadable ({0}); ask a node that runs the newest release")]
     Unreadable(String),

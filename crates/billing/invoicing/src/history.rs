@@ -4,9 +4,12 @@ use crate::calls::Usage;
 use crate::error::Error;
 use crate::invoice::Invoice;
 use crate::period::Period;
+use crate::sheet::{Line, Sheet, stored};
+use crate::tax::{Class, Split};
 use ledger::credit::{Day, Money};
 use ledger::{BillingRecord, Change, LedgerEntry};
 use primitives::clock::Wall;
+use rust_decimal::Decimal;
 use schema::Name;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -22,6 +25,30 @@ pub(crate) struct Body {
     pub(crate) rerated: Vec<Correction>,
     /// The token that authorised the record.
     pub(crate) token: String,
+    /// Replaces `billed` for a period before an existing invoice. Older releases must not see it, because they continue
+    /// from the last record's period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) backfilled: Option<Billed>,
+    /// What the invoice that this one replaces has billed, for its itemised calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reissued: Option<Billed>,
+    /// The number of the invoice that this credit note cancels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cancels: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) one_off: Option<OneOff>,
+    /// The requester's key for a one-off charge or a credit note.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reference: Option<String>,
+}
+
+/// The details of a one-off charge that its ledger entry lacks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct OneOff {
+    /// The ID of the entry.
+    pub(crate) entry: String,
+    pub(crate) quantity: u32,
+    pub(crate) price: Decimal,
 }
 
 /// A correction of one day's calls.
@@ -45,6 +72,11 @@ pub(crate) struct Billed {
     /// The amounts of ledger entries, or their changes since an earlier invoice.
     pub(crate) entries: Vec<(EntryKey, Money)>,
     pub(crate) closing_balance: Money,
+    #[serde(default)]
+    pub(crate) split: Split,
+    /// `calls` and `late` by class.
+    #[serde(default)]
+    pub(crate) classes: Vec<(Class, Usage)>,
 }
 
 /// Identifies a ledger entry by day and ID. A payment has no day here, because that depends on the time zone.
@@ -82,9 +114,67 @@ impl History {
         records.iter().map(Body::parse).collect::<Result<_, _>>().map(Self)
     }
 
-    /// The invoices, without credit notes.
-    pub(crate) fn invoices(&self) -> impl Iterator<Item = (&Invoice, &Billed)> {
-        self.0.iter().filter_map(|body| body.invoice.as_ref().zip(body.billed.as_ref()))
+    /// All invoices and credit notes, in the order of issue.
+    pub fn documents(&self) -> impl DoubleEndedIterator<Item = &Invoice> {
+        self.0.iter().filter_map(|body| body.invoice.as_ref())
+    }
+
+    /// The documents that have closed a period, in the order of their periods.
+    pub(crate) fn invoices(&self) -> impl DoubleEndedIterator<Item = (&Invoice, &Billed)> {
+        let closings =
+            self.0.iter().filter_map(|it| it.invoice.as_ref().zip(it.billed.as_ref().or(it.backfilled.as_ref())));
+        let mut closings: Vec<_> = closings.collect();
+        closings.sort_by_key(|(_, billed)| billed.period);
+        closings.into_iter()
+    }
+
+    /// The last day that is invoiced.
+    #[must_use]
+    pub fn closed_through(&self) -> Option<Day> {
+        self.invoices().next_back().map(|(_, billed)| billed.period.last)
+    }
+
+    /// The document that has closed a day.
+    pub(crate) fn covering(&self, day: Day) -> Option<(&Invoice, &Billed)> {
+        self.invoices().find(|(_, billed)| billed.period.contains(day))
+    }
+
+    pub(crate) fn cancellation(&self, invoice: &Invoice) -> Option<&Invoice> {
+        self.0.iter().find(|body| body.cancels.as_ref() == Some(&invoice.number))?.invoice.as_ref()
+    }
+
+    pub(crate) fn replacement(&self, invoice: &Invoice) -> Option<&Invoice> {
+        self.documents().find(|it| it.replaces.as_ref() == Some(&invoice.number))
+    }
+
+    /// The invoice itself, or its latest replacement.
+    pub(crate) fn current<'a>(&'a self, invoice: &'a Invoice) -> &'a Invoice {
+        self.documents().fold(invoice, |it, next| if next.replaces.as_ref() == Some(&it.number) { next } else { it })
+    }
+
+    /// An invoice's lines, followed by those with which credit notes have corrected it, except a cancellation.
+    pub(crate) fn remainder(&self, invoice: &Invoice) -> Result<Sheet, Error> {
+        let mut lines = Line::all_of(invoice, 0)?;
+        let notes = self.0.iter().filter(|body| body.cancels.is_none()).filter_map(|body| body.invoice.as_ref());
+        for (note, batch) in notes.filter(|note| note.corrects.contains(&invoice.number)).zip(1..) {
+            let all = Line::all_of(note, batch)?.into_iter();
+            lines.extend(all.filter(|line| line.text.corrects.as_ref() == Some(&invoice.number)));
+        }
+        Ok(Sheet { currency: stored(&invoice.currency)?, lines })
+    }
+
+    pub(crate) fn referenced(&self, reference: &str) -> Option<&Body> {
+        self.0.iter().find(|body| body.reference.as_deref() == Some(reference))
+    }
+
+    /// The one-off charge that posted the entry with this ID.
+    pub(crate) fn one_off(&self, entry: &str) -> Option<&OneOff> {
+        self.0.iter().filter_map(|body| body.one_off.as_ref()).find(|charge| charge.entry == entry)
+    }
+
+    /// The history once a record is appended.
+    pub(crate) fn with(&self, body: &Body) -> Self {
+        Self(self.0.iter().chain([body]).cloned().collect())
     }
 
     /// What re-ratings have added to the charges of each day.

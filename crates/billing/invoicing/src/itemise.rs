@@ -7,10 +7,10 @@ use cdr::{Column, Store};
 use ledger::BillingRecord;
 use ledger::credit::Money;
 use rating::Role;
-use schema::Tables;
+use schema::{Supply, Tables};
 
 /// The header of the itemised calls.
-pub const ITEMISED_COLUMNS: [&str; 12] = [
+pub const ITEMISED_COLUMNS: [&str; 13] = [
     "id",
     "answered",
     "ended",
@@ -23,6 +23,7 @@ pub const ITEMISED_COLUMNS: [&str; 12] = [
     "rate",
     "amount",
     "currency",
+    "jurisdiction",
 ];
 
 /// Passes an invoice's calls to `write`, oldest first. Rows without an `id` follow for late and expired CDRs, so that
@@ -37,30 +38,34 @@ pub fn itemise<E: From<Error> + From<cdr::Error>>(
     mut write: impl FnMut([&str; ITEMISED_COLUMNS.len()]) -> Result<(), E>,
 ) -> Result<(), E> {
     let body = Body::parse(record)?;
-    let Some((invoice, billed)) = body.invoice.zip(body.billed) else { return Ok(()) };
+    let Some((invoice, billed)) = body.invoice.zip(body.billed.or(body.backfilled).or(body.reissued)) else {
+        return Ok(());
+    };
     let currency = invoice.currency.parse().map_err(|_| Error::Unreadable("its currency".to_owned()))?;
     let mut listed = Usage::default();
-    Calls { store, tables, account: &record.account, currency }.scan(&billed.span, |row, charge, usage| {
+    let calls = Calls { store, tables, account: &record.account, currency };
+    calls.scan(&billed.span, |row, charge, usage| {
         listed += usage;
         // Another party's number may have been withheld, which the CDR does not record.
-        let caller = if charge.is(Role::Caller) { row.get(Column::CallerIn) } else { "" };
+        let caller = if charge.role == Role::Caller { row.get(Column::CallerIn) } else { "" };
         write([
             row.id(),
             row.get(Column::Answered),
             row.get(Column::Ended),
-            &charge.role,
+            charge.role.name(),
             caller,
             &charge.number,
             &charge.destination,
             row.get(Column::DurationMs),
             &usage.seconds.to_string(),
-            &charge.rate,
+            &calls.rate(row, charge).to_string(),
             &usage.amount.to_string(),
             &invoice.currency,
+            Some(billed.split.supply(charge)).filter(|it| *it != Supply::Calls).map_or("", Supply::as_str),
         ])
     })?;
     let mut sum = |what: &str, amount: Money| {
-        write(["", "", "", "", "", "", what, "", "", "", &amount.to_string(), &invoice.currency])
+        write(["", "", "", "", "", "", what, "", "", "", &amount.to_string(), &invoice.currency, ""])
     };
     let missing = billed.calls.amount - listed.amount;
     if missing > Money::ZERO {

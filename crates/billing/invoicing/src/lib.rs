@@ -7,28 +7,46 @@
 //!
 //! Pure: the time and the store are passed in.
 
+mod amend;
+mod call_sums;
 mod calls;
 mod close;
+mod entry_lines;
 mod error;
 mod history;
-mod html;
+mod input;
 mod invoice;
 mod itemise;
+mod late;
+mod one_off;
+mod parties;
 mod period;
 mod rerate;
+mod review;
+mod settlement;
+mod sheet;
 mod snapshot;
 mod statement;
+mod survey;
+mod tax;
 
+pub use amend::{Amended, Amendment};
+pub use call_sums::CallSums;
 pub use close::Closing;
 pub use error::Error;
 pub use history::{History, invoice_of};
-pub use html::html;
-pub use invoice::{AccountSummary, Invoice, InvoiceLine, InvoiceParty};
+pub use invoice::{
+    AccountSummary, Invoice, InvoiceLine, InvoiceParty, InvoiceStatus, InvoiceTax, InvoiceUnit, JurisdictionTotal,
+    SellerTax, Settlement,
+};
 pub use itemise::{ITEMISED_COLUMNS, itemise};
+pub use one_off::OneOffCharge;
 pub use period::{BadPeriod, Period};
 pub use rerate::{RerateOptions, RerateResult, ReratedDestination};
+pub use review::{Uninvoiced, UninvoicedCause};
 pub use snapshot::Billing;
 pub use statement::Statement;
+pub use survey::{SharedTotals, survey};
 
 #[cfg(test)]
 mod tests;

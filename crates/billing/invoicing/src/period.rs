@@ -9,7 +9,7 @@ use std::str::FromStr;
 const END: Day = Day(84_006);
 
 /// The days from `first` to `last`, both included.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Period {
     /// The first day.
     pub first: Day,
@@ -23,6 +23,17 @@ pub struct Period {
 pub struct BadPeriod(String);
 
 impl Period {
+    /// The calendar month of a day.
+    #[must_use]
+    pub fn month_of(day: Day) -> Self {
+        let month = day.month();
+        Self { first: month.start, last: Day(month.end.0 - 1) }
+    }
+
+    pub(crate) const fn days(self) -> i32 {
+        self.end().0 - self.first.0
+    }
+
     /// The day after the period.
     pub(crate) const fn end(self) -> Day {
         Day(self.last.0 + 1)

@@ -78,6 +78,6 @@ impl Billing<'_> {
 }
 
 /// Whether an entry replaces the call charges of a restored backup, and so has no meaningful date.
-fn stands_for_calls(entry: &LedgerEntry) -> bool {
+pub(crate) fn stands_for_calls(entry: &LedgerEntry) -> bool {
     matches!(&entry.item, Item::Payment(it) if !it.correction.is_empty() && it.reference.starts_with(Payment::RESTORED))
 }

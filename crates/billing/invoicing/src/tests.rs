@@ -1,7 +1,10 @@
 //! Bills generated CDRs against the real ledger and the reference store.
 
+mod corrections;
 mod invoices;
 mod rerating;
+mod taxes;
+mod uninvoiced;
 
 use crate::{Billing, Closing, Error, History, Invoice, invoice_of};
 use cdr::{Amount, Cdr, Column, MemoryStore, Page, Search, Sink, Store, Totals, TotalsQuery};
@@ -94,6 +97,15 @@ impl World {
         self.tables.apply(&schema::Change { put: document.rows().cloned().collect(), delete: Vec::new() }).unwrap();
     }
 
+    /// Replaces the keys of both parties' `[account.invoice]`, except the names.
+    fn set_details(&mut self, seller: &str, customer: &str) {
+        let currency = self.tables.accounts().get("acme").unwrap().currency;
+        let tables = TABLES.replace("MORE", "").replace("CURRENCY", currency.as_str());
+        self.configure(
+            &tables.replace("\"Seller\"", &format!("'Seller', {seller}")).replace("tax_percent = \"19\"", customer),
+        );
+    }
+
     fn apply(&mut self, change: &Change) -> Outcome {
         let (outcome, writes) =
             self.ledger.apply(change, ApplyContext { tables: &self.tables, cluster: &self.cluster }, &[]);
@@ -148,8 +160,12 @@ impl World {
     }
 
     fn pay(&mut self, time: &str, amount: &str) {
+        self.pay_for(time, amount, time);
+    }
+
+    fn pay_for(&mut self, time: &str, amount: &str, reference: &str) {
         let (who, token, correction) = Default::default();
-        let (account, reference, amount) = ("acme".into(), time.to_owned(), money(amount));
+        let (account, reference, amount) = ("acme".into(), reference.to_owned(), money(amount));
         let payment = Payment { account, reference, amount, at: at(time).0, who, token, correction, request: 0 };
         self.apply(&Change::Pay(payment.clone()));
         let entry = LedgerEntry::of_payment(payment, day_of(at(time)));

@@ -9,6 +9,9 @@ use crate::totals::{Grouper, Totals, TotalsQuery};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 
+/// The rows per request of a [`scan`]. The embedded store decodes a segment twice if a page ends within it.
+const SCAN_PAGE: usize = 10_000;
+
 /// A row that a sink will never accept.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rejected {
@@ -68,7 +71,7 @@ pub fn scan<E: From<Error>>(
     filter: Filter,
     mut visit: impl FnMut(&Cdr) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut search = Search { filter, order: Order::Oldest, after: None, limit: 5_000 };
+    let mut search = Search { filter, order: Order::Oldest, after: None, limit: SCAN_PAGE };
     loop {
         let page = store.search(&search)?;
         page.rows.iter().try_for_each(&mut visit)?;

@@ -1,11 +1,17 @@
 //! `[account.invoice]`: how an account appears on invoices, as the customer or as the seller.
 
 use super::Name;
-use crate::column::syntax::{AMOUNT, COUNT, NAME, TEXT};
-use crate::column::table::table;
-use crate::column::value::{Read, Value, price, problem, whole};
+use super::tax::{DATE, Tax, percent};
+use crate::column::syntax::{AMOUNT, COUNT, COUNTRY, FLAG, NAME, Syntax, TEXT, range};
+use crate::column::table::{distinct_tables, table};
+use crate::column::value::{Read, Value, problem, text, whole};
+use crate::country::Country;
+use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
+
+/// The most taxes in one list.
+const MAX_TAXES: usize = 200;
 
 table! {
     /// The account's details on [invoices](../operate/invoices.md), as the customer or as the seller.
@@ -18,26 +24,75 @@ table! {
         address: Vec<Name> = TEXT.list().at_most(8, "join some lines"),
         /// The VAT or tax number.
         tax_id: Option<Name> = TEXT.optional(),
-        /// Printed at the foot of each invoice to or from this account, such as bank details or a reverse-charge
-        /// notice.
+        /// Printed at the foot of each invoice to or from this account, such as bank details.
         note: Option<Name> = TEXT.optional(),
         /// The account that issues this account's invoices. Without it, the account is not invoiced.
         seller: Option<Name> = NAME.optional(),
-        /// The tax that is added to this account's charges, in percent.
-        tax_percent: Decimal = AMOUNT.read_by(tax_percent).or(Decimal::ZERO),
+        /// The tax that is added to this account's charges, in percent. To change it from a date, add a `tax`.
+        tax_percent: Decimal = AMOUNT.read_by(percent).or(Decimal::ZERO),
         /// The name of that tax.
         tax_name: Name = TEXT.or("VAT".into()),
         /// Days from the date of an invoice to its due date, up to 365.
         due_days: u32 = COUNT.read_by(|value| whole(value, 0..=365)).or(30),
         /// The start of the invoice numbers that this account issues as a seller. Each series counts from 1.
         series: Name = NAME.or("INV".into()),
+        /// The postcode, unless `address` has it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        postcode: Option<Name> = TEXT.optional().since(15),
+        /// The city, unless `address` has it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        city: Option<Name> = TEXT.optional().since(15),
+        /// The country of the address. A seller in the `US` splits calls by jurisdiction.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        country: Option<Country> = COUNTRY.optional().since(15),
+        /// The number in the company register.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        registration: Option<Name> = TEXT.optional().since(15),
+        /// The customer's own reference, such as a purchase order.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reference: Option<Name> = TEXT.optional().since(15),
+        /// The seller's bank account.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        iban: Option<Name> = Syntax::text("IBAN", iban).optional().since(15),
+        /// The code of the seller's bank.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        bic: Option<Name> = NAME.called("BIC").optional().since(15),
+        /// The taxes on this account's charges, at most 200. They override `tax_percent` and the seller's `customer_tax`
+        /// of the same name.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        taxes: Vec<Tax> = distinct_tables("taxes", Tax::check_distinct)
+            .key("tax")
+            .at_most(MAX_TAXES, "remove those that have ended")
+            .unset("none")
+            .since(15),
+        /// The taxes of all this seller's customers, at most 200.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        customer_taxes: Vec<Tax> = distinct_tables("taxes", Tax::check_distinct)
+            .key("customer_tax")
+            .at_most(MAX_TAXES, "remove those that have ended")
+            .unset("none")
+            .since(15),
+        /// The day on which the account's first invoice begins. Earlier charges count as invoiced elsewhere.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        first_day: Option<Wall> = DATE.optional().since(15),
+        /// The day of the month on which this seller's invoices for the previous month are
+        /// [issued automatically](../operate/invoices.md#close-each-month-automatically).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        close_day: Option<u32> = range(1..=28).optional().since(15),
+        /// Whether this seller refuses to issue an invoice that lacks a legal detail. Otherwise it warns.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        require_details: bool = FLAG.or(false).since(15),
     }
 }
 
-fn tax_percent(value: &Value<'_>) -> Read<Decimal> {
-    let percent = price(value)?.normalize();
-    if percent > Decimal::ONE_HUNDRED {
-        return problem(value, "the tax is above 100 %", "write a percentage, such as \"19\"");
+/// An IBAN without spaces, verified by its check digits (ISO 13616).
+fn iban(value: &Value<'_>) -> Read<Name> {
+    let iban = text(value)?.replace(' ', "").to_ascii_uppercase();
+    let append = |rest: u32, sign: char| sign.to_digit(36).map(|it| (rest * if it < 10 { 10 } else { 100 } + it) % 97);
+    if (15..=34).contains(&iban.len())
+        && iban.chars().skip(4).chain(iban.chars().take(4)).try_fold(0, append) == Some(1)
+    {
+        return Ok(iban.into());
     }
-    Ok(percent)
+    problem(value, "the value is not a valid IBAN", "check it for typing errors; other bank details go in `note`")
 }

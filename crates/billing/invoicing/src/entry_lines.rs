@@ -1,0 +1,118 @@
+//! Turns the ledger entries that no invoice has taken up into lines.
+
+use crate::call_sums::CallSums;
+use crate::calls::Usage;
+use crate::history::EntryKey;
+use crate::invoice::InvoiceUnit;
+use crate::period::Period;
+use crate::sheet::{Line, prorate};
+use crate::snapshot::Billing;
+use crate::tax::Class;
+use ledger::credit::{Day, Money};
+use ledger::{Item, LedgerEntry};
+use rust_decimal::Decimal;
+use schema::tables::Term;
+use schema::{FeeUnit, Supply};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most DIDs that the line of a fee names.
+const MAX_NUMBERS: usize = 50;
+
+/// The entries that an invoice takes up.
+#[derive(Default)]
+pub(crate) struct Taken {
+    pub(crate) entries: Vec<(EntryKey, Money)>,
+    pub(crate) lines: Vec<Line>,
+    pub(crate) payments: Money,
+    pub(crate) credit_notes: Money,
+}
+
+impl Billing<'_> {
+    /// The entries of some days, each with the part of its amount that no invoice has taken up.
+    pub(crate) fn open_entries(&self, is_due: impl Fn(Day) -> bool) -> Vec<(&LedgerEntry, Money)> {
+        let mut invoiced = BTreeMap::<&EntryKey, Money>::new();
+        for (key, amount) in self.history.invoices().flat_map(|(_, billed)| &billed.entries) {
+            *invoiced.entry(key).or_default() += *amount;
+        }
+        let all = self.listed().map(|it| (it, it.amount - invoiced.get(&key_of(it)).copied().unwrap_or_default()));
+        all.filter(|(entry, amount)| *amount != Money::ZERO && is_due(entry.day)).collect()
+    }
+
+    /// Takes up the open entries of some days. Credits and adjustments of calls are divided among the jurisdictions as
+    /// the calls are, so that each tax is levied on what the customer pays.
+    pub(crate) fn take_entries(
+        &self,
+        is_due: impl Fn(Day) -> bool,
+        sums: &CallSums,
+        calls: &[(Class, Usage)],
+    ) -> Taken {
+        let (scope, mut taken, mut named) = (&sums.scope, Taken::default(), BTreeSet::new());
+        let spread = |kind: &str, text: &str, days: Period, owed: Money, mut weights: Vec<(Supply, Money)>| {
+            if weights.is_empty() {
+                weights.extend(calls.iter().map(|(class, usage)| (class.supply, usage.amount)));
+            }
+            let shares = prorate(owed, scope.currency, weights, scope.split.unknown()).into_iter();
+            let shares = shares.map(|(supply, share)| (Class { days, supply }, share));
+            shares.map(|(class, share)| Line::new(kind, class.describe(text), class, share)).collect::<Vec<_>>()
+        };
+        let mut bundles = BTreeMap::<(&str, Period), Money>::new();
+        for (entry, amount) in self.open_entries(is_due) {
+            taken.entries.push((key_of(entry), amount));
+            let (owed, days) = (Money::ZERO - amount, Period { first: entry.day, last: entry.day });
+            match &entry.item {
+                Item::Payment(_) => taken.payments += amount,
+                Item::Invoice { .. } => taken.credit_notes += amount,
+                Item::Bundle { name, .. } => {
+                    let days = match self.history.covering(entry.day) {
+                        Some((_, closed)) => closed.split.around(closed.period, entry.day),
+                        None => scope.split.around(scope.period, entry.day),
+                    };
+                    *bundles.entry((&**name, days)).or_default() += owed;
+                }
+                Item::Adjustment { reason } => match self.history.one_off(&entry.id) {
+                    Some(charge) => {
+                        let line = Line::new("one_off", reason.clone(), Class { days, supply: Supply::OneOff }, owed);
+                        taken.lines.push(line.counting(charge.quantity.into(), InvoiceUnit::Piece, Some(charge.price)));
+                    }
+                    None => taken.lines.extend(spread("adjustment", reason, days, owed, Vec::new())),
+                },
+                Item::Fee { name, price, quantity, .. } => {
+                    let mut line = self.fee_line(name, entry.day, (*quantity, *price), owed);
+                    if *quantity > 0 && named.insert(name) {
+                        line.text.note = self.numbers_of(name);
+                    }
+                    taken.lines.push(line);
+                }
+            }
+        }
+        for ((name, days), owed) in bundles {
+            let covered = sums.bundled.iter().filter(|((bundle, class), _)| bundle == name && class.days == days);
+            let weights = covered.map(|((_, class), amount)| (class.supply, *amount)).collect();
+            taken.lines.extend(spread("bundle", &format!("Included minutes: {name}"), days, owed, weights));
+        }
+        taken
+    }
+
+    fn fee_line(&self, name: &str, first: Day, (quantity, price): (i64, Money), owed: Money) -> Line {
+        let month = Period::month_of(first);
+        let days = Period { first, ..month };
+        let description = format!("{name}: {quantity} × {} per month, {days}", self.shown(price));
+        let months = Decimal::from(quantity) * Decimal::from(days.days()) / Decimal::from(month.days());
+        let line = Line::new("fee", description, Class { days, supply: Supply::Fees }, owed);
+        line.counting(months, InvoiceUnit::Month, Some(price.to_decimal()))
+    }
+
+    /// Names the DIDs of a fee. The ledger has only their count, so these are today's.
+    fn numbers_of(&self, fee: &str) -> Option<String> {
+        let fee = self.account.fees.iter().find(|it| *it.name == *fee && it.per == FeeUnit::Number)?;
+        let owned = self.view.tables().numbers().find(Term::Account(&self.account.name));
+        let mut numbers = owned.filter(|row| fee.numbers.covers(row.number.digits())).fuse();
+        let mut named: Vec<String> = numbers.by_ref().take(MAX_NUMBERS).map(|row| row.number.to_string()).collect();
+        named.extend(Some(numbers.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")));
+        (!named.is_empty()).then(|| format!("Numbers on {}: {}", self.today(), named.join(", ")))
+    }
+}
+
+pub(crate) fn key_of(entry: &LedgerEntry) -> EntryKey {
+    ((!matches!(entry.item, Item::Payment(_))).then_some(entry.day), entry.id.clone())
+}
