@@ -331,8 +331,24 @@ impl Dispatcher {
         if self.is_trunk(arrival.flow) {
             !self.shed(key, peek, bytes, arrival) && self.admit_from(source, true)
         } else {
-            self.admit_from(source, false) && !self.shed(key, peek, bytes, arrival)
+            self.admit_from(source, false)
+                && !self.shed(key, peek, bytes, arrival)
+                && !self.reject_if_empty(bytes, arrival.flow)
         }
+    }
+
+    /// Responds 503 until the first tables are applied or restored, and returns whether it did. An empty node knows no
+    /// password, so it would ban every office whose phones register.
+    fn reject_if_empty(&self, bytes: &[u8], flow: Flow) -> bool {
+        if self.calls.contexts.tables.load().revision > 0 {
+            return false;
+        }
+        counters::reject("no_tables");
+        // A joining node has its tables by the time of a retransmission.
+        if !self.calls.cluster.is_starting() || flow.transport.is_reliable() {
+            self.busy(bytes, flow);
+        }
+        true
     }
 
     /// Whether the flow has a trunk's source address or certificate.
