@@ -7,8 +7,8 @@ use crate::column::{Column, Section};
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Announcement, Band, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number, PlanHead, Ported,
-    Price, Rate, Route, Schedule, Screen, State, Stream, Trunk, User, Webhook, Zone, words,
+    Account, Announcement, Band, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
+    PlanHead, Ported, Price, Rate, Route, Schedule, Screen, State, Storage, Stream, Trunk, User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -143,6 +143,10 @@ kinds! {
     Menu(Arc<Menu>) = "menu", b'I', Menu, key(Name);
     /// The SMTP server for outgoing mail.
     Mailer(Arc<Mailer>) = "mailer", b'L', Mailer, key(Name);
+    /// The retention and storage of CDRs and recordings.
+    Storage(Arc<Storage>) = "storage", b'H', Storage, key(Name);
+    /// A destination of all CDRs.
+    Sink(Arc<CdrSink>) = "sink", b'F', CdrSink, key(Name);
 }
 
 impl Kind {
@@ -248,6 +252,8 @@ impl Row {
             Self::Group(row) => RowKey::Group(row.name.clone()),
             Self::Menu(row) => RowKey::Menu(row.name.clone()),
             Self::Mailer(row) => RowKey::Mailer(row.name.clone()),
+            Self::Storage(row) => RowKey::Storage(row.name.clone()),
+            Self::Sink(row) => RowKey::Sink(row.name.clone()),
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
             Self::Zone(row) => RowKey::Zone(row.name.clone()),
             Self::State(row) => RowKey::State(row.name.clone()),
@@ -282,6 +288,7 @@ impl RowKey {
                 bytes.extend_from_slice(name.as_bytes())
             }
             Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => bytes.extend_from_slice(name.as_bytes()),
+            Self::Storage(name) | Self::Sink(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Number(number) | Self::Ported(number) | Self::Dno(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
@@ -326,6 +333,8 @@ impl RowKey {
             Kind::Group => Self::Group(name()?),
             Kind::Menu => Self::Menu(name()?),
             Kind::Mailer => Self::Mailer(name()?),
+            Kind::Storage => Self::Storage(name()?),
+            Kind::Sink => Self::Sink(name()?),
             Kind::Webhook => Self::Webhook(name()?),
             Kind::Zone => Self::Zone(name()?),
             Kind::State => Self::State(name()?),
@@ -390,6 +399,7 @@ impl fmt::Display for RowKey {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) | Self::Schedule(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
+            Self::Storage(name) | Self::Sink(name) => f.write_str(name),
             Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => {
                 f.write_str(name)
             }

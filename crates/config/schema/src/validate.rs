@@ -64,6 +64,7 @@ impl Tables {
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
         rules.mailers();
+        rules.storage();
         rules.streams();
         rules.groups_and_menus();
         rules.schedules();
@@ -246,6 +247,17 @@ impl Rules<'_> {
         for name in self.tables.mailers().keys().skip(1) {
             let what = "there is more than one mailer".into();
             self.fault(RowKey::Mailer(name.clone()), "name", what, "change the existing one instead");
+        }
+    }
+
+    fn storage(&mut self) {
+        for name in self.tables.storages().keys().skip(1) {
+            let what = "there is more than one storage row".into();
+            self.fault(RowKey::Storage(name.clone()), "name", what, "change the existing one instead");
+        }
+        if let Some(name) = self.tables.sinks().keys().nth(crate::CdrSink::MOST) {
+            let what = format!("there are more than {} sinks", crate::CdrSink::MOST);
+            self.fault(RowKey::Sink(name.clone()), "name", what, "delete one");
         }
     }
 

@@ -135,6 +135,15 @@ name = "relay"
 server = "mail.example"
 from = "billing@carrier.example"
 
+[[storage]]
+name = "all"
+cdr_keep_days = 3650
+
+[[sink]]
+name = "billing"
+kind = "postgres"
+url = "postgres://db.example/cdr"
+
 [[stream]]
 name = "agent"
 url = "wss://agent.example/calls"
@@ -165,6 +174,8 @@ pub(crate) fn altered(row: &Row) -> Option<Row> {
         Kind::Group => json.replace("900111", "900112"),
         Kind::Menu => json.replace("42", "43"),
         Kind::Mailer => json.replace("mail.example", "other.example"),
+        Kind::Storage => json.replace("3650", "3651"),
+        Kind::Sink => json.replace("db.example", "other.example"),
         Kind::Stream => json.replace("agent.example", "other.example"),
         Kind::Webhook => json.replace("portal.example", "other.example"),
         Kind::Zone => json.replace("\"33\"", "\"34\""),

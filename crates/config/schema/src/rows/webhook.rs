@@ -84,7 +84,8 @@ impl WebhookSecret {
     }
 
     /// The secret as `whsec_` followed by Base64, the form that [`Self::parse`] reads.
-    pub(crate) fn text(&self) -> String {
+    #[must_use]
+    pub fn text(&self) -> String {
         format!("whsec_{}", base64::Engine::encode(&base64::prelude::BASE64_STANDARD, &self.0))
     }
 
@@ -103,7 +104,7 @@ impl fmt::Debug for WebhookSecret {
 }
 
 /// Reads a webhook's signing secret. The error message never quotes the value.
-fn secret(value: &Value<'_>) -> Read<WebhookSecret> {
+pub(super) fn secret(value: &Value<'_>) -> Read<WebhookSecret> {
     WebhookSecret::parse(text(value)?).ok_or_else(|| Problem {
         span: value.span(),
         what: "the secret is not `whsec_` followed by 24 to 64 bytes in Base64".into(),

@@ -89,6 +89,10 @@ small_tables! {
     menus: Menu(Menu),
     /// The mailers by name. There is at most one.
     mailers: Mailer(Mailer),
+    /// The storage settings by name. There is at most one row.
+    storages: Storage(Storage),
+    /// The CDR sinks by name.
+    sinks: Sink(CdrSink),
 }
 
 /// A table whose rows are keyed by name.

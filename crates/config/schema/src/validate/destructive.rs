@@ -33,6 +33,7 @@ impl Tables {
         changed(Kind::User, (self.users(), after.users()), of_user, &mut lines);
         changed(Kind::Number, (self.numbers(), after.numbers()), of_number, &mut lines);
         self.realms(after, &mut lines);
+        self.storage_losses(after, &mut lines);
         for was in self.webhooks().values().filter(|was| was.account.is_some()) {
             if after.webhooks().get(&was.name).is_some_and(|now| now.account.is_none()) {
                 lines.push(format!(
@@ -67,6 +68,25 @@ impl Tables {
                 ));
             }
         });
+    }
+
+    /// Reports retention that may become shorter, and a bucket or sink that is given up.
+    fn storage_losses(&self, after: &Self, lines: &mut Vec<String>) {
+        let (was, now) = (self.storages().values().next(), after.storages().values().next());
+        for (index, (key, days)) in now.into_iter().flat_map(|row| row.periods()).enumerate() {
+            let before = was.and_then(|row| row.periods()[index].1).filter(|days| *days > 0);
+            // A cluster without trunks has had no calls.
+            let is_shorter = |days: &u32| before.map_or(!self.trunks().is_empty(), |before| *days < before);
+            if let Some(days) = days.filter(|days| *days > 0).filter(is_shorter) {
+                lines.push(format!("storage: `{key}` irreversibly removes what is older than {days} days"));
+            }
+        }
+        let [old, new] = [was, now].map(|row| row.and_then(|row| row.s3_url.as_ref()));
+        if let Some(url) = old.filter(|_| old != new) {
+            lines.push(format!("storage: the recordings in {url} are no longer served"));
+        }
+        let gone = self.sinks().keys().filter(|name| !after.sinks().contains_key(*name));
+        lines.extend(gone.map(|name| format!("sink {name}: its undelivered CDRs are never delivered")));
     }
 
     /// Reports tables that become empty.

@@ -1,0 +1,144 @@
+//! `[[storage]]` and `[[sink]]`: where all nodes keep CDRs and recordings, and for how long.
+
+use super::webhook::{WebhookSecret, secret};
+use super::{Name, words};
+use crate::column::fields::Fields;
+use crate::column::syntax::{NAME, PASSWORD, Syntax, TEXT, keyword, number};
+use crate::column::table::table;
+use crate::column::value::{Read, Value, problem, split_host_port, text};
+use serde::{Deserialize, Serialize};
+
+const DAYS: Syntax<u32> = number(0..=36_500).called("days").unit("days");
+/// The most bytes in a sink's name.
+const SINK_NAME: usize = 32;
+
+table! {
+    /// The [retention and storage](../operate/retention.md) of CDRs and recordings on all nodes. There can be only one.
+    #[section(heading = "`[[storage]]`", since = 15)]
+    #[check(check_storage)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Storage {
+        /// The name of this row.
+        name: Name = NAME.required(),
+        /// The history deletes CDRs after this many full UTC days. 0 keeps them for ever.
+        cdr_keep_days: Option<u32> = DAYS.optional(),
+        /// The history masks the numbers in CDRs after this many full UTC days. 0 never masks them.
+        cdr_mask_days: Option<u32> = DAYS.optional(),
+        /// Recordings are deleted after this many days. 0 keeps them for ever.
+        recording_keep_days: Option<u32> = DAYS.optional(),
+        /// The S3 bucket for recordings: `https://HOST/BUCKET`, optionally followed by a key prefix.
+        s3_url: Option<Name> = TEXT.read_by(bucket_url).optional(),
+        /// The bucket's region, if it is not `us-east-1`.
+        s3_region: Option<Name> = TEXT.optional(),
+        /// The access key ID.
+        s3_access_key: Option<Name> = TEXT.optional(),
+        /// The secret access key.
+        s3_secret_key: Option<Name> = PASSWORD.optional(),
+    }
+}
+
+impl Storage {
+    /// The retention columns and their values.
+    pub(crate) const fn periods(&self) -> [(&'static str, Option<u32>); 3] {
+        [
+            ("cdr_keep_days", self.cdr_keep_days),
+            ("cdr_mask_days", self.cdr_mask_days),
+            ("recording_keep_days", self.recording_keep_days),
+        ]
+    }
+}
+
+fn check_storage(row: &Storage, fields: &Fields<'_, '_>) {
+    if row.cdr_keep_days.zip(row.cdr_mask_days).is_some_and(|(keep, mask)| keep > 0 && mask >= keep) {
+        fields.wrong(
+            "cdr_mask_days",
+            "CDRs would be deleted before they are masked",
+            "make it less than `cdr_keep_days`",
+        );
+    }
+    let needed = ["s3_url", "s3_access_key", "s3_secret_key"];
+    let given = needed.into_iter().chain(["s3_region"]).find(|key| fields.has(key));
+    if let Some((given, missing)) = given.zip(needed.into_iter().find(|key| !fields.has(key))) {
+        fields.wrong(given, &format!("`{given}` needs `{missing}`"), "write the bucket's URL and both of its keys");
+    }
+}
+
+fn bucket_url(value: &Value<'_>) -> Read<Name> {
+    let url = text(value)?;
+    let is_plain = |name: &str| {
+        name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+    };
+    let is_valid = |(host, path): (&str, &str)| {
+        !host.contains('@') && split_host_port(host).is_some() && path.trim_end_matches('/').split('/').all(is_plain)
+    };
+    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
+    if url.len() <= 256 && rest.and_then(|rest| rest.split_once('/')).is_some_and(is_valid) {
+        return Ok(url.into());
+    }
+    problem(value, "it is not the URL of a bucket", "write https://HOST/BUCKET or https://HOST/BUCKET/PREFIX")
+}
+
+words! {
+    /// The protocol of a sink.
+    SinkKind {
+        /// A PostgreSQL database.
+        Postgres = "postgres",
+        /// A ClickHouse database.
+        ClickHouse = "clickhouse",
+        /// A Kafka topic.
+        Kafka = "kafka",
+        /// An HTTP endpoint.
+        Http = "http",
+    }
+}
+
+table! {
+    /// A [destination](../partners/cdr-sinks.md) to which every node delivers its CDRs. There can be up to 16.
+    #[section(heading = "`[[sink]]`", since = 15)]
+    #[check(check_sink)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct CdrSink {
+        /// Unique name. On a node whose node.toml has a sink of this name, that one applies instead.
+        name: Name = NAME.required(),
+        /// The protocol.
+        kind: SinkKind = keyword().required(),
+        /// The destination, with any credentials.
+        url: Name = PASSWORD.required(),
+        /// The key that signs the batches of an `http` sink: `whsec_` followed by Base64.
+        secret: Option<WebhookSecret> = Syntax::new("text", secret, WebhookSecret::text).secret().optional(),
+    }
+}
+
+impl CdrSink {
+    /// The most sinks in the tables. Each has a thread on every node.
+    pub const MOST: usize = 16;
+}
+
+fn check_sink(row: &CdrSink, fields: &Fields<'_, '_>) {
+    // The embedded history is the sink `store`.
+    if row.name.len() > SINK_NAME || row.name.contains(['.', '+']) || &*row.name == "store" {
+        fields.wrong(
+            "name",
+            "a sink cannot have this name",
+            "use up to 32 letters, digits, `-` or `_`, and not `store`",
+        );
+    }
+    let scheme = match row.kind {
+        SinkKind::Postgres => "postgres",
+        SinkKind::Kafka => "kafka",
+        SinkKind::ClickHouse | SinkKind::Http => "http",
+    };
+    if !row.url.starts_with(scheme) || !row.url.contains("://") {
+        fields.wrong("url", "the URL does not fit `kind`", &format!("write one such as {scheme}://HOST/NAME"));
+    }
+    match (row.kind == SinkKind::Http, fields.has("secret")) {
+        (true, false) => fields.wrong(
+            "kind",
+            "an `http` sink needs a `secret`",
+            "generate one with `echo whsec_$(openssl rand -base64 32)`",
+        ),
+        (false, true) => fields.wrong("secret", "only an `http` sink has a `secret`", "put a password into `url`"),
+        (true, true) | (false, false) => {}
+    }
+}
