@@ -148,9 +148,9 @@ impl NodeSlot {
     async fn start_services(&self, node: &switch::Node) -> turmoil::Result<Arc<Control>> {
         let (data_dir, storage) = (&node.options().data_dir, self.disk.storage());
         let (folder, memory) = (data_dir.join("history"), Some(storage.history));
-        let history = cdr_store::Options { folder, memory, is_on: true, keep_days: None, mask_days: None };
+        let history = cdr_store::Options { folder, memory, is_on: true };
         let (machine, events) = (Arc::new(Machine::new(data_dir)), events::Storage::Memory(storage.events));
-        let control = Arc::new(Control::new(node, machine, history, events)?);
+        let control = Arc::new(Control::new(node, machine, history, events, control::NodeSettings::default())?);
         let traces = switch::trace::disk::Options {
             folder: data_dir.join("traces"),
             bytes: 0,

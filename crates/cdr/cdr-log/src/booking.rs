@@ -85,6 +85,12 @@ impl Default for Progress {
 }
 
 impl Handle {
+    /// The charges of the rows below this number are in the ledger. Compare it with [`Handle::next_row`].
+    #[must_use]
+    pub fn posted(&self) -> u64 {
+        self.outbox.state().posted()
+    }
+
     /// Posts all pending charges; if the ledger is unreachable, they are retried later. Returns the delay until the
     /// next round.
     pub(crate) async fn book(&self, ledger: Option<&dyn Ledger>) -> Duration {

@@ -2,7 +2,8 @@
 
 use crate::config::{Kind, SinkConfig};
 use crate::store::{Members, SqlStore};
-use cdr_log::{Feed, FeedOptions, STORE_SINK};
+use cdr::{Cdr, Rejected, Sink};
+use cdr_log::{Feed, FeedOptions};
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::Service;
@@ -34,7 +35,7 @@ pub struct Sinks {
 }
 
 impl Sinks {
-    /// Opens the sinks, and deletes the cursors of those that are no longer configured.
+    /// Opens the sinks of node.toml.
     ///
     /// # Errors
     /// A sink's settings are invalid, or the CDR log cannot be written. An unreachable destination is no error.
@@ -43,14 +44,10 @@ impl Sinks {
         sinks: &[SinkConfig],
         mut searched: Option<StoreOptions>,
     ) -> Result<Self, String> {
-        let is_removed = |name: &str| name != STORE_SINK && sinks.iter().all(|sink| sink.name() != name);
-        log.remove_sinks(is_removed).map_err(|error| error.to_string())?;
         let (mut services, mut store) = (Vec::new(), None);
         for sink in sinks {
             let searched = searched.take_if(|searched| searched.sink == sink.name());
-            let batch_rows = if sink.kind == Kind::Http { HTTP_BATCH_ROWS } else { BATCH_ROWS };
-            let options = FeedOptions { name: sink.name().to_owned(), batch_rows, interval: INTERVAL };
-            let (service, feed) = log.feed(options, sink.open()?).map_err(|error| error.to_string())?;
+            let (service, feed) = log.feed(feed_options(sink), sink.open()?).map_err(|error| error.to_string())?;
             services.push(service);
             if let Some(StoreOptions { node, members, .. }) = searched {
                 let store = Arc::clone(store.insert(Arc::new(sink.open_store(members)?)));
@@ -59,6 +56,29 @@ impl Sinks {
         }
         Ok(Self { services, store })
     }
+}
+
+/// The service that feeds a sink of the tables. If this node cannot use its settings, the sink fails like one that is
+/// down, so that its CDRs wait for the correction.
+///
+/// # Errors
+/// The CDR log cannot be written.
+pub fn feed(log: &cdr_log::Handle, sink: &SinkConfig) -> Result<Service, cdr_log::Error> {
+    let opened = sink.open().unwrap_or_else(|why| Box::new(Unusable(why)));
+    Ok(log.feed(feed_options(sink), opened)?.0)
+}
+
+struct Unusable(String);
+
+impl Sink for Unusable {
+    fn write(&mut self, _: &[Cdr]) -> Result<Vec<Rejected>, cdr::Error> {
+        Err(cdr::Error::Unavailable(self.0.clone()))
+    }
+}
+
+fn feed_options(sink: &SinkConfig) -> FeedOptions {
+    let batch_rows = if sink.kind == Kind::Http { HTTP_BATCH_ROWS } else { BATCH_ROWS };
+    FeedOptions { name: sink.name().to_owned(), batch_rows, interval: INTERVAL }
 }
 
 /// Reports the feed's progress to the database, and returns the pause until the next report.

@@ -17,6 +17,17 @@ pub struct Member {
     pub is_down: bool,
 }
 
+/// What the cluster's retention has expired. The default is nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Expiry {
+    /// The UTC days before that of this time are deleted.
+    pub rows: Wall,
+    /// The UTC days before that of this time are masked.
+    pub numbers: Wall,
+    /// Whether the settings of all members are known. Until then, stored rows stay unchanged.
+    pub is_agreed: bool,
+}
+
 /// The cluster, as one node sees it.
 pub trait Cluster: Send + Sync {
     /// This node's ID.
@@ -27,6 +38,11 @@ pub trait Cluster: Send + Sync {
 
     /// The current time.
     fn now(&self) -> Wall;
+
+    /// What has expired by now. It must not block.
+    fn expiry(&self) -> Expiry {
+        Expiry::default()
+    }
 
     /// Passes a request to [`History::answer`](crate::History::answer) on another node, and waits for the reply.
     ///

@@ -20,8 +20,8 @@ mod term;
 mod tests;
 mod wire;
 
-pub use cluster::{Cluster, Member};
+pub use cluster::{Cluster, Expiry, Member};
 pub use engine::Memory;
 pub use files::CsvFiles;
 pub use node::{History, Options};
-pub use privacy::Redaction;
+pub use privacy::{Erasure, Redaction};

@@ -37,10 +37,6 @@ pub struct Options {
     pub memory: Option<Memory>,
     /// Whether the node takes part in the history.
     pub is_on: bool,
-    /// How many days before the current UTC day are kept; all if `None`.
-    pub keep_days: Option<u32>,
-    /// How many days before the current UTC day keep their numbers unmasked; all if `None`.
-    pub mask_days: Option<u32>,
 }
 
 /// The cluster's CDR history, as reached from one node. Clones share their state.
@@ -93,10 +89,23 @@ impl History {
         self.0.options.is_on
     }
 
-    /// See [`Options::keep_days`].
-    #[must_use]
-    pub fn keep_days(&self) -> Option<u32> {
-        self.0.options.keep_days
+    /// The erasures that this node remembers, for a backup.
+    ///
+    /// # Errors
+    /// This node's database cannot be opened.
+    pub fn erasures(&self) -> Result<Vec<Erasure>> {
+        Ok(self.redaction()?.erasures.iter().collect())
+    }
+
+    /// Applies the erasures of a backup. The other nodes get them in their next round of copying.
+    ///
+    /// # Errors
+    /// This node's database cannot be written.
+    pub fn restore_erasures(&self, erasures: &[Erasure]) -> Result<()> {
+        if self.is_on() {
+            return self.0.database()?.erase(erasures, self.0.cluster.now(), 0);
+        }
+        erasures.iter().try_for_each(|erasure| self.0.write(&Request::Erase(*erasure), true))
     }
 
     /// What to remove from copies of CDRs before they are served. It asks no other node.
@@ -107,7 +116,8 @@ impl History {
         if !self.is_on() {
             return Ok(Redaction::default());
         }
-        let (first_day, first_unmasked_day) = (self.0.first_day(), self.0.first_unmasked_day());
+        let expiry = self.0.cluster.expiry();
+        let (first_day, first_unmasked_day) = (day_of(expiry.rows), day_of(expiry.numbers));
         Ok(Redaction { erasures: self.0.database()?.erasures(), first_day, first_unmasked_day })
     }
 
@@ -214,11 +224,13 @@ impl Node {
 
     /// The oldest day that is kept.
     fn first_day(&self) -> u64 {
-        self.options.keep_days.map_or(0, |days| day_of(self.cluster.now()).saturating_sub(days.into()))
+        let expiry = self.cluster.expiry();
+        if expiry.is_agreed { day_of(expiry.rows) } else { 0 }
     }
 
     fn first_unmasked_day(&self) -> u64 {
-        self.options.mask_days.map_or(0, |days| day_of(self.cluster.now()).saturating_sub(days.into()))
+        let expiry = self.cluster.expiry();
+        if expiry.is_agreed { day_of(expiry.numbers) } else { 0 }
     }
 
     /// Sends a change to two nodes: the holders, or other nodes in place of holders that fail. One node suffices if all

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// A request to erase a number from the calls that started before a time. It holds only hashes of the number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct Erasure {
+pub struct Erasure {
     pub(crate) term: Term,
     digits: usize,
     hash: u64,

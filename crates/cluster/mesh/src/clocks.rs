@@ -6,7 +6,7 @@
 //! other node is enough to detect this.
 
 use placement::NodeId;
-use primitives::clock::Instant;
+use primitives::clock::{Instant, Wall};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -55,6 +55,8 @@ impl Ahead {
 pub(crate) struct Clocks {
     wall: Ahead,
     steady: Ahead,
+    /// Each node's last reported wall clock, and when it arrived.
+    reported: BTreeMap<NodeId, (u64, Instant)>,
     /// The nodes whose clock recently jumped forward.
     jumped: BTreeMap<NodeId, Instant>,
 }
@@ -65,10 +67,17 @@ impl Clocks {
         self.wall.0.get(&node).copied()
     }
 
+    /// A node's wall clock at `now`. Unlike [`Self::ahead`], it stays right when our own wall clock is set.
+    pub(crate) fn time(&self, node: NodeId, now: Instant) -> Option<Wall> {
+        let (wall_ms, at) = self.reported.get(&node)?;
+        Some(Wall(wall_ms.saturating_add(now.as_micros().saturating_sub(at.as_micros()) / 1000)))
+    }
+
     /// Processes a node's clock reading, where `wall_ms` is our own time. Returns whether this machine appears to have
     /// stalled.
     pub(crate) fn compare(&mut self, now: Instant, wall_ms: u64, node: NodeId, there: Reading) -> bool {
         let Reading { rtt, .. } = there;
+        self.reported.insert(node, (there.wall_ms, now));
         let was_set = self.wall.take(node, there.wall_ms, wall_ms, rtt);
         let has_jumped = match there.steady_us {
             // The node reports only its wall clock, which may have been set.
@@ -99,6 +108,7 @@ impl Clocks {
             ahead.0.retain(|node, _| is_member(*node));
         }
         self.jumped.retain(|node, _| is_member(*node));
+        self.reported.retain(|node, _| is_member(*node));
     }
 }
 
@@ -119,6 +129,7 @@ mod tests {
         let mut clocks = Clocks::default();
         assert!(!clocks.compare(at(0), 20, 2, older(420_000)));
         assert_eq!((clocks.ahead(2), clocks.ahead(3)), (Some(420_000), None));
+        assert_eq!(clocks.time(2, at(500)), Some(Wall(420_500)));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::liveness::State;
 use arc_swap::ArcSwap;
 use parking_lot::RwLock;
 use placement::NodeId;
-use primitives::clock::Instant;
+use primitives::clock::{Instant, Wall};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -36,6 +36,8 @@ pub struct Peer {
     pub rtt: Option<Duration>,
     /// By how many milliseconds the member's wall clock is ahead of this node's, as far as a round trip can tell.
     pub clock_ms: Option<i64>,
+    /// The member's wall clock when this was published, whatever this node's own shows.
+    pub time: Option<Wall>,
 }
 
 impl Peer {

@@ -120,3 +120,14 @@ pub struct Rescue {
     /// The names of all other nodes.
     pub lost: Vec<String>,
 }
+
+/// A condition that endangers stored data, or keeps retention from working as configured.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StorageWarning {
+    /// `clock`, `retention`, `sinks`, `recordings` or `backup`.
+    pub check: &'static str,
+    /// The condition and its consequence.
+    pub what: String,
+    /// How to fix it.
+    pub fix: String,
+}

@@ -42,7 +42,7 @@ pub use self::tables::{
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalance};
 pub use actors::{Actor, Actors};
 pub use bans::{Ban, Bans};
-pub use cluster::{Cluster, Drain, Member, Rescue, SipAddress, SipAddresses};
+pub use cluster::{Cluster, Drain, Member, Rescue, SipAddress, SipAddresses, StorageWarning};
 pub use code::Code;
 pub use decks::{
     CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,

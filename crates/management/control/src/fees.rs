@@ -1,5 +1,6 @@
 //! The Raft leader's duty of posting monthly fees.
 
+use crate::clock::{Clock, Purpose};
 use ledger::Subscriptions;
 use raft_store::Handle;
 use std::time::Duration;
@@ -10,7 +11,7 @@ const EVERY: Duration = Duration::from_secs(1);
 const MINUTE_MS: u64 = 60_000;
 
 /// Posts fees while this node leads, until it stops.
-pub(crate) async fn post(tables: &Handle) {
+pub(crate) async fn post(tables: &Handle, clock: &Clock) {
     let mut ticks = tokio::time::interval(EVERY);
     let (mut wanted, mut done) = (Subscriptions::default(), None);
     loop {
@@ -20,7 +21,7 @@ pub(crate) async fn post(tables: &Handle) {
             done = None;
             continue;
         }
-        let (view, now) = (tables.view(), supervise::now().wall);
+        let (view, Some(now)) = (tables.view(), clock.now(Purpose::Fees)) else { continue };
         let round = (view.revision, now.0 / MINUTE_MS, tables.ledger().restores());
         if done == Some(round) {
             continue;

@@ -23,12 +23,14 @@ mod rejections;
 mod restore;
 mod samples;
 mod services;
+mod settings;
 mod spending;
 mod test_call;
 mod traces;
 mod traffic;
 
 use crate::machine::Machine;
+use crate::policy::{NodeSettings, Policy};
 use crate::{Answer, ControlPlane, Import, Sample};
 use ::events::{Cursor, Filter, Subscription};
 use api::Problem;
@@ -67,10 +69,13 @@ impl Control {
         machine: Arc<Machine>,
         options: cdr_store::Options,
         event_storage: ::events::Storage,
+        settings: NodeSettings,
     ) -> Result<Self, ::events::Error> {
         let parts = Arc::clone(node.parts());
-        let history = history::open(Arc::clone(&parts), node.options().site.clone(), options);
-        let local = Arc::new(Local::new(node, events::open(node, event_storage, history.clone())?, history));
+        let policy = Arc::new(Policy::new(Arc::clone(&parts), &node.options().data_dir, settings, options.is_on));
+        let history = history::open(Arc::clone(&parts), Arc::clone(&policy), node.options().site.clone(), options);
+        let events = events::open(node, event_storage, history.clone(), Arc::clone(&policy))?;
+        let local = Arc::new(Local::new(node, events, history, policy));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
         Ok(Self { peers, parts, local, machine, external_store: OnceLock::new() })
@@ -258,6 +263,7 @@ impl ControlPlane for Control {
     fn samples(&self) -> Vec<Sample> {
         let mut all = samples::of(&self.parts);
         all.extend(self.machine.samples());
+        all.extend(self.storage_samples());
         let lag = |(name, lag): (String, Duration)| {
             Sample::new("tandem_webhook_lag_seconds", &[("webhook", &*name)], lag.as_secs_f64())
         };
@@ -416,7 +422,7 @@ impl ControlPlane for Control {
     }
 
     fn cdr_keep_days(&self) -> Option<u32> {
-        self.local.history.keep_days()
+        self.local.policy.cdr_keep_days()
     }
 
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {

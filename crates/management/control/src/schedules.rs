@@ -1,9 +1,10 @@
-//! Makes scheduled changes when they are due. The Raft leader does so, by its own clock.
+//! Makes scheduled changes when they are due. The Raft leader does so, by the majority's time.
 //!
 //! The revision that makes a schedule's changes also deletes the schedule, on condition that it is unchanged. Two
 //! leaders that both try therefore make the changes once.
 
 use crate::Sample;
+use crate::clock::{Clock, Purpose};
 use api::{Problem, show_time};
 use primitives::clock::Wall;
 use raft_store::{EditRequest, Error, Handle, IdempotencyKey, Signature};
@@ -23,7 +24,7 @@ const AUTHOR: &str = "scheduler";
 const ERROR_BYTES: usize = 256;
 
 /// Runs the schedules until the node stops, and removes each `disabled_until` that has passed.
-pub(crate) async fn run(tables: &Handle) {
+pub(crate) async fn run(tables: &Handle, clock: &Clock) {
     let mut ticks = tokio::time::interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -31,7 +32,8 @@ pub(crate) async fn run(tables: &Handle) {
         let leads = tables.leadership().borrow().me;
         if leads
             && tables.is_whole()
-            && let Err(error) = run_due(tables, supervise::now().wall).await
+            && let Some(now) = clock.now(Purpose::Schedules)
+            && let Err(error) = run_due(tables, now).await
         {
             tracing::warn!(%error, "scheduler: failed to commit a change; retrying");
         }

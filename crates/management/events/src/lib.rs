@@ -81,6 +81,11 @@ pub trait Cluster: Send + Sync + 'static {
     /// Whether this node delivers the named webhook. It should be true on one node at a time.
     fn delivers(&self, webhook: &str) -> bool;
 
+    /// The time by which old events are deleted. One wrong clock must not advance it.
+    fn confirmed_time(&self) -> primitives::clock::Wall {
+        supervise::now().wall
+    }
+
     /// The JSON data `shown` to a subscriber without erased numbers; `None` if it has none. `all` is the same event's
     /// data for operators.
     fn redacted(&self, _all: &str, _shown: &str) -> Option<String> {
@@ -295,7 +300,9 @@ impl Events {
     async fn sweep(self: &Arc<Self>) {
         loop {
             tokio::time::sleep(SWEEP).await;
-            if let Err(error) = self.blocking(|events| events.log.sweep(supervise::now().wall, LOG_BYTES)).await {
+            if let Err(error) =
+                self.blocking(|events| events.log.sweep(events.cluster.confirmed_time(), LOG_BYTES)).await
+            {
                 tracing::error!(%error, "events: failed to delete old events; retrying");
             }
             metrics::gauge!("tandem_event_log_bytes").set(self.log.bytes() as f64);

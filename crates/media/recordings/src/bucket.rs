@@ -25,7 +25,7 @@ pub(crate) const CONNECTIONS: usize = 64;
 const DELETE_KEYS: usize = 1000;
 
 /// A client of one bucket. It follows no redirect and uses no proxy, since the operator has approved only that server.
-pub(crate) struct Bucket {
+pub struct Bucket {
     agent: ureq::Agent,
     config: S3Config,
     scheme: String,
@@ -33,10 +33,15 @@ pub(crate) struct Bucket {
     name: String,
     /// The start of all keys: empty, or ending with a slash.
     prefix: String,
+    put_timeout: Duration,
 }
 
 impl Bucket {
-    pub(crate) fn new(config: &S3Config) -> Result<Self, (&'static str, String)> {
+    /// Creates the client without connecting.
+    ///
+    /// # Errors
+    /// The key of `[recording.s3]`, and what is wrong with it.
+    pub fn new(config: &S3Config) -> Result<Self, (&'static str, String)> {
         let invalid = || {
             let what = "must be https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, with only letters, digits, `.`, `_` \
                         and `-` in the names";
@@ -64,7 +69,53 @@ impl Bucket {
             .max_idle_connections_per_host(CONNECTIONS);
         let name = names.next().ok_or_else(invalid)?.to_owned();
         let prefix = names.flat_map(|name| [name, "/"]).collect();
-        Ok(Self { agent: agent.build().into(), config: config.clone(), scheme: scheme.into(), host, name, prefix })
+        Ok(Self {
+            agent: agent.build().into(),
+            config: config.clone(),
+            scheme: scheme.into(),
+            host,
+            name,
+            prefix,
+            put_timeout: PUT_TIMEOUT,
+        })
+    }
+
+    /// Allows uploads this long, for objects that no call waits for.
+    #[must_use]
+    pub fn with_put_timeout(self, put_timeout: Duration) -> Self {
+        Self { put_timeout, ..self }
+    }
+
+    /// Stores any object.
+    ///
+    /// # Errors
+    /// The bucket is unreachable or refuses the request.
+    pub fn write(&self, key: &str, content: &[u8]) -> io::Result<()> {
+        self.send("PUT", key, "", content).map(drop)
+    }
+
+    /// Reads an object of up to 10 MB.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub fn read(&self, key: &str) -> io::Result<Vec<u8>> {
+        self.send("GET", key, "", b"")
+    }
+
+    /// Deletes an object, if it exists.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub fn remove(&self, key: &str) -> io::Result<()> {
+        self.send("DELETE", key, "", b"").map(drop)
+    }
+
+    /// The keys below a folder, relative to it.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        self.keys(&format!("{folder}/"), |_| true)
     }
 
     pub(crate) fn put(&self, Object { call, name, content }: &Object) -> io::Result<()> {
@@ -143,7 +194,7 @@ impl Bucket {
             request = request.header(name, value);
         }
         let request = self.agent.configure_request(request.body(body).map_err(io::Error::other)?);
-        let request = request.timeout_global(Some(if method == "PUT" { PUT_TIMEOUT } else { TIMEOUT })).build();
+        let request = request.timeout_global(Some(if method == "PUT" { self.put_timeout } else { TIMEOUT })).build();
         let mut response = self.agent.run(request).map_err(io::Error::other)?;
         let content = response.body_mut().read_to_vec().map_err(io::Error::other)?;
         if response.status().is_success() {

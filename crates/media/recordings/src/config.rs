@@ -10,8 +10,8 @@ use std::path::PathBuf;
 pub struct Config {
     /// The directory; `recordings` in the data directory by default.
     pub directory: Option<PathBuf>,
-    /// Days after which a recording is deleted; 0 for never.
-    pub keep_days: u32,
+    /// Days after which a recording is deleted; 0 for never. Unset, the cluster's setting applies.
+    pub keep_days: Option<u32>,
     /// The megabytes of the directory's file system that recordings leave free.
     pub reserve_mb: u32,
     /// The bucket. With one, the directory holds only what has not been uploaded yet.
@@ -20,12 +20,12 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self { directory: None, keep_days: 90, reserve_mb: 1024, s3: None }
+        Self { directory: None, keep_days: None, reserve_mb: 1024, s3: None }
     }
 }
 
 /// An S3-compatible bucket.
-#[derive(Clone, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct S3Config {
     /// `https://HOST/BUCKET`, optionally followed by a key prefix.
@@ -41,8 +41,13 @@ pub struct S3Config {
     pub ca: Option<PathBuf>,
 }
 
+impl S3Config {
+    /// The default of `region`.
+    pub const REGION: &str = "us-east-1";
+}
+
 fn default_region() -> String {
-    "us-east-1".to_owned()
+    S3Config::REGION.to_owned()
 }
 
 /// Omits the credentials, and the URL because it might hold some by mistake.

@@ -13,6 +13,7 @@ mod signature;
 mod store;
 mod timeline;
 
+pub use bucket::Bucket;
 pub use config::{Config, S3Config};
 pub use object::{Name, Object};
 pub use recorder::{Recorder, SEGMENT_MS};

@@ -3,10 +3,11 @@
 use crate::bucket::{Bucket, CONNECTIONS};
 use crate::directory::Directory;
 use crate::object::is_call;
-use crate::{Config, Name, Object, Recorder};
+use crate::{Config, Name, Object, Recorder, S3Config};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::RwLock;
 use primitives::clock::Wall;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -20,10 +21,8 @@ const WAITING: usize = 2048;
 /// How often a failed bucket is tried again, and how many objects are then uploaded at the same time.
 const RETRY: Duration = Duration::from_secs(5);
 const UPLOADS: usize = 16;
-const EXPIRY: Duration = Duration::from_secs(6 * 3600);
 /// The shortest time between two warnings in the log.
 const WARNING_MS: u64 = 60_000;
-const DAY_MS: u64 = 86_400_000;
 
 /// Stores an object on another node. The result is `None` if the cluster has no other node, and otherwise whether one
 /// has stored it.
@@ -32,9 +31,8 @@ pub type Copier = Box<dyn Fn(Object) -> BoxFuture<'static, Option<bool>> + Send 
 /// The recordings of one node, and its access to the bucket.
 pub struct Store {
     directory: Directory,
-    bucket: Option<Bucket>,
+    bucket: RwLock<Option<Arc<Bucket>>>,
     copier: Copier,
-    keep_days: u32,
     /// The last upload failed, so new objects do not wait for the bucket.
     is_bucket_down: AtomicBool,
     waiting: Arc<Semaphore>,
@@ -67,14 +65,29 @@ impl Store {
         let root = config.directory.clone().unwrap_or_else(|| data_dir.join("recordings"));
         Ok(Arc::new(Self {
             directory: Directory { root, reserve_mb: config.reserve_mb },
-            bucket: config.s3.as_ref().map(Bucket::new).transpose()?,
+            bucket: RwLock::new(config.s3.as_ref().map(Bucket::new).transpose()?.map(Arc::new)),
             copier,
-            keep_days: config.keep_days,
             is_bucket_down: AtomicBool::new(false),
             waiting: Arc::new(Semaphore::new(WAITING)),
             threads: Semaphore::new(CONNECTIONS),
             warned: AtomicU64::new(0),
         }))
+    }
+
+    /// Replaces the bucket. Objects in the former one are not moved.
+    ///
+    /// # Errors
+    /// As [`Config::check`].
+    pub fn set_bucket(&self, config: Option<&S3Config>) -> Result<(), (&'static str, String)> {
+        let bucket = config.map(Bucket::new).transpose()?.map(Arc::new);
+        // It is probed before calls depend on it.
+        self.is_bucket_down.store(true, Ordering::Relaxed);
+        *self.bucket.write() = bucket;
+        Ok(())
+    }
+
+    fn bucket(&self) -> Option<Arc<Bucket>> {
+        self.bucket.read().clone()
     }
 
     /// Creates the recorder of a call, which may run on any thread. `on_loss` is called whenever an object could not be
@@ -104,9 +117,9 @@ impl Store {
         Recorder::new(call, accounts, Box::new(emit))
     }
 
-    /// Returns whether the object was stored anywhere.
-    async fn put(self: &Arc<Self>, object: Object) -> bool {
-        if self.bucket.is_some() && !self.is_bucket_down.load(Ordering::Relaxed) {
+    /// Stores an object in the bucket or on two nodes. Returns whether it was stored anywhere.
+    pub async fn put(self: &Arc<Self>, object: Object) -> bool {
+        if self.bucket().is_some() && !self.is_bucket_down.load(Ordering::Relaxed) {
             let object = object.clone();
             if self.upload(move |bucket| bucket.put(&object)).await.is_ok() {
                 return true;
@@ -149,7 +162,7 @@ impl Store {
     /// # Errors
     /// The bucket cannot be read.
     pub async fn names_in_bucket(self: &Arc<Self>, call: String) -> io::Result<Vec<Name>> {
-        self.blocking(move |store| match &store.bucket {
+        self.blocking(move |store| match store.bucket() {
             Some(bucket) if is_call(&call) => bucket.names(&call),
             Some(_) | None => Ok(Vec::new()),
         })
@@ -161,47 +174,35 @@ impl Store {
     /// # Errors
     /// It is not there, or cannot be read.
     pub async fn get_from_bucket(self: &Arc<Self>, call: String, name: Name) -> io::Result<Bytes> {
-        self.blocking(move |store| match &store.bucket {
+        self.blocking(move |store| match store.bucket() {
             Some(bucket) if is_call(&call) => bucket.get(&call, &name).map(Bytes::from),
             Some(_) | None => Err(ErrorKind::NotFound.into()),
         })
         .await
     }
 
-    /// Uploads what waits on the disk, and deletes expired recordings. It never returns.
+    /// Uploads what waits on the disk. It never returns.
     pub async fn maintain(self: Arc<Self>) {
-        let uploads = async {
-            // Wrong credentials raise the alert before the first call.
-            let mut needs_probe = true;
-            while self.bucket.is_some() {
-                if !needs_probe || self.upload(Bucket::probe).await.is_ok() {
-                    self.is_bucket_down.store(false, Ordering::Relaxed);
-                    // A failure has been counted, and the objects stay for the next round.
-                    let _ = self.upload_backlog().await;
-                }
-                tokio::time::sleep(RETRY).await;
-                needs_probe = self.is_bucket_down.load(Ordering::Relaxed);
+        // Wrong credentials raise the alert before the first call.
+        let mut needs_probe = true;
+        loop {
+            if self.bucket().is_some() && (!needs_probe || self.upload(Bucket::probe).await.is_ok()) {
+                self.is_bucket_down.store(false, Ordering::Relaxed);
+                // A failure has been counted, and the objects stay for the next round.
+                let _ = self.upload_backlog().await;
             }
-        };
-        let expiry = async {
-            loop {
-                self.expire(supervise::now().wall).await;
-                tokio::time::sleep(EXPIRY).await;
-            }
-        };
-        tokio::join!(uploads, expiry);
+            tokio::time::sleep(RETRY).await;
+            needs_probe = self.is_bucket_down.load(Ordering::Relaxed);
+        }
     }
 
-    /// Deletes the recordings that are older than `keep_days` at `now`.
-    pub async fn expire(self: &Arc<Self>, now: Wall) {
-        if self.keep_days == 0 {
-            return;
-        }
-        let cutoff = Wall(now.0.saturating_sub(u64::from(self.keep_days) * DAY_MS));
+    /// Deletes the recordings from before `cutoff`.
+    pub async fn expire(self: &Arc<Self>, cutoff: Wall) {
         if let Err(error) = self.blocking(move |store| store.directory.expire(cutoff)).await {
             self.note_failure("disk", &error);
         }
-        if let Err(error) = self.blocking(move |store| store.bucket.iter().try_for_each(|it| it.expire(cutoff))).await {
+        if let Err(error) = self.blocking(move |store| store.bucket().iter().try_for_each(|it| it.expire(cutoff))).await
+        {
             self.note_failure("bucket", &error);
         }
     }
@@ -225,7 +226,7 @@ impl Store {
     }
 
     async fn upload(self: &Arc<Self>, job: impl FnOnce(&Bucket) -> io::Result<()> + Send + 'static) -> io::Result<()> {
-        let result = self.blocking(|store| job(store.bucket.as_ref().ok_or(ErrorKind::NotFound)?)).await;
+        let result = self.blocking(|store| job(store.bucket().as_deref().ok_or(ErrorKind::NotFound)?)).await;
         result.inspect_err(|error| {
             self.is_bucket_down.store(true, Ordering::Relaxed);
             self.note_failure("bucket", error);

@@ -163,7 +163,7 @@ impl Bucket {
 fn store(folder: &tempfile::TempDir, url: Option<String>, reserve_mb: u32) -> Arc<Store> {
     let (access_key, secret_key) = ("tandem".into(), "tandem-secret".into());
     let s3 = url.map(|url| S3Config { url, region: "us-east-1".into(), access_key, secret_key, ca: None });
-    let config = Config { s3, reserve_mb, keep_days: 2, directory: None };
+    let config = Config { s3, reserve_mb, keep_days: None, directory: None };
     Store::new(&config, folder.path(), Box::new(|_| Box::pin(async { None }))).expect("valid settings")
 }
 
@@ -208,7 +208,7 @@ async fn bucket_keeps_recordings_until_they_expire() {
         record(&store, call, now.0 - age_days * DAY_MS);
         wait_for(&store, call, [0, 5]).await;
     }
-    store.expire(now).await;
+    store.expire(Wall(now.0 - 2 * DAY_MS)).await;
     wait_for(&store, "1.1.1", [0, 0]).await;
     wait_for(&store, "1.1.11", [0, 5]).await;
     let audio = store.get_from_bucket("1.1.11".into(), Name::Audio(Wall(now.0 - 2 * DAY_MS), 3000)).await;
@@ -236,9 +236,9 @@ async fn disk_keeps_recordings_until_they_expire_and_other_files_for_ever() {
     wait_for(&store, CALL, [5, 0]).await;
     let foreign = folder.path().join("recordings").join(CALL).join("notes.txt");
     std::fs::write(&foreign, "").expect("written");
-    store.expire(Wall(now.0 + DAY_MS)).await;
+    store.expire(Wall(now.0 - DAY_MS)).await;
     wait_for(&store, CALL, [5, 0]).await;
-    store.expire(Wall(now.0 + 3 * DAY_MS)).await;
+    store.expire(Wall(now.0 + DAY_MS)).await;
     wait_for(&store, CALL, [0, 0]).await;
     assert!(foreign.exists() && store.names_here("..".into()).await.is_err());
 }

@@ -278,8 +278,8 @@ async fn serve(
         }
     };
     let events = control::EventStorage::Disk(config.node.data_dir.join("events"));
-    let control =
-        Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir), events)?);
+    let history = config.records.history_options(&config.node.data_dir);
+    let control = Arc::new(Control::new(&node, machine, history, events, node_settings(config))?);
     let services = Services::start(&node, &control, service_options(config)).await?;
     open_http(opening, config, &control, &node.parts().tables);
     watchdog::start()?;
@@ -291,6 +291,16 @@ async fn serve(
     services.stop(node.stop(TIMEOUT)).await;
     process.stop().await;
     Ok(0)
+}
+
+fn node_settings(config: &Config) -> control::NodeSettings {
+    control::NodeSettings {
+        cdr_keep_days: config.records.keep_days,
+        cdr_mask_days: config.records.mask_days,
+        recording_keep_days: config.recording.keep_days,
+        sinks: config.records.sink.iter().map(|sink| sink.name().to_owned()).collect(),
+        bucket: config.recording.s3.clone(),
+    }
 }
 
 fn service_options(config: &Config) -> ServiceOptions<'_> {

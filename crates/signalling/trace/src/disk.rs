@@ -180,7 +180,8 @@ impl Disk {
 
 impl Segment {
     fn is_young(&self, now: SystemTime) -> bool {
-        now.duration_since(self.created).is_ok_and(|age| age < SEGMENT_AGE)
+        // The cluster's time can step back a little.
+        now.duration_since(self.created).unwrap_or_else(|early| early.duration()) < SEGMENT_AGE
     }
 }
 

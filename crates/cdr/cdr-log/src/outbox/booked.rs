@@ -142,6 +142,11 @@ impl State {
         Ok(first)
     }
 
+    /// The number of the first row that is not known to be posted.
+    pub(crate) fn posted(&self) -> u64 {
+        self.log.cursor(LEDGER)
+    }
+
     /// Records that the ledger is fully up to date.
     pub(crate) fn note_heard(&mut self, now: Instant) {
         self.booked.heard = Some(now);

@@ -89,10 +89,10 @@ impl History {
         let (node, database) = (&*self.0, self.0.database()?);
         let _changing = node.changing_days.lock();
         let today = day_of(node.cluster.now());
-        let first_unmasked = node.first_unmasked_day();
+        let (first_day, first_unmasked) = (node.first_day(), node.first_unmasked_day());
         database.apply_erasures()?;
         for (day, state) in database.days() {
-            if day < node.first_day() {
+            if day < first_day {
                 database.delete(day, state)?;
             } else if day < first_unmasked && !state.is_masked {
                 database.mask(day)?;
@@ -145,7 +145,8 @@ impl Node {
                 has_met_holders &= !(is_missing && holders.contains(member));
                 continue;
             };
-            for day in status.days.iter().rev().filter(|it| it.day >= self.first_day()) {
+            let first_day = self.first_day();
+            for day in status.days.iter().rev().filter(|it| it.day >= first_day) {
                 self.copy(database, member.id, *day)?;
             }
             self.progress.lock().delivered.insert(member.id, status.delivered_until);

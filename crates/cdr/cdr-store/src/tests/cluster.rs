@@ -1,7 +1,7 @@
 //! Several nodes' histories, connected in memory.
 
 use super::{START, after_hours, everything, rows};
-use crate::{Cluster, CsvFiles, History, Member, Options};
+use crate::{Cluster, CsvFiles, Expiry, History, Member, Options};
 use cdr::{Cdr, Column, Sink, Store};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 #[derive(Clone, Default)]
 struct Network(Arc<Mutex<BTreeMap<u64, (Member, History)>>>);
 
-struct View(u64, Network);
+struct View(u64, Network, Option<u32>);
 
 impl Cluster for View {
     fn me(&self) -> u64 {
@@ -27,6 +27,11 @@ impl Cluster for View {
 
     fn now(&self) -> Wall {
         after_hours(100)
+    }
+
+    fn expiry(&self) -> Expiry {
+        let rows = Wall(self.2.map_or(0, |days| self.now().0 - u64::from(days) * crate::day::DAY_MS));
+        Expiry { rows, numbers: Wall(0), is_agreed: true }
     }
 
     fn ask(&self, node: u64, request: AccessHistoryRequest, _: Duration) -> Result<AccessHistoryReply, String> {
@@ -64,9 +69,12 @@ impl Lab {
 
     fn join(&self, id: u64, site: &str, is_on: bool) {
         let folder = self.folder.path().join(id.to_string());
-        let options = Options { folder, memory: None, is_on, keep_days: self.keep_days, mask_days: None };
+        let options = Options { folder, memory: None, is_on };
         let member = Member { id, site: site.to_owned(), has_history: true, is_down: false };
-        self.network.0.lock().insert(id, (member, History::new(options, Box::new(View(id, self.network.clone())))));
+        self.network
+            .0
+            .lock()
+            .insert(id, (member, History::new(options, Box::new(View(id, self.network.clone(), self.keep_days)))));
     }
 
     fn node(&self, id: u64) -> History {

@@ -52,6 +52,7 @@ impl Control {
                 protocol,
                 rtt,
                 clock_ms,
+                time: self.clocks.time(id, now),
             })
         };
         self.core.status.set_peers(figures.iter().filter_map(peer).collect());

@@ -8,6 +8,7 @@ use super::Control;
 use super::local::Local;
 use super::peers::{Heard, Peers};
 use super::question::{Answer, EVENTS, PAGE_BYTES, Page, Question};
+use crate::policy::Policy;
 use api::{Deliveries, Delivery, DeliveryFilter, Problem, show_time};
 use events::{Attempt, Events, Reply, Request};
 use futures_util::future::BoxFuture;
@@ -20,10 +21,11 @@ pub(super) fn open(
     node: &Node,
     storage: events::Storage,
     history: cdr_store::History,
+    policy: Arc<Policy>,
 ) -> Result<Arc<Events>, events::Error> {
     let parts = Arc::clone(node.parts());
     let is_recording = Arc::clone(&parts.feed.is_on);
-    let members = Members { peers: Peers::new(Arc::clone(&parts)), parts, history };
+    let members = Members { peers: Peers::new(Arc::clone(&parts)), parts, history, policy };
     Events::open(storage, is_recording, Box::new(members))
 }
 
@@ -46,6 +48,7 @@ struct Members {
     parts: Arc<Parts>,
     peers: Peers,
     history: cdr_store::History,
+    policy: Arc<Policy>,
 }
 
 impl events::Cluster for Members {
@@ -61,6 +64,10 @@ impl events::Cluster for Members {
             let read = |answer| if let Answer::Events { reply } = answer { Some(reply) } else { None };
             self.peers.one(&member, &Question::Events { request }, read).await.ok()
         })
+    }
+
+    fn confirmed_time(&self) -> primitives::clock::Wall {
+        self.policy.clock.for_deletion()
     }
 
     fn redacted(&self, all: &str, shown: &str) -> Option<String> {

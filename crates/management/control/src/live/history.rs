@@ -3,6 +3,7 @@
 use super::Control;
 use super::peers::exchange;
 use super::question::{Answer, HISTORY, Question};
+use crate::policy::Policy;
 use cdr_log::{FeedOptions, STORE_SINK};
 use cdr_store::{CsvFiles, History, Member, Options};
 use primitives::clock::Wall;
@@ -12,12 +13,13 @@ use std::time::Duration;
 use supervise::Service;
 use switch::Parts;
 
-pub(super) fn open(parts: Arc<Parts>, site: String, options: Options) -> History {
-    History::new(options, Box::new(Members { parts, site, runtime: tokio::runtime::Handle::current() }))
+pub(super) fn open(parts: Arc<Parts>, policy: Arc<Policy>, site: String, options: Options) -> History {
+    History::new(options, Box::new(Members { parts, policy, site, runtime: tokio::runtime::Handle::current() }))
 }
 
 struct Members {
     parts: Arc<Parts>,
+    policy: Arc<Policy>,
     site: String,
     runtime: tokio::runtime::Handle,
 }
@@ -44,6 +46,10 @@ impl cdr_store::Cluster for Members {
 
     fn now(&self) -> Wall {
         supervise::now().wall
+    }
+
+    fn expiry(&self) -> cdr_store::Expiry {
+        self.policy.cutoffs().history
     }
 
     fn ask(&self, node: u64, request: AccessHistoryRequest, timeout: Duration) -> Result<AccessHistoryReply, String> {

@@ -6,6 +6,7 @@ use super::aors::account_of;
 use super::explain::{self, TraceRenderer};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
 use super::recording_disk;
+use crate::policy::Policy;
 use api::show_time;
 use call::CallId;
 use cdr_log::read::{self, FileCursor};
@@ -41,6 +42,7 @@ pub(super) struct Local {
     pub(super) parts: Arc<Parts>,
     pub(super) events: Arc<events::Events>,
     pub(super) history: cdr_store::History,
+    pub(super) policy: Arc<Policy>,
     /// The counts of fraud control for the whole cluster.
     pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
     pub(super) tree: supervise::Tree,
@@ -52,12 +54,18 @@ pub(super) struct Local {
 }
 
 impl Local {
-    pub(super) fn new(node: &Node, events: Arc<events::Events>, history: cdr_store::History) -> Self {
+    pub(super) fn new(
+        node: &Node,
+        events: Arc<events::Events>,
+        history: cdr_store::History,
+        policy: Arc<Policy>,
+    ) -> Self {
         let options = node.options();
         Self {
             parts: Arc::clone(node.parts()),
             events,
             history,
+            policy,
             fraud: parking_lot::Mutex::default(),
             tree: node.tree().clone(),
             name: options.name.clone(),
@@ -113,6 +121,8 @@ impl Local {
                 }
                 None => Answer::PauseRecording { outcome: None },
             },
+            Question::Settings => Answer::Settings(self.policy.settings()),
+            Question::Posted => Answer::Posted { written: self.parts.cdr.next_row(), posted: self.parts.cdr.posted() },
             Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
             Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),
             Question::Registrations { account, after, limit } => {

@@ -1,6 +1,6 @@
 //! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
-use super::question::{Answer, FRAUD, Page, Question, RECORDINGS, REJECTIONS, UNBILLED, legacy};
+use super::question::{Answer, FRAUD, Page, Question, RECORDINGS, REJECTIONS, SETTINGS, UNBILLED, legacy};
 use api::Missing;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -166,6 +166,7 @@ fn concerns(question: &Question, member: &Member) -> bool {
     let knows = member.protocol >= UNBILLED || !matches!(question, Question::Unbilled { .. });
     let knows = knows && (member.protocol >= FRAUD || !matches!(question, Question::Fraud { .. }));
     let knows = knows && (member.protocol >= REJECTIONS || !matches!(question, Question::Rejections));
+    let knows = knows && (member.protocol >= SETTINGS || !matches!(question, Question::Settings | Question::Posted));
     let is_of_recording = matches!(question, Question::RecordingNames { .. } | Question::PauseRecording { .. });
     let knows = knows && (member.protocol >= RECORDINGS || !is_of_recording);
     knows && (matches!(question, Question::Node | Question::Fraud { .. }) || !member.witness)

@@ -34,6 +34,9 @@ pub(super) const REJECTIONS: u32 = 11;
 /// The first inter-node protocol version with the queries about recordings.
 pub(super) const RECORDINGS: u32 = 13;
 
+/// The first inter-node protocol version with [`Question::Settings`] and [`Question::Posted`].
+pub(super) const SETTINGS: u32 = 15;
+
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -170,6 +173,10 @@ pub(super) enum Question {
         /// Only if it is this account's recording.
         account: Option<String>,
     },
+    /// The node's storage settings.
+    Settings,
+    /// How far the node's CDRs are charged.
+    Posted,
     /// The node is about to be removed and must hand over its CDRs.
     Leave,
 }
@@ -301,6 +308,15 @@ pub(super) enum Answer {
     PauseRecording {
         /// The result, if the node has the call.
         outcome: Option<switch::PauseOutcome>,
+    },
+    /// The reply to [`Question::Settings`].
+    Settings(crate::policy::Settings),
+    /// The reply to [`Question::Posted`].
+    Posted {
+        /// The number of the next row in the CDR log.
+        written: u64,
+        /// The rows below this number are in the ledger.
+        posted: u64,
     },
     /// The reply to [`Question::Leave`].
     Leave {

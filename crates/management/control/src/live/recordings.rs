@@ -22,7 +22,7 @@ const COPY_ATTEMPTS: usize = 2;
 const OBJECTS: usize = 100_000;
 
 impl Control {
-    /// Sets up this node's storage of recordings. The returned service uploads and expires them.
+    /// Sets up this node's storage of recordings. The returned service uploads them.
     ///
     /// # Errors
     /// The invalid key of `[recording]`, and what is wrong with it.

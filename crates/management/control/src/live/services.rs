@@ -1,6 +1,6 @@
 //! Declares the control plane's services, and starts and stops them in a node's supervision tree.
 
-use super::{Control, events, fraud, history, publish, traces};
+use super::{Control, events, fraud, history, publish, settings, traces};
 use crate::{balances, fees, mail, schedules, vendors};
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
@@ -44,8 +44,12 @@ impl Services {
         let mut local = vec![
             recordings,
             Service::new("gauges", parts(), |parts| async move { publish(&parts).await }),
-            Service::new("schedules", parts(), |parts| async move { schedules::run(&parts.tables).await }),
-            Service::new("fees", parts(), |parts| async move { fees::post(&parts.tables).await }),
+            Service::new("schedules", Arc::clone(&control.local), |local| async move {
+                schedules::run(&local.parts.tables, &local.policy.clock).await;
+            }),
+            Service::new("fees", Arc::clone(&control.local), |local| async move {
+                fees::post(&local.parts.tables, &local.policy.clock).await;
+            }),
             Service::new("opening_balances", parts(), |parts| async move { balances::open(&parts.tables).await }),
             Service::new("low_balances", Arc::clone(control), |control| async move {
                 balances::warn(&control.parts.tables, &control).await;
@@ -57,6 +61,7 @@ impl Services {
         ];
         local.extend(fraud::services(control));
         local.extend(sinks(control, &options).map_err(io::Error::other)?);
+        local.extend(settings::services(control));
         local.push(traces::service(Arc::clone(&control.local), options.traces));
 
         let (local, replicating) = (node.tree().start(local).await, node.tree().start(replicating).await);

@@ -29,10 +29,11 @@ fn write(local: &Local, disk: &Disk, backlog: &mut Backlog<CallId>, sleeper: &Sl
     let (mut expired, mut failure) = (None::<Instant>, None);
     loop {
         let is_last = !sleeper.sleep(WRITE_EVERY);
+        let now = SystemTime::UNIX_EPOCH + Duration::from_millis(local.policy.clock.for_deletion().0);
         let save = |id| {
             let written = local.part_of_call(id, None, true).map(|call| {
                 let json = serde_json::to_vec(&call)?;
-                disk.write(id, &json, SystemTime::now())
+                disk.write(id, &json, now)
             });
             let result = if matches!(written, Some(Ok(()))) { "written" } else { "lost" };
             metrics::counter!("tandem_ladders_saved_total", "result" => result).increment(1);
@@ -41,7 +42,7 @@ fn write(local: &Local, disk: &Disk, backlog: &mut Backlog<CallId>, sleeper: &Sl
         backlog.process(|| disk.take_waiting(), save);
         if expired.is_none_or(|at| at.elapsed() >= EXPIRE_EVERY) {
             expired = Some(Instant::now());
-            if let Some(error) = failure.take().or(disk.expire(SystemTime::now()).err()) {
+            if let Some(error) = failure.take().or(disk.expire(now).err()) {
                 tracing::warn!(%error, "traces: failed to write or delete SIP traces; check the disk of data_dir");
             }
         }

@@ -17,9 +17,9 @@ pub(crate) struct Records {
     /// Whether the node takes part in the embedded CDR history.
     pub history: bool,
     /// Days after which the history deletes a CDR; 0 for never.
-    pub keep_days: u32,
+    pub keep_days: Option<u32>,
     /// Days after which the history masks a CDR's numbers; 0 for never.
-    pub mask_days: u32,
+    pub mask_days: Option<u32>,
 }
 
 /// Minimum `file_seconds`, since each file costs two disk syncs.
@@ -34,8 +34,8 @@ impl Default for Records {
             sink: Vec::new(),
             search_sink: None,
             history: true,
-            keep_days: 400,
-            mask_days: 0,
+            keep_days: None,
+            mask_days: None,
         }
     }
 }
@@ -45,22 +45,15 @@ impl Records {
         if !(LEAST..=MOST).contains(&self.file_seconds) {
             return Err(("records.file_seconds", format!("must be {LEAST} to {MOST}")));
         }
-        if self.keep_days > 0 && self.mask_days >= self.keep_days {
-            return Err(("records.mask_days", format!("must be less than `keep_days`, which is {}", self.keep_days)));
+        if let Some(keep_days) = self.keep_days.filter(|days| *days > 0 && self.mask_days >= Some(*days)) {
+            return Err(("records.mask_days", format!("must be less than `keep_days`, which is {keep_days}")));
         }
         cdr_sinks::check(&self.sink, self.search_sink.as_deref())
     }
 
     /// The settings of the embedded CDR history.
     pub(crate) fn history_options(&self, data_dir: &Path) -> control::HistoryOptions {
-        let [keep_days, mask_days] = [self.keep_days, self.mask_days].map(|days| Some(days).filter(|days| *days > 0));
-        control::HistoryOptions {
-            folder: data_dir.join("history"),
-            memory: None,
-            is_on: self.history,
-            keep_days,
-            mask_days,
-        }
+        control::HistoryOptions { folder: data_dir.join("history"), memory: None, is_on: self.history }
     }
 
     /// `file_seconds` as a duration.

@@ -1,0 +1,160 @@
+//! The services that apply the storage settings: exchanging them, expiring recordings, and running the tables' sinks.
+
+use super::Control;
+use super::question::{Answer, Question};
+use crate::Sample;
+use crate::policy::CHECKS;
+use cdr_sinks::{Kind, SinkConfig};
+use primitives::clock::Wall;
+use schema::{CdrSink, Name, SinkKind, WebhookSecret};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use supervise::{Group, Service, until_tick};
+use tokio::time::sleep;
+
+/// The interval for noticing a change of the tables or the members.
+const TICK: Duration = Duration::from_secs(1);
+/// The same while a node waits for its tables, so that its first CDR finds the sinks open.
+const STARTING_TICK: Duration = Duration::from_millis(50);
+/// Every so many ticks, the other nodes are asked even though nothing is known to have changed.
+const REFRESH_TICKS: u64 = 5;
+/// Recordings are expired whenever their cutoff has moved this far.
+const EXPIRY_MS: u64 = 6 * 3_600_000;
+/// How long a stopping node waits for the tables' sinks to deliver their last CDRs.
+const LAST_ROWS: Duration = Duration::from_secs(10);
+
+pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
+    let sinks = TableSinks { control: Arc::clone(control), applied: None, running: BTreeMap::new() };
+    [
+        Service::new("settings", Arc::clone(control), |control| async move { exchange_settings(&control).await }),
+        Service::new("recording_retention", Arc::clone(control), |control| async move {
+            expire_recordings(&control).await;
+        }),
+        Service::graceful("sinks", LAST_ROWS, sinks, |mut sinks, shutdown| async move {
+            let mut stopped = std::pin::pin!(shutdown.requested());
+            loop {
+                let pause = sinks.apply().await;
+                tokio::select! {
+                    biased;
+                    () = &mut stopped => break,
+                    () = sleep(until_tick(pause)) => {}
+                }
+            }
+            let groups: Vec<_> = std::mem::take(&mut sinks.running).into_values().map(|(_, it)| it.stop()).collect();
+            futures_util::future::join_all(groups).await;
+        }),
+    ]
+}
+
+impl Control {
+    /// What endangers the cluster's data, or keeps retention from working as configured.
+    pub(super) fn storage_warnings(&self) -> Vec<api::StorageWarning> {
+        self.local.policy.warnings()
+    }
+
+    pub(super) fn storage_samples(&self) -> [Sample; CHECKS.len()] {
+        let warnings = self.storage_warnings();
+        CHECKS.map(|check| {
+            let count = warnings.iter().filter(|warning| warning.check == check).count();
+            Sample::new("tandem_storage_warnings", &[("check", check)], count as f64)
+        })
+    }
+}
+
+async fn exchange_settings(control: &Control) {
+    let policy = &control.local.policy;
+    let (mut bucket, mut was_doubted) = (policy.configured.bucket.clone(), false);
+    for tick in 0_u64.. {
+        let wanted = policy.bucket();
+        if let Some(store) = control.parts.calls.recordings().filter(|_| wanted != bucket) {
+            bucket = wanted;
+            if let Err((_, error)) = store.set_bucket(bucket.as_ref()) {
+                tracing::error!(error, "recording: `s3_url` of [[storage]] is unusable; keeping the former storage");
+            }
+        }
+        let doubt = policy.clock.warning();
+        if let Some(warning) = doubt.as_ref().filter(|_| !was_doubted) {
+            tracing::warn!("clock: {}; {}", warning.what, warning.fix);
+        }
+        was_doubted = doubt.is_some();
+        let saving = Arc::clone(policy);
+        supervise::blocking(move || saving.save()).await;
+        if tick.is_multiple_of(REFRESH_TICKS) || !policy.is_current() {
+            let read = |answer| if let Answer::Settings(settings) = answer { Some(settings) } else { None };
+            policy.update(control.peers.ask(&Question::Settings, read).await.replies);
+        }
+        sleep(until_tick(TICK)).await;
+    }
+}
+
+async fn expire_recordings(control: &Control) {
+    let mut done = Wall(0);
+    loop {
+        sleep(until_tick(TICK)).await;
+        let cutoff = control.local.policy.cutoffs().recordings;
+        let is_due = cutoff > Wall(0) && cutoff.0.abs_diff(done.0) >= EXPIRY_MS;
+        if let Some(store) = control.parts.calls.recordings().filter(|_| is_due) {
+            store.expire(cutoff).await;
+            done = cutoff;
+        }
+    }
+}
+
+/// The sinks of the tables, except those that node.toml overrides.
+struct TableSinks {
+    control: Arc<Control>,
+    applied: Option<Vec<Arc<CdrSink>>>,
+    running: BTreeMap<Name, (Arc<CdrSink>, Group)>,
+}
+
+impl TableSinks {
+    /// Follows a change of the tables, and returns the pause until the next check.
+    async fn apply(&mut self) -> Duration {
+        let (parts, local) = (Arc::clone(&self.control.parts), Arc::clone(&self.control.local));
+        let view = parts.tables.view();
+        // Lost tables must not cost a sink its backlog.
+        if view.revision > 0 && parts.tables.is_whole() {
+            let mut wanted: Vec<Arc<CdrSink>> = view.tables().sinks().values().cloned().collect();
+            wanted.retain(|row| !local.policy.configured.sinks.iter().any(|name| **name == *row.name));
+            if self.applied.as_ref() != Some(&wanted) {
+                let result = self.change_to(&wanted).await;
+                self.applied = result.is_ok().then_some(wanted);
+                if let Err(error) = result {
+                    tracing::debug!(%error, "cdr: failed to store the cursors of the sinks; retrying");
+                }
+            }
+        }
+        if view.revision > 0 && parts.cluster.is_settled() { TICK } else { STARTING_TICK }
+    }
+
+    async fn change_to(&mut self, wanted: &[Arc<CdrSink>]) -> Result<(), cdr_log::Error> {
+        let (log, local) = (&self.control.parts.cdr, &self.control.local);
+        let outdated: Vec<_> = self.running.extract_if(.., |_, (row, _)| !wanted.contains(row)).collect();
+        for (_, (_, group)) in outdated {
+            group.stop().await;
+        }
+        for row in wanted {
+            if !self.running.contains_key(&row.name) {
+                let service = cdr_sinks::feed(log, &sink_config(row))?;
+                let group = local.tree.start(vec![service]).await;
+                self.running.insert(row.name.clone(), (Arc::clone(row), group));
+            }
+        }
+        let own = &local.policy.configured.sinks;
+        log.remove_sinks(|name| {
+            name != cdr_log::STORE_SINK && !self.running.contains_key(name) && !own.iter().any(|it| it == name)
+        })
+    }
+}
+
+fn sink_config(row: &CdrSink) -> SinkConfig {
+    let kind = match row.kind {
+        SinkKind::Postgres => Kind::Postgres,
+        SinkKind::ClickHouse => Kind::ClickHouse,
+        SinkKind::Kafka => Kind::Kafka,
+        SinkKind::Http => Kind::Http,
+    };
+    let (name, secret) = (Some(row.name.to_string()), row.secret.as_ref().map(WebhookSecret::text));
+    SinkConfig { kind, url: row.url.to_string(), name, secret, ca: None }
+}

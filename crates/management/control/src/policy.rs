@@ -1,0 +1,267 @@
+//! The storage settings in effect, from the tables and every node's node.toml. Where they differ, data is kept.
+
+use crate::clock::Clock;
+use crate::state_file;
+use api::StorageWarning;
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::Wall;
+use recordings::S3Config;
+use schema::Tables;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use switch::Parts;
+
+const DAY_MS: u64 = 86_400_000;
+/// The retention periods by their columns, in the order of all arrays here, and their defaults in days.
+const PERIODS: [(&str, u32); 3] = [("cdr_keep_days", 400), ("cdr_mask_days", 0), ("recording_keep_days", 90)];
+/// The values of [`StorageWarning::check`].
+pub(crate) const CHECKS: [&str; 5] = ["clock", "retention", "sinks", "recordings", "backup"];
+
+/// The keys of node.toml that concern the whole cluster's data.
+#[derive(Clone, Debug, Default)]
+pub struct NodeSettings {
+    /// `[records] keep_days`.
+    pub cdr_keep_days: Option<u32>,
+    /// `[records] mask_days`.
+    pub cdr_mask_days: Option<u32>,
+    /// `[recording] keep_days`.
+    pub recording_keep_days: Option<u32>,
+    /// The names of `[[records.sink]]`.
+    pub sinks: Vec<String>,
+    /// `[recording.s3]`.
+    pub bucket: Option<S3Config>,
+}
+
+/// A node's settings as it reports them; see `settings.proto`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    revision: u64,
+    has_history: bool,
+    cdr_keep_days: u32,
+    cdr_mask_days: u32,
+    recording_keep_days: u32,
+    sinks: Vec<String>,
+    bucket: Option<String>,
+    is_backup_overdue: Option<bool>,
+}
+
+proto::convert!(Settings, GetSettingsReply);
+
+impl Settings {
+    /// The periods that the node has a say in.
+    fn days(&self) -> [Option<u32>; 3] {
+        let of_history = |days| self.has_history.then_some(days);
+        [of_history(self.cdr_keep_days), of_history(self.cdr_mask_days), Some(self.recording_keep_days)]
+    }
+}
+
+/// The times before which data has expired; 0 if none has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cutoffs {
+    pub(crate) history: cdr_store::Expiry,
+    pub(crate) recordings: Wall,
+}
+
+/// One node's view of the cluster's time and settings.
+pub(crate) struct Policy {
+    pub(crate) clock: Clock,
+    pub(crate) configured: NodeSettings,
+    /// `None` if this node makes no scheduled backups.
+    pub(crate) is_backup_overdue: Mutex<Option<bool>>,
+    parts: Arc<Parts>,
+    has_history: bool,
+    file: PathBuf,
+    /// The periods that the tables last had, so that a rollback or a loss of the tables shortens none.
+    remembered: Mutex<[Option<u32>; 3]>,
+    /// The last report of each other node.
+    reports: Mutex<BTreeMap<NodeId, Settings>>,
+}
+
+/// The longest of some periods, among which 0 is for ever.
+fn longest(days: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {
+    days.into_iter().flatten().max_by_key(|days| (*days == 0, *days))
+}
+
+fn periods_of(tables: &Tables) -> [Option<u32>; 3] {
+    let row = tables.storages().values().next();
+    row.map_or([None; 3], |row| [row.cdr_keep_days, row.cdr_mask_days, row.recording_keep_days])
+}
+
+fn bucket_of(tables: &Tables) -> Option<S3Config> {
+    let row = tables.storages().values().next()?;
+    Some(S3Config {
+        url: row.s3_url.as_deref()?.to_owned(),
+        region: row.s3_region.as_deref().unwrap_or(S3Config::REGION).to_owned(),
+        access_key: row.s3_access_key.as_deref()?.to_owned(),
+        secret_key: row.s3_secret_key.as_deref()?.to_owned(),
+        ca: None,
+    })
+}
+
+impl Policy {
+    pub(crate) fn new(parts: Arc<Parts>, data_dir: &Path, configured: NodeSettings, has_history: bool) -> Self {
+        let (clock, file) = (Clock::new(Arc::clone(&parts), data_dir), data_dir.join("retention"));
+        let remembered = Mutex::new(state_file::load(&file).unwrap_or_default());
+        let (is_backup_overdue, reports) = Default::default();
+        Self { clock, configured, is_backup_overdue, parts, has_history, file, remembered, reports }
+    }
+
+    /// This node's bucket for recordings.
+    pub(crate) fn bucket(&self) -> Option<S3Config> {
+        self.configured.bucket.clone().or_else(|| bucket_of(self.parts.tables.view().tables()))
+    }
+
+    /// The periods that this node asks for.
+    fn own_days(&self, tables: &Tables) -> [u32; 3] {
+        let (shared, remembered, own) = (periods_of(tables), *self.remembered.lock(), &self.configured);
+        let own = [own.cdr_keep_days, own.cdr_mask_days, own.recording_keep_days];
+        std::array::from_fn(|at| {
+            let otherwise = [remembered[at], own[at].or(Some(PERIODS[at].1))];
+            longest(if shared[at].is_some() { [shared[at], own[at]] } else { otherwise }).unwrap_or(0)
+        })
+    }
+
+    /// This node's report.
+    pub(crate) fn settings(&self) -> Settings {
+        let view = self.parts.tables.view();
+        let [cdr_keep_days, cdr_mask_days, recording_keep_days] = self.own_days(view.tables());
+        let sinks = view.tables().sinks().keys().map(ToString::to_string).chain(self.configured.sinks.iter().cloned());
+        Settings {
+            revision: view.revision,
+            has_history: self.has_history,
+            cdr_keep_days,
+            cdr_mask_days,
+            recording_keep_days,
+            sinks: BTreeSet::from_iter(sinks).into_iter().collect(),
+            bucket: self.bucket().map(|bucket| bucket.url),
+            is_backup_overdue: *self.is_backup_overdue.lock(),
+        }
+    }
+
+    /// Stores the reports of other nodes.
+    pub(crate) fn update(&self, new: Vec<(NodeId, Settings)>) {
+        let (cluster, mut reports) = (self.parts.cluster.replicated(), self.reports.lock());
+        reports.extend(new);
+        reports.retain(|node, _| cluster.member(*node).is_some());
+    }
+
+    /// The members that store data, each with its name and its settings if they are known.
+    fn members(&self) -> Vec<(String, Option<Settings>)> {
+        if self.parts.cluster.mesh().is_none() {
+            return vec![("this node".to_owned(), Some(self.settings()))];
+        }
+        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let settings = |node| if node == me { Some(self.settings()) } else { self.reports.lock().get(&node).cloned() };
+        cluster.members().values().filter(|it| !it.witness).map(|it| (it.name.to_string(), settings(it.id))).collect()
+    }
+
+    /// Whether every member has reported for the current tables.
+    pub(crate) fn is_current(&self) -> bool {
+        let revision = self.parts.tables.revision();
+        self.members().iter().all(|(_, settings)| settings.as_ref().is_some_and(|it| it.revision == revision))
+    }
+
+    /// The longest periods that any member is known to ask for, and whether all members are known.
+    fn days(&self) -> ([u32; 3], bool) {
+        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let (mut days, reports) = (self.own_days(self.parts.tables.view().tables()), self.reports.lock());
+        let mut is_agreed = self.parts.cluster.mesh().is_none() || cluster.member(me).is_some();
+        for member in cluster.members().values().filter(|member| member.id != me && !member.witness) {
+            let report = reports.get(&member.id);
+            is_agreed &= report.is_some();
+            for (days, theirs) in days.iter_mut().zip(report.map_or([None; 3], Settings::days)) {
+                *days = longest([Some(*days), theirs]).unwrap_or(0);
+            }
+        }
+        (days, is_agreed)
+    }
+
+    /// For how many days CDRs are kept; `None` for ever.
+    pub(crate) fn cdr_keep_days(&self) -> Option<u32> {
+        let ([days, ..], _) = self.days();
+        (days > 0).then_some(days)
+    }
+
+    /// What has expired by now. It does not block.
+    pub(crate) fn cutoffs(&self) -> Cutoffs {
+        let ((days, is_agreed), now) = (self.days(), self.clock.for_deletion());
+        let cutoff = |days: u32| Wall(if days == 0 { 0 } else { now.0.saturating_sub(u64::from(days) * DAY_MS) });
+        let [rows, numbers, recordings] = days.map(cutoff);
+        let recordings = if is_agreed { recordings } else { Wall(0) };
+        Cutoffs { history: cdr_store::Expiry { rows, numbers, is_agreed }, recordings }
+    }
+
+    /// Saves what must survive a restart. It blocks.
+    pub(crate) fn save(&self) {
+        self.clock.save();
+        let (shared, old) = (periods_of(self.parts.tables.view().tables()), *self.remembered.lock());
+        let new: [Option<u32>; 3] = std::array::from_fn(|at| shared[at].or(old[at]));
+        if new != old && state_file::save(&self.file, &new).is_ok() {
+            *self.remembered.lock() = new;
+        }
+    }
+
+    /// What endangers the cluster's data, or keeps retention from working as configured.
+    pub(crate) fn warnings(&self) -> Vec<StorageWarning> {
+        let (members, view) = (self.members(), self.parts.tables.view());
+        let mut warnings = Vec::from_iter(self.clock.warning());
+        let mut warn = |check, what, fix: &str| warnings.push(StorageWarning { check, what, fix: fix.to_owned() });
+        for (name, settings) in &members {
+            match settings.as_ref().map(|it| it.is_backup_overdue) {
+                None => {
+                    let what = format!("the settings of {name} are unknown, so no CDR or recording expires");
+                    warn("retention", what, "start, upgrade or remove that node");
+                }
+                Some(Some(true)) => {
+                    warn(
+                        "backup",
+                        format!("the backup of {name} is overdue"),
+                        "run `tandem backup now` there to see why",
+                    );
+                }
+                Some(_) => {}
+            }
+        }
+        if view.revision > 0
+            && members.iter().all(|(_, it)| it.as_ref().is_some_and(|it| it.is_backup_overdue.is_none()))
+        {
+            warn("backup", "no node makes scheduled backups".to_owned(), "add [backup] to one node's node.toml");
+        }
+        let current = members.iter().filter_map(|(name, settings)| Some((name.as_str(), settings.as_ref()?)));
+        let current: Vec<_> = current.filter(|(_, settings)| settings.revision == view.revision).collect();
+        for (at, shared) in periods_of(view.tables()).into_iter().enumerate() {
+            let of_node = |it: &Settings| Some(it.days()[at]?.to_string());
+            if let Some(values) = differences(&current, shared.map(|days| days.to_string()), of_node) {
+                let what = format!("`{}` differs, and the longest applies: {values}", PERIODS[at].0);
+                warn("retention", what, "set it in [[storage]], and remove it from every node.toml");
+            }
+        }
+        if let Some(values) = differences(&current, None, |it| Some(format!("[{}]", it.sinks.join(", ")))) {
+            let what = format!("the nodes have different sinks, which therefore miss CDRs: {values}");
+            warn("sinks", what, "add each sink to the tables as [[sink]], under the same name");
+        }
+        let of_node = |it: &Settings| Some(it.bucket.clone().unwrap_or_else(|| "disk".to_owned()));
+        if let Some(values) = differences(&current, bucket_of(view.tables()).map(|it| it.url), of_node) {
+            let what = format!("recordings are stored in different places, so not every node serves them: {values}");
+            warn("recordings", what, "set `s3_url` in [[storage]], and remove [recording.s3] from every node.toml");
+        }
+        warnings
+    }
+}
+
+/// Lists the values of a setting with their sources, unless there is only one.
+fn differences(
+    nodes: &[(&str, &Settings)],
+    in_tables: Option<String>,
+    of_node: impl Fn(&Settings) -> Option<String>,
+) -> Option<String> {
+    let mut sources = BTreeMap::from_iter(in_tables.map(|value| (value, vec!["the tables"])));
+    for (value, name) in nodes.iter().filter_map(|(name, settings)| Some((of_node(settings)?, *name))) {
+        sources.entry(value).or_default().push(name);
+    }
+    let values: Vec<_> = sources.iter().map(|(value, names)| format!("{value} ({})", names.join(", "))).collect();
+    (values.len() > 1).then(|| values.join(", "))
+}
