@@ -88,6 +88,23 @@ fn stream_and_webhook_lose_nothing_when_their_node_is_lost_with_its_disk() {
 }
 
 #[test]
+fn last_site_delivers_its_emergency_call_without_a_quorum() {
+    let lab = Lab::shared();
+    let (mut cluster, pbx, _carrier) = wide(&lab);
+    let receiver = Receiver::start(&lab);
+    let screen = "[[screen]]\nname = 'sos'\n[[screen.emergency]]\nnumber = '112'\ntrunks = ['alpha']\n";
+    cluster.wait_revision(cluster.apply("fra-1", &(receiver.row() + screen)), WAIT);
+    ["fra-1", "lon-1"].into_iter().for_each(|name| cluster.kill(name));
+    let last = cluster.member("ams-1");
+    wait_until("the node is isolated", WAIT, || last.log().contains("this node is isolated"));
+    let call = pbx.dial(&last.sip(), "112", WAIT).expect("answered");
+    pbx.hang_up(&call, &last.sip());
+    for kind in ["call.emergency", "cdr.written"] {
+        wait_until(kind, WAIT, || receiver.events().iter().any(|event| event["type"] == kind));
+    }
+}
+
+#[test]
 fn each_type_is_delivered_and_the_manual_verifies_the_signature() {
     let lab = Lab::shared();
     let receiver = Receiver::start(&lab);

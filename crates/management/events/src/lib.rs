@@ -81,6 +81,11 @@ pub trait Cluster: Send + Sync + 'static {
     /// Whether this node delivers the named webhook. It should be true on one node at a time.
     fn delivers(&self, webhook: &str) -> bool;
 
+    /// Whether this node continues without a quorum, so that no other node may be delivering its events.
+    fn is_isolated(&self) -> bool {
+        false
+    }
+
     /// The time by which old events are deleted. One wrong clock must not advance it.
     fn confirmed_time(&self) -> primitives::clock::Wall {
         supervise::now().wall

@@ -2,6 +2,9 @@
 //!
 //! A webhook's position is replicated like the events. A node that takes over starts there, so whatever its
 //! predecessor had not finished is sent again.
+//!
+//! Without a quorum no node is responsible. An isolated node therefore delivers to every webhook, and leaves out only
+//! the events of the nodes that it reaches.
 
 pub(crate) mod attempts;
 pub(crate) mod post;
@@ -36,7 +39,8 @@ pub(crate) async fn supervise(events: &Arc<Events>) {
     let mut running = BTreeMap::<String, (Arc<Webhook>, AbortHandle)>::new();
     loop {
         let all = events.webhooks.lock().clone();
-        let ours: Vec<_> = all.iter().filter(|webhook| events.cluster.delivers(&webhook.name)).collect();
+        let is_isolated = events.cluster.is_isolated();
+        let ours: Vec<_> = all.iter().filter(|webhook| is_isolated || events.cluster.delivers(&webhook.name)).collect();
         running.values().filter(|(webhook, _)| !ours.contains(&webhook)).for_each(|(_, task)| task.abort());
         running.retain(|_, (_, task)| !task.is_finished());
         crate::reap(&mut tasks);
@@ -104,11 +108,15 @@ impl Sender {
         if let Some(delivered) = self.events.log.subscriptions().delivered.get(&*self.webhook.name) {
             self.read.merge(delivered);
         }
-        let is_behind = |(origin, head): (&String, &u64)| self.read.of(origin).is_some_and(|read| read < *head);
+        let mut cursor = self.read.clone();
+        if !self.events.cluster.delivers(&self.webhook.name) {
+            let reachable = self.events.reachable.lock();
+            cursor.0.retain(|origin, _| !reachable.values().any(|theirs| theirs == origin));
+        }
+        let is_behind = |(origin, head): (&String, &u64)| cursor.of(origin).is_some_and(|read| read < *head);
         if self.window.room() < PAGE || !self.events.log.heads().0.iter().any(is_behind) {
             return Ok(false);
         }
-        let cursor = self.read.clone();
         match self.events.blocking(move |events| events.log.read(&cursor, PAGE)).await? {
             Read::Gap(until) => {
                 tracing::error!(
@@ -138,7 +146,9 @@ impl Sender {
     }
 
     fn finish(&mut self, number: u64, attempt: Attempt) {
-        let (now, name, was_failing) = (supervise::now(), &*self.webhook.name, self.window.is_failing());
+        // Giving an event up advances the position on all nodes, so one wrong clock must not cause it.
+        let now = primitives::clock::Now { wall: self.events.cluster.confirmed_time(), ..supervise::now() };
+        let (name, was_failing) = (&*self.webhook.name, self.window.is_failing());
         let result = if attempt.error.is_none() { "delivered" } else { "failed" };
         metrics::counter!("tandem_webhook_attempts_total", "result" => result).increment(1);
         if self.window.finish(number, attempt.error.is_none(), now) {

@@ -74,6 +74,10 @@ impl events::Cluster for Members {
         super::erasure::event_data(&self.history.redaction().ok()?, all, shown)
     }
 
+    fn is_isolated(&self) -> bool {
+        self.parts.cluster.is_alone()
+    }
+
     fn delivers(&self, webhook: &str) -> bool {
         self.parts.cluster.acts_for(placement::shard_of(webhook), supervise::now().mono)
     }
