@@ -22,6 +22,8 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
     let (caller, called) = (options.caller_numbers.number(serial), options.called_numbers.number(serial));
     let (own, (_, target)) = (cx.own, options.target_of(serial));
     let other = if options.codec == Codec::Pcma { Codec::Pcmu } else { Codec::Pcma };
+    // RFC 3261 §25.1: an IPv6 host has brackets.
+    let host = if own.is_ipv6() { format!("[{}]", own.ip()) } else { own.ip().to_string() };
     let mut call = Call {
         role: Role::Caller,
         serial,
@@ -30,7 +32,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
         state: State::Calling,
         dialog: Dialog {
             call_id: format!("{serial:x}-{run:x}@{}", own.ip()).into(),
-            local: format!("<sip:{caller}@{}>;tag=c{serial:x}", own.ip()).into(),
+            local: format!("<sip:{caller}@{host}>;tag=c{serial:x}").into(),
             remote: format!("<sip:{called}@{target}>").into(),
             target: format!("sip:{called}@{target}").into(),
             routes: Vec::new(),

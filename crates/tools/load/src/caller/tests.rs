@@ -87,3 +87,11 @@ fn additional_answers_count_once_each_and_do_not_move_the_call() {
         assert_eq!((cx.tally.answered, cx.tally.dismissed, cx.tally.moved), (1, 2, 0));
     });
 }
+
+#[test]
+fn ipv6_caller_has_brackets_in_from() {
+    calling(|_, cx| {
+        cx.own = "[2001:db8::9]:5060".parse().expect("an address");
+        assert!(start(1, 0, cx).dialog.local.contains("@[2001:db8::9]>"));
+    });
+}
