@@ -21,6 +21,10 @@ impl FastPath {
         match *self {}
     }
 
+    pub fn attach(&self) -> Result<Vec<String>, Error> {
+        match *self {}
+    }
+
     pub fn set_deadline(&self, _: Duration) {
         match *self {}
     }

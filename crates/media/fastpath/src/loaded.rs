@@ -3,11 +3,13 @@
 use crate::layout::{self, Tuple};
 use crate::{Error, Forwarded, Rule, Settings, capabilities, interfaces};
 use aya::maps::{Array, ArrayOfMaps, HashMap, Map, MapData, MapError, RingBuf};
-use aya::programs::tc::TcAttachOptions;
+use aya::programs::tc::{SchedClassifierLink, TcAttachOptions};
 use aya::programs::{LinkOrder, SchedClassifier, TcAttachType};
 use aya::{Ebpf, EbpfLoader};
 use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
+use nix::net::if_::if_nametoindex;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -20,12 +22,21 @@ const MOST_DRAINED: usize = RING_BYTES as usize / 64;
 
 /// The attached program. Dropping it detaches the program.
 pub struct FastPath {
-    _programs: Ebpf,
+    programs: Mutex<Programs>,
     interfaces: Vec<String>,
     ports: [u32; 2],
     settings: Mutex<Array<MapData, layout::Settings>>,
     tables: Mutex<Tables>,
     workers: Vec<Worker>,
+}
+
+/// The programs' names and hooks.
+const PROGRAMS: [(&str, TcAttachType); 2] = [("learn", TcAttachType::Egress), ("forward", TcAttachType::Ingress)];
+
+struct Programs {
+    ebpf: Ebpf,
+    /// By interface name: its index, and the links that keep the programs attached.
+    attached: BTreeMap<String, (u32, Vec<SchedClassifierLink>)>,
 }
 
 struct Tables {
@@ -70,19 +81,42 @@ impl FastPath {
             .map_max_entries("rings", settings.workers)
             .load(aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/forward.o")))
             .map_err(explain)?;
-        attach(&mut programs, "learn", TcAttachType::Egress, &interfaces)?;
-        attach(&mut programs, "forward", TcAttachType::Ingress, &interfaces)?;
+        for (name, _) in PROGRAMS {
+            classifier(&mut programs, name)?.load().map_err(explain)?;
+        }
         let mut rings = take(&mut programs, "rings")?;
         let workers = (0..settings.workers).map(|index| Worker::new(&mut rings, index)).collect::<Result<_, _>>();
         let tables = Tables { flows: take(&mut programs, "flows")?, exits: take(&mut programs, "exits")? };
-        Ok(Self {
+        let path = Self {
             interfaces,
             ports: [*settings.ports.start(), *settings.ports.end()].map(u32::from),
             settings: Mutex::new(take(&mut programs, "settings")?),
             tables: Mutex::new(tables),
             workers: workers.map_err(explain)?,
-            _programs: programs,
-        })
+            programs: Mutex::new(Programs { ebpf: programs, attached: BTreeMap::new() }),
+        };
+        path.attach()?;
+        Ok(path)
+    }
+
+    /// Attaches the program to those of [`Self::interfaces`] that were deleted and created again, and returns their
+    /// names. Attaching a loaded program needs no capability.
+    ///
+    /// # Errors
+    ///
+    /// The kernel refuses. Packets on that interface go to the sockets.
+    pub fn attach(&self) -> Result<Vec<String>, Error> {
+        let (mut programs, mut added) = (self.programs.lock(), Vec::new());
+        let Programs { ebpf, attached } = &mut *programs;
+        for interface in &self.interfaces {
+            let Ok(index) = if_nametoindex(interface.as_str()) else { continue };
+            if attached.get(interface).is_none_or(|(known, _)| *known != index) {
+                let links = PROGRAMS.into_iter().map(|(name, hook)| link(classifier(ebpf, name)?, hook, interface));
+                attached.insert(interface.clone(), (index, links.collect::<Result<_, Error>>()?));
+                added.push(interface.clone());
+            }
+        }
+        Ok(added)
     }
 
     /// The names of the interfaces that the program is attached to.
@@ -146,17 +180,16 @@ impl Drop for Flow {
 }
 
 /// Attaches with tcx only. The older tc filters would outlive a killed process.
-fn attach(programs: &mut Ebpf, name: &str, hook: TcAttachType, interfaces: &[String]) -> Result<(), Error> {
+fn link(program: &mut SchedClassifier, hook: TcAttachType, interface: &str) -> Result<SchedClassifierLink, Error> {
+    // First, because a container network's own programs may give a final verdict.
+    let id = program.attach_with_options(interface, hook, TcAttachOptions::TcxOrder(LinkOrder::first()));
+    let id = id.map_err(|error| if errno(&error) == Some(libc::EINVAL) { Error::OldKernel } else { explain(error) })?;
+    program.take_link(id).map_err(explain)
+}
+
+fn classifier<'e>(programs: &'e mut Ebpf, name: &str) -> Result<&'e mut SchedClassifier, Error> {
     let program = programs.program_mut(name).ok_or_else(|| Error::Other(format!("no program `{name}`")))?;
-    let program: &mut SchedClassifier = program.try_into().map_err(explain)?;
-    program.load().map_err(explain)?;
-    for interface in interfaces {
-        // First, because a container network's own programs may give a final verdict.
-        let attached = program.attach_with_options(interface, hook, TcAttachOptions::TcxOrder(LinkOrder::first()));
-        attached
-            .map_err(|error| if errno(&error) == Some(libc::EINVAL) { Error::OldKernel } else { explain(error) })?;
-    }
-    Ok(())
+    program.try_into().map_err(explain)
 }
 
 fn take<T: TryFrom<Map, Error = MapError>>(programs: &mut Ebpf, name: &str) -> Result<T, Error> {

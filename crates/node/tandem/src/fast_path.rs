@@ -1,9 +1,14 @@
-//! Loads the kernel fast path for RTP as `[media] kernel` asks.
+//! Loads the kernel fast path for RTP as `[media] kernel` asks, and keeps it attached.
 
 use crate::config::Kernel;
 use fastpath::FastPath;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
+use supervise::Service;
+
+/// How often the node looks for interfaces that were created again.
+const REATTACH: Duration = Duration::from_secs(2);
 
 /// The loaded fast path, or why there is none; `None` if it was not tried.
 pub(crate) struct Outcome(Option<Result<Arc<FastPath>, fastpath::Error>>);
@@ -27,11 +32,11 @@ impl Outcome {
     }
 
     /// Logs the outcome in one line, and returns the fast path.
-    pub(crate) fn report(self) -> Option<Arc<FastPath>> {
-        match self.0? {
+    pub(crate) fn report(&self) -> Option<Arc<FastPath>> {
+        match self.0.as_ref()? {
             Ok(path) => {
                 tracing::info!(interfaces = path.interfaces().join(","), "media: plain RTP is forwarded in the kernel");
-                Some(path)
+                Some(Arc::clone(path))
             }
             Err(error) => {
                 tracing::info!("media: RTP is forwarded in userspace; the kernel fast path is unavailable: {error}");
@@ -39,4 +44,23 @@ impl Outcome {
             }
         }
     }
+}
+
+/// The service that restores forwarding after a bridge, bond or VLAN was deleted and created again.
+pub(crate) fn service(path: Arc<FastPath>) -> Service {
+    Service::new("kernel_forwarding", path, |path| async move {
+        let mut had_failed = false;
+        loop {
+            tokio::time::sleep(supervise::until_tick(REATTACH)).await;
+            let path = Arc::clone(&*path);
+            let attached = supervise::blocking(move || path.attach()).await;
+            for interface in attached.iter().flatten() {
+                tracing::info!(interface, "media: kernel forwarding resumes on an interface that was created again");
+            }
+            if let Some(error) = attached.as_ref().err().filter(|_| !had_failed) {
+                tracing::error!(%error, "media: failed to attach to an interface; its RTP is forwarded in userspace");
+            }
+            had_failed = attached.is_err();
+        }
+    })
 }

@@ -267,7 +267,9 @@ async fn serve(
         server.serve(shutdown.requested()).await;
     });
     let tree = Tree::default();
-    let process = tree.start(vec![http, renewal.service(hangup), Service::new("log", (), |_| logging::watch())]).await;
+    let mut process = vec![http, renewal.service(hangup), Service::new("log", (), |_| logging::watch())];
+    process.extend(options.media.kernel.clone().map(fast_path::service));
+    let process = tree.start(process).await;
     #[cfg(debug_assertions)]
     tree.start(vec![panic_injection(&tree)?]).await;
     let mut node = tokio::select! {
