@@ -223,10 +223,10 @@ fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, me
         mesh::Certificates::load(files, &config.node.name)
     };
     Ok(mesh::Options {
-        join: config.cluster.join.iter().map(ToString::to_string).collect(),
+        join: config.cluster.seeds(),
         tls: config.cluster.tls.as_ref().map(read).transpose()?,
         witness: config.node.witness,
-        mesh: config.cluster.advertised().unwrap_or(listen).to_string(),
+        mesh: config.cluster.advertised().unwrap_or_else(|| listen.to_string()),
         http: config.http.listen.to_string(),
         ..mesh::Options::new(&config.node.name, &config.node.site, listen)
     })

@@ -1,5 +1,6 @@
 //! `[cluster]`: how nodes find each other.
 
+use rustls::pki_types::DnsName;
 use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -11,22 +12,27 @@ pub(crate) struct Cluster {
     /// The local address that accepts connections from other nodes.
     pub listen: Option<SocketAddr>,
     /// The address that other nodes connect to, if that is not `listen`: behind 1:1 NAT, or with a wildcard `listen`.
-    pub advertise: Option<Advertise>,
+    pub advertise: Option<Endpoint>,
     /// Addresses of any existing members; empty starts a new cluster.
-    pub join: Vec<SocketAddr>,
+    pub join: Vec<Endpoint>,
     /// Mutual TLS; required unless `listen` is loopback.
     pub tls: Option<Tls>,
 }
 
 impl Cluster {
     /// The address that other nodes connect to; `None` for a standalone node.
-    pub(crate) fn advertised(&self) -> Option<SocketAddr> {
+    pub(crate) fn advertised(&self) -> Option<String> {
         let listen = self.listen?;
-        Some(self.advertise.map_or(listen, |Advertise { ip, port }| SocketAddr::new(ip, port.unwrap_or(listen.port()))))
+        Some(self.advertise.as_ref().map_or_else(|| listen.to_string(), |public| public.or_port(listen.port())))
+    }
+
+    /// The hosts and ports of `join`; none for a standalone node.
+    pub(crate) fn seeds(&self) -> Vec<String> {
+        self.join.iter().filter_map(|member| Some(member.or_port(self.listen?.port()))).collect()
     }
 
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        match (self.listen, self.advertise) {
+        match (self.listen, &self.advertise) {
             (None, Some(_)) => Err((
                 "cluster.advertise",
                 "needs `listen`; add the local address, such as `listen = \"10.0.0.5:7060\"`".to_owned(),
@@ -35,34 +41,60 @@ impl Cluster {
                 "cluster.listen",
                 format!("other nodes cannot connect to {listen}; name one address of this machine, or set `advertise`"),
             )),
+            (Some(listen), Some(public)) if !public.is_connectable() => {
+                let address = public.or_port(listen.port());
+                Err((
+                    "cluster.advertise",
+                    format!("other nodes cannot connect to {address}; write the public address of this node"),
+                ))
+            }
             _ => Ok(()),
         }
     }
 }
 
-/// `advertise = "203.0.113.5"`, or `"203.0.113.5:17060"` if the NAT also changes the port.
-#[derive(Clone, Copy, Debug, Deserialize)]
+/// A host name or IP address with an optional port. The mesh resolves a name whenever it connects.
+#[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Advertise {
-    ip: IpAddr,
-    port: Option<u16>,
+pub(crate) struct Endpoint {
+    /// An IPv6 address has no brackets here.
+    pub host: String,
+    pub port: Option<u16>,
 }
 
-impl TryFrom<String> for Advertise {
+impl Endpoint {
+    /// As `host:port`.
+    pub(crate) fn or_port(&self, default: u16) -> String {
+        let (host, port) = (&self.host, self.port.unwrap_or(default));
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    fn is_connectable(&self) -> bool {
+        self.port != Some(0) && !self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified() || ip.is_multicast())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        if let Ok(ip) = text.parse::<IpAddr>() {
+            return Some(Self { host: ip.to_string(), port: None });
+        }
+        if let Ok(address) = text.parse::<SocketAddr>() {
+            // Unlike `ip()`, this keeps the zone of a link-local address.
+            let host = address.to_string().rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned();
+            return Some(Self { host, port: Some(address.port()) });
+        }
+        let (host, port) = text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port)));
+        DnsName::try_from(host).ok()?;
+        Some(Self { host: host.to_ascii_lowercase(), port: port.map(str::parse).transpose().ok()? })
+    }
+}
+
+impl TryFrom<String> for Endpoint {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let text = text.trim();
-        let with_port = text.parse::<SocketAddr>().map(|at| Self { ip: at.ip(), port: Some(at.port()) });
-        let Ok(address) = with_port.or_else(|_| text.parse().map(|ip| Self { ip, port: None })) else {
-            return Err(format!(
-                "{text:?} is not an IP address, and names are not resolved; write \"203.0.113.5\" or \"203.0.113.5:7060\""
-            ));
-        };
-        if address.ip.is_unspecified() || address.ip.is_multicast() || address.port == Some(0) {
-            return Err(format!("other nodes cannot connect to {text}; write the public address of this node"));
-        }
-        Ok(address)
+        Self::parse(text.trim()).ok_or_else(|| {
+            format!("{text:?} is not a host and port; write \"fra-1.example.net:7060\" or \"203.0.113.5:7060\"")
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use super::Config;
 use primitives::ip::Realm;
 use schema::Cidr;
 use serde::Deserialize;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Private address ranges (RFC 1918, RFC 6598, RFC 4193).
 const PRIVATE: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
@@ -42,12 +42,19 @@ impl Config {
     /// The policy on where peers may direct SIP and media: not to this node's internal listeners, and to special
     /// networks only if `[node] allow_destinations` lists them.
     pub(crate) fn destinations(&self) -> switch::Destinations {
-        let listeners = [Some(self.http.listen), self.cluster.listen, self.cluster.advertised()];
+        let listeners = [Some(self.http.listen), self.cluster.listen];
         switch::Destinations {
             allowed: self.node.allow_destinations.iter().map(|block| block.0).collect(),
-            closed: listeners.into_iter().flatten().collect(),
+            closed: listeners.into_iter().flatten().chain(self.public_cluster_addresses()).collect(),
             own: Vec::new(),
         }
+    }
+
+    /// Where other nodes connect. A host name stands for the node's public SIP addresses.
+    fn public_cluster_addresses(&self) -> Vec<SocketAddr> {
+        let (Some(listen), Some(public)) = (self.cluster.listen, &self.cluster.advertise) else { return Vec::new() };
+        let ips = public.host.parse::<IpAddr>().map_or_else(|_| self.sip.advertise.addresses().to_vec(), |ip| vec![ip]);
+        ips.into_iter().map(|ip| SocketAddr::new(ip, public.port.unwrap_or(listen.port()))).collect()
     }
 
     /// The configured local networks. By default, all private ranges if this node has both private and public

@@ -286,9 +286,12 @@ fn other_nodes_connect_to_the_advertised_address() {
         ("listen = '10.1.2.3:7061'\nadvertise = '198.51.100.7'", "198.51.100.7:7061"),
         ("listen = '0.0.0.0:7061'\nadvertise = '198.51.100.7:17060'", "198.51.100.7:17060"),
         ("listen = '[::]:7061'\nadvertise = '2001:db8::7'", "[2001:db8::7]:7061"),
+        ("listen = '10.1.2.3:7061'\nadvertise = 'Fra-1.example'", "fra-1.example:7061"),
     ] {
         assert_eq!(clustered(keys).expect(keys).cluster.advertised(), expected.parse().ok(), "{keys}");
     }
+    let named = clustered("listen = '10.1.2.3:7060'\njoin = ['a.example', 'b:7061', '[fe80::1%2]:7062']");
+    assert_eq!(named.expect("valid").cluster.seeds(), ["a.example:7060", "b:7061", "[fe80::1%2]:7062"]);
     let own = clustered("listen = '10.1.2.3:7060'\nadvertise = '198.51.100.7'\njoin = '198.51.100.7:7060'");
     assert!(own.expect("valid").doubted()[0].1.contains("names this node"));
 }
@@ -301,7 +304,8 @@ fn a_cluster_address_that_cannot_be_connected_to_is_refused() {
         ("advertise = '198.51.100.7'", 10, "needs `listen`"),
         ("listen = '10.1.2.3:7060'\nadvertise = '0.0.0.0'", 11, "cannot connect to 0.0.0.0"),
         ("listen = '10.1.2.3:7060'\nadvertise = '198.51.100.7:0'", 11, "cannot connect to"),
-        ("listen = '10.1.2.3:7060'\nadvertise = 'witness.example'", 11, "names are not resolved"),
+        ("listen = '10.1.2.3:7060'\nadvertise = 'https://a.example'", 11, "is not a host and port"),
+        ("listen = '10.1.2.3:7060'\njoin = '10.1.2.300:7060'", 11, "is not a host and port"),
         ("listen = '10.1.2.3:7060'\nadvertise = 7060", 11, "a quoted string"),
     ] {
         let problem = clustered(keys).expect_err(keys);

@@ -3,7 +3,7 @@
 
 use super::{Config, Problem, read};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::Path;
 
 impl Config {
@@ -40,13 +40,13 @@ impl Config {
         let cluster = &self.cluster;
         let alone =
             "but without `listen` this node is standalone, with its own tables; write `listen = \"192.0.2.11:7060\"`";
-        let is_own = |at: &SocketAddr| [cluster.listen, cluster.advertised()].contains(&Some(*at));
+        let is_own = |at: String| [cluster.listen.map(|it| it.to_string()), cluster.advertised()].contains(&Some(at));
         match cluster.listen {
             None if !cluster.join.is_empty() => {
                 doubts.push(("cluster.join", format!("it names other nodes, {alone}")));
             }
             None if cluster.tls.is_some() => doubts.push(("cluster.tls", format!("it names certificates, {alone}"))),
-            Some(_) if !cluster.join.is_empty() && cluster.join.iter().all(is_own) => {
+            Some(_) if !cluster.join.is_empty() && cluster.seeds().into_iter().all(is_own) => {
                 let text = "it names this node, which cannot join itself; leave it empty on the first node, and name that node on all others";
                 doubts.push(("cluster.join", text.to_owned()));
             }
@@ -56,7 +56,7 @@ impl Config {
             [("http", self.http.listen.port())].into_iter().chain(self.sip.udp.iter().map(|at| ("sip", at.port())));
         let is_other = |port: u16| cluster.listen.is_some_and(|listen| listen.port() != port);
         for (section, port) in own.filter(|(_, port)| is_other(*port)) {
-            if let Some(at) = cluster.join.iter().find(|at| at.port() == port) {
+            if let Some(at) = cluster.join.iter().find(|at| at.port == Some(port)).map(|at| at.or_port(port)) {
                 let text = format!("{at} has the port of [{section}]; use that node's [cluster] listen address");
                 doubts.push(("cluster.join", text));
                 return;
