@@ -1,10 +1,11 @@
-//! Loads the CSV files that a node wrote before it had a history.
+//! Loads the CSV files that a node wrote before it had a history, and archives that an operator adds later.
 
 use crate::error::{Result, failed};
 use cdr::{Cdr, Column, Kind};
 use std::borrow::Cow;
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// The file in the history's directory that names the last loaded CSV file.
@@ -12,6 +13,23 @@ const PROGRESS: &str = "csv-loaded";
 /// The contents of [`PROGRESS`] once all files are loaded.
 const ALL: &str = "all";
 const BATCH_ROWS: usize = 2_000;
+/// The file with the latest status change time among the added files that are loaded, in nanoseconds since 1970.
+const ADDED: &str = "csv-added";
+/// The search for added files pauses one round for so many files in the directory.
+const FILES_PER_ROUND: usize = 1_000;
+
+/// The state of the search for added files.
+#[derive(Default)]
+pub(crate) struct Additions {
+    /// The files of the previous search, with their status change times.
+    seen: Vec<(i64, String)>,
+    rounds_to_wait: usize,
+}
+
+/// When a file was last written or moved. Unlike its modification time, a copy cannot preserve this.
+fn changed_ns(file: &fs::Metadata) -> i64 {
+    file.ctime().saturating_mul(1_000_000_000).saturating_add(file.ctime_nsec())
+}
 
 /// A node's CDR files.
 #[derive(Clone, Debug)]
@@ -37,9 +55,8 @@ impl CsvFiles {
         if last == ALL {
             return Ok(());
         }
-        let entries = fs::read_dir(&self.folder).map_err(failed)?;
-        let mut names: Vec<String> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
-        names.retain(|name| Path::new(name).extension().is_some_and(|it| it == "csv") && *name > last);
+        let mut names = self.names()?;
+        names.retain(|name| *name > last);
         names.sort_unstable();
         let mut rows = Vec::new();
         for (index, name) in names.iter().enumerate() {
@@ -57,6 +74,55 @@ impl CsvFiles {
             tracing::info!(files = names.len(), "history: loaded the existing CDR files");
         }
         fs::write(&progress, ALL).map_err(failed)
+    }
+
+    /// Loads the files that have appeared since [`Self::load`] although their names date them before it. The node's own
+    /// new files are not among them. Returns whether all are loaded.
+    pub(crate) fn load_added(
+        &self,
+        history: &Path,
+        state: &mut Additions,
+        mut write: impl FnMut(&[Cdr]) -> Result<()>,
+    ) -> Result<bool> {
+        if state.rounds_to_wait > 0 {
+            state.rounds_to_wait -= 1;
+            return Ok(true);
+        }
+        let Ok(loaded) = fs::metadata(history.join(PROGRESS)) else { return Ok(false) };
+        let stamp =
+            jiff::Timestamp::from_second(loaded.mtime()).map_err(failed)?.strftime("%Y%m%dT%H%M%SZ").to_string();
+        let saved = fs::read_to_string(history.join(ADDED)).ok().and_then(|text| text.parse::<i64>().ok());
+        let (since, names) = (saved.unwrap_or(0).max(changed_ns(&loaded)), self.names()?);
+        let older = names.iter().filter(|name| name.rsplit('-').nth(1).is_some_and(|time| time < stamp.as_str()));
+        let dated =
+            older.filter_map(|name| Some((changed_ns(&fs::metadata(self.folder.join(name)).ok()?), name.clone())));
+        let mut added: Vec<_> = dated.filter(|(changed, _)| *changed > since).collect();
+        added.sort_unstable();
+        // They may still be being copied.
+        if added != state.seen {
+            state.seen = added;
+            return Ok(false);
+        }
+        if let Some((latest, _)) = added.last() {
+            let mut rows = Vec::new();
+            for (_, name) in &added {
+                self.read(name, |row| {
+                    rows.push(row);
+                    if rows.len() < BATCH_ROWS { Ok(()) } else { write(&std::mem::take(&mut rows)) }
+                })?;
+            }
+            write(&rows)?;
+            fs::write(history.join(ADDED), latest.to_string()).map_err(failed)?;
+            tracing::info!(files = added.len(), "history: loaded the CDR files that were added");
+        }
+        *state = Additions { seen: Vec::new(), rounds_to_wait: names.len() / FILES_PER_ROUND };
+        Ok(true)
+    }
+
+    fn names(&self) -> Result<Vec<String>> {
+        let entries = fs::read_dir(&self.folder).map_err(failed)?;
+        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        Ok(names.filter(|name| Path::new(name).extension().is_some_and(|it| it == "csv")).collect())
     }
 
     fn read(&self, name: &str, mut take: impl FnMut(Cdr) -> Result<()>) -> Result<()> {

@@ -8,7 +8,7 @@ use crate::database::{Database, TOTALS_TIME};
 use crate::day::day_of;
 use crate::engine::Memory;
 use crate::error::{Result, failed};
-use crate::files::{forget_loaded_files, is_storable};
+use crate::files::{Additions, forget_loaded_files, is_storable};
 use crate::privacy::{Erasure, Redaction};
 use crate::wire::legacy::{self, LongReplies};
 use crate::wire::{DayCopy, Reply, Request, Rows, Status};
@@ -63,6 +63,7 @@ struct Progress {
     /// The same for this node, at present.
     own_delivered: Wall,
     has_loaded_files: bool,
+    additions: Additions,
     /// Each past day's number of rows at the last check for retention.
     rows_seen: BTreeMap<u64, u64>,
     /// Whether this node is a holder that has caught up, and so answers queries.

@@ -55,14 +55,19 @@ impl History {
         })
     }
 
-    /// Loads the CSV files, unless that is done.
+    /// Loads the CSV files, unless that is done, and those that were added since.
     pub(crate) fn load(&self, files: &CsvFiles) -> Result<()> {
         if !self.0.progress.lock().has_loaded_files {
             // Opening creates the directory, or replaces a damaged one together with its record of loaded files.
             self.0.database()?;
             files.load(&self.0.options.folder, |rows| self.clone().write(rows).map(drop))?;
-            self.0.progress.lock().has_loaded_files = true;
         }
+        let (options, mut additions) = (&self.0.options, std::mem::take(&mut self.0.progress.lock().additions));
+        // The times of files are not those of a simulation.
+        let is_done = options.memory.is_some()
+            || files.load_added(&options.folder, &mut additions, |rows| self.clone().write(rows).map(drop))?;
+        let mut progress = self.0.progress.lock();
+        (progress.has_loaded_files, progress.additions) = (is_done, additions);
         Ok(())
     }
 
