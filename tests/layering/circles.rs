@@ -55,7 +55,6 @@ const OPEN: &[(&str, &[&str], &str)] = &[
         &["aor_actor", "contacts", "disk", "shard"],
         "an address and the shard that keeps it tell each other what has changed",
     ),
-    ("control/live", &["imports", "restore"], "what is imported may be a backup, which is fed in as all else is"),
 ];
 /// A module's path from the crate root.
 type ModulePath = Vec<String>;

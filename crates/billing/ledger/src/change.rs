@@ -8,6 +8,7 @@ use crate::entry::LedgerEntry;
 use crate::fees::Renewal;
 use crate::payment::Payment;
 use crate::plan::PlanBackup;
+use crate::recovery::Recovery;
 use placement::NodeId;
 use schema::Name;
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,8 @@ pub enum Change {
     },
     /// The billing records from another cluster's backup, each account's in order. Since inter-node protocol 10.
     RestoreBilling(Vec<BillingRecord>),
+    /// A further step of restoring another cluster's backup. Since inter-node protocol 15.
+    Recover(Recovery),
 }
 
 /// The summed charges of the CDRs between two offsets of one node's CDR log (outbox). The offset advances atomically

@@ -18,6 +18,7 @@ mod entry;
 mod fees;
 mod payment;
 mod plan;
+mod recovery;
 pub mod vendor;
 mod worth;
 
@@ -28,6 +29,7 @@ pub use entry::{InvoicePart, Item, LedgerEntry, Position};
 pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
 pub use payment::{BadPayment, Payment, amount, places, shown};
 pub use plan::{PlanBackup, ServicePlan, total};
+pub use recovery::{DayCharge, LateCharges, Recovery, Stage, StoredCharges};
 pub use worth::{converted, costs};
 
 use crate::bundle_book::BundleBook;
@@ -174,6 +176,13 @@ impl Ledger {
                     self.append(record, &mut writes);
                 }
                 Outcome::Done
+            }
+            Change::Recover(step) => {
+                if self.recover(step, around, &mut writes) {
+                    Outcome::Done
+                } else {
+                    Outcome::Elsewhere(None)
+                }
             }
             Change::Warned { account, below } => {
                 match below {

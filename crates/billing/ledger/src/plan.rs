@@ -19,7 +19,7 @@ pub struct ServicePlan {
     pub(crate) fees: PostedFees,
     pub(crate) bundles: Meters,
     /// The IDs of the clusters whose backups were restored.
-    restored: Vec<String>,
+    pub(crate) restored: Vec<String>,
 }
 
 /// An account's fees and bundles in a backup.

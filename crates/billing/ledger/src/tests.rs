@@ -55,7 +55,7 @@ impl World {
             Change::Restore(payments) => payments.iter().collect(),
             Change::Enter(_) | Change::Book(_) | Change::Warned { .. } => Vec::new(),
             Change::Renew(_) | Change::RestorePlans { .. } => Vec::new(),
-            Change::Bill { .. } | Change::RestoreBilling(_) => Vec::new(),
+            Change::Bill { .. } | Change::RestoreBilling(_) | Change::Recover(_) => Vec::new(),
         };
         let is_known = |known: &&Payment| asked.iter().any(|payment| payment.is_of(known));
         let known: Vec<Payment> = self.payments.iter().filter(is_known).cloned().collect();

@@ -13,7 +13,7 @@ use crate::{Keyring, Revision, limits};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ledger::credit::Money;
-use ledger::{BillingRecord, Change, Payment, PlanBackup};
+use ledger::{BillingRecord, Change, DayCharge, Payment, PlanBackup, Recovery};
 use routing::View;
 use schema::{Name, Row, Tables};
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,9 @@ pub struct Head {
     /// in separate lines.
     #[serde(default, skip_serializing_if = "Statement::is_empty")]
     pub ledger: Statement,
+    /// The erasures of the CDR history, in its own format. They hold no numbers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub erasures: Vec<serde_json::Value>,
 }
 
 impl Head {
@@ -75,6 +78,12 @@ pub struct Statement {
     /// All invoices, credit notes and re-ratings, each account's in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub billing: Vec<BillingRecord>,
+    /// The charges of each account's last two days, which show the calls that its balance lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recent: Vec<DayCharge>,
+    /// See [`ledger::Ledger::logs`]. Empty in the backups of releases that wrote no `recent`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logs: Vec<u64>,
 }
 
 impl Statement {
@@ -87,7 +96,7 @@ impl Statement {
     pub(crate) const ENTRIES: usize = 200_000;
 
     fn is_empty(&self) -> bool {
-        self.accounts.is_empty() && self.payments.is_empty() && self.plans.is_empty() && self.billing.is_empty()
+        *self == Self::default()
     }
 
     /// Splits the statement into parts that each fit in one line of the backup file.
@@ -96,10 +105,12 @@ impl Statement {
         let mut payments = limits::portions(self.payments, PART).into_iter();
         let mut plans = limits::portions(self.plans, PART).into_iter();
         let mut billing = limits::portions(self.billing, PART).into_iter();
+        let (mut recent, mut logs) = (limits::portions(self.recent, PART / 2).into_iter(), self.logs);
         let next = || {
             let (accounts, payments) = (accounts.next().unwrap_or_default(), payments.next().unwrap_or_default());
             let (plans, billing) = (plans.next().unwrap_or_default(), billing.next().unwrap_or_default());
-            Some(Self { accounts, payments, plans, billing }).filter(|part| !part.is_empty())
+            let (recent, logs) = (recent.next().unwrap_or_default(), std::mem::take(&mut logs));
+            Some(Self { accounts, payments, plans, billing, recent, logs }).filter(|part| !part.is_empty())
         };
         std::iter::from_fn(next).collect()
     }
@@ -115,6 +126,13 @@ impl Statement {
         let plans = plans.map(|plans| Change::RestorePlans { cluster: cluster.to_owned(), plans });
         let billing = limits::portions(self.billing.clone(), ENTERED).into_iter().map(Change::RestoreBilling);
         plans.chain(payments.into_iter().map(Change::Restore)).chain(billing).collect()
+    }
+
+    /// The steps that restore `recent` from the backup of `cluster`.
+    #[must_use]
+    pub fn days_from(&self, cluster: &str) -> Vec<Recovery> {
+        let parts = (0..).zip(limits::portions(self.recent.clone(), ENTERED));
+        parts.map(|(part, charges)| Recovery::Days { cluster: cluster.to_owned(), part, charges }).collect()
     }
 
     /// Lists the payments that restore this backup's balances: the original payments, plus one correction per account
@@ -167,6 +185,7 @@ pub fn write(
     view: &View,
     (cluster, made): (&str, &str),
     ledger: Statement,
+    erasures: Vec<serde_json::Value>,
     keys: &Keyring,
     mut take: impl FnMut(Vec<u8>) -> bool,
 ) {
@@ -178,7 +197,7 @@ pub fn write(
         true => line(&Encrypted { encrypted: BASE64_STANDARD.encode(keys.encrypt(&[], line(&row))) }),
         false => line(&row),
     };
-    let head = Head { tandem_backup, cluster, revision: view.revision, made, ledger };
+    let head = Head { tandem_backup, cluster, revision: view.revision, made, ledger, erasures };
     let (mut sum, mut piece, rows) = (Sha256::new(), Vec::new(), count(view.tables()));
     let more = parts.map(|ledger| line(&More { ledger }));
     for next in std::iter::once(line(&head)).chain(more).chain(view.tables().rows().map(row_line)) {
@@ -315,6 +334,7 @@ impl Reader {
             head.ledger.payments.extend(ledger.payments);
             head.ledger.plans.extend(ledger.plans);
             head.ledger.billing.extend(ledger.billing);
+            head.ledger.recent.extend(ledger.recent);
             return;
         }
         if let Ok(Encrypted { encrypted }) = serde_json::from_slice(line) {

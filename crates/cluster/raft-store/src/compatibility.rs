@@ -21,6 +21,8 @@ const FRAUD_THRESHOLDS: u32 = 12;
 const LOGINS: u32 = 11;
 /// The first protocol version that supports the mail queue.
 const MAIL: u32 = 15;
+/// The first protocol version that supports complete restores.
+const RECOVERY: u32 = 15;
 
 /// Returns an error while any member runs a release that could not decode or apply this change of the ledger.
 pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
@@ -30,7 +32,15 @@ pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Resul
     if matches!(change, ledger::Change::Bill { .. } | ledger::Change::RestoreBilling(_)) {
         return all_support(cluster, FEES, "invoices and re-ratings cannot be posted");
     }
+    if matches!(change, ledger::Change::Recover(_)) {
+        return all_can_recover(cluster);
+    }
     all_keep_the_ledger(cluster)
+}
+
+/// Returns an error while any member runs a release that restores only tables and balances.
+pub(crate) fn all_can_recover(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, RECOVERY, "the backup of another cluster cannot be restored")
 }
 
 /// Returns an error while any member runs a release without the ledger, and so would permanently miss a change to it.

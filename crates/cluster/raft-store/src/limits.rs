@@ -58,7 +58,9 @@ pub(crate) fn check_ledger(change: &Change) -> Result<(), Error> {
         Change::Book(booking) => booking.charges.len() + booking.usage.len(),
         Change::Renew(renewals) => renewals.len(),
         // One account's entries may be long.
-        Change::RestorePlans { .. } | Change::Bill { .. } | Change::RestoreBilling(_) => usize::MAX,
+        Change::RestorePlans { .. } | Change::Bill { .. } | Change::RestoreBilling(_) | Change::Recover(_) => {
+            usize::MAX
+        }
         Change::Pay(_) | Change::Warned { .. } => 1,
     };
     let bytes = if parts > PARTS { length(change) } else { 0 };

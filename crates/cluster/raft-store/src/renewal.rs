@@ -113,10 +113,17 @@ fn keep(replica: &Replica) -> std::io::Result<Option<PathBuf>> {
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path)?;
     if keys.current().is_some() {
         let mut written = Ok(());
-        backup::write(&view, (&replica.publisher.cluster().id, "divergence"), Default::default(), keys, |piece| {
-            written = file.write_all(&piece);
-            written.is_ok()
-        });
+        backup::write(
+            &view,
+            (&replica.publisher.cluster().id, "divergence"),
+            Default::default(),
+            Vec::new(),
+            keys,
+            |piece| {
+                written = file.write_all(&piece);
+                written.is_ok()
+            },
+        );
         written?;
     } else {
         file.write_all(view.tables().to_toml().as_bytes())?;

@@ -18,6 +18,7 @@ mod question;
 mod recording_disk;
 mod recordings;
 mod records;
+mod recovery;
 mod registered;
 mod rejections;
 mod restore;
@@ -408,6 +409,9 @@ impl ControlPlane for Control {
     }
 
     fn import(&self, import: Import) -> Answer<'_, api::Imported> {
+        if matches!(import.what, crate::ImportOf::Backup) {
+            return Box::pin(restore::run(self, import));
+        }
         Box::pin(imports::run(self.parts.tables.clone(), import, crate::decks::kept_since(self)))
     }
 
@@ -419,6 +423,13 @@ impl ControlPlane for Control {
         let embedded = self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
         let stores: Vec<Arc<dyn cdr::Store>> = embedded.into_iter().chain(self.external_store.get().cloned()).collect();
         Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
+    }
+
+    fn erasures(&self) -> Vec<cdr_store::Erasure> {
+        self.local.history.erasures().unwrap_or_else(|error| {
+            tracing::warn!(%error, "backup: failed to read the erasures; the backup lacks them");
+            Vec::new()
+        })
     }
 
     fn cdr_keep_days(&self) -> Option<u32> {

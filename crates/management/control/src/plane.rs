@@ -167,6 +167,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Err(crate::cdr_search::switched_off()) })
     }
 
+    /// The erasures that a backup must carry. It may block.
+    fn erasures(&self) -> Vec<cdr_store::Erasure> {
+        Vec::new()
+    }
+
     /// For how many days CDRs are kept; `None` for ever.
     fn cdr_keep_days(&self) -> Option<u32> {
         None

@@ -114,6 +114,21 @@ impl Book {
         self.days.iter().filter(|(known, _)| *known == day).map(|(_, amount)| *amount).sum()
     }
 
+    /// The last two days that had charges, with their sums.
+    pub fn recent_charges(&self) -> impl Iterator<Item = (Day, Money)> + use<> {
+        self.days.into_iter().filter(|(_, amount)| *amount != Money::ZERO)
+    }
+
+    /// Counts an amount that is already within the balance towards a day's charges.
+    pub(crate) fn date(&mut self, day: Day, amount: Money) {
+        if let Some((_, charged)) = self.days.iter_mut().find(|(known, _)| *known == day) {
+            *charged += amount;
+        } else if self.days[1].0 < day {
+            self.days[1] = (day, amount);
+            self.days.sort_by_key(|(day, _)| std::cmp::Reverse(*day));
+        }
+    }
+
     /// The opening balance plus payments, minus charges.
     #[must_use]
     pub fn balance(&self) -> Money {

@@ -67,7 +67,7 @@ fn written() -> Vec<u8> {
 
 fn written_with(ledger: Statement) -> Vec<u8> {
     let mut file = Vec::new();
-    write(&View::build(&tables(), 7), ("c-1", "2026-01-01T00:00:00Z"), ledger, &Keyring::EMPTY, |piece| {
+    write(&View::build(&tables(), 7), ("c-1", "2026-01-01T00:00:00Z"), ledger, Vec::new(), &Keyring::EMPTY, |piece| {
         file.extend(piece);
         true
     });

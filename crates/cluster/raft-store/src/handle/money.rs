@@ -136,7 +136,11 @@ impl Handle {
         // as funding.
         let is_prepaid = |account: &str| view.account(account).is_some_and(|row| row.billing == Billing::Prepaid);
         let reported = books.all().filter(|(account, book)| book.is_open() || !is_prepaid(account));
-        let accounts = reported.map(|(account, book)| (account.clone(), book.balance())).collect();
-        Ok(Statement { accounts, payments, plans: ledger.plan_backups(entries), billing })
+        let (mut accounts, mut recent) = (Vec::new(), Vec::new());
+        for (account, book) in reported {
+            accounts.push((account.clone(), book.balance()));
+            recent.extend(book.recent_charges().map(|(day, amount)| (account.clone(), day, amount)));
+        }
+        Ok(Statement { accounts, payments, plans: ledger.plan_backups(entries), billing, recent, logs: ledger.logs() })
     }
 }

@@ -102,7 +102,7 @@ impl Replica {
             Change::Restore(payments) => payments,
             Change::Enter(_) | Change::Book(_) | Change::Warned { .. } => &[],
             Change::Renew(_) | Change::RestorePlans { .. } => &[],
-            Change::Bill { .. } | Change::RestoreBilling(_) => &[],
+            Change::Bill { .. } | Change::RestoreBilling(_) | Change::Recover(_) => &[],
         };
         let mut known = Vec::new();
         for payment in payments {

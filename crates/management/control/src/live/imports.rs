@@ -2,7 +2,6 @@
 
 mod rates;
 
-use super::restore;
 use crate::advice::Difference;
 use crate::forecast::{Forecast, LOOKUPS};
 use crate::{Import, ImportOf, Past, Progress, Upload};
@@ -41,9 +40,6 @@ enum Rows {
 /// # Errors
 /// Returns the file's errors by line, or why the tables reject it. Nothing has changed then.
 pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Result<api::Imported, Problem> {
-    if matches!(import.what, ImportOf::Backup) {
-        return restore::run(tables, import).await;
-    }
     let Import { what, file, sheet, profile, replace, dry_run, expect, since, by, upload, progress } = import;
     let view = tables.view();
     let seen = since.map_or(view.revision, |since| since.min(view.revision));

@@ -1,14 +1,13 @@
 //! Restores a backup as one revision: reads and verifies it, compares it with the tables, and commits the diff.
 
 use super::imports::feed;
+use super::{Control, recovery};
 use crate::Import;
 use crate::advice::Difference;
 use api::Problem;
-use ledger::credit::{Book, Money};
-use raft_store::backup::{Backup, Head, Reader, Statement};
-use raft_store::{Handle, Proposal};
+use raft_store::Proposal;
+use raft_store::backup::{Backup, Reader};
 use schema::{Row, Tables};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Rows per import batch.
@@ -22,8 +21,9 @@ const MEMORY_PER_BYTE: u64 = 4;
 ///
 /// # Errors
 /// Fails if the file is damaged or the tables reject it. Nothing has changed then.
-pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
+pub(super) async fn run(control: &Control, import: Import) -> Result<api::Imported, Problem> {
     let Import { file, dry_run, expect, by, upload, progress, .. } = import;
+    let tables = &control.parts.tables;
     let view = tables.view();
     // The diff is computed against the current tables, so the restore must be repeated if they change meanwhile.
     let expect = expect.unwrap_or(view.revision);
@@ -47,73 +47,36 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
         backup.tables.validate().map_err(|errors| Problem::of_tables(&errors))?;
         let (change, mut answer) = weighed(view.tables(), &backup);
         answer.warnings = Difference::between(&view, &backup.tables).advice(&handle, None, None).warnings;
-        Ok::<_, Problem>((change, answer, backup.head))
+        Ok::<_, Problem>((change, answer, backup))
     };
-    let (change, mut answer, head) = match tokio::task::spawn_blocking(job).await {
+    let (change, mut answer, backup) = match tokio::task::spawn_blocking(job).await {
         Ok(read) => read?,
         Err(error) => return Err(Problem::new(500, format!("internal error: {error}"))),
     };
     answer.dry_run = dry_run;
     answer.revision = tables.revision();
-    if dry_run && answer.revision != expect {
+    if (dry_run || !change.is_empty()) && answer.revision != expect {
         return Err(raft_store::Error::Moved { expected: expect, found: answer.revision }.into());
     }
     if dry_run {
         return Ok(answer);
     }
-    if change.is_empty() {
-        return with_ledger(&tables, &head, answer).await;
-    }
+    // First, because an empty cluster takes no calls until it has tables.
+    let books = recovery::begin(control, Arc::new(backup), &mut answer).await?;
     let report = |state: raft_store::Progress| progress.written(state.staged);
     // Pure upserts are staged in chunks, however many. A change with deletions is one proposal.
-    answer.revision = if change.delete.is_empty() {
+    answer.revision = if change.is_empty() {
+        answer.revision
+    } else if change.delete.is_empty() {
         let import = raft_store::Import { by, expect: Some(expect), ..raft_store::Import::default() };
         tables.import(batches(change.put), import, report).await?
     } else {
         tables.propose(Proposal { change, by, expect: Some(expect) }).await?
     };
-    with_ledger(&tables, &head, answer).await
-}
-
-/// Restores account balances. In the backup's own cluster the ledger is left unchanged, so later spending stands.
-async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) -> Result<api::Imported, Problem> {
-    if head.cluster == tables.cluster().id || head.ledger == Statement::default() {
-        return Ok(answer);
+    if let Some(books) = books {
+        books.finish(tables, &mut answer).await?;
     }
-    check_invoices(tables, &head.ledger).await?;
-    let entered = async {
-        tables.open_accounts().await?;
-        let opening = |account: &str| tables.books().book(account).map_or(Money::ZERO, Book::opening);
-        for change in head.ledger.changes_from(&head.cluster, supervise::now().wall.0, opening) {
-            tables.change_ledger(change).await?;
-        }
-        Ok::<_, raft_store::Error>(())
-    };
-    entered.await.map_err(|error| {
-        let what = format!("the tables are restored, but the account balances are not: {error}");
-        Problem::new(503, what).hint("restore the same file again; nothing is posted twice")
-    })?;
-    answer.summary.push_str(&format!("; balances of {} accounts", head.ledger.accounts.len()));
     Ok(answer)
-}
-
-/// Refuses billing records that compete with this cluster's own for a number, or for a place in an account's history.
-async fn check_invoices(tables: &Handle, backup: &Statement) -> Result<(), Problem> {
-    let own = tables.billing_records(None).await?;
-    let by_place: BTreeMap<_, _> = own.iter().map(|record| ((&record.account, record.sequence), record)).collect();
-    let by_number: BTreeMap<_, _> = own.iter().filter_map(|record| Some((record.number()?, record))).collect();
-    for record in &backup.billing {
-        let rivals =
-            [by_place.get(&(&record.account, record.sequence)), record.number().and_then(|it| by_number.get(&it))];
-        if let Some(rival) = rivals.into_iter().flatten().find(|rival| **rival != record) {
-            let what = format!(
-                "the tables are restored, but balances and invoices are not: this cluster has already billed `{}`",
-                rival.account
-            );
-            return Err(Problem::new(409, what).hint("restore into a cluster that has issued no invoice"));
-        }
-    }
-    Ok(())
 }
 
 fn damaged(file: &str, why: &str) -> Problem {

@@ -7,7 +7,6 @@ use crate::request::{Parameters, negotiate, split_parameters};
 use crate::route::{Content, FILE};
 use crate::upload::upload;
 use api::Problem;
-use api::show_time;
 use api::{Imported, Imports};
 use api::{Principal, Scope};
 use axum::Json;
@@ -20,13 +19,11 @@ use control::Past;
 use control::{Import, ImportOf};
 use importer::{NumberOptions, Profile, UserOptions};
 use parameters::{Columns, OfBackup, OfNumbers, OfPhoneNumbers, OfRates, OfUsers, OfZones, RateProfile};
-use primitives::clock::Wall;
 use schema::resource::Permits;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::str::FromStr;
-use std::time::SystemTime;
 use tokio::sync::{Semaphore, mpsc};
 
 /// The content type of a backup.
@@ -190,15 +187,11 @@ async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<imp
         Problem::new(503, "this node is already writing its maximum number of backups")
             .hint("try again when the running backups have finished")
     })?;
-    let (view, cluster) = (state.tables.view(), state.tables.cluster());
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let made = show_time(Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
-    let ledger = state.tables.statement().await?;
-    let keys = state.tables.keys().clone();
+    let backup = control::TableBackup::take(state.tables.clone()).await?;
     let (to, pieces) = mpsc::channel(PIECES);
     tokio::task::spawn_blocking(move || {
         let _place = place;
-        raft_store::backup::write(&view, (&cluster.id, &made), ledger, &keys, |piece| to.blocking_send(piece).is_ok());
+        backup.write(&state.control.erasures(), |piece| to.blocking_send(piece).is_ok());
     });
     let next = |mut pieces: mpsc::Receiver<Vec<u8>>| async move {
         let piece = pieces.recv().await?;

@@ -1,0 +1,277 @@
+//! Continues the books of a lost cluster: charges the calls that its backup lacks, and holds back invoice numbers.
+//!
+//! The state is in counters whose names no number series can have, so that older releases can read the ledger.
+
+use crate::billing_record::Counter;
+use crate::bundles::Usage;
+use crate::credit::{Book, Day, Entry, Money};
+use crate::plan::PlanBackup;
+use crate::{ApplyContext, Key, Ledger, Writes};
+use primitives::clock::Wall;
+use schema::Name;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// What a book was charged on one day.
+pub type DayCharge = (Name, Day, Money);
+
+/// A step of a restore. Applying it twice has the effect of applying it once. `cluster` is the ID of the lost cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "each variant describes its fields")]
+pub enum Recovery {
+    /// Records which backup is restored, by the time when it was `made`, and stops invoices if it `has_invoicing`.
+    Begin { cluster: String, made: Wall, has_invoicing: bool },
+    /// Dates the latest `charges` that are within the backup's balances. The parts are numbered from 0.
+    Days { cluster: String, part: u64, charges: Vec<DayCharge> },
+    /// Charges the calls that the backup lacks. The outcome is `Elsewhere` if a book was skipped.
+    Charge(Vec<LateCharges>),
+    /// Records the progress.
+    Reach { cluster: String, stage: Stage },
+    /// Allows invoices again, after these serial numbers of their series.
+    ResumeInvoices(Vec<(Name, u64)>),
+}
+
+/// What a restore has completed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Stage {
+    /// The tables and the ledger.
+    Balances = 1,
+    /// Also the logins and tokens.
+    Access = 2,
+}
+
+/// The calls of one book that no ledger has posted.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LateCharges {
+    /// The book's name.
+    pub account: Name,
+    /// The [`Book::charged`] from which the rest was computed. The book is skipped if it has another by now.
+    expected: Money,
+    days: Vec<(Day, Money)>,
+    usage: Vec<Usage>,
+}
+
+/// The sums of stored CDRs, from the start of a day before a backup.
+#[derive(Debug, Default)]
+pub struct StoredCharges(BTreeMap<Name, BookSums>);
+
+/// Each value is a pair: the sums of the calls that ended before the backup, and after it.
+#[derive(Debug, Default)]
+struct BookSums {
+    days: BTreeMap<Day, [Money; 2]>,
+    bundles: BTreeMap<(Name, Day), [Usage; 2]>,
+}
+
+impl StoredCharges {
+    /// Adds a charge.
+    pub fn add(&mut self, (book, day, amount): DayCharge, is_after_backup: bool) {
+        self.0.entry(book).or_default().days.entry(day).or_default()[usize::from(is_after_backup)] += amount;
+    }
+
+    /// Adds the bundle usage of a charge.
+    pub fn add_usage(&mut self, usage: &Usage, is_after_backup: bool) {
+        let none = || std::array::from_fn(|_| Usage { seconds: 0, amount: Money::ZERO, ..usage.clone() });
+        let bundles = &mut self.0.entry(usage.account.clone()).or_default().bundles;
+        let sum =
+            &mut bundles.entry((usage.bundle.clone(), usage.day)).or_insert_with(none)[usize::from(is_after_backup)];
+        sum.seconds += usage.seconds;
+        sum.amount += usage.amount;
+    }
+}
+
+fn counter(what: &str, cluster: &str) -> Counter {
+    Counter::Series(format!("restore:{what}:{cluster}").into())
+}
+
+impl Ledger {
+    /// When the backup was made from which the books of a cluster were restored.
+    #[must_use]
+    pub fn restored_backup(&self, cluster: &str) -> Option<Wall> {
+        Some(Wall(self.count(&counter("made", cluster)))).filter(|made| made.0 > 0)
+    }
+
+    /// Whether the restore of a cluster has come this far.
+    #[must_use]
+    pub fn has_reached(&self, cluster: &str, stage: Stage) -> bool {
+        self.count(&counter("stage", cluster)) >= stage as u64
+    }
+
+    /// Whether no number may be issued, because the lost cluster may have issued it after its backup.
+    #[must_use]
+    pub fn holds_invoices(&self) -> bool {
+        self.count(&counter("hold", "")) > 0
+    }
+
+    /// The IDs of the CDR logs that were ever posted. They identify a ledger, also after a rescue.
+    #[must_use]
+    pub fn logs(&self) -> Vec<u64> {
+        self.places.keys().copied().collect()
+    }
+
+    /// The stored charges that are neither in the backup of `cluster` nor in this ledger. `recent` and `plans` are from
+    /// that backup. Missing CDRs can only make the result smaller.
+    #[must_use]
+    pub fn late_charges(
+        &self,
+        stored: &StoredCharges,
+        cluster: &str,
+        recent: &[DayCharge],
+        plans: &[PlanBackup],
+    ) -> Vec<LateCharges> {
+        let recent: BTreeMap<_, _> = recent.iter().map(|(book, day, amount)| ((book, *day), *amount)).collect();
+        let plans: BTreeMap<_, _> = plans.iter().map(|backup| (&backup.account, backup)).collect();
+        let mut all = Vec::new();
+        for (account, sums) in &stored.0 {
+            let expected = self.books.book(account).map_or(Money::ZERO, Book::charged);
+            // What this cluster has posted itself are the latest calls.
+            let (mut own, mut days) = (expected, Vec::new());
+            for (day, [before, after]) in sums.days.iter().rev() {
+                let unposted = *before - recent.get(&(account, *day)).copied().unwrap_or_default();
+                let lacking = unposted.max(Money::ZERO) + *after;
+                let posted = own.min(lacking);
+                own -= posted;
+                days.extend((lacking > posted).then_some((*day, lacking - posted)));
+            }
+            if !days.is_empty() {
+                let usage = self.late_usage(account, sums, cluster, plans.get(account).copied());
+                all.push(LateCharges { account: account.clone(), expected, days, usage });
+            }
+        }
+        all
+    }
+
+    fn late_usage(&self, account: &Name, sums: &BookSums, cluster: &str, backup: Option<&PlanBackup>) -> Vec<Usage> {
+        let plan = self.plans.get(account);
+        let backed_up = backup.map(|backup| backup.plan.bundles.usage(account)).unwrap_or_default();
+        let mut counted = plan.map(|plan| plan.bundles.usage(account)).unwrap_or_default();
+        if !plan.is_some_and(|plan| plan.restored.iter().any(|known| known == cluster)) {
+            counted.extend(backed_up.iter().cloned());
+        }
+        let lacking = |[before, after]: &[Usage; 2]| {
+            let sum = |all: &[Usage]| {
+                let same = all.iter().filter(|it| it.bundle == after.bundle && it.day == after.day);
+                same.fold((Money::ZERO, 0), |(amount, seconds), it| (amount + it.amount, seconds + it.seconds))
+            };
+            let (earlier, counted) = (sum(&backed_up).max((before.amount, before.seconds)), sum(&counted));
+            let amount = earlier.0 + after.amount - counted.0;
+            let seconds = (earlier.1 + after.seconds).saturating_sub(counted.1);
+            (amount > Money::ZERO).then(|| Usage { amount, seconds, ..after.clone() })
+        };
+        sums.bundles.values().filter_map(lacking).collect()
+    }
+
+    /// Applies a step, and returns whether no book was skipped.
+    pub(crate) fn recover(&mut self, step: &Recovery, around: ApplyContext<'_>, writes: &mut Writes) -> bool {
+        match step {
+            Recovery::Begin { cluster, made, has_invoicing } if self.restored_backup(cluster).is_none() => {
+                self.raise(counter("made", cluster), made.0, writes);
+                self.raise(counter("hold", ""), u64::from(*has_invoicing), writes);
+            }
+            Recovery::Days { cluster, part, charges } if self.count(&counter("days", cluster)) == *part => {
+                self.raise(counter("days", cluster), part + 1, writes);
+                for (account, day, amount) in charges {
+                    self.books.change(account, |book, _| book.date(*day, *amount));
+                    writes.keys.insert(Key::Book(account.clone()));
+                }
+            }
+            Recovery::Begin { .. } | Recovery::Days { .. } => {}
+            Recovery::Charge(all) => return self.charge_late(all, around, writes),
+            Recovery::Reach { cluster, stage } => self.raise(counter("stage", cluster), *stage as u64, writes),
+            Recovery::ResumeInvoices(last) => {
+                last.iter().for_each(|(series, serial)| self.raise(Counter::Series(series.clone()), *serial, writes));
+                self.counters.insert(counter("hold", ""), 0);
+                writes.keys.insert(Key::Counter(counter("hold", "")));
+            }
+        }
+        true
+    }
+
+    fn charge_late(&mut self, all: &[LateCharges], around: ApplyContext<'_>, writes: &mut Writes) -> bool {
+        let mut is_whole = true;
+        for LateCharges { account, expected, days, usage } in all {
+            if self.books.book(account).map_or(Money::ZERO, Book::charged) != *expected {
+                is_whole = false;
+                continue;
+            }
+            for (day, amount) in days.iter().rev().copied() {
+                self.enter(
+                    &Entry::Charge { account: account.clone(), run: None, day, amount },
+                    around,
+                    &mut writes.keys,
+                );
+            }
+            usage.iter().for_each(|usage| self.use_bundle(usage, around, writes));
+        }
+        is_whole
+    }
+
+    fn raise(&mut self, counter: Counter, least: u64, writes: &mut Writes) {
+        self.counters.insert(counter.clone(), least.max(self.count(&counter)));
+        writes.keys.insert(Key::Counter(counter));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Change, Outcome};
+
+    const DAY: Day = Day(20_000);
+
+    fn apply(ledger: &mut Ledger, change: &Change) -> Outcome {
+        ledger.apply(change, ApplyContext { tables: &Default::default(), cluster: &Default::default() }, &[]).0
+    }
+
+    fn post(ledger: &mut Ledger, amount: Money) {
+        apply(ledger, &Change::Enter(vec![Entry::Charge { account: "acme".into(), run: None, day: DAY, amount }]));
+    }
+
+    /// The backup has posted 100. The store has calls for `before` until then, and for 30 within a bundle after it.
+    fn late(ledger: &Ledger, before: i64) -> Change {
+        let (mut stored, account) = (StoredCharges::default(), Name::from("acme"));
+        stored.add((account.clone(), DAY, Money(before)), false);
+        stored.add((account.clone(), DAY, Money(30)), true);
+        stored.add_usage(
+            &Usage { account, bundle: "uk".into(), minutes: 1, day: DAY, seconds: 120, amount: Money(30) },
+            true,
+        );
+        Change::Recover(Recovery::Charge(ledger.late_charges(
+            &stored,
+            "lost",
+            &[("acme".into(), DAY, Money(100))],
+            &[],
+        )))
+    }
+
+    #[test]
+    fn calls_that_neither_cluster_has_posted_are_charged_once() {
+        for (before, charged) in [(107, 37), (100, 30), (0, 30)] {
+            let mut ledger = Ledger::default();
+            let outdated = late(&ledger, before);
+            post(&mut ledger, Money(5));
+            assert_eq!(apply(&mut ledger, &outdated), Outcome::Elsewhere(None));
+            for _ in 0..2 {
+                let change = late(&ledger, before);
+                assert_eq!(apply(&mut ledger, &change), Outcome::Done);
+                apply(&mut ledger, &change);
+                let book = ledger.books().book("acme").unwrap();
+                assert_eq!((book.charged(), book.balance()), (Money(charged), Money(15 - charged)));
+            }
+        }
+    }
+
+    #[test]
+    fn repeated_restore_neither_holds_invoices_again_nor_doubles_the_days_spending() {
+        let mut ledger = Ledger::default();
+        let begin = Recovery::Begin { cluster: "lost".into(), made: Wall(1), has_invoicing: true };
+        let days = Recovery::Days { cluster: "lost".into(), part: 0, charges: vec![("acme".into(), DAY, Money(9))] };
+        for (is_held, last) in [(true, 7), (false, 3)] {
+            apply(&mut ledger, &Change::Recover(begin.clone()));
+            apply(&mut ledger, &Change::Recover(days.clone()));
+            assert_eq!(ledger.holds_invoices(), is_held);
+            apply(&mut ledger, &Change::Recover(Recovery::ResumeInvoices(vec![("INV".into(), last)])));
+            assert_eq!(ledger.count(&Counter::Series("INV".into())), 7);
+            assert_eq!(ledger.books().book("acme").unwrap().charged_on(DAY), Money(9));
+        }
+    }
+}

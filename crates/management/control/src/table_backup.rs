@@ -1,0 +1,36 @@
+//! The backup file of the tables and the ledger, for downloads and as a part of complete backups.
+
+use api::{Problem, show_time};
+use cdr_store::Erasure;
+use primitives::clock::Wall;
+use raft_store::Handle;
+use raft_store::backup::Statement;
+use routing::View;
+use std::sync::Arc;
+
+/// The state that a backup file will contain.
+pub struct TableBackup {
+    tables: Handle,
+    view: Arc<View>,
+    ledger: Statement,
+    pub(crate) made: Wall,
+}
+
+impl TableBackup {
+    /// Captures the current state.
+    ///
+    /// # Errors
+    /// The ledger cannot be read.
+    pub async fn take(tables: Handle) -> Result<Self, Problem> {
+        let (view, ledger) = (tables.view(), tables.statement().await?);
+        // The time is read last, so that the balances contain no call that ends after it.
+        Ok(Self { tables, view, ledger, made: supervise::now().wall })
+    }
+
+    /// Passes the file to `take` in chunks, until that returns `false`. It blocks.
+    pub fn write(self, erasures: &[Erasure], take: impl FnMut(Vec<u8>) -> bool) {
+        let (cluster, made) = (self.tables.cluster(), show_time(self.made));
+        let erasures = erasures.iter().map(|erasure| serde_json::json!(erasure)).collect();
+        raft_store::backup::write(&self.view, (&cluster.id, &made), self.ledger, erasures, self.tables.keys(), take);
+    }
+}
