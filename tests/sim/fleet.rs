@@ -157,7 +157,8 @@ impl NodeSlot {
             kept_for: Duration::ZERO,
             percent: 0,
         };
-        let options = ServiceOptions { recording: &Default::default(), sinks: &[], search_sink: None, traces };
+        let options =
+            ServiceOptions { recording: &Default::default(), sinks: &[], search_sink: None, backup: None, traces };
         Services::start(node, &control, options).await?;
         Ok(control)
     }

@@ -1,5 +1,6 @@
 //! The public handle to the tables.
 
+pub(crate) mod access_backup;
 mod billing;
 mod cluster;
 mod entries;

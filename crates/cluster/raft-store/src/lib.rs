@@ -46,6 +46,7 @@ pub use actor::Tables;
 pub use content::Content;
 pub use edit::{EditReply, EditRequest, IdempotencyKey};
 pub use handle::Handle;
+pub use handle::access_backup::AccessBackup;
 pub use history::RevisionInfo;
 pub use import::{Import, Progress};
 pub use keyring::Keyring;

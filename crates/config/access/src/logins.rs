@@ -114,6 +114,8 @@ impl fmt::Debug for Change {
 pub enum Operation {
     /// Adds the login, without a password.
     Create { role: String, account: Option<String>, invitation: Ticket },
+    /// Adds the login from a backup, or replaces one that has no password yet. Since inter-node protocol 15.
+    Restore(Box<Login>),
     /// Changes its role, also for its open sessions.
     SetRole { role: String, account: Option<String> },
     /// Removes its password, second factor and sessions.
@@ -200,9 +202,18 @@ impl Store {
             return Err(Outcome::NoAccount);
         }
         let mut login = match (self.logins.get(name), &operation) {
+            (Some(known), Operation::Restore(login)) if known.version == login.version => return Ok(()),
+            (Some(known), Operation::Restore(_)) if known.password.is_some() => return Err(Outcome::NameTaken),
+            (_, Operation::Restore(login)) if login.account.as_deref().is_some_and(|it| !has_account(it)) => {
+                return Err(Outcome::NoAccount);
+            }
             (Some(_), Operation::Create { .. }) => return Err(Outcome::NameTaken),
-            (None, Operation::Create { .. }) if self.logins.len() >= LOGINS_MAX => return Err(Outcome::Full),
-            (None, Operation::Create { .. }) => Login { name: name.to_owned(), ..Login::default() },
+            (None, Operation::Create { .. } | Operation::Restore(_)) if self.logins.len() >= LOGINS_MAX => {
+                return Err(Outcome::Full);
+            }
+            (None, Operation::Create { .. } | Operation::Restore(_)) => {
+                Login { name: name.to_owned(), ..Login::default() }
+            }
             (None, _) => return Err(Outcome::NoLogin),
             (Some(login), _) => login.clone(),
         };
@@ -218,6 +229,7 @@ impl Store {
             Operation::Create { role, account, invitation } => {
                 login = Login { role, account, version, invitation: Some(invitation), ..login };
             }
+            Operation::Restore(restored) => login = *restored,
             Operation::SetRole { role, account } => login = Login { role, account, ..login },
             Operation::Reset { invitation } => {
                 let (invitation, sessions) = (Some(invitation), Vec::new());

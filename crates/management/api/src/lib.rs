@@ -5,6 +5,7 @@
 
 mod accounts;
 mod actors;
+mod backups;
 mod bans;
 mod billing;
 mod cdr;
@@ -41,6 +42,7 @@ pub use self::tables::{
 };
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalance};
 pub use actors::{Actor, Actors};
+pub use backups::{Backup, BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob};
 pub use bans::{Ban, Bans};
 pub use cluster::{Cluster, Drain, Member, Rescue, SipAddress, SipAddresses, StorageWarning};
 pub use code::Code;

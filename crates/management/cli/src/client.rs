@@ -4,6 +4,7 @@ pub(crate) mod accounts;
 pub(crate) mod actors;
 mod arguments;
 pub(crate) mod backup;
+pub(crate) mod backup_jobs;
 pub(crate) mod bans;
 mod bar;
 pub(crate) mod cdr;

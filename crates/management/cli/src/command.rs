@@ -163,10 +163,10 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
-    /// Write a backup of all tables, including secrets.
+    /// Make, list, verify or restore complete backups, or write the tables and balances to a file.
     Backup {
-        /// The output file. It must not exist yet.
-        file: PathBuf,
+        #[command(flatten)]
+        what: client::backup_jobs::Arguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -292,7 +292,7 @@ impl Command {
                 Cluster::Remove { name } => client::cluster::remove(&reach.client(), &name),
                 Cluster::Rescue { lost } => client::cluster::rescue(&reach.client(), &lost),
             },
-            Self::Backup { file, reach } => client::backup::backup(&reach.client(), &file),
+            Self::Backup { what, reach } => client::backup_jobs::run(&reach.client(), what),
             Self::Restore(arguments) => client::backup::restore(&arguments),
             Self::Import(import) => client::imports::run(&import),
             Self::Cdr(arguments) => client::cdr::run(&arguments.reach.client(), &arguments),

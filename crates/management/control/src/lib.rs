@@ -4,6 +4,7 @@
 
 pub mod accounts;
 pub mod advice;
+mod backup_jobs;
 mod balances;
 pub mod cdr_search;
 mod clock;
@@ -42,6 +43,7 @@ mod vendors;
 pub mod visible;
 pub mod workbook;
 
+pub use backup_jobs::BackupJobs;
 pub use cdr_store::Options as HistoryOptions;
 pub use events::Storage as EventStorage;
 pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};

@@ -2,6 +2,7 @@
 
 mod actors;
 mod aors;
+mod backup;
 mod bans;
 mod cluster;
 mod erasure;
@@ -58,6 +59,7 @@ pub struct Control {
     machine: Arc<Machine>,
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
+    backup_jobs: OnceLock<Arc<crate::BackupJobs>>,
 }
 
 impl Control {
@@ -79,7 +81,7 @@ impl Control {
         let local = Arc::new(Local::new(node, events, history, policy));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
-        Ok(Self { peers, parts, local, machine, external_store: OnceLock::new() })
+        Ok(Self { peers, parts, local, machine, external_store: OnceLock::new(), backup_jobs: OnceLock::new() })
     }
 
     /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
@@ -265,6 +267,8 @@ impl ControlPlane for Control {
         let mut all = samples::of(&self.parts);
         all.extend(self.machine.samples());
         all.extend(self.storage_samples());
+        let is_overdue = self.local.policy.is_backup_overdue();
+        all.extend(is_overdue.map(|it| Sample::new("tandem_backup_overdue", &[], f64::from(it))));
         let lag = |(name, lag): (String, Duration)| {
             Sample::new("tandem_webhook_lag_seconds", &[("webhook", &*name)], lag.as_secs_f64())
         };
@@ -423,6 +427,10 @@ impl ControlPlane for Control {
         let embedded = self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
         let stores: Vec<Arc<dyn cdr::Store>> = embedded.into_iter().chain(self.external_store.get().cloned()).collect();
         Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
+    }
+
+    fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>> {
+        self.backup_jobs.get().cloned()
     }
 
     fn erasures(&self) -> Vec<cdr_store::Erasure> {

@@ -24,6 +24,7 @@ pub struct RunningCosts {
 /// A call's recording, whose objects have been located.
 pub struct Recording {
     pub(crate) call: String,
+    pub(crate) names: Vec<recordings::Name>,
     pub(crate) timeline: recordings::Timeline,
     pub(crate) missing: Vec<api::Missing>,
     pub(crate) fetch: Box<dyn Fn(recordings::Name) -> Fetched + Send + Sync>,
@@ -165,6 +166,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Returns how many CDRs had it.
     fn erase_cdrs(&self, _number: String) -> Answer<'_, u64> {
         Box::pin(async { Err(crate::cdr_search::switched_off()) })
+    }
+
+    /// The node's backup jobs, if it has `[backup]`.
+    fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>> {
+        None
     }
 
     /// The erasures that a backup must carry. It may block.

@@ -69,8 +69,8 @@ pub(crate) struct Cutoffs {
 pub(crate) struct Policy {
     pub(crate) clock: Clock,
     pub(crate) configured: NodeSettings,
-    /// `None` if this node makes no scheduled backups.
-    pub(crate) is_backup_overdue: Mutex<Option<bool>>,
+    /// When this node's next backup is overdue; `None` if it schedules none.
+    pub(crate) backup_deadline: Mutex<Option<Wall>>,
     parts: Arc<Parts>,
     has_history: bool,
     file: PathBuf,
@@ -105,8 +105,8 @@ impl Policy {
     pub(crate) fn new(parts: Arc<Parts>, data_dir: &Path, configured: NodeSettings, has_history: bool) -> Self {
         let (clock, file) = (Clock::new(Arc::clone(&parts), data_dir), data_dir.join("retention"));
         let remembered = Mutex::new(state_file::load(&file).unwrap_or_default());
-        let (is_backup_overdue, reports) = Default::default();
-        Self { clock, configured, is_backup_overdue, parts, has_history, file, remembered, reports }
+        let (backup_deadline, reports) = Default::default();
+        Self { clock, configured, backup_deadline, parts, has_history, file, remembered, reports }
     }
 
     /// This node's bucket for recordings.
@@ -124,6 +124,11 @@ impl Policy {
         })
     }
 
+    /// `None` if this node schedules no backups.
+    pub(crate) fn is_backup_overdue(&self) -> Option<bool> {
+        self.backup_deadline.lock().map(|deadline| supervise::now().wall > deadline)
+    }
+
     /// This node's report.
     pub(crate) fn settings(&self) -> Settings {
         let view = self.parts.tables.view();
@@ -137,7 +142,7 @@ impl Policy {
             recording_keep_days,
             sinks: BTreeSet::from_iter(sinks).into_iter().collect(),
             bucket: self.bucket().map(|bucket| bucket.url),
-            is_backup_overdue: *self.is_backup_overdue.lock(),
+            is_backup_overdue: self.is_backup_overdue(),
         }
     }
 

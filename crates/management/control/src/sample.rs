@@ -105,6 +105,11 @@ pub const MEANINGS: &[(&str, &str, &str)] = &[
     ("tandem_node_up", "gauge", "1 if this node can reach the peer node"),
     ("tandem_mesh_detour", "gauge", "Whether traffic to the peer node goes through a third node"),
     ("tandem_mesh_round_trip_seconds", "gauge", "Round-trip time to the peer node"),
+    (
+        "tandem_backup_overdue",
+        "gauge",
+        "1 if this node's scheduled backup is late by half an interval, or is incomplete",
+    ),
     ("tandem_storage_warnings", "gauge", "Problems with the time, retention, sinks, recording storage or backups"),
     ("tandem_clock_ahead_seconds", "gauge", "How far the peer node's clock is ahead of this node's"),
     ("tandem_relay_cpu_seconds_total", "counter", "CPU time of the media relay threads"),

@@ -1,6 +1,7 @@
 //! Every route of the API in one table: the router and the OpenAPI document are both made from it.
 
 mod accounts;
+mod backups;
 mod bans;
 mod calls;
 mod cluster;
@@ -78,6 +79,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(invoices::routes());
     routes.extend(invoice_files::routes());
     routes.extend(mail::routes());
+    routes.extend(backups::routes());
     routes.extend(tables::routes());
     routes.extend(imports::routes());
     routes.extend(decks::routes());

@@ -64,6 +64,8 @@ pub(crate) struct Config {
     pub records: Records,
     /// `[recording]`
     pub recording: recordings::Config,
+    /// `[backup]`
+    pub backup: Option<backups::Config>,
     /// `[hep]`
     pub hep: Option<Hep>,
     /// `[otlp]`
@@ -160,6 +162,7 @@ impl Config {
         let (hep, otlp) = (reader.get::<Hep>("hep"), reader.get::<Otlp>("otlp"));
         let stir = reader.get::<Stir>("stir").unwrap_or_default();
         let recording = reader.get::<recordings::Config>("recording").unwrap_or_default();
+        let backup = reader.get::<backups::Config>("backup");
         let checks = [
             node.as_ref().map_or(Ok(()), Node::check),
             sip.as_ref().map_or(Ok(()), Sip::check),
@@ -172,6 +175,7 @@ impl Config {
             otlp.as_ref().map_or(Ok(()), Otlp::check),
             stir.check(),
             recording.check(),
+            backup.as_ref().map_or(Ok(()), |backup| backup.destination().map(drop)),
         ];
         let of_key = |(key, what): (&'static str, String)| Problem::of_key(path, text, key, &what);
         let mut problems: Vec<Problem> = reader.finish().into_iter().map(describe).collect();
@@ -180,7 +184,7 @@ impl Config {
             let (sip, media) = (sip.unwrap_or_default(), media.unwrap_or_else(Media::none));
             let (cluster, http) = (cluster.unwrap_or_default(), http.unwrap_or_default());
             let (ladder, records) = (ladder.unwrap_or_default(), records.unwrap_or_default());
-            let config = Self { node, sip, media, cluster, http, ladder, records, recording, hep, otlp, stir };
+            let config = Self { node, sip, media, cluster, http, ladder, records, recording, backup, hep, otlp, stir };
             problems.extend(config.clashes().into_iter().chain(config.check_witness().err()).map(of_key));
             if problems.is_empty() {
                 return Ok(config);

@@ -308,6 +308,7 @@ fn node_settings(config: &Config) -> control::NodeSettings {
 fn service_options(config: &Config) -> ServiceOptions<'_> {
     ServiceOptions {
         recording: &config.recording,
+        backup: config.backup.as_ref(),
         sinks: &config.records.sink,
         search_sink: config.records.search_sink.as_deref(),
         traces: config.ladder.disk_options(&config.node.data_dir),

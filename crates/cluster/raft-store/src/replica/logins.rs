@@ -1,5 +1,5 @@
-//! The console's logins and audit log, stored next to the rows. They are in no revision, export or backup, so none of
-//! these can revive or reveal a login.
+//! The console's logins and audit log, stored next to the rows. They are in no revision, export or backup file, so
+//! none of these can revive or reveal a login.
 
 use super::{Replica, State};
 use crate::Error;

@@ -1,5 +1,5 @@
-//! The API tokens, stored next to the rows. They are in no revision, export or backup, so none of these can revive or
-//! reveal one.
+//! The API tokens, stored next to the rows. They are in no revision, export or backup file, so none of these can
+//! revive or reveal one.
 
 use super::{Replica, State};
 use crate::Error;

@@ -58,8 +58,11 @@ pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
         fs::rename(&begun, file).with_context(|| format!("{}: failed to rename the temporary file", file.display()))?;
         Ok(backup)
     });
-    let backup = made.inspect_err(|_| drop(fs::remove_file(&begun)))?;
-    let Backup { head, rows, .. } = backup;
+    Ok(describe(client, file, made.inspect_err(|_| drop(fs::remove_file(&begun)))?))
+}
+
+/// Prints what a file contains.
+pub(super) fn describe(client: &Client, file: &Path, Backup { head, rows, .. }: Backup) -> ExitCode {
     if client.json {
         let (revision, encrypted) = (head.revision, head.is_encrypted());
         let made = json!({ "file": file, "rows": rows, "revision": revision, "cluster": head.cluster, "encrypted": encrypted });
@@ -68,7 +71,7 @@ pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
         let (rows, secrets) = (grouped(rows), if head.is_encrypted() { "encrypted" } else { "included" });
         print_line(&format!("{}: {rows} rows of revision {}, secrets {secrets}", file.display(), head.revision));
     }
-    Ok(ExitCode::SUCCESS)
+    ExitCode::SUCCESS
 }
 
 fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
@@ -121,8 +124,8 @@ pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Verifies the file before anything is sent.
-fn check(file: &Path) -> anyhow::Result<()> {
+/// Reads and verifies a file.
+pub(super) fn check(file: &Path) -> anyhow::Result<Backup> {
     let unreadable = || format!("{}: cannot be read", file.display());
     let mut from = File::open(file).with_context(unreadable)?;
     let (mut reader, mut piece) = (Reader::default(), vec![0; PIECE]);
@@ -134,7 +137,7 @@ fn check(file: &Path) -> anyhow::Result<()> {
         reader.feed(&piece[..count]);
     }
     match reader.finish() {
-        Ok(_) => Ok(()),
+        Ok(backup) => Ok(backup),
         Err(why) => bail!("{}: {why}; use another backup, nothing has changed", file.display()),
     }
 }

@@ -62,11 +62,12 @@ impl Control {
             return Ok(None);
         }
         let (parts, store) = (Arc::clone(&self.parts), Arc::clone(store));
+        let names = holders.keys().cloned().collect();
         let fetch = Box::new(move |name: Name| {
             let nodes = holders.get(&name).cloned().unwrap_or_default();
             Box::pin(fetch(Arc::clone(&parts), Arc::clone(&store), nodes, id.to_string(), name)) as _
         });
-        Ok(Some(Recording { call, timeline, missing, fetch }))
+        Ok(Some(Recording { call, names, timeline, missing, fetch }))
     }
 
     /// Pauses or resumes a recording on whichever node has the call.

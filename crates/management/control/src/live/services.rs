@@ -1,6 +1,6 @@
 //! Declares the control plane's services, and starts and stops them in a node's supervision tree.
 
-use super::{Control, events, fraud, history, publish, settings, traces};
+use super::{Control, backup, events, fraud, history, publish, settings, traces};
 use crate::{balances, fees, mail, schedules, vendors};
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
@@ -16,6 +16,8 @@ pub struct ServiceOptions<'c> {
     pub sinks: &'c [SinkConfig],
     /// The sink that answers searches and reports instead of the embedded store.
     pub search_sink: Option<&'c str>,
+    /// The destination and schedule of complete backups.
+    pub backup: Option<&'c backups::Config>,
     /// The storage of SIP traces.
     pub traces: switch::trace::disk::Options,
 }
@@ -39,6 +41,8 @@ impl Services {
         let recordings = recordings.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?;
         let mut replicating = history::services(control, node.options().file_every).map_err(io::Error::other)?;
         replicating.extend(events::services(control));
+        let backup = options.backup.map(|config| backup::service(control, config)).transpose();
+        replicating.extend(backup.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?);
 
         let parts = || Arc::clone(&control.parts);
         let mut local = vec![

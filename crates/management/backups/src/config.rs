@@ -1,0 +1,54 @@
+//! `[backup]` of node.toml.
+
+use crate::destination::Destination;
+use recordings::{Bucket, S3Config};
+use serde::Deserialize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The longest wait for the upload of a chunk.
+const PUT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Where and how often a node backs up its cluster.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Config {
+    /// The directory, unless there is a bucket.
+    pub directory: Option<PathBuf>,
+    /// The bucket.
+    pub s3: Option<S3Config>,
+    /// The hours between two backups; 0 for backups on request only.
+    pub every_hours: u32,
+    /// How many backups are kept.
+    pub keep: u32,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { directory: None, s3: None, every_hours: 24, keep: 30 }
+    }
+}
+
+impl Config {
+    /// Checks the settings, and returns their destination without touching it.
+    ///
+    /// # Errors
+    /// The key of node.toml, and what is wrong with it.
+    pub fn destination(&self) -> Result<Destination, (&'static str, String)> {
+        if !(1..=1000).contains(&self.keep) {
+            return Err(("backup.keep", "must be 1 to 1000".to_owned()));
+        }
+        match (&self.directory, &self.s3) {
+            (Some(path), None) if path.is_absolute() => Ok(Destination::Directory(path.clone())),
+            (Some(_), None) => Err(("backup.directory", "must be an absolute path".to_owned())),
+            (None, Some(s3)) => match Bucket::new(s3) {
+                Ok(bucket) => Ok(Destination::Bucket(Box::new(bucket.with_put_timeout(PUT_TIMEOUT)))),
+                Err(("recording.s3.ca", what)) => Err(("backup.s3.ca", what)),
+                Err((_, what)) => Err(("backup.s3.url", what)),
+            },
+            (Some(_), Some(_)) | (None, None) => {
+                Err(("backup.directory", "write either this key or [backup.s3]".to_owned()))
+            }
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Makes a backup. Only the days that may have changed since the previous one are read from the cluster.
+
+use crate::chunks::Writer;
+use crate::destination::Destination;
+use crate::manifest::{Day, FORMAT, Index, Manifest, Recording, parse_id};
+use bytes::Bytes;
+use cdr::{Column, Filter, Period, Store, TotalsQuery};
+use primitives::clock::Wall;
+use recordings::Name;
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::io::{self, Write};
+use std::sync::Arc;
+
+/// For this long after a day's end, the last audio of its calls may still arrive.
+const SETTLING_MS: u64 = 600_000;
+/// A day is read again after this time, so that masked and erased numbers also leave the backups.
+const REFRESH_MS: u64 = 30 * 86_400_000;
+/// How far ahead CDRs are looked for, since a node's clock may have been wrong.
+const AHEAD_MS: u64 = 3650 * 86_400_000;
+/// After so many failures in a row, no more recordings are tried: each may take a timeout.
+const FAILURES: u32 = 100;
+
+/// The cluster that is backed up. An error fails the backup, unless it concerns a recording.
+pub trait Source {
+    /// Writes the backup file of the tables, and returns its cluster and time.
+    fn tables(&self, output: &mut dyn Write) -> io::Result<(String, Wall)>;
+
+    /// The logins, tokens and audit log.
+    fn access(&self) -> Vec<u8>;
+
+    /// The CDRs, if there is a store.
+    fn cdrs(&self) -> Option<Arc<dyn Store>>;
+
+    /// The time before which recordings have expired.
+    fn recordings_since(&self) -> Wall;
+
+    /// Finds a call's recording.
+    fn recording(&self, call: &str) -> io::Result<Option<Located<'_>>>;
+
+    /// Reports the day that is being read.
+    fn progress(&self, _day: &Day) {}
+}
+
+/// A recording in the cluster.
+pub struct Located<'s> {
+    /// Its objects.
+    pub names: Vec<Name>,
+    /// Whether every node has listed its objects.
+    pub is_certain: bool,
+    /// Their contents in the same order, read on demand; `None` for one that cannot be read.
+    pub contents: Box<dyn Iterator<Item = Option<Bytes>> + 's>,
+}
+
+/// Adds a backup to a series.
+///
+/// # Errors
+/// The source or the destination has failed. The next attempt does not store the same chunks again.
+pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> io::Result<Manifest> {
+    let last = Manifest::ids(destination, Some(series))?.pop().unwrap_or_default();
+    let previous = Manifest::load(destination, &last).unwrap_or_default();
+    let number = parse_id(&last).map_or(1, |(_, number)| number + 1);
+    let mut manifest = Manifest { format: FORMAT, series: series.to_owned(), number, ..Manifest::default() };
+
+    let mut writer = Writer::open(destination, manifest.folder())?;
+    (manifest.cluster, manifest.made) = source.tables(&mut writer)?;
+    manifest.tables = writer.finish_file()?;
+    writer.write_all(&source.access())?;
+    manifest.access = writer.finish_file()?;
+    manifest.added_bytes = writer.added_bytes;
+
+    let query =
+        TotalsQuery { until: Wall(manifest.made.0 + AHEAD_MS), period: Some(Period::Day), ..TotalsQuery::default() };
+    let mut run = Run { destination, source, manifest, failures: 0 };
+    if let Some(store) = source.cdrs() {
+        for group in store.totals(&query).map_err(io::Error::other)?.groups {
+            let day = Day { start: group.start.unwrap_or_default(), cdrs: group.measures.attempts, ..Day::default() };
+            let earlier = previous.days.iter().find(|earlier| earlier.start == day.start);
+            let day = run.day(&*store, day, earlier)?;
+            run.manifest.days.push(day);
+        }
+    }
+    run.manifest.save(destination)?;
+    Ok(run.manifest)
+}
+
+struct Run<'a> {
+    destination: &'a Destination,
+    source: &'a dyn Source,
+    manifest: Manifest,
+    failures: u32,
+}
+
+impl Run<'_> {
+    fn day(&mut self, store: &dyn Store, mut day: Day, earlier: Option<&Day>) -> io::Result<Day> {
+        self.source.progress(&day);
+        let (now, series) = (self.manifest.made, &self.manifest.series);
+        let mut writer = Writer::open(self.destination, day.folder(series))?;
+        let old = earlier.and_then(|earlier| earlier.load_index(self.destination, series).ok());
+        let has_recordings = day.end() > self.source.recordings_since();
+        if let Some((earlier, old)) = earlier.zip(old.as_ref())
+            && earlier.cdrs == day.cdrs
+            && earlier.read.is_some_and(|read| read.0.abs_diff(now.0) < REFRESH_MS)
+            && (has_recordings || earlier.recordings == 0)
+            && old.files().all(|file| writer.has(file))
+        {
+            return Ok(earlier.clone());
+        }
+        let calls = write_cdrs(store, &mut day, &mut writer).map_err(io::Error::other)?;
+        let (mut index, mut old) = (Index { cdrs: writer.finish_file()?, ..Index::default() }, old.unwrap_or_default());
+        let mut is_settled = now.0 > day.end().0 + SETTLING_MS;
+        for call in calls.into_iter().filter(|_| has_recordings) {
+            let mut recording = old.recordings.remove(&call).filter(|old| writer.has(&old.file));
+            is_settled &= self.update_recording(&call, &mut recording, &mut writer)?;
+            index.recordings.extend(recording.map(|recording| (call, recording)));
+        }
+        serde_json::to_writer(&mut writer, &index)?;
+        day.index = writer.finish_file()?;
+        self.manifest.added_bytes += writer.added_bytes;
+        Ok(Day { recordings: index.recordings.len() as u64, read: is_settled.then_some(now), ..day })
+    }
+
+    /// Replaces a stored recording if the cluster has more of it. Returns whether it is certainly whole.
+    fn update_recording(
+        &mut self,
+        call: &str,
+        stored: &mut Option<Recording>,
+        writer: &mut Writer<'_>,
+    ) -> io::Result<bool> {
+        let source = self.source;
+        let Some(Ok(found)) = (self.failures < FAILURES).then(|| source.recording(call)) else {
+            self.failures += 1;
+            self.manifest.unread_recordings += u64::from(stored.is_none());
+            return Ok(false);
+        };
+        self.failures = 0;
+        let Some(Located { names, is_certain, contents }) = found else {
+            *stored = None;
+            return Ok(true);
+        };
+        let (known, mut objects) = (stored.as_ref().map_or(0, |it| it.objects), 0);
+        if known >= names.len() {
+            return Ok(is_certain);
+        }
+        for (name, content) in names.iter().zip(contents).filter_map(|(name, content)| Some((name, content?))) {
+            writeln!(writer, "{name} {}", content.len())?;
+            writer.write_all(&content)?;
+            objects += 1;
+        }
+        let file = writer.finish_file()?;
+        if objects > known {
+            *stored = Some(Recording { objects, file });
+        }
+        self.manifest.unread_recordings += u64::from(objects < names.len());
+        Ok(is_certain && objects == names.len())
+    }
+}
+
+/// Writes and counts a day's CDRs, and returns the calls that were recorded.
+fn write_cdrs(
+    store: &dyn Store,
+    day: &mut Day,
+    output: impl Write,
+) -> Result<BTreeSet<String>, Box<dyn Error + Send + Sync>> {
+    let (mut csv, mut calls) = (csv::Writer::from_writer(output), BTreeSet::new());
+    csv.write_record(cdr::COLUMNS)?;
+    day.cdrs = 0;
+    cdr::scan(store, Filter { since: Some(day.start), until: Some(day.end()), ..Filter::default() }, |row| {
+        day.cdrs += 1;
+        if !row.get(Column::Recording).is_empty() {
+            calls.insert(row.get(Column::CallId).to_owned());
+        }
+        csv.write_record(row.values()).map_err(Box::<dyn Error + Send + Sync>::from)
+    })?;
+    csv.flush()?;
+    Ok(calls)
+}

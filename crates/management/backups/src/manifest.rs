@@ -1,0 +1,173 @@
+//! What a backup consists of. This is a stored format: see `docs/internals/formats.md`.
+
+use crate::chunks::{File, checksum};
+use crate::destination::Destination;
+use primitives::clock::Wall;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::io;
+
+pub(crate) const FORMAT: u32 = 1;
+const FOLDER: &str = "manifests";
+const DAY_MS: u64 = 86_400_000;
+
+/// The list of a backup's files.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Manifest {
+    pub(crate) format: u32,
+    pub(crate) series: String,
+    /// The position in the series. Unlike `made`, it depends on no clock.
+    pub(crate) number: u64,
+    /// The ID of the cluster.
+    pub cluster: String,
+    /// The time of the tables and the ledger.
+    pub made: Wall,
+    pub(crate) tables: File,
+    pub(crate) access: File,
+    /// The days with CDRs, oldest first.
+    pub days: Vec<Day>,
+    /// The recordings that could not be read completely.
+    pub unread_recordings: u64,
+    /// The bytes that this backup added to the destination.
+    pub added_bytes: u64,
+}
+
+/// The CDRs of one UTC day, and their recordings.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Day {
+    /// Midnight.
+    pub start: Wall,
+    /// The number of CDRs.
+    pub cdrs: u64,
+    /// The number of recordings.
+    pub recordings: u64,
+    /// When the day was read from the cluster; `None` if the next backup must read it again.
+    pub(crate) read: Option<Wall>,
+    /// An [`Index`] as JSON.
+    pub(crate) index: File,
+}
+
+/// The files of a day.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Index {
+    /// CSV with a header line.
+    pub(crate) cdrs: File,
+    /// By call ID.
+    pub(crate) recordings: BTreeMap<String, Recording>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Recording {
+    pub(crate) objects: usize,
+    /// For each object, a line with its name and length, and then its content.
+    pub(crate) file: File,
+}
+
+/// The name of the series that a node of a cluster writes.
+#[must_use]
+pub fn series(cluster: &str, node: &str) -> String {
+    format!("{cluster:.8}-{node}").replace(|sign: char| !is_plain(sign), "_")
+}
+
+const fn is_plain(sign: char) -> bool {
+    sign.is_ascii_alphanumeric() || matches!(sign, '-' | '_')
+}
+
+/// The series and number in a backup's ID.
+pub(crate) fn parse_id(id: &str) -> Option<(&str, u64)> {
+    let (series, number) = id.rsplit_once('-').filter(|(series, _)| !series.is_empty() && id.chars().all(is_plain))?;
+    Some((series, number.parse().ok()?))
+}
+
+impl Manifest {
+    /// The IDs of all backups, or of those in one series. Each series is in order.
+    ///
+    /// # Errors
+    /// The destination cannot be read.
+    pub fn ids(destination: &Destination, series: Option<&str>) -> io::Result<Vec<String>> {
+        let mut ids = destination.list(FOLDER)?;
+        ids.retain(|id| parse_id(id).is_some_and(|(of, _)| series.is_none_or(|series| series == of)));
+        ids.sort_by(|one, other| parse_id(one).cmp(&parse_id(other)));
+        Ok(ids)
+    }
+
+    /// Reads a manifest.
+    ///
+    /// # Errors
+    /// It is missing, damaged or from a later release.
+    pub fn load(destination: &Destination, id: &str) -> io::Result<Self> {
+        parse_id(id).ok_or_else(|| io::Error::other(format!("{id:?} is not the ID of a backup")))?;
+        let key = format!("{FOLDER}/{id}");
+        let text = String::from_utf8(destination.read(&key)?).unwrap_or_default();
+        let json = text.split_once('\n').filter(|(sum, json)| *sum == checksum(json.as_bytes()));
+        let (_, json) = json.ok_or_else(|| destination.error(&key, "is damaged; use another backup"))?;
+        match serde_json::from_str::<Self>(json).ok().filter(|manifest| manifest.format == FORMAT) {
+            Some(manifest) if manifest.id() == id => Ok(manifest),
+            Some(manifest) => Err(destination.error(&key, format!("was renamed; name it {:?}", manifest.id()))),
+            None => Err(destination.error(&key, "is from a later release of Tandem; upgrade")),
+        }
+    }
+
+    pub(crate) fn save(&self, destination: &Destination) -> io::Result<()> {
+        let json = serde_json::to_string(self)? + "\n";
+        destination
+            .write(&format!("{FOLDER}/{}", self.id()), format!("{}\n{json}", checksum(json.as_bytes())).as_bytes())
+    }
+
+    pub(crate) fn remove(destination: &Destination, id: &str) -> io::Result<()> {
+        destination.remove(&format!("{FOLDER}/{id}"))
+    }
+
+    /// The backup's ID, such as `3f9a01c2-fra-1-000042`.
+    #[must_use]
+    pub fn id(&self) -> String {
+        format!("{}-{:06}", self.series, self.number)
+    }
+
+    /// The backup as the API shows it.
+    #[must_use]
+    pub fn summary(&self) -> api::Backup {
+        api::Backup {
+            id: self.id(),
+            made: api::show_time(self.made),
+            cdrs: self.days.iter().map(|day| day.cdrs).sum(),
+            recordings: self.days.iter().map(|day| day.recordings).sum(),
+            unread_recordings: self.unread_recordings,
+            added_bytes: self.added_bytes,
+        }
+    }
+
+    /// The folder of `tables` and `access`.
+    pub(crate) fn folder(&self) -> String {
+        format!("{}/tables", self.series)
+    }
+}
+
+impl Day {
+    /// The next midnight.
+    #[must_use]
+    pub const fn end(&self) -> Wall {
+        Wall(self.start.0.saturating_add(DAY_MS))
+    }
+
+    /// The date, such as `2026-01-31`.
+    #[must_use]
+    pub fn date(&self) -> String {
+        let time = jiff::Timestamp::from_millisecond(self.start.0.cast_signed()).unwrap_or_default();
+        time.strftime("%Y-%m-%d").to_string()
+    }
+
+    pub(crate) fn folder(&self, series: &str) -> String {
+        format!("{series}/{}", self.date())
+    }
+
+    pub(crate) fn load_index(&self, destination: &Destination, series: &str) -> io::Result<Index> {
+        Ok(serde_json::from_reader(self.index.open(destination, &self.folder(series)))?)
+    }
+}
+
+impl Index {
+    pub(crate) fn files(&self) -> impl Iterator<Item = &File> {
+        self.recordings.values().map(|recording| &recording.file).chain([&self.cdrs])
+    }
+}

@@ -1,0 +1,150 @@
+//! The service that schedules complete backups and runs a node's backup jobs.
+
+mod restoring;
+mod source;
+
+use super::Control;
+use crate::BackupJobs;
+use api::{BackupAction, NewBackupJob, Problem};
+use backups::{Backup, Config, Manifest};
+use primitives::clock::Wall;
+use raft_store::Signature;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use supervise::Service;
+use tokio::task::JoinHandle;
+
+/// The interval for checking the queue and the schedule.
+const TICK: Duration = Duration::from_millis(500);
+/// The shortest time between two scheduled attempts.
+const RETRY: Duration = Duration::from_secs(600);
+/// The longest wait for one step in the cluster.
+const STEP_TIMEOUT: Duration = Duration::from_secs(3600);
+
+struct Worker {
+    control: Arc<Control>,
+    jobs: Arc<BackupJobs>,
+    runtime: tokio::runtime::Handle,
+    /// The interval of the schedule; 0 without one.
+    every_ms: u64,
+    keep: usize,
+    /// When this node's last backup was made; `None` until the destination has been read.
+    last_made: Option<Wall>,
+    last_attempt: Option<Instant>,
+}
+
+/// Fails with the invalid key of `[backup]`, and what is wrong with it.
+pub(super) fn service(control: &Arc<Control>, config: &Config) -> Result<Service, (&'static str, String)> {
+    let destination = config.destination()?;
+    let mut worker = Worker {
+        control: Arc::clone(control),
+        jobs: Arc::clone(control.backup_jobs.get_or_init(|| Arc::new(BackupJobs::new(destination)))),
+        runtime: tokio::runtime::Handle::current(),
+        every_ms: u64::from(config.every_hours) * 3_600_000,
+        keep: config.keep as usize,
+        last_made: None,
+        last_attempt: None,
+    };
+    worker.expect_backup_after(supervise::now().wall);
+    Ok(Service::repeating("backup", move || {
+        worker.schedule();
+        worker.run_next();
+        supervise::until_tick(TICK)
+    }))
+}
+
+fn failure(problem: impl Into<Problem>) -> io::Error {
+    let Problem { error, hint, .. } = problem.into();
+    io::Error::other(hint.map_or_else(|| error.clone(), |hint| format!("{error}; {hint}")))
+}
+
+fn join<T>(task: JoinHandle<T>) -> io::Result<T> {
+    supervise::wait_for(STEP_TIMEOUT, task).ok_or(io::ErrorKind::TimedOut)?.map_err(io::Error::other)
+}
+
+impl Worker {
+    /// Runs a step on the node's runtime, and waits for it.
+    fn wait<T: Send + 'static>(&self, step: impl Future<Output = T> + Send + 'static) -> io::Result<T> {
+        join(self.runtime.spawn(step))
+    }
+
+    fn series(&self) -> String {
+        backups::series(&self.control.parts.tables.cluster().id, &self.control.local.name)
+    }
+
+    /// An empty cluster's backup would become the newest, and be restored instead of the lost cluster's.
+    fn has_tables(&self) -> bool {
+        self.control.parts.tables.revision() > 0 && self.control.parts.tables.is_whole()
+    }
+
+    /// Sets when the next backup is overdue. It has half an interval to finish.
+    fn expect_backup_after(&self, last: Wall) {
+        *self.control.local.policy.backup_deadline.lock() =
+            (self.every_ms > 0).then(|| Wall(last.0 + self.every_ms * 3 / 2));
+    }
+
+    fn note(&mut self, manifest: &Manifest) {
+        self.last_made = Some(manifest.made);
+        metrics::gauge!("tandem_backup_timestamp_seconds").set((manifest.made.0 / 1000) as f64);
+        self.expect_backup_after(if manifest.unread_recordings == 0 { manifest.made } else { Wall(0) });
+    }
+
+    fn schedule(&mut self) {
+        if self.every_ms == 0 || !self.has_tables() || self.last_attempt.is_some_and(|at| at.elapsed() < RETRY) {
+            return;
+        }
+        if self.last_made.is_none() {
+            // If the destination is unreadable, the backup reports it.
+            let last = Manifest::ids(&self.jobs.destination, Some(&self.series())).unwrap_or_default().pop();
+            if let Some(manifest) = last.and_then(|id| Manifest::load(&self.jobs.destination, &id).ok()) {
+                self.note(&manifest);
+            }
+        }
+        if self.last_made.is_none_or(|made| made.0.abs_diff(supervise::now().wall.0) >= self.every_ms) {
+            let request = NewBackupJob { action: BackupAction::Create, backup: None };
+            self.last_attempt = self.jobs.submit(request, Signature::default()).ok().map(|_| Instant::now());
+        }
+    }
+
+    fn run_next(&mut self) {
+        let Some((request, by)) = self.jobs.start_next() else { return };
+        let action = request.action;
+        let result = match action {
+            BackupAction::Create => self.create(),
+            BackupAction::Verify => self.verify(request.backup.as_deref()),
+            BackupAction::Restore | BackupAction::RestoreOverTables | BackupAction::RestoreCalls => {
+                self.restore(&request, by)
+            }
+        };
+        match &result {
+            Ok(manifest) => tracing::info!(?action, backup = manifest.id(), "backup: a job has finished"),
+            Err(error) => tracing::warn!(?action, %error, "backup: a job has failed"),
+        }
+        self.jobs.finish(result.map(|manifest| manifest.summary()).map_err(|error| error.to_string()));
+    }
+
+    fn create(&mut self) -> io::Result<Manifest> {
+        if !self.has_tables() {
+            return Err(io::Error::other("this node has no tables to back up; apply or restore them first"));
+        }
+        let series = self.series();
+        let created = backups::create(&self.jobs.destination, &series, &*self);
+        if created.is_err() && self.last_made.is_none() {
+            self.expect_backup_after(Wall(0));
+        }
+        let manifest = created?;
+        self.note(&manifest);
+        if let Err(error) = backups::prune(&self.jobs.destination, &series, self.keep) {
+            self.jobs.warn(format!("failed to delete old backups: {error}"));
+        }
+        Ok(manifest)
+    }
+
+    fn verify(&self, id: Option<&str>) -> io::Result<Manifest> {
+        let backup = Backup::open(&self.jobs.destination, id)?;
+        self.control.parts.tables.read_access(&backup.access()?).map_err(io::Error::other)?;
+        backup.verify(|day| self.jobs.progress(day.date()))?;
+        Ok(backup.manifest)
+    }
+}

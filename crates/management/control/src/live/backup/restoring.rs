@@ -1,0 +1,166 @@
+//! Restores a complete backup. Calls resume with the tables, and the archive follows. Every step can be repeated.
+
+use super::{Worker, failure, join};
+use crate::live::recovery;
+use crate::{ControlPlane as _, Import, ImportOf, Upload};
+use api::{BackupAction, NewBackupJob};
+use backups::{Backup, Day, Manifest};
+use cdr::Sink as _;
+use ledger::{Change, Recovery, Stage};
+use raft_store::{AccessBackup, Signature};
+use std::io::{self, BufRead as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest wait for all nodes to report the restored retention.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Worker {
+    pub(super) fn restore(&self, request: &NewBackupJob, by: Signature) -> io::Result<Manifest> {
+        let tables = &self.control.parts.tables;
+        let is_empty = tables.revision() == 0;
+        if request.backup.is_none() && !is_empty {
+            return Err(io::Error::other("this cluster has tables, so name a backup from `tandem backup list`"));
+        }
+        let backup = Backup::open(&self.jobs.destination, request.backup.as_deref())?;
+        let Manifest { cluster, made, .. } = &backup.manifest;
+        let has_begun = tables.ledger().restored_backup(cluster) == Some(*made);
+        let needs_tables = match request.action {
+            BackupAction::Restore if has_begun => !tables.ledger().has_reached(cluster, Stage::Access),
+            BackupAction::Restore if !is_empty => {
+                return Err(io::Error::other("this cluster has tables; add --replace-tables or --only-calls"));
+            }
+            BackupAction::Restore | BackupAction::RestoreOverTables => true,
+            BackupAction::RestoreCalls | BackupAction::Create | BackupAction::Verify => false,
+        };
+        // Damaged tables and a missing key show before anything has changed.
+        io::copy(&mut backup.tables(), &mut io::sink())?;
+        let access =
+            needs_tables.then(|| tables.read_access(&backup.access()?).map_err(io::Error::other)).transpose()?;
+        self.restore_parts(&backup, access, by).map_err(|error| {
+            io::Error::other(format!("{error}; to continue, restore {} again", backup.manifest.id()))
+        })?;
+        Ok(backup.manifest)
+    }
+
+    fn restore_parts(&self, backup: &Backup<'_>, access: Option<AccessBackup>, by: Signature) -> io::Result<()> {
+        let (manifest, history) = (&backup.manifest, &self.control.local.history);
+        if history.is_on() {
+            let head = serde_json::from_str(&backup.tables().lines().next().transpose()?.unwrap_or_default())?;
+            recovery::restore_erasures(history, &head).map_err(io::Error::other)?;
+        } else {
+            self.jobs.warn("this node has no CDR history, so no CDRs are restored".to_owned());
+        }
+        if let Some(access) = access {
+            // The balances are compared with these days. A failure shows again below, and must not delay calls.
+            for day in manifest.days.iter().filter(|day| day.end().0 + recovery::COMPARED_MS > manifest.made.0) {
+                let _ = self.restore_cdrs(backup, day);
+            }
+            self.restore_tables(backup, by.clone())?;
+            self.restore_access(manifest, access, by)?;
+        }
+        let policy = Arc::clone(&self.control.local.policy);
+        let cutoffs = self.wait(async move {
+            let deadline = tokio::time::Instant::now() + SETTINGS_TIMEOUT;
+            while !policy.is_current() && tokio::time::Instant::now() < deadline {
+                tokio::time::sleep(SETTINGS_TIMEOUT / 100).await;
+            }
+            policy.cutoffs()
+        })?;
+        let expired = |cutoff| manifest.days.iter().filter(move |day| day.end() <= cutoff);
+        let cdrs: u64 = expired(cutoffs.history.rows).map(|day| day.cdrs).sum();
+        let recordings: u64 = expired(cutoffs.recordings).map(|day| day.recordings).sum();
+        if cdrs + recordings > 0 {
+            self.jobs.warn(format!(
+                "{cdrs} CDRs and {recordings} recordings are older than this cluster's retention, and are left out"
+            ));
+        }
+        // One damaged day must not cost the others.
+        let kept = |cutoff| manifest.days.iter().rev().filter(move |day| day.end() > cutoff);
+        let cdrs = kept(cutoffs.history.rows).map(|day| self.restore_cdrs(backup, day));
+        let recordings = kept(cutoffs.recordings).map(|day| self.restore_recordings(backup, day));
+        let errors: Vec<_> = cdrs.chain(recordings).filter_map(Result::err).collect();
+        errors.first().map_or(Ok(()), |first| {
+            Err(io::Error::other(format!("{} parts are not restored; the first: {first}", errors.len())))
+        })
+    }
+
+    fn restore_tables(&self, backup: &Backup<'_>, by: Signature) -> io::Result<()> {
+        self.jobs.progress("tables and balances".to_owned());
+        let ((sender, upload), id) = (Upload::channel(), backup.manifest.id());
+        let import = Import {
+            what: ImportOf::Backup,
+            by: Signature { comment: format!("backup {id}"), ..by },
+            file: id,
+            sheet: None,
+            profile: importer::Profile::default(),
+            replace: true,
+            dry_run: false,
+            expect: None,
+            since: None,
+            upload,
+            progress: Arc::default(),
+        };
+        let (control, mut file) = (Arc::clone(&self.control), backup.tables());
+        let task = self.runtime.spawn(async move { control.import(import).await });
+        loop {
+            let piece = bytes::Bytes::copy_from_slice(file.fill_buf()?);
+            let length = piece.len();
+            file.consume(length);
+            if sender.blocking_send((length > 0).then_some(piece)).is_err() || length == 0 {
+                break;
+            }
+        }
+        join(task)?.map_err(failure)?.warnings.into_iter().for_each(|warning| self.jobs.warn(warning));
+        Ok(())
+    }
+
+    /// Restores credentials only once, and only those of a lost cluster, so that none returns after its revocation.
+    fn restore_access(&self, manifest: &Manifest, access: AccessBackup, by: Signature) -> io::Result<()> {
+        let (tables, cluster) = (self.control.parts.tables.clone(), manifest.cluster.clone());
+        let is_of_lost_cluster = tables.ledger().restored_backup(&cluster).is_some();
+        if !is_of_lost_cluster || tables.ledger().has_reached(&cluster, Stage::Access) {
+            return Ok(());
+        }
+        self.jobs.progress("logins and tokens; calls are being served".to_owned());
+        let (at, action) = (supervise::now().wall, "Restored the".to_owned());
+        let entry = access::logins::Entry { at, by: by.token, address: String::new(), action };
+        let skipped = self.wait(async move {
+            let skipped = tables.restore_access(access, entry).await?;
+            tables
+                .change_ledger(Change::Recover(Recovery::Reach { cluster, stage: Stage::Access }))
+                .await
+                .map(|_| skipped)
+        })?;
+        for name in skipped.map_err(failure)? {
+            self.jobs.warn(format!("the {name} is not restored: its name is taken, or its account is gone"));
+        }
+        Ok(())
+    }
+
+    fn restore_cdrs(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
+        let mut history = self.control.local.history.clone();
+        if !history.is_on() {
+            return Ok(());
+        }
+        self.jobs.progress(format!("CDRs of {}", day.date()));
+        backup.cdrs(day, |rows| history.write(rows).map(drop).map_err(io::Error::other))
+    }
+
+    fn restore_recordings(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
+        self.jobs.progress(format!("recordings of {}", day.date()));
+        let store = self.control.parts.calls.recordings().ok_or(io::ErrorKind::NotFound)?;
+        backup.recordings(day, |objects| {
+            let put = |object| {
+                let store = Arc::clone(store);
+                self.runtime.spawn(async move { store.put(object).await })
+            };
+            for task in Vec::from_iter(objects.into_iter().map(put)) {
+                if !join(task)? {
+                    return Err(io::Error::other("a recording cannot be stored; see the node's log"));
+                }
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,53 @@
+//! Routes for complete backups. Their destination is in node.toml, so no request can send data elsewhere.
+
+use super::{AppState, Route, TIMEOUT_TABLES};
+use crate::request::Body;
+use api::{BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, Principal, Problem, Scope};
+use axum::Json;
+use axum::extract::State;
+use axum::http::Method;
+
+const NO_DESTINATION: &str = "this node has no [backup] in its node.toml";
+
+pub(super) fn routes() -> [Route; 3] {
+    [
+        Route::new(Method::GET, "/api/v1/backups", "The complete backups in this node's destination", list)
+            .timeout(TIMEOUT_TABLES)
+            .response::<Backups>(),
+        Route::new(Method::GET, "/api/v1/backups/jobs", "This node's latest backup jobs", jobs)
+            .response::<BackupJobs>(),
+        Route::new(Method::POST, "/api/v1/backups/jobs", "Starts to make, verify or restore a complete backup", start)
+            .body::<NewBackupJob>()
+            .response::<BackupJob>(),
+    ]
+    .map(|route| route.scope(Scope::Secrets))
+}
+
+async fn list(State(state): State<AppState>) -> Result<Json<Backups>, Problem> {
+    let Some(jobs) = state.control.backup_jobs() else {
+        return Ok(Json(Backups { backups: Vec::new(), warnings: vec![NO_DESTINATION.to_owned()] }));
+    };
+    let listed = tokio::task::spawn_blocking(move || jobs.backups()).await;
+    listed.map_err(|error| Problem::new(500, format!("internal error: {error}")))?.map(Json)
+}
+
+async fn jobs(State(state): State<AppState>) -> Json<BackupJobs> {
+    Json(state.control.backup_jobs().map(|jobs| jobs.list()).unwrap_or_default())
+}
+
+async fn start(
+    State(state): State<AppState>,
+    principal: Principal,
+    Body(request): Body<NewBackupJob>,
+) -> Result<Json<BackupJob>, Problem> {
+    if !matches!(request.action, BackupAction::Create | BackupAction::Verify) {
+        principal.require(Scope::Tokens)?;
+    }
+    let missing = || Problem::new(409, NO_DESTINATION).hint("add it and restart the node, or use the node that has it");
+    state
+        .control
+        .backup_jobs()
+        .ok_or_else(missing)?
+        .submit(request, principal.sign(String::new(), String::new()))
+        .map(Json)
+}
