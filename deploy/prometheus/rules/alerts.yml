@@ -690,6 +690,22 @@ groups:
             A CDR was lost, or is being held in memory after a disk error. Check for a full or failing disk. The node
             accepts no calls while it cannot store CDRs.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrfailed"
+      - alert: BackupOverdue
+        expr: max by (node, site) (tandem_backup_overdue) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The backup of {{ $labels.node }} in {{ $labels.site }} is old or incomplete"
+          description: "`tandem backup now` on that node shows the reason."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#backupoverdue"
+      - alert: StorageUnconfirmed
+        expr: max by (check) (tandem_storage_warnings{check!="backup"}) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The nodes cannot confirm their {{ $labels.check }} setting"
+          description: "Data is kept for longer than intended, or a sink misses CDRs. `tandem doctor` has the details."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#storageunconfirmed"
       - alert: RecordingStorageFailing
         expr: sum by (node, site, storage) (increase(tandem_recording_failures_total[5m])) > 0
         labels: {severity: ticket}

@@ -122,6 +122,7 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("tandem_cdr_unreplicated_seconds", "Time for which CDRs have not been replicated to another node"),
     ("tandem_cdr_kept", "CDR rows held as replicas for other nodes"),
     ("tandem_cdr_legacies", "Removed nodes whose CDRs have not been taken over yet"),
+    ("tandem_backup_timestamp_seconds", "When this node's last backup was made"),
     ("tandem_history_rows", "CDR rows in this node's copy of the history"),
     ("tandem_history_bytes", "Size of this node's copy of the CDR history"),
     ("tandem_history_erasures_pending", "Erased numbers that are still in this node's history files"),

@@ -1,0 +1,19 @@
+# Tests for the alerts on backups and storage settings.
+rule_files: [../rules/alerts.yml]
+evaluation_interval: 5m
+
+tests:
+  - name: an old backup and differing sinks open one ticket each
+    interval: 5m
+    input_series:
+      - {series: 'tandem_backup_overdue{node="fra-1",site="fra"}', values: 1x8 0}
+      - {series: 'tandem_storage_warnings{check="backup",node="fra-1",site="fra"}', values: 1x9}
+      - {series: 'tandem_storage_warnings{check="sinks",node="fra-1",site="fra"}', values: 1x8 0}
+      - {series: 'tandem_storage_warnings{check="sinks",node="lon-1",site="lon"}', values: 1x8 0}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"Backup.*|Storage.*",alertstate="firing"})
+        eval_time: 37m
+        exp_samples:
+          - {labels: '{alertname="BackupOverdue"}', value: 1}
+          - {labels: '{alertname="StorageUnconfirmed"}', value: 1}
+      - {expr: 'ALERTS{alertname=~"Backup.*|Storage.*"}', eval_time: 47m, exp_samples: []}
