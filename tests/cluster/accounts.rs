@@ -350,6 +350,26 @@ fn a_backup_brings_the_balances_to_another_cluster_once() {
     run_cli(&fresh, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &[": nothing has changed"]);
 }
 
+#[test]
+fn calls_since_the_backup_are_charged_once_after_the_tables_are_lost() {
+    let lab = Lab::shared();
+    let (mut node, file) = (node(&lab), lab.path("accounts.backup").display().to_string());
+    let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
+    talk(&pbx, &node);
+    run_cli(&node, &["backup", &file], 0, &["rows of revision"]);
+    talk(&pbx, &node);
+    let has = |node: &Node<'_>| balance(&node.json(&["accounts"]), "acme");
+    let left = 1_000_000_000 - cost(&node.wait_cdrs(2));
+    wait_until("the calls are charged", WAIT, || has(&node) == left);
+    node.kill();
+    fs::remove_dir_all(lab.path("data/tables")).expect("the tables are lost");
+    node.restart();
+    for _ in 0..2 {
+        run_cli(&node, &["restore", &file], 0, &["balances of"]);
+        assert_eq!(has(&node), left);
+    }
+}
+
 /// Those who are asked say which they are.
 #[test]
 fn every_node_reports_the_same_of_accounts() {

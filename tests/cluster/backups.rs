@@ -1,14 +1,17 @@
-//! All tables as one file, and back: on the cluster that they are of, and on another one.
+//! Backups and their restore: on the cluster that they are of, and on another one.
 
 use std::fmt::Write as _;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use tests::process::report;
+use tests::audio::G711::Pcma;
+use tests::node::send;
+use tests::process::{report, wait_until};
 use tests::tables::Tables;
 use tests::{Lab, Node, Page};
 
 use crate::calls::wide;
+use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
 
 /// Tables that have nothing in common with the others.
 const OTHER: &str = "[[account]]\nname = \"else\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"";
@@ -102,6 +105,45 @@ fn a_backup_is_restored_on_another_cluster() {
     let output: Vec<String> =
         Page::read("operate/backup.md").commands("Test your backups").iter().map(type_in).collect();
     assert_eq!(output.last(), Some(&whole), "secrets included");
+}
+
+#[test]
+fn complete_backup_restores_calls_recordings_and_credentials_to_an_empty_node() {
+    let lab = Lab::shared();
+    let directory = lab.path("backups").display().to_string();
+    let config = format!("[recording]\nreserve_mb = 0\n[backup]\ndirectory = '{directory}'\nkeep = 1");
+    let node = Node::start_with(&lab, &tables(&lab, "", &[(10, ""), (20, "record = true")]), &config);
+    wait_until("the scheduled backup", WAIT, || node.json(&["backup", "list"])["backups"][0].is_object());
+    let (caller, callee) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma));
+    assert_eq!(caller.call(&node.sip(), &number_of(20)), 200, "{}", node.log());
+    hear_each_other([(&caller, 10), (&callee, 20)]);
+    assert_eq!(caller.hang_up(), 200);
+    let call = node.wait_cdrs(1)[0].call_id.clone();
+    let token = node.json(&["tokens", "create", "billing", "--role", "viewer"]);
+    node.json(&["logins", "create", "anna", "--role", "admin"]);
+    let made = node.json(&["backup", "now"])["backup"].clone();
+    let state = |node: &Node<'_>| {
+        let found = send("GET", &format!("{}/api/v1/cdrs/search", node.url()), "", "").1;
+        let cdrs = serde_json::from_str::<serde_json::Value>(&found).expect("JSON")["cdrs"].clone();
+        let objects = fs::read_dir(lab.path("data/recordings").join(&call)).expect("a recording").flatten();
+        let audio: std::collections::BTreeMap<_, _> =
+            objects.map(|it| (it.file_name(), fs::read(it.path()).ok())).collect();
+        (cdrs, done(node.cli(&["export"])), node.json(&["logins"]), audio)
+    };
+    let before = state(&node);
+    node.stop();
+    fs::remove_dir_all(lab.path("data")).expect("its disk is lost");
+    assert!(done(tests::node::run(&["backup", "verify", &directory])).contains("1 CDRs, 1 recordings"));
+
+    let fresh = Node::start_empty(&lab, &config);
+    assert_eq!(party(&lab, 30, Pcma).call(&fresh.sip(), &number_of(20)), 503);
+    assert_eq!(fresh.cli(&["backup", "now"]).0, Some(2), "an empty node must not make the newest backup");
+    assert_eq!(fresh.json(&["backup", "restore"])["backup"], made);
+    assert_eq!(state(&fresh), before);
+    done(fresh.cli(&["trunks", "--token", token["token"].as_str().expect("a token")]));
+    done(fresh.cli(&["logins", "delete", "anna"]));
+    done(fresh.cli(&["backup", "restore", made["id"].as_str().expect("an ID")]));
+    assert!(state(&fresh).0 == before.0 && !done(fresh.cli(&["logins"])).contains("anna"));
 }
 
 #[test]

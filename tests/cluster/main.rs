@@ -43,6 +43,7 @@ mod recording;
 mod records;
 mod rejections;
 mod reports;
+mod retention;
 mod rows;
 mod rpc;
 mod runbooks;

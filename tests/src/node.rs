@@ -75,6 +75,12 @@ impl<'lab> Node<'lab> {
         Self::launch(lab, &format!("{}keep_days = 0\n", config(lab, 60)))
     }
 
+    /// Starts a node with further lines in its `node.toml`, and applies no tables.
+    #[track_caller]
+    pub fn start_empty(lab: &'lab Lab, more: &str) -> Self {
+        Self::launch(lab, &format!("{}\n{more}", config(lab, 60)))
+    }
+
     #[track_caller]
     fn start_as(lab: &'lab Lab, tables: &Tables, drain_seconds: u32, more: &str) -> Self {
         Self::start_from(lab, tables, &format!("{}\n{more}", config(lab, drain_seconds)))

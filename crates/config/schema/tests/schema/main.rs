@@ -11,6 +11,7 @@ mod pieces;
 mod released;
 mod resources;
 mod schedules;
+mod storage;
 mod streams;
 mod validation;
 mod webhooks;

@@ -1,0 +1,24 @@
+//! `[[storage]]` and `[[sink]]` rows.
+
+use crate::complaints;
+
+#[test]
+fn unusable_storage_or_sink_is_rejected_without_showing_its_secrets() {
+    let keys = "s3_access_key = 'a'\ns3_secret_key = 'hush'";
+    assert_eq!(
+        complaints(&format!("[[storage]]\nname = 'a'\ns3_url = 'https://s3.example:9000/b/p/'\n{keys}")),
+        [""; 0]
+    );
+    for (more, because) in [
+        ("cdr_keep_days = 30\ncdr_mask_days = 30", "deleted before"),
+        (keys, "needs `s3_url`"),
+        (&*format!("s3_url = 'https://a:hush@s3.example/b'\n{keys}"), "not the URL of a bucket"),
+        ("[[storage]]\nname = 'b'", "more than one"),
+        ("[[sink]]\nname = 'store'\nkind = 'kafka'\nurl = 'kafka://k.example:9092/t'", "this name"),
+        ("[[sink]]\nname = 's'\nkind = 'kafka'\nurl = 'postgres://a:hush@db.example/t'", "does not fit"),
+        ("[[sink]]\nname = 's'\nkind = 'http'\nurl = 'https://billing.example'", "needs a `secret`"),
+    ] {
+        let messages = complaints(&format!("[[storage]]\nname = 'a'\n{more}"));
+        assert!(matches!(&messages[..], [one] if one.contains(because) && !one.contains("hush")), "{messages:?}");
+    }
+}
