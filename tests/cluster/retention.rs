@@ -15,11 +15,11 @@ fn added_archive_is_masked_by_the_longest_period_and_the_majoritys_time() {
     let lab = Lab::shared();
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let clock = WallClock::of(&mut cluster, &lab, NODES[0]);
-    cluster.member(NODES[2]).configure("[records]\nmask_days = 50");
+    cluster.member(NODES[2]).configure("mask_days = 50");
     cluster.start_all();
     cluster.wait_formed();
     let first = cluster.member(NODES[0]);
-    let data = &first.node().data_dir;
+    let data = std::path::Path::new(&first.node().data_dir);
     wait_until("the history has loaded its files", WAIT, || data.join("history/csv-loaded").exists());
     let row = |days: i64| {
         format!("{days},+442079460000,{:.3}\n", jiff::Timestamp::now() - jiff::SignedDuration::from_hours(24 * days))
