@@ -26,6 +26,7 @@ mod harness;
 mod history;
 mod identity;
 mod imports;
+mod installation;
 mod interventions;
 mod invoices;
 mod kernel;

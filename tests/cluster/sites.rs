@@ -58,7 +58,7 @@ fn printed(lab: &Lab, page: &Page, [name, site, address]: [&str; 3]) -> String {
 fn written_down(lab: &Lab, name: &str, text: &str) -> Node {
     fs::create_dir(etc(lab, name)).expect("the lab's folder is writable");
     fs::write(etc(lab, name).join("node.toml"), text).expect("writable");
-    let node = Node::parse("install.md", text).expect("the page has a valid file");
+    let node = Node::parse("install-manually.md", text).expect("the page has a valid file");
     // On loopback none is needed, and the harness has none.
     node.with("http", "tokens", Vec::<String>::new().into()).expect("a list")
 }
@@ -182,7 +182,7 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
     if !tests::has(Tool::World) {
         return;
     }
-    let blocks = Page::read("operate/install.md").blocks("");
+    let blocks = Page::read("operate/install-manually.md").blocks("");
     let by_hand = blocks.iter().find(|block| block.contains("deploy/systemd")).expect("the page has them");
     let mut shell = page::world(&format!("{ROOT}{by_hand}id tandem"));
     let output = shell.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).output().expect("it starts");
@@ -198,7 +198,7 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
 #[test]
 fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     let lab = Lab::shared();
-    let [installing, sites] = ["operate/install.md", "operate/sites.md"].map(Page::read);
+    let [installing, sites] = ["operate/install-manually.md", "operate/sites.md"].map(Page::read);
     let mut cluster = prepared(&lab, &installing);
     let [goes, comes] = OTHERS;
     certify(&mut cluster, &[FIRST, goes]);
@@ -230,7 +230,7 @@ fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     let lines = sites.blocks("Two sites").concat();
     let text = printed(&lab, &installing, REPLACEMENT).replacen("[node]\n", &lines, 1);
     let mut topology = local_cluster::bundled::three_sites().expect("valid");
-    let founder = Node::parse("install.md", &printed(&lab, &installing, NODES[0])).expect("valid");
+    let founder = Node::parse("install-manually.md", &printed(&lab, &installing, NODES[0])).expect("valid");
     topology.nodes = vec![founder, written_down(&lab, REPLACEMENT[0], &text)];
     cluster.reinstall(goes, moved(&lab, topology).nodes.pop().expect("two"));
     add(&lab, &mut cluster, [&sites, &installing], REPLACEMENT[0]);
@@ -274,7 +274,7 @@ fn renew(lab: &Lab, cluster: &mut Cluster<'_>, name: &str, files: &[(&str, &str)
 #[test]
 fn certificates_and_then_their_authority_are_renewed() {
     let lab = Lab::shared();
-    let [installing, page] = ["operate/install.md", "operate/certificates.md"].map(Page::read);
+    let [installing, page] = ["operate/install-manually.md", "operate/certificates.md"].map(Page::read);
     let mut cluster = prepared(&lab, &installing);
     let names = NODES.map(|[name, ..]| name);
     certify(&mut cluster, &names);
@@ -321,7 +321,7 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
         return;
     }
     let lab = Lab::shared();
-    let [installing, page] = ["operate/install.md", "operate/certificates.md"].map(Page::read);
+    let [installing, page] = ["operate/install-manually.md", "operate/certificates.md"].map(Page::read);
     let mut cluster = prepared(&lab, &installing);
     let names = NODES.map(|[name, ..]| name);
     let [clock, ..] = names.map(|name| WallClock::of(&mut cluster, &lab, name));

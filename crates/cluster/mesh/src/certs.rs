@@ -61,10 +61,16 @@ pub fn make(out: &Path, nodes: &[Subject]) -> Result<Vec<PathBuf>, Error> {
     Ok(written)
 }
 
-fn check_name(out: &Path, name: &str) -> Result<(), Error> {
+/// Whether a certificate can be made for a node of this name.
+#[must_use]
+pub fn is_valid_name(name: &str) -> bool {
     let label = !name.is_empty() && name.len() <= 63 && !name.starts_with('-') && !name.ends_with('-');
     let letters = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
-    if label && letters && name != "ca" {
+    label && letters && name != "ca"
+}
+
+fn check_name(out: &Path, name: &str) -> Result<(), Error> {
+    if is_valid_name(name) {
         return Ok(());
     }
     let what = format!("`{name}` is not valid in a certificate: use at most 63 letters, digits, - and _, and not `ca`");
@@ -102,18 +108,29 @@ fn authority(out: &Path, written: &mut Vec<PathBuf>) -> Result<Issuer<'static, K
 
 fn new_authority(out: &Path, written: &mut Vec<PathBuf>) -> Result<Issuer<'static, KeyPair>, Error> {
     let key = KeyPair::generate().map_err(|e| fault(out, e))?;
-    let mut parameters = CertificateParams::default();
-    parameters.distinguished_name.push(DnType::CommonName, "Tandem cluster");
-    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut parameters, OffsetDateTime::now_utc(), CA_DAYS);
+    let parameters = authority_parameters();
     let certificate = parameters.self_signed(&key).map_err(|e| fault(out, e))?;
     written.push(write(out, "ca.key", 0o600, &key.serialize_pem())?);
     written.push(write(out, "ca.pem", 0o644, &certificate.pem())?);
     Ok(Issuer::new(parameters, key))
 }
 
-fn parameters(node: &Subject, now: OffsetDateTime, days: i64) -> Result<CertificateParams, rcgen::Error> {
+/// The contents of a new CA's certificate.
+#[must_use]
+pub fn authority_parameters() -> CertificateParams {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name.push(DnType::CommonName, "Tandem cluster");
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    set_validity(&mut parameters, OffsetDateTime::now_utc(), CA_DAYS);
+    parameters
+}
+
+/// The contents of a node's certificate that expires `days` after `now`.
+///
+/// # Errors
+/// A name is not ASCII.
+pub fn parameters(node: &Subject, now: OffsetDateTime, days: i64) -> Result<CertificateParams, rcgen::Error> {
     let names: Vec<String> = std::iter::once(dns_name(&node.name)).chain(node.hosts.iter().cloned()).collect();
     let mut parameters = CertificateParams::new(names)?;
     parameters.distinguished_name.push(DnType::CommonName, node.name.as_str());

@@ -12,6 +12,7 @@ mod cdr;
 mod cluster;
 mod code;
 mod decks;
+mod enrolment;
 mod events;
 mod fraud;
 mod history;
@@ -50,6 +51,7 @@ pub use decks::{
     CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,
     NoticeQuery, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat,
 };
+pub use enrolment::{CreatedJoinToken, Enrolment, EnrolmentRequest, NewJoinToken};
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
 pub use history::{CdrErasure, CdrPage, CdrSearch, CdrsErased};

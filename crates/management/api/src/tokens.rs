@@ -39,7 +39,7 @@ pub struct CreatedToken {
 pub struct Token {
     /// Its name.
     pub name: String,
-    /// `viewer`, `operator`, `commercial`, `admin` or `customer`.
+    /// `viewer`, `operator`, `commercial`, `admin` or `customer`; `join` for a join token.
     pub role: String,
     /// The account to which it is limited.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -41,7 +41,7 @@ mod text_table;
 pub(crate) mod tokens;
 
 use anyhow::{Context as _, bail};
-pub(crate) use arguments::ClientArgs;
+pub use arguments::{ClientArgs, ClientConfig};
 use net::certificates::trust::Authorities;
 use serde_json::Value;
 use std::time::Duration;
@@ -98,7 +98,10 @@ impl Client {
     }
 
     /// Like [`Client::get`], optionally with another timeout.
-    fn get_within(&self, path: &str, timeout: Option<Duration>) -> anyhow::Result<Value> {
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub fn get_within(&self, path: &str, timeout: Option<Duration>) -> anyhow::Result<Value> {
         let mut request = self.agent.get(self.url(path));
         if timeout.is_some() {
             request = request.config().timeout_global(timeout).build();
@@ -262,7 +265,8 @@ impl std::fmt::Display for Unreachable {
 
 impl std::error::Error for Unreachable {}
 
-fn is_unreachable(error: &anyhow::Error) -> bool {
+/// Whether the node sent no complete response.
+pub fn is_unreachable(error: &anyhow::Error) -> bool {
     error.is::<Unreachable>()
 }
 
@@ -272,7 +276,7 @@ fn is_invalid(error: &anyhow::Error) -> bool {
 }
 
 /// Builds an error from the `error`, `where` and `hint` fields of a JSON response.
-fn refusal(status: u16, text: &str) -> anyhow::Error {
+pub fn refusal(status: u16, text: &str) -> anyhow::Error {
     let body = serde_json::from_str::<Value>(text).ok();
     let text = match &body {
         Some(value) => {

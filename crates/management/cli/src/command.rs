@@ -204,6 +204,12 @@ pub(crate) enum Registrations {
 pub(crate) enum Cluster {
     /// Show the Raft leader and each node's state and shards.
     Status,
+    /// Print a token with which further hosts can join.
+    Token {
+        /// How long the token works, up to 7d.
+        #[arg(long, default_value = "1h", value_name = "DURATION")]
+        expires: String,
+    },
     /// Create a CA and a certificate for each node.
     Certs(client::cluster::Certs),
     /// Move a node's calls and shards to other nodes, and wait until it can be stopped.
@@ -245,59 +251,60 @@ impl Command {
     /// The input is invalid, or the node is unreachable or refuses the request.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self {
-            Self::Apply(arguments) => client::tables::apply(&arguments.reach.client(), &arguments),
-            Self::Export(reach) => client::tables::export(&reach.client()),
-            Self::History { revision: None, reach } => client::tables::history(&reach.client()),
-            Self::History { revision: Some(revision), reach } => client::tables::revision(&reach.client(), revision),
-            Self::Rollback(arguments) => client::tables::rollback(&arguments.reach.client(), &arguments),
-            Self::Route(arguments) => client::route::run(&arguments.reach.client(), &arguments),
+            Self::Apply(arguments) => client::tables::apply(&arguments.reach.client()?, &arguments),
+            Self::Export(reach) => client::tables::export(&reach.client()?),
+            Self::History { revision: None, reach } => client::tables::history(&reach.client()?),
+            Self::History { revision: Some(revision), reach } => client::tables::revision(&reach.client()?, revision),
+            Self::Rollback(arguments) => client::tables::rollback(&arguments.reach.client()?, &arguments),
+            Self::Route(arguments) => client::route::run(&arguments.reach.client()?, &arguments),
             Self::Calls { which, list, reach } => match which {
-                None => client::lists::calls(&reach.client(), &list),
-                Some(Calls::Show(show)) => client::ladder::show(&reach.client(), &show),
-                Some(Calls::Hangup(which)) => client::operations::hangup(&reach.client(), &which),
+                None => client::lists::calls(&reach.client()?, &list),
+                Some(Calls::Show(show)) => client::ladder::show(&reach.client()?, &show),
+                Some(Calls::Hangup(which)) => client::operations::hangup(&reach.client()?, &which),
             },
-            Self::Trunks { action: Some(action), reach, .. } => client::operations::on_trunk(&reach.client(), &action),
-            Self::Trunks { account, reach, .. } => client::lists::trunks(&reach.client(), account.as_deref()),
-            Self::Schedule { arguments, reach } => client::schedule::run(&reach.client(), &arguments),
+            Self::Trunks { action: Some(action), reach, .. } => client::operations::on_trunk(&reach.client()?, &action),
+            Self::Trunks { account, reach, .. } => client::lists::trunks(&reach.client()?, account.as_deref()),
+            Self::Schedule { arguments, reach } => client::schedule::run(&reach.client()?, &arguments),
             Self::Accounts { what, reach } => match what {
-                None => client::accounts::list(&reach.client()),
-                Some(what) => client::accounts::run(&reach.client(), &what),
+                None => client::accounts::list(&reach.client()?),
+                Some(what) => client::accounts::run(&reach.client()?, &what),
             },
-            Self::Invoices { arguments, reach } => client::invoices::run(&reach.client(), arguments),
-            Self::Mail { arguments, reach } => client::mail::run(&reach.client(), arguments),
-            Self::Rerate { arguments, reach } => client::invoices::rerate(&reach.client(), arguments),
-            Self::Decks { action, reach } => client::decks::run(&reach.client(), action),
-            Self::Numbers { page, reach } => client::lists::numbers(&reach.client(), &page),
+            Self::Invoices { arguments, reach } => client::invoices::run(&reach.client()?, arguments),
+            Self::Mail { arguments, reach } => client::mail::run(&reach.client()?, arguments),
+            Self::Rerate { arguments, reach } => client::invoices::rerate(&reach.client()?, arguments),
+            Self::Decks { action, reach } => client::decks::run(&reach.client()?, action),
+            Self::Numbers { page, reach } => client::lists::numbers(&reach.client()?, &page),
             Self::Registrations { action, page, reach } => match action {
-                None => client::lists::registrations(&reach.client(), &page),
-                Some(Registrations::Delete { name }) => client::lists::unregister(&reach.client(), &name),
+                None => client::lists::registrations(&reach.client()?, &page),
+                Some(Registrations::Delete { name }) => client::lists::unregister(&reach.client()?, &name),
             },
-            Self::Logins { arguments, reach } => client::logins::run(&reach.client(), &arguments),
-            Self::Tokens { arguments, reach } => client::tokens::run(&reach.client(), &arguments),
-            Self::Deliveries { arguments, reach } => client::deliveries::run(&reach.client(), &arguments),
-            Self::Fraud { arguments, reach } => client::fraud::run(&reach.client(), &arguments),
-            Self::Rejections { arguments, reach } => client::rejections::run(&reach.client(), &arguments),
-            Self::Bans { arguments, reach } => client::bans::run(&reach.client(), &arguments),
+            Self::Logins { arguments, reach } => client::logins::run(&reach.client()?, &arguments),
+            Self::Tokens { arguments, reach } => client::tokens::run(&reach.client()?, &arguments),
+            Self::Deliveries { arguments, reach } => client::deliveries::run(&reach.client()?, &arguments),
+            Self::Fraud { arguments, reach } => client::fraud::run(&reach.client()?, &arguments),
+            Self::Rejections { arguments, reach } => client::rejections::run(&reach.client()?, &arguments),
+            Self::Bans { arguments, reach } => client::bans::run(&reach.client()?, &arguments),
             Self::Top(arguments) => top::run(&arguments),
-            Self::Actors { name, reach } => client::actors::run(&reach.client(), name.as_deref()),
-            Self::Nodes(reach) => client::lists::nodes(&reach.client()),
+            Self::Actors { name, reach } => client::actors::run(&reach.client()?, name.as_deref()),
+            Self::Nodes(reach) => client::lists::nodes(&reach.client()?),
             Self::Cluster { what, reach } => match what {
-                Cluster::Status => client::cluster::status(&reach.client()),
+                Cluster::Status => client::cluster::status(&reach.client()?),
+                Cluster::Token { expires } => client::tokens::for_joining(&reach.client()?, &expires),
                 Cluster::Certs(certs) => client::cluster::certs(&certs, reach.json),
                 Cluster::Drain { name, timeout_seconds, until_unused } => {
                     let timeout = std::time::Duration::from_secs(timeout_seconds);
-                    client::drain::drain(&reach.client(), &name, timeout, until_unused)
+                    client::drain::drain(&reach.client()?, &name, timeout, until_unused)
                 }
-                Cluster::Undrain { name } => client::drain::undrain(&reach.client(), &name),
-                Cluster::Remove { name } => client::cluster::remove(&reach.client(), &name),
-                Cluster::Rescue { lost } => client::cluster::rescue(&reach.client(), &lost),
+                Cluster::Undrain { name } => client::drain::undrain(&reach.client()?, &name),
+                Cluster::Remove { name } => client::cluster::remove(&reach.client()?, &name),
+                Cluster::Rescue { lost } => client::cluster::rescue(&reach.client()?, &lost),
             },
-            Self::Backup { what, reach } => client::backup_jobs::run(&reach.client(), what),
+            Self::Backup { what, reach } => client::backup_jobs::run(&reach.client()?, what),
             Self::Restore(arguments) => client::backup::restore(&arguments),
             Self::Import(import) => client::imports::run(&import),
-            Self::Cdr(arguments) => client::cdr::run(&arguments.reach.client(), &arguments),
-            Self::Report(arguments) => client::report::run(&arguments.reach.client(), &arguments),
-            Self::Reconcile(arguments) => client::reconcile::run(&arguments.reach.client(), &arguments),
+            Self::Cdr(arguments) => client::cdr::run(&arguments.reach.client()?, &arguments),
+            Self::Report(arguments) => client::report::run(&arguments.reach.client()?, &arguments),
+            Self::Reconcile(arguments) => client::reconcile::run(&arguments.reach.client()?, &arguments),
         }
     }
 }
@@ -319,6 +326,6 @@ mod tests {
         let Command::Cluster { what: Cluster::Remove { name }, reach } = Cli::parse_from(words).command else {
             panic!("it is cluster remove");
         };
-        assert_eq!((name.as_str(), reach.node.as_str()), ("ams-1", "http://127.0.2.1:8060"));
+        assert_eq!((name.as_str(), reach.node.as_deref()), ("ams-1", Some("http://127.0.2.1:8060")));
     }
 }

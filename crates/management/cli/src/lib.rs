@@ -7,5 +7,5 @@ mod system;
 pub mod toml_input;
 mod top;
 
-pub use client::{Client, error_as_json, is_fault_of_node, rows};
+pub use client::{Client, ClientArgs, ClientConfig, error_as_json, is_fault_of_node, is_unreachable, refusal, rows};
 pub use command::Command;

@@ -3,6 +3,7 @@
 //! The HTTP server is its client. It makes no call decisions, and no call ever waits for it.
 
 pub mod accounts;
+mod admission;
 pub mod advice;
 mod backup_jobs;
 mod balances;
@@ -43,6 +44,7 @@ mod vendors;
 pub mod visible;
 pub mod workbook;
 
+pub use admission::Admission;
 pub use backup_jobs::BackupJobs;
 pub use cdr_store::Options as HistoryOptions;
 pub use events::Storage as EventStorage;

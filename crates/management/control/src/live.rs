@@ -56,6 +56,7 @@ pub struct Control {
     parts: Arc<Parts>,
     local: Arc<Local>,
     peers: Peers,
+    admission: Option<crate::Admission>,
     machine: Arc<Machine>,
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
@@ -81,7 +82,21 @@ impl Control {
         let local = Arc::new(Local::new(node, events, history, policy));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
-        Ok(Self { peers, parts, local, machine, external_store: OnceLock::new(), backup_jobs: OnceLock::new() })
+        Ok(Self {
+            peers,
+            parts,
+            local,
+            machine,
+            admission: None,
+            external_store: OnceLock::new(),
+            backup_jobs: OnceLock::new(),
+        })
+    }
+
+    /// Lets new hosts join through this node.
+    #[must_use]
+    pub fn with_admission(self, admission: Option<crate::Admission>) -> Self {
+        Self { admission, ..self }
     }
 
     /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
@@ -221,6 +236,10 @@ impl ControlPlane for Control {
             return Ok(());
         }
         Err("the node is joining the cluster".to_owned())
+    }
+
+    fn admission(&self) -> Option<&crate::Admission> {
+        self.admission.as_ref()
     }
 
     fn actors(&self, node: Option<String>) -> Answer<'_, api::Actors> {

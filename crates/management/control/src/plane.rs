@@ -145,6 +145,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The cluster as this node sees it.
     fn cluster(&self) -> Answer<'_, api::Cluster>;
 
+    /// What this node needs to admit new hosts, if it has the CA's key and serves HTTPS.
+    fn admission(&self) -> Option<&crate::Admission> {
+        None
+    }
+
     /// Starts draining a node, or returns it to service. Its calls and shards move to other nodes while it keeps
     /// running.
     fn drain(&self, asked: api::Drain) -> Answer<'_, ()>;

@@ -5,9 +5,10 @@ use crate::connection::Connection;
 use arc_swap::ArcSwap;
 use net::certificates::{Named, pair};
 use rustls::ServerConfig;
-use rustls::sign::SingleCertAndKey;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -19,6 +20,33 @@ pub struct Tls {
     pub cert: PathBuf,
     /// The certificate's private key.
     pub key: PathBuf,
+    /// The certificate for a joining host, which trusts only the cluster's CA.
+    pub cluster: Option<ClusterCertificate>,
+}
+
+/// A node's certificate from `[cluster.tls]`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClusterCertificate {
+    /// The name by which a client asks for it (RFC 6066 §3).
+    pub server_name: String,
+    /// The certificate.
+    pub cert: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+}
+
+#[derive(Debug)]
+struct ByServerName {
+    default: Arc<CertifiedKey>,
+    named: Option<(String, Arc<CertifiedKey>)>,
+}
+
+impl ResolvesServerCert for ByServerName {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let asked = hello.server_name().unwrap_or_default();
+        let named = self.named.as_ref().filter(|(name, _)| name.eq_ignore_ascii_case(asked));
+        Some(Arc::clone(named.map_or(&self.default, |(_, certificate)| certificate)))
+    }
 }
 
 /// The listener's reloadable TLS configuration.
@@ -44,13 +72,18 @@ impl Https {
 }
 
 fn read(files: &Tls) -> Result<Arc<ServerConfig>, Error> {
-    let named = |key, path| Named { section: "http.tls", key, path };
-    let own = pair(named("cert", &files.cert), named("key", &files.key))?;
+    let load = |section, cert: &Path, key: &Path| {
+        pair(Named { section, key: "cert", path: cert }, Named { section, key: "key", path: key })
+    };
+    let mut certificates = ByServerName { default: load("http.tls", &files.cert, &files.key)?, named: None };
+    if let Some(ClusterCertificate { server_name, cert, key }) = &files.cluster {
+        certificates.named = Some((server_name.clone(), load("cluster.tls", cert, key)?));
+    }
     let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("the provider has the usual versions")
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+        .with_cert_resolver(Arc::new(certificates));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

@@ -25,7 +25,7 @@ mod upload;
 
 pub use auth::Token;
 pub use error::Error;
-pub use https::Tls;
+pub use https::{ClusterCertificate, Tls};
 pub use peer::Peer;
 pub use recorder::Recorder;
 pub use server::{Access, Listener, Options, PendingServer, Server};

@@ -6,6 +6,7 @@ mod bans;
 mod calls;
 mod cluster;
 mod decks;
+mod enrolment;
 mod events;
 mod gate;
 mod health;
@@ -85,6 +86,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(decks::routes());
     routes.extend(reports::routes());
     routes.extend(cluster::routes());
+    routes.extend(enrolment::routes());
     routes.extend(tokens::routes());
     routes.extend(logins::routes());
     routes.extend(rows::routes(&routes));

@@ -8,7 +8,7 @@ mod usage_error;
 
 pub(crate) use usage_error::report;
 
-use crate::{demo, load_command, node_command};
+use crate::{demo, install, load_command, node_command};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,6 +23,10 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Set up this host as the first node of a new cluster.
+    Init(install::Init),
+    /// Set up this host as a further node of a cluster.
+    Join(install::Join),
     /// Run one node.
     Node(node_command::Arguments),
     /// Run a three-site demo cluster with simulated carriers and real audio.
@@ -64,6 +68,8 @@ pub(crate) fn parse() -> Result<Cli, clap::Error> {
 /// Returns a one-line description of the invalid input.
 pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match cli.command {
+        Command::Init(arguments) => install::init(arguments),
+        Command::Join(arguments) => install::join(arguments),
         Command::Node(arguments) => node_command::run(arguments),
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Completions { shell } => manual::completions(shell, command()),

@@ -1,6 +1,7 @@
 //! node.toml: the configuration of one machine. It is fully validated before any port is bound, and unknown keys are
 //! rejected.
 
+mod authority;
 mod clashes;
 mod cluster;
 #[cfg(test)]
@@ -22,7 +23,7 @@ mod tests;
 mod wanted;
 mod warnings;
 
-pub(crate) use cluster::{Cluster, Tls as ClusterTls};
+pub(crate) use cluster::{Cluster, Endpoint, Tls as ClusterTls};
 pub(crate) use hep::Hep;
 pub(crate) use http::{Http, Token};
 pub(crate) use ladder::Ladder;

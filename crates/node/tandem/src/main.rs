@@ -9,6 +9,7 @@ mod commands;
 mod config;
 mod demo;
 mod fast_path;
+mod install;
 mod limits;
 mod load_command;
 mod logging;
@@ -44,6 +45,6 @@ fn failed(error: &anyhow::Error) -> u8 {
     } else {
         cli::output::complain(error);
     }
-    let passes = cli::is_fault_of_node(error) || node_command::may_pass(error);
+    let passes = cli::is_fault_of_node(error) || node_command::may_pass(error) || error.is::<install::NotStarted>();
     if passes { 1 } else { 2 }
 }

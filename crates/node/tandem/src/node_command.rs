@@ -49,7 +49,15 @@ const STRAYS: Duration = Duration::from_millis(60);
 /// # Errors
 /// Fails if the file is invalid, a port is in use, a store is damaged, or the cluster rejects the node.
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let config = Config::load(&arguments.config)?;
+    let mut config = Config::load(&arguments.config)?;
+    let _trial = if arguments.check { config.with_trial_certificate()? } else { None };
+    // A full disk must not keep a node with a valid certificate from starting; the reload service reports the error.
+    if let Some(certificate) = config.own_certificate()
+        && let Err(error) = certificate.renew(api::now())
+        && !certificate.files.cert.exists()
+    {
+        return Err(error).context("cannot issue the certificate of [cluster.tls]");
+    }
     config.find_files(&arguments.config)?;
     let http = http_options(&config);
     http.check().map_err(|error| Problem::found(&arguments.config, "http.tokens", error.to_string()))?;
@@ -114,7 +122,12 @@ fn is_here(ip: IpAddr) -> bool {
 }
 
 fn http_options(config: &Config) -> http_server::Options {
-    let tls = config.http.tls.as_ref().map(|tls| http_server::Tls { cert: tls.cert.clone(), key: tls.key.clone() });
+    let cluster = config.own_certificate().map(|own| http_server::ClusterCertificate {
+        server_name: mesh::certs::dns_name(&config.node.name),
+        cert: own.files.cert,
+        key: own.files.key,
+    });
+    let tls = config.http.tls.clone().map(|tls| http_server::Tls { cert: tls.cert, key: tls.key, cluster });
     http_server::Options { listen: config.http.listen, tokens: tokens(config), tls }
 }
 
@@ -281,7 +294,8 @@ async fn serve(
     };
     let events = control::EventStorage::Disk(config.node.data_dir.join("events"));
     let history = config.records.history_options(&config.node.data_dir);
-    let control = Arc::new(Control::new(&node, machine, history, events, node_settings(config))?);
+    let control = Control::new(&node, machine, history, events, node_settings(config))?;
+    let control = Arc::new(control.with_admission(config.admission()));
     let services = Services::start(&node, &control, service_options(config)).await?;
     open_http(opening, config, &control, &node.parts().tables);
     watchdog::start()?;
@@ -370,7 +384,10 @@ async fn until_signalled(
 /// not there yet, the clock is not set, or a certificate is about to be replaced.
 pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
     let of_node = |cause: &(dyn std::error::Error + 'static)| {
-        cause.is::<switch::Error>() || cause.is::<mesh::Error>() || cause.is::<http_server::Error>()
+        cause.is::<enrolment::Error>()
+            || cause.is::<switch::Error>()
+            || cause.is::<mesh::Error>()
+            || cause.is::<http_server::Error>()
     };
     error.chain().any(of_node)
         && error.chain().any(|cause| {

@@ -31,6 +31,8 @@ pub(crate) struct Renewal {
     table: Table,
     access: http_server::Access,
     certificates: Vec<Certificates>,
+    /// The certificate that the node issues itself, and whether that failed the last time.
+    issued: Option<(enrolment::NodeCertificate, bool)>,
     machine: Arc<Machine>,
     drain_seconds: Arc<AtomicU32>,
 }
@@ -118,7 +120,8 @@ impl Renewal {
         if let Some(files) = &config.http.tls {
             let access = access.clone();
             let renew = move || Ok(access.renew_certificate()?);
-            certificates.push(Certificates::new(vec![files.cert.clone(), files.key.clone()], Vec::new(), renew));
+            let for_joining = config.own_certificate().map(|own| own.files.cert).into_iter().collect();
+            certificates.push(Certificates::new(vec![files.cert.clone(), files.key.clone()], for_joining, renew));
         }
         if let (Some(files), Some(sip)) = (config.sip.tls.table(), options.sip.certificates.clone()) {
             let renew = move || Ok(sip.renew()?);
@@ -141,7 +144,8 @@ impl Renewal {
         certificates.iter().for_each(|one| one.update_metrics(&machine));
         let table = config::read(path)?.parse().unwrap_or_default();
         let drain_seconds = Arc::new(AtomicU32::new(config.node.drain_seconds));
-        Ok(Self { path: path.to_owned(), table, access, certificates, machine, drain_seconds })
+        let issued = config.own_certificate().map(|certificate| (certificate, false));
+        Ok(Self { path: path.to_owned(), table, access, certificates, issued, machine, drain_seconds })
     }
 
     /// The current `[node] drain_seconds`.
@@ -183,6 +187,15 @@ impl Renewal {
     }
 
     fn look(&mut self, whole: bool) {
+        if let Some((certificate, had_failed)) = &mut self.issued {
+            let renewed = certificate.renew(api::now());
+            match &renewed {
+                Ok(true) => tracing::info!("tls: renewed this node's certificate"),
+                Err(error) if !*had_failed => tracing::error!(%error, "tls: failed to renew this node's certificate"),
+                Ok(false) | Err(_) => {}
+            }
+            *had_failed = renewed.is_err();
+        }
         for one in &mut self.certificates {
             if one.look(whole) {
                 one.update_metrics(&self.machine);

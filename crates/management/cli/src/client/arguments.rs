@@ -4,13 +4,32 @@ use super::Client;
 use crate::system::why;
 use clap::Args;
 use net::certificates::trust::Authorities;
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+
+const DEFAULT_NODE: &str = "http://127.0.0.1:8060";
+const DEFAULT_CONFIG: &str = "/etc/tandem/client.toml";
+/// The largest client.toml, in bytes.
+const CONFIG_MAX: u64 = 64 << 10;
+
+/// client.toml: the node that commands use if none is named.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClientConfig {
+    /// The URL of its API.
+    pub node: String,
+    /// The API token.
+    pub token: Option<String>,
+    /// The path of the CA certificate.
+    pub ca: Option<String>,
+}
 
 /// How a client finds a node.
 #[derive(Args, Clone)]
-pub(crate) struct ClientArgs {
-    /// URL of a node's HTTP API.
-    #[arg(long, env = "TANDEM_NODE", default_value = "http://127.0.0.1:8060", global = true, value_name = "URL")]
-    pub(crate) node: String,
+pub struct ClientArgs {
+    /// URL of a node's HTTP API. By default that of `/etc/tandem/client.toml`, or else `http://127.0.0.1:8060`.
+    #[arg(long, env = "TANDEM_NODE", global = true, value_name = "URL")]
+    pub(crate) node: Option<String>,
     /// API token, if the node requires one.
     #[arg(long, env = "TANDEM_TOKEN", hide_env_values = true, global = true)]
     token: Option<String>,
@@ -23,8 +42,27 @@ pub(crate) struct ClientArgs {
 }
 
 impl ClientArgs {
-    pub(crate) fn client(&self) -> Client {
-        Client::new(&self.node, self.ca.as_ref(), self.token.as_deref(), self.json)
+    /// The client for the named node. The token of client.toml is sent only to the node of that file.
+    ///
+    /// # Errors
+    /// client.toml is invalid.
+    pub fn client(&self) -> anyhow::Result<Client> {
+        let named = std::env::var_os("TANDEM_CLIENT_CONFIG").map(PathBuf::from);
+        let path = named.or_else(|| std::fs::File::open(DEFAULT_CONFIG).is_ok().then(|| DEFAULT_CONFIG.into()));
+        if let Some(path) = path.filter(|_| self.node.is_none()) {
+            return self.configured(&path).map_err(|what| anyhow::anyhow!("{}: {what}", path.display()));
+        }
+        let node = self.node.as_deref().unwrap_or(DEFAULT_NODE);
+        Ok(Client::new(node, self.ca.as_ref(), self.token.as_deref(), self.json))
+    }
+
+    fn configured(&self, path: &Path) -> Result<Client, String> {
+        let text = crate::toml_input::text(path, CONFIG_MAX)?;
+        // The parser's full message would quote the line with the token.
+        let ClientConfig { node, token, ca } = toml::from_str(&text)
+            .map_err(|error| format!("{}; write `node`, `token` and `ca` as quoted strings", error.message()))?;
+        let ca = ca.map(|ca| authorities(&ca).map_err(|what| format!("{ca}: {what}"))).transpose()?;
+        Ok(Client::new(&node, self.ca.as_ref().or(ca.as_ref()), self.token.as_deref().or(token.as_deref()), self.json))
     }
 }
 

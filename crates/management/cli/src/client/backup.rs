@@ -100,7 +100,7 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
 pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     let Restore { file, dry_run, yes, expect, comment, reach } = arguments;
     check(file)?;
-    let client = reach.client();
+    let client = reach.client()?;
     let (name, who, comment) = (escape(&file.display().to_string()), escape(&who()), escape(comment));
     let restore = |dry_run: bool, expect: Option<u64>| {
         let (id, expect) = (new_id(), expect.map_or_else(String::new, |expect| format!("&expect={expect}")));

@@ -206,7 +206,7 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
             (format!("import/users?{}{}", extra_query(&own), ownership.query()), file)
         }
     };
-    let client = source.reach.client();
+    let client = source.reach.client()?;
     let mut request = Request { client: &client, path, source, options: source.options() };
     let is_rates = if let Import::Rates { profile, .. } = import {
         request.options.extend(profile.options());

@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             table.read(&file.display().to_string(), &text)?;
         }
     }
-    let client = arguments.reach.client();
+    let client = arguments.reach.client()?;
     let converted = table.finish(&stored(&client)?, arguments.replace);
     converted.warnings.iter().for_each(|warning| remark(warning));
     let file = json!({ "name": "the imported states", "text": converted.toml });

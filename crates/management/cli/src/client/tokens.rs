@@ -99,3 +99,21 @@ fn create(client: &Client, request: &api::NewToken) -> anyhow::Result<()> {
     created.warnings.iter().for_each(|warning| remark(warning));
     Ok(())
 }
+
+/// `tandem cluster token`. Prints only the token on standard output.
+///
+/// # Errors
+/// The node is unreachable or rejects the request.
+pub(crate) fn for_joining(client: &Client, expires: &str) -> anyhow::Result<ExitCode> {
+    let answer = client.send("POST", "cluster/join-tokens", &json!({ "expires": expires }))?;
+    if client.json {
+        print_line(&answer.to_string());
+    } else {
+        let api::CreatedJoinToken { token, name, expires } = serde_json::from_value(answer)?;
+        print_line(&token);
+        remark(&format!(
+            "run `tandem join TOKEN` on each new host before {expires}, then `tandem tokens revoke {name}`"
+        ));
+    }
+    Ok(ExitCode::SUCCESS)
+}

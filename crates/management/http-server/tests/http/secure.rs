@@ -16,7 +16,7 @@ fn certificate(files: &Tls) -> Certificate<'static> {
 }
 
 fn files(folder: &Path) -> Tls {
-    Tls { cert: folder.join("http.pem"), key: folder.join("http.key") }
+    Tls { cert: folder.join("http.pem"), key: folder.join("http.key"), cluster: None }
 }
 
 /// The status, for somebody who trusts this certificate; nothing if the other side does not show it.

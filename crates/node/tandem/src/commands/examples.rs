@@ -4,6 +4,8 @@ use clap::Command;
 
 /// Each line is shown for the command that it runs, and for that command's parent group.
 const EXAMPLES: &[&str] = &[
+    "tandem init --name fra-1 --site fra",
+    "tandem join TOKEN --name lon-1 --site lon",
     "tandem node -c /etc/tandem/node.toml --check",
     "tandem demo --calls 50 --exit",
     "tandem apply -f tables.toml --dry-run",
@@ -67,6 +69,7 @@ const EXAMPLES: &[&str] = &[
     "tandem actors lon-1",
     "tandem top --once --columns 120",
     "tandem cluster status --node http://192.0.2.11:8060",
+    "tandem cluster token --expires 30m",
     "tandem cluster certs --out certs fra-1 lon-1 ams-1",
     "tandem cluster drain ams-1 --timeout 600",
     "tandem cluster undrain ams-1",

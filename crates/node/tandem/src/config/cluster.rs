@@ -108,4 +108,7 @@ pub(crate) struct Tls {
     pub cert: PathBuf,
     /// Our key, PEM.
     pub key: PathBuf,
+    /// The CA's key, PEM. With it, the node writes and renews `cert` itself.
+    #[serde(default)]
+    pub ca_key: Option<PathBuf>,
 }
