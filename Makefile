@@ -4,7 +4,7 @@ SHELL := /bin/sh
 ENV := . scripts/build-env
 ARGS ?=
 
-.PHONY: help console fuzz run test test-long variations timing kernel api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help soak console fuzz run test test-long variations timing kernel api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -31,6 +31,7 @@ help:
 	@echo 'make incidents     replay a night of incidents against Prometheus, and print what was reported and how soon'
 	@echo 'make cluster       run the long cluster tests: 100 rounds at a trunk limit, rolling restarts'
 	@echo 'make week          keep pjsua2, baresip and Linphone calls on hold for ten minutes'
+	@echo 'make soak          check that memory and descriptors level off in MINUTES=60 of mixed traffic'
 	@echo 'make figures       measure changes, imports and cross-site requests on three release-build nodes'
 	@echo 'make failover      kill nodes during 1,000 calls with audio and report the results'
 	@echo 'make upgrade       upgrade three nodes from the executable BEFORE=FILE and back, with live calls'
@@ -59,7 +60,7 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = variations timing deploy-check kernel api console network sinks siprec incidents cluster week load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = variations timing deploy-check kernel api console network sinks siprec incidents cluster week soak load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
@@ -181,7 +182,13 @@ incidents:
 sinks:
 	@scripts/install build test sinks
 	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
-	cargo test --workspace --features tandem/kafka --test start --test sinks -- --ignored --nocapture --test-threads 1 --skip figure_ $(ARGS)
+	cargo test --workspace --features tandem/kafka --test start --test sinks -- --ignored --nocapture --test-threads 1 --skip figure_ --skip soak:: $(ARGS)
+
+MINUTES ?= 60
+soak: release
+	@scripts/install test
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/release/tandem"; \
+	SOAK_MINUTES=$(MINUTES) cargo test --workspace --test sinks -- --ignored --nocapture soak:: $(ARGS)
 
 # Measures a release build. Run it on an otherwise idle machine.
 figures: release

@@ -13,7 +13,7 @@ const LAYERS: [&str; 7] = [
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
      registrar call mail-queue",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
-     events documents smtp backups enrolment transport trace load local-cluster",
+     events documents smtp backups enrolment store-memory transport trace load local-cluster",
     "switch",
     "control",
     "cli http-server console",

@@ -11,3 +11,4 @@ mod panics;
 mod receiver;
 mod rows;
 mod servers;
+mod soak;

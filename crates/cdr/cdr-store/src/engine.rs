@@ -3,19 +3,15 @@
 use crate::error::{Result, damaged, failed};
 use parking_lot::Mutex;
 use rocksdb::{
-    BlockBasedOptions, BottommostLevelCompaction, BoundColumnFamily, Cache, CompactOptions, DBCompressionType,
-    DBWithThreadMode, ErrorKind, IteratorMode, LogLevel, MergeOperands, MultiThreaded, Options, ReadOptions,
-    SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    BottommostLevelCompaction, BoundColumnFamily, CompactOptions, DBCompressionType, DBWithThreadMode, ErrorKind,
+    IteratorMode, LogLevel, MergeOperands, MultiThreaded, Options, ReadOptions, SnapshotWithThreadMode, WriteBatch,
+    WriteOptions,
 };
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-
-/// The memory for cached blocks, including those of RocksDB's own indexes and filters.
-const CACHE_BYTES: usize = 48 << 20;
-/// The memory for unflushed writes of one day. All days together get twice as much.
-const WRITE_BUFFER_BYTES: usize = 16 << 20;
+use store_memory::Store;
 
 type Db = DBWithThreadMode<MultiThreaded>;
 type Family<'d> = Arc<BoundColumnFamily<'d>>;
@@ -74,7 +70,7 @@ pub(crate) enum Engine {
 impl Engine {
     /// Opens or creates RocksDB in `folder`, and lists its days. A corrupt one is renamed and replaced by an empty one.
     pub(crate) fn open(folder: &Path) -> Result<(Self, Vec<u64>)> {
-        let options = options()?;
+        let options = options();
         let open = || {
             let names = Db::list_cf(&options, folder).unwrap_or_default();
             let families = names.iter().map(|name| (name, options.clone()));
@@ -217,9 +213,8 @@ fn create_family<'d>(db: &'d Db, options: &Options, day: u64) -> Result<Family<'
     family(db, day).ok_or_else(damaged)
 }
 
-fn options() -> Result<Options> {
-    let (mut options, mut table) = (Options::default(), BlockBasedOptions::default());
-    table.set_block_cache(&Cache::new_lru_cache(CACHE_BYTES).map_err(failed)?);
+fn options() -> Options {
+    let (mut options, mut table) = (Store::History.options(), store_memory::table_options());
     table.set_cache_index_and_filter_blocks(true);
     table.set_block_size(8 << 10);
     table.set_bloom_filter(10.0, false);
@@ -229,14 +224,12 @@ fn options() -> Result<Options> {
     options.create_if_missing(true);
     options.set_compression_type(DBCompressionType::None);
     options.set_merge_operator_associative("append", append_postings);
-    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
-    options.set_db_write_buffer_size(2 * WRITE_BUFFER_BYTES);
-    options.set_max_total_wal_size(2 * WRITE_BUFFER_BYTES as u64);
+    options.set_max_total_wal_size(Store::History.write_bytes() as u64);
     options.set_manifest_preallocation_size(64 << 10);
     options.set_max_open_files(256);
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(2);
-    Ok(options)
+    options
 }
 
 fn append_postings(_: &[u8], stored: Option<&[u8]>, added: &MergeOperands) -> Option<Vec<u8>> {

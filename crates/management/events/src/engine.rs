@@ -104,9 +104,8 @@ impl Engine {
 }
 
 fn open_db(folder: &std::path::Path) -> Result<DB, Error> {
-    let mut options = rocksdb::Options::default();
+    let mut options = store_memory::Store::Events.options();
     options.create_if_missing(true);
-    options.set_write_buffer_size(8 << 20);
     options.set_max_background_jobs(1);
     options.set_max_open_files(128);
     options.set_keep_log_file_num(1);

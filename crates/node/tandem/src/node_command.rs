@@ -69,6 +69,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         net::certificates::trust::add_private(file.certificates()?);
     }
     allocator::keep_huge_pages();
+    store_memory::set_budget(config.node.store_megabytes);
     let fast_path = fast_path::Outcome::load(config.media.kernel, &media(&config)).map_err(|error| {
         let text = format!("is \"required\", but the kernel fast path is unavailable: {error}");
         Problem::found(&arguments.config, "media.kernel", text)

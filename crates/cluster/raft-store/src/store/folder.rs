@@ -11,6 +11,7 @@ use rocksdb::{ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Log
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use store_memory::Store;
 
 /// The storage format of releases before Raft. It has the same rows but lacks Raft's column families, and is migrated
 /// in place.
@@ -152,7 +153,7 @@ fn refuse_foreign(dir: &Path) -> Result<(), Error> {
 }
 
 fn options() -> Options {
-    let mut options = Options::default();
+    let mut options = Store::Tables.options();
     options.set_paranoid_checks(true);
     // `wal.rs` has already truncated unacknowledged writes. Any other damage must be reported, not skipped.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
@@ -169,9 +170,19 @@ fn options() -> Options {
 /// The RocksDB options for a column family. Staged import chunks are not compressed, because they are deleted within
 /// seconds.
 pub(super) fn family_options(name: &str) -> Options {
-    let mut options = Options::default();
+    let mut options = Store::Tables.options();
     if name == Family::Staged.name() {
         options.set_compression_type(DBCompressionType::None);
+    }
+    // Credit control writes to these all the time. Small buffers level off within minutes, and there are enough of
+    // them that an import does not stall the log.
+    if [Family::Log, Family::Cluster, Family::Meta].map(Family::name).contains(&name) {
+        options.set_write_buffer_size(Store::Tables.write_bytes() / 16);
+        options.set_max_write_buffer_number(32);
+        options.set_level_zero_slowdown_writes_trigger(128);
+        options.set_level_zero_stop_writes_trigger(192);
+    } else {
+        options.set_write_buffer_size(Store::Tables.write_bytes());
     }
     options
 }

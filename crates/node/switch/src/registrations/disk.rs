@@ -237,9 +237,8 @@ impl Disk {
 }
 
 fn db(folder: &Path) -> Result<DB, rocksdb::Error> {
-    let mut settings = rocksdb::Options::default();
+    let mut settings = store_memory::Store::Registrations.options();
     settings.create_if_missing(true);
-    settings.set_write_buffer_size(8 << 20);
     settings.set_max_background_jobs(1);
     settings.set_max_total_wal_size(32 << 20);
     settings.set_keep_log_file_num(1);

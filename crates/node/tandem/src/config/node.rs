@@ -33,6 +33,13 @@ pub(crate) struct Node {
     /// How long a stopping node may wait for its calls to move or end; 0 ends them immediately.
     #[serde(default = "default_drain_seconds")]
     pub drain_seconds: u32,
+    /// The memory for the caches and write buffers of all stores.
+    #[serde(default = "default_store_megabytes")]
+    pub store_megabytes: usize,
+}
+
+const fn default_store_megabytes() -> usize {
+    store_memory::DEFAULT_MEGABYTES
 }
 
 const fn default_drain_seconds() -> u32 {
@@ -78,6 +85,9 @@ impl Node {
                 "node.key_file",
                 "keep it outside `data_dir`, or each copy of the data has its key".to_owned(),
             ));
+        }
+        if !(16..=65_536).contains(&self.store_megabytes) {
+            return Err(("node.store_megabytes", "must be from 16 to 65536".to_owned()));
         }
         if self.drain_seconds > DRAIN_MAX {
             return Err(("node.drain_seconds", format!("{} is longer than {DRAIN_MAX}", self.drain_seconds)));

@@ -1,0 +1,97 @@
+//! Memory and descriptors level off under mixed traffic: prepaid calls with fraud control, recordings, registrations, a
+//! webhook, a sink, searches and scrapes. `SOAK_MINUTES` sets the duration.
+
+use crate::carrier::{self, section};
+use crate::receiver::Receiver;
+use std::process::Command;
+use std::time::{Duration, Instant};
+use tests::cluster::{ALPHA, BETA, CARRIER_PORT, Member};
+use tests::process::{Process, report, sleep_until};
+use tests::{Agent, Cluster, Lab, node};
+
+const SAMPLE: Duration = Duration::from_secs(5);
+const GROWTH_PERCENT: f64 = 2.0;
+/// The host numbers of the customer whose calls are recorded, and of a phone.
+const RECORDED: u8 = 142;
+const PHONE: u8 = 130;
+
+fn tables(lab: &Lab, receiver: &Receiver) -> String {
+    let (hook, from) = (receiver.config(), lab.host(RECORDED));
+    let (url, secret) = (hook.url, hook.secret.expect("it signs"));
+    carrier::tables(lab)
+        + &format!(
+            "[[webhook]]\nname = 'portal'\nurl = '{url}'\nsecret = '{secret}'\n\
+             [[trunk]]\nname = 'recorded'\naccount = 'thrifty'\nrecord = true\n\
+             ingress = {{ from = ['{from}'], plan = 'relayed', caller_policy = 'pass' }}\n\
+             [[plan]]\nname = 'relayed'\nroute = [{{ prefix = '44', trunks = ['beta'] }}]\n"
+        )
+}
+
+fn traffic(lab: &Lab, cluster: &Cluster<'_>, [caller, callee]: [u8; 2], options: &str) -> Process {
+    let ends = format!("load --caller {}:5060 --callee {}:{CARRIER_PORT}", lab.host(caller), lab.host(callee));
+    let mut command = Command::new(node::executable());
+    command
+        .args(ends.split(' '))
+        .args(options.split(' '))
+        .args(cluster.sip().iter().map(|at| format!("--target={at}")));
+    Process::start(&mut command, lab.dir(), &format!("load-{caller}"))
+}
+
+/// Resident megabytes and open descriptors.
+fn usage(member: &Member) -> [f64; 2] {
+    [member.metric("process_resident_memory_bytes", "") / 1e6, member.metric("process_open_fds", "")]
+}
+
+#[test]
+#[ignore = "takes an hour; run by `make soak`"]
+fn memory_and_descriptors_level_off() {
+    let minutes: u32 = std::env::var("SOAK_MINUTES").map_or(60, |text| text.parse().expect("whole minutes"));
+    let lab = Lab::alone();
+    let receiver = Receiver::start(&lab);
+    receiver.discard();
+    let mut topology = local_cluster::bundled::three_sites().expect("valid");
+    // A shorter run has smaller budgets, so that they too are full by half time.
+    let scaled = |default: u32| default * minutes.min(60) / 60;
+    for node in &mut topology.nodes {
+        *node = node.clone().with("node", "store_megabytes", scaled(160).max(16).into()).expect("a number");
+    }
+    let mut cluster = Cluster::new(&lab, topology);
+    let more = format!("{}[ladder]\nmegabytes = {}\n", section(&receiver.config()), scaled(64));
+    cluster.members().iter().for_each(|member| member.configure(&more));
+    cluster.serve();
+    cluster.wait_revision(cluster.apply("fra-1", &tables(&lab, &receiver)), SAMPLE);
+
+    let seconds = minutes * 60;
+    let loads =
+        [([carrier::PBX, ALPHA], "--rate 40 --hold 5 --mix 8,1,1,0"), ([RECORDED, BETA], "--rate 1 --hold 3 --audio")]
+            .map(|(ends, options)| traffic(&lab, &cluster, ends, &format!("{options} --seconds {seconds}")));
+    let (phone, began, rounds) = (Agent::bind(&lab, PHONE, 5060), Instant::now(), seconds / SAMPLE.as_secs() as u32);
+    let mut samples = Vec::new();
+    for (round, member) in (1..=rounds).zip(cluster.members().iter().cycle()) {
+        assert_eq!(phone.register(&member.sip(), "alice", "alice-secret"), 200);
+        member.json(&["report", "traffic"]);
+        member.json(&["cdr", "--since", "1m", "--failed"]);
+        sleep_until(began + SAMPLE * round);
+        samples.push(Vec::from_iter(cluster.members().iter().map(usage)));
+        report(&format!("{:.0?}: {:.0?}", began.elapsed(), samples[samples.len() - 1]));
+    }
+    for mut load in loads {
+        assert!(load.wait(SAMPLE).success(), "{}", load.output());
+    }
+    let delivered = |member: &Member| member.metric("tandem_webhook_attempts_total", "result=\"delivered\"");
+    assert!(cluster.members().iter().map(delivered).sum::<f64>() > f64::from(seconds * 40));
+
+    // Buffers fill and are flushed, so single samples differ by more than a leak would add.
+    let (first, second) = samples.split_at(samples.len() / 2);
+    let mut grown = Vec::new();
+    for (index, member) in cluster.members().iter().enumerate() {
+        for (column, unit) in ["MB", "descriptors"].into_iter().enumerate() {
+            let [before, after] =
+                [first, second].map(|half| half.iter().map(|it| it[index][column]).fold(0.0, f64::max));
+            let line = format!("{}: peak of {before:.0}, then {after:.0} {unit}", member.name());
+            report(&line);
+            grown.extend((after >= before * (1.0 + GROWTH_PERCENT / 100.0)).then_some(line));
+        }
+    }
+    assert!(grown.is_empty(), "{grown:#?}");
+}
