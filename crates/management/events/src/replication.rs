@@ -63,9 +63,11 @@ impl Events {
         Ok(Reply { origin: self.log.origin.clone(), runs, more, wanted_until, delivered })
     }
 
-    /// Polls every other node once.
-    pub(crate) async fn poll_all(self: &Arc<Self>) {
-        join_all(self.cluster.peers().into_iter().map(|node| self.poll(node))).await;
+    /// Polls every other node once. Returns whether this node now has all their events.
+    pub(crate) async fn poll_all(self: &Arc<Self>) -> bool {
+        let peers = self.cluster.peers();
+        let has_more = join_all(peers.iter().map(|node| self.poll(*node))).await;
+        !has_more.contains(&true) && peers.iter().all(|node| self.reachable.lock().contains_key(node))
     }
 
     /// Polls one node for events, and returns whether it has more.

@@ -17,6 +17,8 @@ pub struct Subscription {
     events: Arc<Events>,
     filter: Filter,
     cursor: Cursor,
+    /// The subscriber has read from an origin that no node has any more, and has not got its `gap` yet.
+    has_lost_origin: bool,
     changed: watch::Receiver<()>,
 }
 
@@ -28,11 +30,21 @@ impl Events {
     /// The log cannot be written.
     pub async fn subscribe(self: &Arc<Self>, filter: Filter, cursor: Option<Cursor>) -> Result<Subscription, Error> {
         self.want(u64::MAX);
-        self.poll_all().await;
+        let has_all = self.poll_all().await;
         self.blocking(|events| events.log.save()).await?;
         self.streams.fetch_add(1, Ordering::Relaxed);
-        let cursor = cursor.unwrap_or_else(|| self.log.heads());
-        Ok(Subscription { events: Arc::clone(self), filter, cursor, changed: self.log.changed.subscribe() })
+        let heads = self.log.heads();
+        let mut cursor = cursor.unwrap_or_else(|| heads.clone());
+        let origins = cursor.0.len();
+        cursor.0.retain(|origin, _| !has_all || heads.of(origin).is_some());
+        let has_lost_origin = cursor.0.len() < origins;
+        Ok(Subscription {
+            events: Arc::clone(self),
+            filter,
+            cursor,
+            has_lost_origin,
+            changed: self.log.changed.subscribe(),
+        })
     }
 }
 
@@ -46,6 +58,9 @@ impl Subscription {
     /// Waits for the next messages, each with the position after it. `None` once the node stops or its log fails; the
     /// subscriber should then resume on another node. Cancel-safe.
     pub async fn next(&mut self) -> Option<Vec<(Cursor, Message)>> {
+        if std::mem::take(&mut self.has_lost_origin) {
+            return Some(vec![(self.cursor.clone(), Message::gap(supervise::now().wall))]);
+        }
         let mut stopping = self.events.stopping.subscribe();
         while !*stopping.borrow_and_update() {
             self.changed.mark_unchanged();

@@ -126,3 +126,14 @@ fn invalid_cursor_is_refused() {
         assert_eq!(text.parse::<Cursor>(), Err(()), "{text}");
     }
 }
+
+#[tokio::test]
+async fn stream_that_resumes_after_the_loss_of_all_disks_gets_one_gap() {
+    let (folder, network) = (TempDir::new().expect("made"), Network::default());
+    let [events, ..] = [0, 1, 2].map(|node| start(&folder, &network, node));
+    let mut stream = events.subscribe(Filter::default(), "0.3fa2c91b-9".parse().ok()).await.expect("opens");
+    events.publish(&[event("a")]).expect("stored");
+    assert_eq!(next(&mut stream).await, ["gap"]);
+    let mut resumed = events.subscribe(Filter::default(), Some(stream.cursor().clone())).await.expect("opens");
+    assert_eq!(next(&mut resumed).await, ["a"]);
+}
