@@ -39,6 +39,11 @@ pub(super) fn place(path: &Path) -> Option<&str> {
     is_ours.then(|| &stem[stem.len() - stamp.len() - 1 - number.len()..])
 }
 
+/// The ID of a CDR file, which sorts in write order: `TIME-SEQUENCE/NAME`. `None` for any other name.
+pub(super) fn id(name: &str) -> Option<String> {
+    place(Path::new(name)).filter(|_| !name.contains('/')).map(|place| format!("{place}/{name}"))
+}
+
 /// Removes files left incomplete by a crash; their rows are still in the outbox. Returns the timestamp in the newest
 /// file's name.
 pub(super) fn remove_unfinished(folder: &Path) -> io::Result<String> {

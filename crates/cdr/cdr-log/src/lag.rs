@@ -143,6 +143,11 @@ impl Lag {
         }
     }
 
+    /// Whether there is a replica that lacks at most the latest changes.
+    pub(crate) fn is_following(&self) -> bool {
+        self.stage == Stage::Following
+    }
+
     /// Whether the replica is fully up to date.
     pub(crate) fn is_complete(&self) -> bool {
         self.stage == Stage::Following && self.entries.is_empty()

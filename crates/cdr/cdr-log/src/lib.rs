@@ -21,6 +21,7 @@ mod finished;
 mod folder;
 mod lag;
 mod log;
+pub mod mirror;
 mod op;
 mod other_charges;
 mod outbox;
@@ -316,6 +317,23 @@ impl Handle {
         self.outbox.pending()
     }
 
+    /// The number of rows that a sink still needs, and that only this node has.
+    #[must_use]
+    pub fn unreplicated_backlog(&self) -> u64 {
+        self.outbox.state().unreplicated_backlog()
+    }
+
+    /// Starts a CSV export ahead of its time, unless one is running or they are paused.
+    pub fn export_now(&self) {
+        let _ = self.mailbox.cast(Tick::ExportNow);
+    }
+
+    /// Receives the [ID](mirror) of each new CSV file.
+    #[must_use]
+    pub fn new_files(&self) -> tokio::sync::broadcast::Receiver<String> {
+        self.outbox.new_files.subscribe()
+    }
+
     /// The directory of the CSV files.
     #[must_use]
     pub fn folder(&self) -> PathBuf {
@@ -368,6 +386,7 @@ enum Tick {
     Sync,
     Book,
     Export,
+    ExportNow,
     /// Pause the CSV export. The request is acknowledged once no file is being written.
     Hold(tokio::sync::oneshot::Sender<()>),
     /// An export finished or failed.
@@ -380,6 +399,8 @@ struct State {
     held_until: Option<Instant>,
     /// Whether an export is running.
     exports: bool,
+    /// The running export is an additional one, so the timer for the next is still set.
+    is_timer_set: bool,
     /// Pause requests waiting for the export to finish.
     holders: Vec<tokio::sync::oneshot::Sender<()>>,
 }
@@ -396,6 +417,29 @@ impl State {
         metrics::gauge!("tandem_cdr_unreplicated_seconds").set(oldest.as_secs_f64());
         metrics::gauge!("tandem_cdr_pending").set(count(finished + deferred));
         metrics::gauge!("tandem_cdr_storing").set(f64::from(u8::from(self.handle.stores())));
+    }
+
+    /// Exports in a separate task so that syncs continue; many calls' CDRs depend on them.
+    fn export(&mut self, myself: ActorRef<Tick>, is_timer_set: bool) {
+        (self.exports, self.is_timer_set) = (true, is_timer_set);
+        let (handle, ledger) = (self.handle.clone(), self.ledger.clone());
+        supervise::spawn(async move {
+            // Where possible, post rows to the ledger before exporting them.
+            supervise::catch_panic("charging", handle.book_in_time(ledger.as_deref())).await;
+            let exported = apart(Arc::clone(&handle.outbox), |outbox| {
+                let written = outbox.export(Pace::steady());
+                // After the export, which advanced its cursor past the rows.
+                outbox.settle(&mut Pace::steady());
+                written
+            });
+            let exported = exported.await;
+            // If the actor has stopped, the rows are exported at shutdown.
+            let _ = myself.send_message(Tick::Exported(exported));
+        });
+    }
+
+    fn is_held(&self) -> bool {
+        self.held_until.is_some_and(|until| supervise::now().mono < until)
     }
 
     /// Pauses the CSV export as requested; no export may be running. The pause ends by a timeout, because the node that
@@ -424,7 +468,7 @@ impl Actor for Cdrs {
         myself.send_after(GROUP, || Tick::Sync);
         myself.send_after(booking::EVERY, || Tick::Book);
         myself.send_after(handle.file_every, || Tick::Export);
-        Ok(State { handle, ledger, held_until: None, exports: false, holders: Vec::new() })
+        Ok(State { handle, ledger, held_until: None, exports: false, is_timer_set: false, holders: Vec::new() })
     }
 
     async fn handle(&self, myself: ActorRef<Tick>, tick: Tick, state: &mut State) -> Result<(), ActorProcessingErr> {
@@ -455,27 +499,13 @@ impl Actor for Cdrs {
                     myself.send_after(next, || Tick::Book);
                 });
             }
-            Tick::Export if state.held_until.is_some_and(|until| supervise::now().mono < until) => {
+            Tick::Export if state.exports => state.is_timer_set = false,
+            Tick::Export if state.is_held() => {
                 myself.send_after(state.handle.file_every, || Tick::Export);
             }
-            // Export in a separate task so that syncs continue; many calls' CDRs depend on them.
-            Tick::Export => {
-                state.exports = true;
-                let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
-                supervise::spawn(async move {
-                    // Where possible, post rows to the ledger before exporting them.
-                    supervise::catch_panic("charging", handle.book_in_time(ledger.as_deref())).await;
-                    let exported = apart(outbox, |outbox| {
-                        let written = outbox.export(Pace::steady());
-                        // After the export, which advanced its cursor past the rows.
-                        outbox.settle(&mut Pace::steady());
-                        written
-                    });
-                    let exported = exported.await;
-                    // If the actor has stopped, the rows are exported at shutdown.
-                    let _ = myself.send_message(Tick::Exported(exported));
-                });
-            }
+            Tick::Export => state.export(myself, false),
+            Tick::ExportNow if state.exports || state.is_held() => {}
+            Tick::ExportNow => state.export(myself, true),
             Tick::Exported(exported) => {
                 state.exports = false;
                 state.hold();
@@ -487,7 +517,9 @@ impl Actor for Cdrs {
                     // operator.
                     Err(error) => tracing::error!(%error, "cdr: failed to export CDRs to CSV"),
                 }
-                myself.send_after(state.handle.file_every, || Tick::Export);
+                if !state.is_timer_set {
+                    myself.send_after(state.handle.file_every, || Tick::Export);
+                }
             }
         }
         Ok(())

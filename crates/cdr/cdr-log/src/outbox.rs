@@ -54,6 +54,8 @@ pub(crate) struct Outbox {
     pub(super) forcing: Mutex<()>,
     /// The progress of the CSV export. This lock is held while files are written.
     pub(super) files: Mutex<Files>,
+    /// Announces the ID of each new CSV file.
+    pub(super) new_files: tokio::sync::broadcast::Sender<String>,
     /// Whether there is space for every established call's final CDR and for CSV files.
     pub(super) has_room: AtomicBool,
     /// Whether some log entries exist only in memory because disk writes fail.
@@ -142,6 +144,7 @@ impl Outbox {
             disk,
             forcing: Mutex::default(),
             files: Mutex::default(),
+            new_files: tokio::sync::broadcast::Sender::new(64),
             has_room: AtomicBool::new(true),
             refuses,
             opened: supervise::now(),

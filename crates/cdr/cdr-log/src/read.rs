@@ -9,9 +9,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::{Duration, Instant};
 
-/// Maximum rows scanned per response, so that a query for an idle trunk does not read a year of files.
-const SCANNED: usize = 500_000;
 /// The approximate bytes that the column names add to each row of a response.
 const NAMES: usize = 800;
 /// The fewest digits for which a number filter also matches the end of a phone number. Users often omit the country
@@ -87,6 +86,8 @@ pub struct Part {
     pub end: FileCursor,
     /// Whether more rows may follow.
     pub more: bool,
+    /// The time back to which a search for the newest rows got, if it ran out of time.
+    pub searched_since: Option<String>,
 }
 
 /// The newest matching rows, in write order.
@@ -94,67 +95,97 @@ pub struct Part {
 /// # Errors
 /// Fails if the directory cannot be read or a file is damaged.
 pub fn rows(folder: &Path, filter: &Filter) -> io::Result<Vec<Columns>> {
-    let part = after(folder, &newest(folder, filter)?, filter, usize::MAX)?;
-    Ok(part.rows.into_iter().map(|(row, _)| row).collect())
+    Ok(newest(folder, filter, Budget::UNLIMITED)?.rows.into_iter().map(|(row, _)| row).collect())
 }
 
-/// The next matching rows after a cursor, up to about `bytes`.
+/// The limits of one page. It gets further than the previous page however small they are.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget {
+    /// The approximate size of the rows.
+    pub bytes: usize,
+    /// No further file is searched after this long.
+    pub time: Duration,
+}
+
+impl Budget {
+    /// Only [`Filter::limit`] applies.
+    pub const UNLIMITED: Self = Self { bytes: usize::MAX, time: Duration::MAX };
+}
+
+/// The next matching rows after a cursor.
 ///
 /// # Errors
 /// As [`rows`].
-pub fn after(folder: &Path, from: &FileCursor, filter: &Filter, bytes: usize) -> io::Result<Part> {
-    let mut part = Part { end: from.clone(), ..Part::default() };
-    let mut room = Room { rows: filter.limit, bytes, scanned: 0 };
-    for (place, path) in files(folder)?.into_iter().filter(|(place, _)| *place >= from.file) {
+pub fn after(folder: &Path, from: &FileCursor, filter: &Filter, budget: Budget) -> io::Result<Part> {
+    read_files(files(folder)?, from, filter, budget)
+}
+
+fn read_files(files: Vec<(String, PathBuf)>, from: &FileCursor, filter: &Filter, budget: Budget) -> io::Result<Part> {
+    let (began, mut part) = (Instant::now(), Part { end: from.clone(), ..Part::default() });
+    let mut room = Room { rows: filter.limit, bytes: budget.bytes };
+    for (place, path) in files.into_iter().filter(|(place, _)| *place >= from.file) {
         let begin = if place == from.file { from.byte } else { 0 };
-        match part.read(&path, &FileCursor { file: place, byte: begin }, filter, &mut room) {
-            // The file was collected meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            read => {
-                if !read? {
-                    part.more = true;
-                    break;
-                }
-            }
+        let is_late = part.end != *from && began.elapsed() >= budget.time;
+        part.more = is_late
+            || match part.read(&path, &FileCursor { file: place, byte: begin }, filter, &mut room) {
+                // The file was collected meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+                is_whole => !is_whole?,
+            };
+        if part.more {
+            break;
         }
     }
     Ok(part)
 }
 
-/// The cursor before the newest `filter.limit` matching rows, or before all of them if there are fewer.
+/// The first page of the newest `filter.limit` matching rows.
 ///
 /// # Errors
 /// As [`rows`].
-pub fn newest(folder: &Path, filter: &Filter) -> io::Result<FileCursor> {
-    let (mut left, mut scanned, mut first) = (filter.limit, 0, FileCursor::default());
+pub fn newest(folder: &Path, filter: &Filter, budget: Budget) -> io::Result<Part> {
+    let (files, began) = (files(folder)?, Instant::now());
+    let (mut left, mut from, mut searched_since) = (filter.limit.max(1), FileCursor::default(), None);
     let since = filter.since.as_deref().map(csv_file::stamp);
-    for (place, path) in files(folder)?.into_iter().rev() {
+    // Only these are read again: the files with matches, and the last one for the cursor.
+    let mut needed = Vec::new();
+    for (place, path) in files.into_iter().rev() {
         // A file holds only rows that ended before the time in its name.
-        if since.as_ref().is_some_and(|since| place < *since) || scanned >= SCANNED {
+        if left == 0 || since.as_ref().is_some_and(|since| place < *since) {
             break;
         }
-        let begins = match begins(&path, filter, &mut scanned) {
+        if !needed.is_empty() && began.elapsed() >= budget.time {
+            searched_since = time_of(&place);
+            break;
+        }
+        let begins = match begins(&path, filter) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             begins => begins?,
         };
-        if let Some(byte) = begins.len().checked_sub(left.max(1)).and_then(|first| begins.get(first)) {
-            return Ok(FileCursor { file: place, byte: *byte });
+        if needed.is_empty() || !begins.is_empty() {
+            let byte = begins.get(begins.len().saturating_sub(left)).copied().unwrap_or(0);
+            (from, left) = (FileCursor { file: place.clone(), byte }, left.saturating_sub(begins.len()));
+            needed.push((place, path));
         }
-        left -= begins.len();
-        first = FileCursor { file: place, byte: 0 };
     }
-    Ok(first)
+    needed.reverse();
+    Ok(Part { searched_since, ..read_files(needed, &from, filter, budget)? })
 }
 
 /// The time in the name of the oldest file, and the number of its first row.
-pub(crate) fn oldest(folder: &Path) -> io::Result<Option<(String, u64)>> {
+///
+/// # Errors
+/// Fails if the directory cannot be read.
+pub fn oldest(folder: &Path) -> io::Result<Option<(String, u64)>> {
     let first = files(folder)?.into_iter().next();
-    Ok(first.and_then(|(place, _)| {
-        let (stamp, number) = place.split_once('-')?;
-        let part = |from: usize, to: usize| stamp.get(from..to);
-        let (date, time) = ([part(0, 4)?, part(4, 6)?, part(6, 8)?], [part(9, 11)?, part(11, 13)?, part(13, 15)?]);
-        Some((format!("{}T{}Z", date.join("-"), time.join(":")), number.parse().ok()?))
-    }))
+    Ok(first.and_then(|(place, _)| Some((time_of(&place)?, place.split_once('-')?.1.parse().ok()?))))
+}
+
+/// The time in a file's sort key, in RFC 3339.
+fn time_of(place: &str) -> Option<String> {
+    let part = |from: usize, to: usize| place.get(from..to);
+    let (date, time) = ([part(0, 4)?, part(4, 6)?, part(6, 8)?], [part(9, 11)?, part(11, 13)?, part(13, 15)?]);
+    Some(format!("{}T{}Z", date.join("-"), time.join(":")))
 }
 
 /// The exported files in order, with their sort keys. Files of different nodes in one directory may have the same key.
@@ -174,11 +205,10 @@ fn files(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     Ok(files)
 }
 
-/// How many more rows and bytes a response may contain, and how many rows have been scanned for it.
+/// How many more rows and bytes a response may contain.
 struct Room {
     rows: usize,
     bytes: usize,
-    scanned: usize,
 }
 
 impl Part {
@@ -197,21 +227,16 @@ impl Part {
                 self.rows.push((wanted.columns(&row), behind.clone()));
             }
             self.end = behind;
-            room.scanned += 1;
-            if room.scanned >= SCANNED {
-                return Ok(false);
-            }
         }
         Ok(true)
     }
 }
 
 /// The byte offset of each matching row in a file.
-fn begins(path: &Path, filter: &Filter, scanned: &mut usize) -> io::Result<Vec<u64>> {
+fn begins(path: &Path, filter: &Filter) -> io::Result<Vec<u64>> {
     let (mut reader, wanted) = open(path, 0, filter)?;
     let (mut begins, mut row) = (Vec::new(), StringRecord::new());
     while reader.read_record(&mut row)? {
-        *scanned += 1;
         if wanted.fits(&row) {
             begins.extend(row.position().map(csv::Position::byte));
         }
@@ -301,6 +326,8 @@ fn digits(number: &str) -> String {
 
 /// Whether a value matches the wanted number, ignoring any prefix.
 fn is_number(value: &str, wanted: &str) -> bool {
-    let there = digits(value);
-    !wanted.is_empty() && (there == wanted || wanted.len() >= DIGITS && there.ends_with(wanted))
+    let mut there = value.bytes().rev().filter(u8::is_ascii_digit);
+    !wanted.is_empty()
+        && wanted.bytes().rev().all(|digit| there.next() == Some(digit))
+        && (wanted.len() >= DIGITS || there.all(|digit| digit == b'0'))
 }

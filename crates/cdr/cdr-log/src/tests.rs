@@ -171,6 +171,7 @@ fn a_reader_with_a_cursor_reads_each_row_once_in_write_order() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let folder = dir.path().join("cdr");
+    let budget = read::Budget { bytes: 5_000, ..read::Budget::UNLIMITED };
     let filter = read::Filter { limit: 7, ..read::Filter::default() };
     let (mut place, mut read, mut written) = (read::FileCursor::default(), Vec::new(), 0);
     for round in 0..6 {
@@ -181,7 +182,7 @@ fn a_reader_with_a_cursor_reads_each_row_once_in_write_order() {
         }
         outbox.export(Pace::unthrottled()).expect("exports");
         loop {
-            let part = read::after(&folder, &place, &filter, 5_000).expect("readable");
+            let part = read::after(&folder, &place, &filter, budget).expect("readable");
             assert!(part.rows.len() <= 7 && part.rows.last().is_none_or(|(_, place)| *place == part.end));
             read.extend(part.rows.into_iter().map(|(row, _)| row["call_id"].clone()));
             // As it stands in a question and an answer.
@@ -193,7 +194,7 @@ fn a_reader_with_a_cursor_reads_each_row_once_in_write_order() {
     }
     assert_eq!(read, (0..written).map(|call| format!("7.1.{call:x}")).collect::<Vec<_>>());
     let since = read::FileCursor::since("2100-01-01T00:00:00.000Z");
-    assert!(read::after(&folder, &since, &filter, 5_000).expect("readable").rows.is_empty());
+    assert!(read::after(&folder, &since, &filter, budget).expect("readable").rows.is_empty());
     assert!(["", "x", "a.1", "20260101T000000Z-1.x"].iter().all(|text| text.parse::<read::FileCursor>().is_err()));
 }
 
@@ -211,4 +212,26 @@ fn files_sort_in_write_order_regardless_of_the_clock() {
     let mut names = files(dir.path());
     names.sort_unstable();
     assert!(names.iter().all(|name| name.starts_with("fra-1-29990101T000000Z-")), "{names:?}");
+}
+
+#[test]
+fn a_search_that_runs_out_of_time_makes_progress_and_reports_how_far_it_got() {
+    let dir = tempfile::tempdir().expect("a folder");
+    for second in 0..4 {
+        let name = csv_file::name("a", &format!("20260101T00000{second}Z"), second);
+        std::fs::write(dir.path().join(name), format!("id,caller_in\n{second},+44207946000{second}\n"))
+            .expect("written");
+    }
+    let filter = read::Filter { number: Some("020 7946 0001".into()), limit: 9, ..read::Filter::default() };
+    let (hurried, mut end) = (read::Budget { bytes: 1, time: Duration::ZERO }, read::FileCursor::default());
+    let pages = [(); 4].map(|()| {
+        let part = read::after(dir.path(), &end, &filter, hurried).expect("readable");
+        end = part.end;
+        (part.rows.len(), part.more)
+    });
+    assert_eq!(pages, [(0, true), (1, true), (0, true), (0, false)]);
+    for (budget, rows, since) in [(read::Budget::UNLIMITED, 1, None), (hurried, 0, Some("2026-01-01T00:00:02Z"))] {
+        let part = read::newest(dir.path(), &filter, budget).expect("readable");
+        assert_eq!((part.rows.len(), &part.end, part.searched_since.as_deref()), (rows, &end, since));
+    }
 }

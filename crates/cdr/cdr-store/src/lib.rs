@@ -23,5 +23,5 @@ mod wire;
 pub use cluster::{Cluster, Expiry, Member};
 pub use engine::Memory;
 pub use files::CsvFiles;
-pub use node::{History, Options};
+pub use node::{Extent, History, Options};
 pub use privacy::{Erasure, Redaction};

@@ -1,6 +1,7 @@
 //! A node's part of the cluster's history: it delivers rows to two nodes, sends queries to a holder, and answers the
 //! requests of other nodes.
 
+mod audit;
 mod maintenance;
 
 use crate::cluster::{COPIES, Cluster, Member, by_priority};
@@ -20,6 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+pub use audit::Extent;
 
 /// The timeout of a request other than a query.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,6 +66,7 @@ struct Progress {
     /// The same for this node, at present.
     own_delivered: Wall,
     has_loaded_files: bool,
+    census: audit::Census,
     additions: Additions,
     /// Each past day's number of rows at the last check for retention.
     rows_seen: BTreeMap<u64, u64>,
@@ -183,6 +187,10 @@ impl Store for History {
         }
         let reply = self.0.query(&Request::CompleteUntil, TIMEOUT)?;
         if let Reply::CompleteUntil(time) = reply { Ok(time) } else { Err(unexpected()) }
+    }
+
+    fn first_loss(&self, span: std::ops::Range<Wall>) -> Option<Wall> {
+        self.0.progress.lock().census.first_loss(&span)
     }
 
     /// Also covers the calls in progress. Every node rewrites its files in the background; one that is down does so
@@ -324,6 +332,10 @@ impl Node {
                 let has = |it: &DayCopy| database.copied(it.day, it.copy).is_ok_and(|rows| rows >= it.rows);
                 Reply::HasCopied(days.iter().filter(|it| it.day >= self.first_day()).all(has))
             }
+            Request::CountCopied(days) => {
+                let copied = days.iter().map(|it| Ok(database.copied(it.day, it.copy)?.min(it.rows)));
+                Reply::Copied(copied.sum::<Result<u64>>()?)
+            }
             Request::Erasures => Reply::Erasures(database.erasures().iter().collect()),
             Request::Erase(erasure) => {
                 database.erase(&[*erasure], self.cluster.now(), self.first_day()).map(|()| Reply::Done)?
@@ -346,11 +358,18 @@ impl Node {
 
     fn status(&self, database: &Database) -> Status {
         // The times are read before the days, so that the days cover them.
-        let (delivered_until, complete_until) = {
+        let mut status = {
             let progress = self.progress.lock();
-            (progress.own_delivered, progress.complete_until)
+            Status {
+                delivered_until: progress.own_delivered,
+                complete_until: progress.complete_until,
+                days: Vec::new(),
+                erasures: 0,
+                expected: progress.census.expected.clone().into_iter().collect(),
+                incomplete_days: progress.census.incomplete_days.clone(),
+            }
         };
-        let days = database.days().into_iter().map(|(day, state)| DayCopy { day, copy: state.copy, rows: state.rows });
-        Status { delivered_until, complete_until, days: days.collect(), erasures: database.erasures().checksum() }
+        (status.days, status.erasures) = (audit::days(database), database.erasures().checksum());
+        status
     }
 }

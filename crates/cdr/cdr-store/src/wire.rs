@@ -45,6 +45,12 @@ pub(crate) struct Status {
     pub(crate) days: Vec<DayCopy>,
     /// The checksum of the node's erasures.
     pub(crate) erasures: u64,
+    /// For each day, the most rows that any node is known to have had.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) expected: Vec<(u64, u64)>,
+    /// The days of which this holder has fewer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) incomplete_days: Vec<u64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,6 +63,8 @@ pub(crate) enum Request {
     Read(DayCopy),
     /// Whether the node has copied all these rows.
     HasCopied(Vec<DayCopy>),
+    /// How many of these rows the node has copied.
+    CountCopied(Vec<DayCopy>),
     Erasures,
     Erase(Erasure),
     Search(Box<Search>),
@@ -72,6 +80,7 @@ pub(crate) enum Reply {
     /// Rows of a day, and the number after them.
     Rows(Rows, u64),
     HasCopied(bool),
+    Copied(u64),
     Erasures(Vec<Erasure>),
     Page(Rows, Option<Position>),
     Totals(Totals),
@@ -92,6 +101,7 @@ impl Convert<AccessHistoryRequest> for Request {
             Self::Append(Rows(rows)) => Operation::Append(rows),
             Self::Read(day) => Operation::Read(day.into_wire()),
             Self::HasCopied(days) => Operation::HasCopied(DayCopies { days: days.into_wire() }),
+            Self::CountCopied(days) => Operation::CountCopied(DayCopies { days: days.into_wire() }),
             Self::Erasures => Operation::Erasures(Empty {}),
             Self::Erase(erasure) => Operation::Erase(erasure.into_wire()),
             Self::Search(search) => Operation::Search(search.into_wire()),
@@ -107,6 +117,7 @@ impl Convert<AccessHistoryRequest> for Request {
             Operation::Append(rows) => Self::Append(Rows(rows)),
             Operation::Read(day) => Self::Read(Convert::from_wire(day)?),
             Operation::HasCopied(DayCopies { days }) => Self::HasCopied(Convert::from_wire(days)?),
+            Operation::CountCopied(DayCopies { days }) => Self::CountCopied(Convert::from_wire(days)?),
             Operation::Erasures(_) => Self::Erasures,
             Operation::Erase(erasure) => Self::Erase(Convert::from_wire(erasure)?),
             Operation::Search(search) => Self::Search(Convert::from_wire(search)?),
@@ -122,6 +133,7 @@ impl Convert<AccessHistoryReply> for Reply {
             Self::Status(status) => Outcome::Status(status.into_wire()),
             Self::Done => Outcome::Done(Empty {}),
             Self::Rows(Rows(rows), next) => Outcome::Rows(DayRows { rows, next }),
+            Self::Copied(rows) => Outcome::Copied(rows),
             Self::HasCopied(has) => Outcome::HasCopied(has),
             Self::Erasures(erasures) => Outcome::Erasures(Erasures { erasures: erasures.into_wire() }),
             Self::Page(Rows(rows), next) => Outcome::Page(CdrPage { rows, next: next.into_wire() }),
@@ -139,6 +151,7 @@ impl Convert<AccessHistoryReply> for Reply {
             Outcome::Status(status) => Self::Status(Convert::from_wire(status)?),
             Outcome::Done(_) => Self::Done,
             Outcome::Rows(DayRows { rows, next }) => Self::Rows(Rows(rows), next),
+            Outcome::Copied(rows) => Self::Copied(rows),
             Outcome::HasCopied(has) => Self::HasCopied(has),
             Outcome::Erasures(Erasures { erasures }) => Self::Erasures(Convert::from_wire(erasures)?),
             Outcome::Page(CdrPage { rows, next }) => Self::Page(Rows(rows), Convert::from_wire(next)?),

@@ -49,6 +49,11 @@ pub trait Store: Send + Sync {
     /// See [`Error`].
     fn complete_until(&self) -> Result<Wall, Error>;
 
+    /// The first time in `span` of which CDRs were stored and have been lost, if there is one.
+    fn first_loss(&self, _span: std::ops::Range<Wall>) -> Option<Wall> {
+        None
+    }
+
     /// [Erases](Cdr::erased) a number from the rows that a search for it finds. Searches reflect that on return.
     ///
     /// # Errors

@@ -88,11 +88,13 @@ impl Method {
         matches!(
             self,
             Self::AccessHistory
+                | Self::DigestRecordings
                 | Self::ListCdrs
                 | Self::ListRecording
                 | Self::PollEvents
                 | Self::ReadRecording
                 | Self::StoreRecording
+                | Self::UpdateMirror
         )
     }
 }

@@ -111,6 +111,46 @@ pub struct Member {
     /// The host and port on which its HTTP API listens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<String>,
+    /// The data that no other running node has, and that removing this one could lose. For a node that is down, as it
+    /// last reported. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sole_copies: Vec<DataCount>,
+    /// The node has not checked all its data since it started or was drained, so `sole_copies` may lack some. Absent if
+    /// false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub copies_unknown: bool,
+}
+
+impl Member {
+    /// What removing the node could lose, in words; `None` if nothing.
+    #[must_use]
+    pub fn data_at_risk(&self) -> Option<String> {
+        let unknown = self.copies_unknown.then(|| "data that it has not checked yet".to_owned());
+        let all: Vec<String> = self.sole_copies.iter().map(ToString::to_string).chain(unknown).collect();
+        (!all.is_empty()).then(|| all.join(", "))
+    }
+}
+
+/// An amount of stored data.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DataCount {
+    /// `history` or `sinks` (counted in CDRs), `cdr_files`, `recordings`, or `events` (always 1).
+    pub kind: String,
+    /// How many.
+    pub items: u64,
+}
+
+impl std::fmt::Display for DataCount {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (items, plural) = (self.items, if self.items == 1 { "" } else { "s" });
+        match &*self.kind {
+            "history" => write!(f, "{items} CDR{plural} of the history"),
+            "sinks" => write!(f, "{items} CDR{plural} for sinks"),
+            "cdr_files" => write!(f, "{items} CDR file{plural}"),
+            "recordings" => write!(f, "{items} recording{plural}"),
+            kind => write!(f, "some {kind}"),
+        }
+    }
 }
 
 /// A request to continue without all other nodes, which are permanently lost.

@@ -45,7 +45,7 @@ pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalanc
 pub use actors::{Actor, Actors};
 pub use backups::{Backup, BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob};
 pub use bans::{Ban, Bans};
-pub use cluster::{Cluster, Drain, Member, Rescue, SipAddress, SipAddresses, StorageWarning};
+pub use cluster::{Cluster, DataCount, Drain, Member, Rescue, SipAddress, SipAddresses, StorageWarning};
 pub use code::Code;
 pub use decks::{
     CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,

@@ -555,6 +555,10 @@ pub struct Cdrs {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "date-time"))]
     pub collected: Option<String>,
+    /// The search for the newest CDRs ran out of time, and omits some from before this time. Use `since` to read those.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub searched_since: Option<String>,
     /// Nodes that did not respond. Their CDRs will follow `next` once they do.
     #[serde(default)]
     pub missing: Vec<Missing>,

@@ -223,6 +223,9 @@ pub(crate) enum Cluster {
         /// Also wait until no call of another node signals through this one. Use it before a long or final stop.
         #[arg(long)]
         until_unused: bool,
+        /// Also wait until other nodes have all its stored data. Use it before a final stop.
+        #[arg(long)]
+        until_copied: bool,
     },
     /// Return a draining or drained node to service.
     Undrain {
@@ -230,11 +233,17 @@ pub(crate) enum Cluster {
         #[arg(value_name = "NODE")]
         name: String,
     },
-    /// Remove a node from the cluster permanently.
+    /// Remove a node from the cluster permanently, once other nodes have all its stored data.
     Remove {
         /// The node's name.
         #[arg(value_name = "NODE")]
         name: String,
+        /// Remove it even if that loses data, and print what is lost.
+        #[arg(long)]
+        force: bool,
+        /// Stop waiting for a running node's data after this many seconds.
+        #[arg(long, default_value_t = 3_600, value_name = "SECONDS")]
+        timeout: u64,
     },
     /// Continue with only the queried node after the quorum is permanently lost.
     Rescue {
@@ -291,12 +300,12 @@ impl Command {
                 Cluster::Status => client::cluster::status(&reach.client()?),
                 Cluster::Token { expires } => client::tokens::for_joining(&reach.client()?, &expires),
                 Cluster::Certs(certs) => client::cluster::certs(&certs, reach.json),
-                Cluster::Drain { name, timeout_seconds, until_unused } => {
+                Cluster::Drain { name, timeout_seconds, until_unused, until_copied } => {
                     let timeout = std::time::Duration::from_secs(timeout_seconds);
-                    client::drain::drain(&reach.client()?, &name, timeout, until_unused)
+                    client::drain::drain(&reach.client()?, &name, timeout, until_unused, until_copied)
                 }
                 Cluster::Undrain { name } => client::drain::undrain(&reach.client()?, &name),
-                Cluster::Remove { name } => client::cluster::remove(&reach.client()?, &name),
+                Cluster::Remove { name, .. } => client::cluster::remove(&reach.client()?, &name),
                 Cluster::Rescue { lost } => client::cluster::rescue(&reach.client()?, &lost),
             },
             Self::Backup { what, reach } => client::backup_jobs::run(&reach.client()?, what),

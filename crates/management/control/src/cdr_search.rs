@@ -36,6 +36,7 @@ pub fn page(store: &dyn Store, asked: &CdrSearch, limit: usize, customer: Option
     let (wanted, deadline) = (filter(asked)?, Instant::now() + SEARCH_TIME);
     let (complete_until, now) = (store.complete_until().map_err(problem)?, supervise::now().wall);
     let needed = wanted.until.unwrap_or(now).min(Wall(now.0.saturating_sub(USUAL_LAG_MS)));
+    let loss = store.first_loss(wanted.since.unwrap_or_default()..wanted.until.unwrap_or(now));
     let mut search = Search {
         // A store matches the prefix with a column that customers cannot see.
         filter: Filter { prefix: wanted.prefix.clone().filter(|_| customer.is_none()), ..wanted.clone() },
@@ -67,7 +68,12 @@ pub fn page(store: &dyn Store, asked: &CdrSearch, limit: usize, customer: Option
         cdrs: shown.into_iter().map(|(_, row)| row).collect(),
         more: next.is_some(),
         next: next.map(|Position { ended, id }| format!("{}_{id}", ended.0)),
-        incomplete_after: (complete_until < needed).then(|| show_time(complete_until)),
+        incomplete_after: (complete_until < needed)
+            .then_some(complete_until)
+            .into_iter()
+            .chain(loss)
+            .min()
+            .map(show_time),
     })
 }
 

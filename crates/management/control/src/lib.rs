@@ -18,6 +18,7 @@ mod fees;
 mod forecast;
 mod imports;
 pub mod incidents;
+mod inventory;
 mod invite_preview;
 pub mod invoice_files;
 pub mod invoices;

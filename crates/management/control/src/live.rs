@@ -5,6 +5,7 @@ mod aors;
 mod backup;
 mod bans;
 mod cluster;
+mod copies;
 mod erasure;
 mod events;
 mod explain;
@@ -99,34 +100,11 @@ impl Control {
         Self { admission, ..self }
     }
 
-    /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
-    async fn gather_by_name<T>(
-        &self,
-        limit: usize,
-        question: impl Fn(&str, Option<String>, usize) -> Question,
-        read: fn(RenderedTrace) -> Option<Page<T>>,
-    ) -> Result<Heard<Page<T>, String>, Problem> {
-        let Heard { replies, missing } = self.gather_from(limit, question, read).await?;
-        let replicated = self.parts.cluster.replicated();
-        let name =
-            |node| replicated.member(node).map_or_else(|| self.local.name.clone(), |member| member.name.to_string());
-        Ok(Heard { replies: replies.into_iter().map(|(node, page)| (name(node), page)).collect(), missing })
-    }
-
     /// Collects pages from all nodes, this node's first.
     async fn gather<T>(
         &self,
         limit: usize,
         question: impl Fn(Option<String>, usize) -> Question,
-        read: fn(RenderedTrace) -> Option<Page<T>>,
-    ) -> Result<Heard<Page<T>>, Problem> {
-        self.gather_from(limit, |_, after, limit| question(after, limit), read).await
-    }
-
-    async fn gather_from<T>(
-        &self,
-        limit: usize,
-        question: impl Fn(&str, Option<String>, usize) -> Question,
         read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Heard<Page<T>>, Problem> {
         let (own, others) = tokio::join!(self.own(limit, &question, read), self.peers.gather(limit, &question, read));
@@ -139,7 +117,7 @@ impl Control {
     async fn own<T>(
         &self,
         limit: usize,
-        question: impl Fn(&str, Option<String>, usize) -> Question,
+        question: impl Fn(Option<String>, usize) -> Question,
         read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Page<T>, Problem> {
         let here = |asked: Question| async move {
@@ -149,10 +127,9 @@ impl Control {
             }
             read(replies).ok_or_else(|| "sent an unexpected response".to_owned())
         };
-        let own_question = |after, limit| question(&self.local.name, after, limit);
         // Local queries need no timeout.
         let with_long_timeout = Instant::now() + Duration::from_secs(3600);
-        match pages(limit, with_long_timeout, own_question, here).await {
+        match pages(limit, with_long_timeout, question, here).await {
             (page, None) => Ok(page),
             (_, Some(why)) => Err(Problem::new(500, format!("this node {why}"))),
         }
@@ -286,6 +263,7 @@ impl ControlPlane for Control {
         let mut all = samples::of(&self.parts);
         all.extend(self.machine.samples());
         all.extend(self.storage_samples());
+        all.extend(self.copy_samples());
         let is_overdue = self.local.policy.is_backup_overdue();
         all.extend(is_overdue.map(|it| Sample::new("tandem_backup_overdue", &[], f64::from(it))));
         let lag = |(name, lag): (String, Duration)| {
@@ -385,7 +363,7 @@ impl ControlPlane for Control {
     fn own_trunks(&self) -> Answer<'_, api::Trunks> {
         Box::pin(async move {
             let read = |reply| if let RenderedTrace::Trunks(page) = reply { Some(page) } else { None };
-            let page = self.own(usize::MAX, |_, after, _| Question::Trunks { after }, read).await?;
+            let page = self.own(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
             Ok(api::Trunks { trunks: merge::trunks([page]), ..api::Trunks::default() })
         })
     }
@@ -423,8 +401,8 @@ impl ControlPlane for Control {
         Box::pin(async move { self.empty(&asked).await })
     }
 
-    fn remove(&self, name: String) -> Answer<'_, ()> {
-        Box::pin(async move { self.take_out(&name).await })
+    fn remove(&self, name: String, force: bool) -> Answer<'_, ()> {
+        Box::pin(async move { self.take_out(&name, force).await })
     }
 
     fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()> {

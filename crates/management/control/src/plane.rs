@@ -154,8 +154,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// running.
     fn drain(&self, asked: api::Drain) -> Answer<'_, ()>;
 
-    /// Permanently removes a node from the cluster.
-    fn remove(&self, name: String) -> Answer<'_, ()>;
+    /// Permanently removes a node from the cluster. Without `force`, it fails if that could lose data.
+    fn remove(&self, name: String, force: bool) -> Answer<'_, ()>;
 
     /// Continues without all other nodes, which are permanently lost.
     fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()>;

@@ -115,7 +115,8 @@ pub(crate) async fn with_store<T: Send + 'static>(
 /// The time after which CDRs of a range may be missing from the store, unless it is up to date.
 pub(crate) fn complete_until(store: &dyn Store, since: Wall, until: Wall) -> Option<String> {
     let complete = store.complete_until().unwrap_or(since);
-    (complete < until && complete.0.saturating_add(LAG_MS) < api::now().0).then(|| show_time(complete.max(since)))
+    let is_behind = complete < until && complete.0.saturating_add(LAG_MS) < api::now().0;
+    is_behind.then_some(complete.max(since)).into_iter().chain(store.first_loss(since..until)).min().map(show_time)
 }
 
 /// Replaces ages such as `7d` by times.

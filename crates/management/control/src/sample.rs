@@ -110,6 +110,7 @@ pub const MEANINGS: &[(&str, &str, &str)] = &[
         "gauge",
         "1 if this node's scheduled backup is late by half an interval, or is incomplete",
     ),
+    ("tandem_sole_copies", "gauge", "Stored items of this node that no other running node has"),
     ("tandem_storage_warnings", "gauge", "Problems with the time, retention, sinks, recording storage or backups"),
     ("tandem_clock_ahead_seconds", "gauge", "How far the peer node's clock is ahead of this node's"),
     ("tandem_relay_cpu_seconds_total", "counter", "CPU time of the media relay threads"),

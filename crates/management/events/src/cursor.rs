@@ -20,6 +20,12 @@ proto::convert_with!(Cursor, proto::EventCursor, |Self(sequences)| proto::EventC
 proto::convert_required!(Cursor, EventCursor);
 
 impl Cursor {
+    /// Whether this position is at or after `other` in every origin.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|(origin, sequence)| self.of(origin).unwrap_or(0) >= *sequence)
+    }
+
     pub(crate) fn of(&self, origin: &str) -> Option<u64> {
         self.0.get(origin).copied()
     }

@@ -234,6 +234,12 @@ impl Events {
         self.log.own_head()
     }
 
+    /// The position after all events on this node.
+    #[must_use]
+    pub fn heads(&self) -> Cursor {
+        self.log.heads()
+    }
+
     /// Whether another node has this node's events up to `head`. Always true on a node without peers.
     #[must_use]
     pub fn is_replicated(&self, head: u64) -> bool {

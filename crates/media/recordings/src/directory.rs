@@ -41,7 +41,7 @@ impl Directory {
         Ok(entries(&self.folder(call)?)?.filter_map(|entry| Name::parse(entry.file_name().to_str()?)).collect())
     }
 
-    pub(crate) fn calls(&self) -> io::Result<impl Iterator<Item = String>> {
+    pub(crate) fn calls(&self) -> io::Result<impl Iterator<Item = String> + use<>> {
         Ok(entries(&self.root)?.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| is_call(name)))
     }
 
@@ -53,11 +53,22 @@ impl Directory {
         Ok(())
     }
 
-    /// Deletes the recordings that were last written before `cutoff`. Files that are not ours are left alone.
+    /// A checksum of the names of a call's objects; 0 if it has none.
+    pub(crate) fn digest(&self, call: &str) -> io::Result<u64> {
+        let mut names: Vec<String> = self.names(call)?.iter().map(Name::to_string).collect();
+        names.sort_unstable();
+        let hash = ring::digest::digest(&ring::digest::SHA256, names.join("/").as_bytes());
+        Ok(hash.as_ref().first_chunk().filter(|_| !names.is_empty()).map_or(0, |bytes| u64::from_be_bytes(*bytes)))
+    }
+
+    /// Deletes the recordings that ended before `cutoff`. Files that are not ours are left alone.
     pub(crate) fn expire(&self, cutoff: Wall) -> io::Result<()> {
-        let cutoff = UNIX_EPOCH + Duration::from_millis(cutoff.0);
-        for folder in self.calls()?.map(|call| self.root.join(call)) {
-            if fs::metadata(&folder).is_ok_and(|it| it.is_dir() && it.modified().is_ok_and(|at| at < cutoff)) {
+        let is_old = |time| time < UNIX_EPOCH + Duration::from_millis(cutoff.0);
+        for call in self.calls()? {
+            // The files of a repaired or restored copy are younger than the recording.
+            let (folder, ended) = (self.root.join(&call), self.names(&call)?.iter().filter_map(Name::time).max());
+            let is_abandoned = || fs::metadata(&folder).and_then(|it| it.modified()).is_ok_and(is_old);
+            if ended.map_or_else(is_abandoned, |ended| ended < cutoff) {
                 let is_ours = |entry: &DirEntry| {
                     Name::parse(entry.file_name().to_string_lossy().trim_end_matches(".new")).is_some()
                 };

@@ -36,6 +36,15 @@ impl Name {
         if let Self::Audio(_, ms) | Self::AudioFor(_, ms, _) = self { *ms } else { 0 }
     }
 
+    /// The object's place on the timeline, if it has one.
+    #[must_use]
+    pub const fn time(&self) -> Option<Wall> {
+        match self {
+            Self::Audio(at, _) | Self::AudioFor(at, ..) | Self::Paused(at, _) | Self::Start(at) => Some(*at),
+            Self::Account(_) => None,
+        }
+    }
+
     /// Reads a name; `None` for anything else, such as a temporary file.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {

@@ -7,8 +7,9 @@ use crate::{Config, Name, Object, Recorder, S3Config};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use primitives::clock::Wall;
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -21,6 +22,8 @@ const WAITING: usize = 2048;
 /// How often a failed bucket is tried again, and how many objects are then uploaded at the same time.
 const RETRY: Duration = Duration::from_secs(5);
 const UPLOADS: usize = 16;
+/// The most calls that [`Store::take_written`] remembers.
+const WRITTEN: usize = 100_000;
 /// The shortest time between two warnings in the log.
 const WARNING_MS: u64 = 60_000;
 
@@ -37,6 +40,8 @@ pub struct Store {
     is_bucket_down: AtomicBool,
     waiting: Arc<Semaphore>,
     threads: Semaphore,
+    /// See [`Store::take_written`].
+    written: Mutex<Option<BTreeSet<String>>>,
     /// When the last warning was logged.
     warned: AtomicU64,
 }
@@ -70,6 +75,7 @@ impl Store {
             is_bucket_down: AtomicBool::new(false),
             waiting: Arc::new(Semaphore::new(WAITING)),
             threads: Semaphore::new(CONNECTIONS),
+            written: Mutex::default(),
             warned: AtomicU64::new(0),
         }))
     }
@@ -119,7 +125,7 @@ impl Store {
 
     /// Stores an object in the bucket or on two nodes. Returns whether it was stored anywhere.
     pub async fn put(self: &Arc<Self>, object: Object) -> bool {
-        if self.bucket().is_some() && !self.is_bucket_down.load(Ordering::Relaxed) {
+        if self.is_uploading() {
             let object = object.clone();
             if self.upload(move |bucket| bucket.put(&object)).await.is_ok() {
                 return true;
@@ -137,8 +143,36 @@ impl Store {
     /// # Errors
     /// The disk is full or failing.
     pub async fn put_here(self: &Arc<Self>, object: Object) -> io::Result<()> {
+        let call = object.call.clone();
         let result = self.blocking(move |store| store.directory.put(&object)).await;
+        self.written.lock().take_if(|calls| calls.insert(call) && calls.len() > WRITTEN);
         result.inspect_err(|error| self.note_failure("disk", error))
+    }
+
+    /// The calls with new objects on this node's disk since the last use; `None` at first, and if they are too many.
+    pub fn take_written(&self) -> Option<BTreeSet<String>> {
+        self.written.lock().replace(BTreeSet::new())
+    }
+
+    /// Whether objects leave the disk for a bucket that works.
+    pub fn is_uploading(&self) -> bool {
+        self.bucket().is_some() && !self.is_bucket_down.load(Ordering::Relaxed)
+    }
+
+    /// The calls on this node's disk. The iterator blocks.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub async fn calls_here(self: &Arc<Self>) -> io::Result<Box<dyn Iterator<Item = String> + Send + Sync>> {
+        Ok(Box::new(self.blocking(|store| store.directory.calls()).await?))
+    }
+
+    /// For each call, a checksum of the names of its objects on this node's disk; 0 if it has none.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub async fn digests_here(self: &Arc<Self>, calls: Vec<String>) -> io::Result<Vec<u64>> {
+        self.blocking(move |store| calls.iter().map(|call| store.directory.digest(call)).collect()).await
     }
 
     /// The objects of a call on this node's disk.

@@ -232,11 +232,14 @@ async fn disk_holds_objects_until_the_bucket_is_back() {
 async fn disk_keeps_recordings_until_they_expire_and_other_files_for_ever() {
     let (folder, now) = (tempfile::tempdir().expect("a folder"), supervise::now().wall);
     let store = store(&folder, None, 0);
+    record(&store, "1.1.1", now.0 - 2 * DAY_MS);
+    wait_for(&store, "1.1.1", [5, 0]).await;
     record(&store, CALL, now.0);
     wait_for(&store, CALL, [5, 0]).await;
     let foreign = folder.path().join("recordings").join(CALL).join("notes.txt");
     std::fs::write(&foreign, "").expect("written");
     store.expire(Wall(now.0 - DAY_MS)).await;
+    wait_for(&store, "1.1.1", [0, 0]).await;
     wait_for(&store, CALL, [5, 0]).await;
     store.expire(Wall(now.0 + DAY_MS)).await;
     wait_for(&store, CALL, [0, 0]).await;

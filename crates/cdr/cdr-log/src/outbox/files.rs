@@ -124,7 +124,12 @@ impl Outbox {
         std::fs::create_dir_all(self.folder()).map_err(failed)?;
         let rows = batch.rows.iter().inspect(|_| pace.step());
         let own = Origin { node: (*self.options.node).into(), site: (*self.options.site).into() };
-        csv_file::write(&self.folder().join(name), &own, rows).map_err(failed)
+        csv_file::write(&self.folder().join(&name), &own, rows).map_err(failed)?;
+        if let Some(id) = csv_file::id(&name) {
+            // A standalone node has no receiver.
+            let _ = self.new_files.send(id);
+        }
+        Ok(())
     }
 
     /// Reads the next file's rows below `bound`; `None` if there are none. Unreadable rows are quarantined.

@@ -100,6 +100,15 @@ impl State {
         if self.first_replicated(exported) > before { self.write(self.release(exported)) } else { Ok(()) }
     }
 
+    /// The number of rows that a sink still needs, and that are not in a replica.
+    pub(crate) fn unreplicated_backlog(&self) -> u64 {
+        let Some(slowest) = self.sinks().map(|(_, cursor)| cursor).min() else { return 0 };
+        if !self.lag.is_following() {
+            return self.log.next_row().saturating_sub(slowest);
+        }
+        self.beyond_replica(slowest)
+    }
+
     /// The number of rows from `cursor` on that exist only on this node's disk, because they exceed the limit of the
     /// replica. Zero on a node without peers.
     pub(crate) fn beyond_replica(&self, cursor: u64) -> u64 {

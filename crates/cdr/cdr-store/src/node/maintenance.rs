@@ -78,6 +78,7 @@ impl History {
             let mut progress = node.progress.lock();
             progress.own_delivered = fed_until.filter(|_| progress.has_loaded_files).unwrap_or_default();
         }
+        node.update_census(&database)?;
         let holders: Vec<Member> = node.stores().into_iter().take(COPIES).collect();
         let is_holder = holders.iter().any(|holder| holder.id == node.cluster.me());
         let result = if is_holder { node.catch_up(&database, &holders) } else { node.hand_over(&database, &holders) };
@@ -85,6 +86,8 @@ impl History {
         metrics::gauge!("tandem_history_rows").set(float(rows));
         metrics::gauge!("tandem_history_bytes").set(float(database.bytes()));
         metrics::gauge!("tandem_history_erasures_pending").set(float(database.pending_erasures() as u64));
+        let incomplete_days = node.progress.lock().census.incomplete_days.len();
+        metrics::gauge!("tandem_history_incomplete_days").set(float(incomplete_days as u64));
         metrics::gauge!("tandem_history_holder").set(u8::from(node.progress.lock().is_ready));
         result
     }
@@ -129,6 +132,7 @@ impl Node {
         {
             database.erase(&erasures, self.cluster.now(), self.first_day())?;
         }
+        self.progress.lock().census.expect(status.expected.iter().copied());
         Ok(Some(status))
     }
 
@@ -141,6 +145,8 @@ impl Node {
             let delivering = members.iter().filter(|member| !progress.switched_off.contains(&member.id));
             delivering.map(|member| delivered(member.id).copied().unwrap_or_default()).min().unwrap_or_default()
         };
+        // Likewise, only the rows that were counted before this round are certain to be in it.
+        let expected = self.progress.lock().census.expected.clone();
         members.retain(|member| member.id != me && member.has_history);
         let (mut has_met_all, mut has_met_holders, mut of_others) = (true, true, Wall::default());
         for member in &members {
@@ -162,6 +168,7 @@ impl Node {
         if saved.is_none() && !has_met_holders {
             return Ok(());
         }
+        self.find_losses(database, expected, has_met_all, saved.is_none() && of_others == Wall::default());
         if !has_met_all {
             complete_until = Wall::default();
         }
@@ -204,7 +211,9 @@ impl Node {
         // A node that was switched off may have been switched on, and so have become a holder.
         let switched_off = self.progress.lock().switched_off.clone();
         for member in self.cluster.members().iter().filter(|it| holders.contains(it) || switched_off.contains(&it.id)) {
-            self.meet(database, member)?;
+            if let Some(status) = self.meet(database, member)?.filter(|it| it.complete_until > Wall::default()) {
+                self.progress.lock().census.incomplete_days = status.incomplete_days;
+            }
         }
         let days = database.days();
         let copies = days.iter().map(|(day, state)| DayCopy { day: *day, copy: state.copy, rows: state.rows });

@@ -241,3 +241,31 @@ fn every_node_redacts_other_copies_of_erased_masked_and_expired_rows() {
     let expired = crate::Redaction { first_day: u64::MAX, ..masking }.apply(&rows[0]).unwrap();
     assert_eq!([Column::CallerIn, Column::CalledIn].map(|column| expired.get(column)), ["erased"; 2]);
 }
+
+#[test]
+fn rows_count_as_copied_only_when_the_new_holder_has_them() {
+    let lab = Lab::new(&["fra", "ams", "lon"], None);
+    lab.node(1).write(&rows(20, 30)).unwrap();
+    lab.settle(30);
+    let extent = lab.node(2).extent().unwrap();
+    let copied = |id| crate::Extent::copied(lab.node(id).answer(extent.request()));
+    assert_eq!((extent.rows(), copied(1), copied(3)), (20, Some(20), Some(0)));
+    lab.network.0.lock().remove(&1);
+    lab.settle(30);
+    assert_eq!((copied(3), lab.node(3).first_loss(Wall(0)..after_hours(100))), (Some(20), None));
+}
+
+#[test]
+fn loss_of_both_holders_is_reported_until_the_rows_are_restored() {
+    let (lab, rows) = (Lab::new(&["fra", "ams", "lon"], None), rows(20, 30));
+    lab.node(1).write(&rows).unwrap();
+    lab.settle(30);
+    lab.network.0.lock().retain(|id, _| *id == 3);
+    [(5, "fra"), (6, "ams")].into_iter().for_each(|(id, site)| lab.join(id, site, true));
+    lab.settle(31);
+    let losses = |since| [3, 5, 6].map(|id| lab.node(id).first_loss(after_hours(since)..after_hours(100)));
+    assert_eq!((losses(1), losses(72)), ([Some(after_hours(1)); 3], [None; 3]));
+    lab.node(6).write(&rows).unwrap();
+    lab.settle(32);
+    assert_eq!(losses(1), [None; 3]);
+}

@@ -348,8 +348,13 @@ fn rest(answer: &Value) -> Vec<String> {
         let how = "use --files DIR to search them in their new location";
         lines.push(format!("CDR files from before {before} were removed from the nodes; {how}"));
     }
+    if let Some(time) = answer.get("searched_since").and_then(Value::as_str) {
+        lines.push(format!("CDRs from before {time} were not searched; use --since and --all"));
+    }
     if let Some(time) = answer.get("incomplete_after").and_then(Value::as_str) {
-        lines.push(format!("CDRs after {time} may be missing: a node is down or has not delivered them yet"));
+        lines.push(format!(
+            "CDRs after {time} may be missing: a node is down or has not delivered them yet, or they were lost"
+        ));
     }
     lines
 }

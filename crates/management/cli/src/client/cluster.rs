@@ -8,6 +8,7 @@ use mesh::certs::{self, Subject};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 const COLUMNS: [text_table::Column; 12] = [
     ("NODE", "node"),
@@ -67,6 +68,9 @@ fn headline(cluster: &api::Cluster) -> Vec<String> {
             node.name
         ));
     }
+    for node in cluster.nodes.iter().filter(|node| !node.sole_copies.is_empty()) {
+        lines.extend(node.data_at_risk().map(|data| format!("too few copies: only {} has {data}", node.name)));
+    }
     lines
 }
 
@@ -99,11 +103,17 @@ fn row(node: &api::Member, all: &[api::Member]) -> Value {
 ///
 /// # Errors
 /// Fails if the queried node is unreachable, or the named node is not a member or may not be removed.
-pub(crate) fn remove(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
-    client.delete(&format!("cluster/nodes/{}", escape(name)))?;
+pub(crate) fn remove(client: &Client, name: &str, force: bool, timeout: Duration) -> anyhow::Result<ExitCode> {
+    // The node checks again, and a token may have the scope to remove but not to read.
+    let at_risk = super::drain::wait_for_copies(client, name, if force { Duration::ZERO } else { timeout });
+    let lost = if force { at_risk? } else { None };
+    client.delete(&format!("cluster/nodes/{}{}", escape(name), if force { "?force=true" } else { "" }))?;
     if client.json {
-        print_line(&json!({ "removed": name }).to_string());
+        print_line(&json!({ "removed": name, "lost": lost }).to_string());
     } else {
+        if let Some(lost) = lost {
+            print_line(&format!("lost, unless a node that is down or a backup has them: {lost}"));
+        }
         print_line(&format!("{name} is removed; to use the machine again, start it with an empty data_dir"));
     }
     Ok(ExitCode::SUCCESS)

@@ -12,14 +12,22 @@ use std::time::{Duration, Instant};
 const LOOK: Duration = Duration::from_millis(300);
 /// How long a drained node is given to count the other nodes' calls that still signal through it.
 const COUNTING: Duration = Duration::from_secs(3);
+/// How long a drain waits for the node's data without `--until-copied`. A restart does not need the copies.
+const COPYING: Duration = Duration::from_secs(10);
 
 /// `tandem cluster drain NODE`: waits until the node has no calls or shards, and prints whether it can be stopped. With
-/// `until_unused`, also waits until no call of another node signals through it.
+/// `until_unused`, also waits until no call of another node signals through it, and with `until_copied` for its data.
 ///
 /// # Errors
 /// Fails if the queried node is unreachable, the named node does not exist, no other node can take its calls, or the
 /// wait times out.
-pub(crate) fn drain(client: &Client, name: &str, timeout: Duration, until_unused: bool) -> anyhow::Result<ExitCode> {
+pub(crate) fn drain(
+    client: &Client,
+    name: &str,
+    timeout: Duration,
+    until_unused: bool,
+    until_copied: bool,
+) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
     let (began, mut bar, mut most, mut emptied) = (Instant::now(), Bar::new(), 0, None);
     let dependents = loop {
@@ -53,13 +61,48 @@ pub(crate) fn drain(client: &Client, name: &str, timeout: Duration, until_unused
         }
         std::thread::sleep(LOOK);
     };
-    let seconds = began.elapsed().as_secs_f64();
+    let (seconds, left) = (began.elapsed().as_secs_f64(), timeout.saturating_sub(began.elapsed()));
+    let at_risk = wait_for_copies(client, name, if until_copied { left } else { left.min(COPYING) })?;
+    if let Some(data) = at_risk.as_ref().filter(|_| until_copied) {
+        bail!("`{name}` is drained, but may still have the only copy of {data}; keep it running and try again");
+    }
     if client.json {
-        print_line(&json!({ "drained": name, "seconds": seconds, "dependent_calls": dependents }).to_string());
-    } else {
-        print_line(&verdict(name, seconds, dependents));
+        let result =
+            json!({ "drained": name, "seconds": seconds, "dependent_calls": dependents, "data_at_risk": at_risk });
+        print_line(&result.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    print_line(&verdict(name, seconds, dependents));
+    if let Some(data) = at_risk {
+        print_line(&format!(
+            "It may have the only copy of {data}.\nBefore a final stop, run: tandem cluster drain {name} --until-copied"
+        ));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Shows the progress while a drained node hands over its data. Returns what is left when it stops or the time is up.
+pub(super) fn wait_for_copies(client: &Client, name: &str, timeout: Duration) -> anyhow::Result<Option<String>> {
+    let (began, mut bar, mut most) = (Instant::now(), Bar::new(), 0);
+    loop {
+        let cluster: api::Cluster = serde_json::from_value(client.get("cluster")?)?;
+        let member = cluster.nodes.into_iter().find(|member| member.name == name).unwrap_or_default();
+        let at_risk = member.data_at_risk();
+        let Some(data) = at_risk.as_ref().filter(|_| member.state == "draining" && began.elapsed() < timeout) else {
+            bar.clear();
+            return Ok(at_risk);
+        };
+        let left: u64 = member.sole_copies.iter().map(|count| count.items).sum();
+        most = left.max(most);
+        if left > 0 || began.elapsed() > COUNTING {
+            bar.draw(&ProgressUpdate {
+                stage: "copying".to_owned(),
+                detail: format!("left: {data}"),
+                ..step(left, most, 0)
+            });
+        }
+        std::thread::sleep(LOOK);
+    }
 }
 
 /// Advice to the operator on whether the drained node can be stopped.

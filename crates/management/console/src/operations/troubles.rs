@@ -42,6 +42,14 @@ fn of_cluster(cluster: &api::Cluster) -> Vec<Trouble> {
         let detail = "Calls go on, but the configuration cannot be changed and no node can take over another's calls.";
         all.push(Trouble::new(Severity::Critical, "The cluster has no quorum", detail));
     }
+    for node in cluster.nodes.iter().filter(|node| !node.sole_copies.is_empty()) {
+        let (severity, title) = match is_down(node) {
+            true => (Severity::Critical, "Stored data is unavailable"),
+            false => (Severity::Warning, "Stored data has only one copy"),
+        };
+        let detail = |data| format!("Only {} has {data}. Keep its disk until another node has a copy.", node.name);
+        all.extend(node.data_at_risk().map(|data| Trouble::new(severity, title, detail(data))));
+    }
     for (site, nodes) in sites(cluster) {
         let detail = |nodes: &[&api::Member]| match nodes.iter().all(|node| node.state == "fenced") {
             true => "The other nodes have taken over.",

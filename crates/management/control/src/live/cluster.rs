@@ -72,7 +72,7 @@ impl Control {
     /// is not isolated; a partitioned node cannot declare its leader dead.
     pub(super) async fn seen(&self) -> api::Cluster {
         let tables = &self.parts.tables;
-        let (live_statuses, missing) = self.live_statuses().await;
+        let ((live_statuses, missing), running) = tokio::join!(self.live_statuses(), self.refresh_inventories());
         let leadership = tables.leadership().borrow().clone();
         let leader = leadership.leader.as_ref().map(|(id, _)| *id).filter(|id| !self.parts.cluster.is_dead(*id));
         let quorum =
@@ -80,6 +80,12 @@ impl Control {
         let cluster = tables.cluster();
         let name = |id: NodeId| cluster.member(id).map(|member| member.name.to_string());
         let live_status = |member: &Member| live_statuses.get(&member.id).cloned().unwrap_or_else(LiveStatus::nothing);
+        let mut nodes = members(&cluster, &leadership, &tables.voters(), live_status);
+        for node in &mut nodes {
+            if let Some(member) = cluster.member_named(&node.name) {
+                (node.sole_copies, node.copies_unknown) = self.sole_copies(member, |id| running.contains(&id));
+            }
+        }
         api::Cluster {
             id: cluster.id.clone(),
             me: self.local.name.clone(),
@@ -87,7 +93,7 @@ impl Control {
             term: leadership.term,
             revision: tables.revision(),
             quorum,
-            nodes: members(&cluster, &leadership, &tables.voters(), live_status),
+            nodes,
             missing,
         }
     }
@@ -122,7 +128,7 @@ impl Control {
     }
 
     /// Removes a failed or drained member.
-    pub(super) async fn take_out(&self, name: &str) -> Result<(), Problem> {
+    pub(super) async fn take_out(&self, name: &str, force: bool) -> Result<(), Problem> {
         let tables = &self.parts.tables;
         let Some(id) = tables.cluster().member_named(name).map(|member| member.id) else {
             return Err(no_node(name));
@@ -140,6 +146,11 @@ impl Control {
         if owned > 0 {
             return Err(not_removed(name, &Stale::Owns(id, owned)));
         }
+        let loss = self.loss_by_removing(id).await?;
+        if let Some(loss) = loss.as_ref().filter(|_| !force) {
+            let hint = "let it run until `tandem cluster status` shows that its data is copied, or accept the loss with --force";
+            return Err(Problem::new(409, format!("`{name}` may have the only copy of {loss}")).hint(hint));
+        }
         self.let_leave(id).await;
         if let Some(mesh) = self.parts.cluster.mesh()
             && !mesh.give_vote_on(id).await?
@@ -148,8 +159,30 @@ impl Control {
             return Err(Problem::new(409, what).hint("start or undrain another node first"));
         }
         match tables.change_cluster(ClusterChange::Remove(id)).await? {
-            Outcome::Done { .. } => Ok(()),
+            Outcome::Done { .. } => {
+                if let Some(loss) = loss {
+                    tracing::warn!(name, loss, "cluster: a node was removed by force; its data may be lost");
+                }
+                Ok(())
+            }
             Outcome::Stale(stale) => Err(not_removed(name, &stale)),
+        }
+    }
+
+    /// What removing a member could lose, in words. A running one gets a moment to finish its hand-over.
+    async fn loss_by_removing(&self, id: NodeId) -> Result<Option<String>, Problem> {
+        // A node that was removed a moment ago must not count as a copy.
+        self.parts.tables.read_index().await?;
+        let began = tokio::time::Instant::now();
+        loop {
+            let (running, cluster) = (self.refresh_inventories().await, self.parts.tables.cluster());
+            let risk = cluster.member(id).map(|member| self.sole_copies(member, |node| running.contains(&node)));
+            let (sole_copies, copies_unknown) = risk.unwrap_or_default();
+            let loss = api::Member { sole_copies, copies_unknown, ..api::Member::default() }.data_at_risk();
+            if loss.is_none() || !running.contains(&id) || began.elapsed() >= LEAVE {
+                return Ok(loss);
+            }
+            tokio::time::sleep(LEAVE / 20).await;
         }
     }
 
@@ -267,6 +300,7 @@ fn shown(cluster: &Cluster, member: &Member, role: &str, live_status: LiveStatus
         version: node.version,
         address: member.mesh.to_string(),
         http: (!member.http.is_empty()).then(|| member.http.to_string()),
+        ..api::Member::default()
     }
 }
 

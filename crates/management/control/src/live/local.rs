@@ -6,10 +6,12 @@ use super::aors::account_of;
 use super::explain::{self, TraceRenderer};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
 use super::recording_disk;
+use crate::inventory::{Inventories, Inventory};
 use crate::policy::Policy;
 use api::show_time;
 use call::CallId;
-use cdr_log::read::{self, FileCursor};
+use cdr_log::mirror::{Mirrors, Update};
+use cdr_log::read::{self, Budget, FileCursor};
 use futures_util::future::join_all;
 use placement::Liveness;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,12 +39,19 @@ const COUNTED: Duration = Duration::from_secs(2);
 /// Timeout for one call's status, after which it is omitted.
 const TIMEOUT: Duration = Duration::from_millis(250);
 
+/// The limits of a page of CDRs after a cursor. A node before protocol 15 waits for only a second.
+const CDR_PAGE: Budget = Budget { bytes: PAGE_BYTES, time: Duration::from_millis(500) };
+/// The limits of a search for the newest CDRs, which no cursor can continue.
+const NEWEST_CDRS: Budget = Budget { bytes: PAGE_BYTES, time: Duration::from_secs(4) };
+
 /// Answers queries from this node's own state.
 pub(super) struct Local {
     pub(super) parts: Arc<Parts>,
     pub(super) events: Arc<events::Events>,
     pub(super) history: cdr_store::History,
     pub(super) policy: Arc<Policy>,
+    pub(super) mirrors: Arc<Mirrors>,
+    pub(super) inventories: parking_lot::Mutex<Inventories>,
     /// The counts of fraud control for the whole cluster.
     pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
     pub(super) tree: supervise::Tree,
@@ -66,6 +75,8 @@ impl Local {
             events,
             history,
             policy,
+            mirrors: Arc::new(Mirrors::new(&options.data_dir)),
+            inventories: parking_lot::Mutex::default(),
             fraud: parking_lot::Mutex::default(),
             tree: node.tree().clone(),
             name: options.name.clone(),
@@ -123,6 +134,9 @@ impl Local {
             },
             Question::Settings => Answer::Settings(self.policy.settings()),
             Question::Posted => Answer::Posted { written: self.parts.cdr.next_row(), posted: self.parts.cdr.posted() },
+            Question::Inventories { of } => Answer::Inventories { inventories: self.inventories_with(of) },
+            Question::RecordingDigests { calls } => recording_disk::digests(&self.parts, calls).await,
+            Question::Mirror(update) => self.update_mirror(update).await,
             Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
             Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),
             Question::Registrations { account, after, limit } => {
@@ -135,6 +149,29 @@ impl Local {
             Question::Registered { aors } => Answer::Registered { aors: self.registered(aors) },
             Question::Rejections => Answer::Rejections(super::rejections::local(&self.parts)),
             Question::Unbilled { accounts } => Answer::Unbilled { accounts: self.unbilled(accounts).await },
+        }
+    }
+
+    /// Changes this node's own inventory.
+    pub(super) fn change_inventory(&self, change: impl FnOnce(&mut Inventory)) {
+        let me = self.parts.cluster.me();
+        let incarnation = self.parts.cluster.replicated().member(me).map_or(0, |member| member.incarnation);
+        let mut known = self.inventories.lock();
+        let own = known.0.entry(me).or_default();
+        (own.node, own.incarnation, own.sequence) = (me, incarnation, own.sequence + 1);
+        change(own);
+    }
+
+    fn inventories_with(&self, others: Vec<u64>) -> Vec<Inventory> {
+        let (me, known) = (self.parts.cluster.me(), self.inventories.lock());
+        others.into_iter().chain([me]).filter_map(|node| known.0.get(&node).cloned()).collect()
+    }
+
+    async fn update_mirror(&self, update: Update) -> Answer {
+        let mirrors = Arc::clone(&self.mirrors);
+        match blocking(move || mirrors.apply(&update)).await {
+            Ok(newest) => Answer::Mirror { newest },
+            Err(error) => Answer::refused(&format!("cannot store copies of CDR files: {error}")),
         }
     }
 
@@ -230,30 +267,33 @@ impl Local {
     ///
     /// # Errors
     /// Returns the reason for a failure, phrased to follow the node's name.
-    async fn records(&self, which: Records, limit: usize) -> Result<Page<Recorded>, String> {
-        let folder = self.parts.cdr.folder();
-        let Records { after, since, until, trunk, account, payer, carrier, number, failed } = which;
+    pub(super) async fn records(&self, which: Records, limit: usize) -> Result<Page<Recorded>, String> {
+        let Records { after, since, until, trunk, account, payer, carrier, number, failed, series } = which;
         let after = after.map(|text| text.parse::<FileCursor>()).transpose();
         let after = after.map_err(|()| "does not know this CDR cursor".to_owned())?;
         let filter = read::Filter { since, until, trunk, account, payer, carrier, number, failed, limit };
-        let records = self.parts.cdr.clone();
+        let (records, mirrors) = (self.parts.cdr.clone(), Arc::clone(&self.mirrors));
         let look = move || {
-            let from = match (after, &filter.since) {
-                (Some(after), _) => after,
-                (None, Some(since)) => FileCursor::since(since),
-                (None, None) => read::newest(&folder, &filter)?,
+            let folder = series.as_ref().map_or_else(|| Ok(records.folder()), |series| mirrors.folder(series))?;
+            let part = match after.or_else(|| filter.since.as_deref().map(FileCursor::since)) {
+                Some(from) => read::after(&folder, &from, &filter, CDR_PAGE)?,
+                None => read::newest(&folder, &filter, NEWEST_CDRS)?,
             };
-            Ok::<_, std::io::Error>((read::after(&folder, &from, &filter, PAGE_BYTES)?, records.collected_before()))
+            let collected = match series {
+                Some(_) => read::oldest(&folder)?.filter(|(_, first)| *first > 0).map(|(time, _)| time),
+                None => records.collected_before(),
+            };
+            Ok::<_, std::io::Error>((part, collected))
         };
         let (part, collected) = blocking(look).await.map_err(|error| format!("failed to read its CDRs: {error}"))?;
         let rendered =
-            |(row, at): (api::Cdr, FileCursor)| Recorded { at: at.to_string(), row: Some(row), collected: None };
+            |(row, at): (api::Cdr, FileCursor)| Recorded { at: at.to_string(), row: Some(row), ..Recorded::default() };
         let (end, mut rows) = (part.end.to_string(), part.rows.into_iter().map(rendered).collect::<Vec<_>>());
         if rows.last().is_none_or(|last| last.at != end) {
             rows.push(Recorded { at: end.clone(), ..Recorded::default() });
         }
         if let Some(last) = rows.last_mut() {
-            last.collected = collected;
+            (last.collected, last.searched_since) = (collected, part.searched_since);
         }
         Ok(Page { rows, next: part.more.then_some(end) })
     }

@@ -1,6 +1,6 @@
 //! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
-use super::question::{Answer, FRAUD, Page, Question, RECORDINGS, REJECTIONS, SETTINGS, UNBILLED, legacy};
+use super::question::{Answer, COPIES, FRAUD, Page, Question, RECORDINGS, REJECTIONS, SETTINGS, UNBILLED, legacy};
 use api::Missing;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -23,10 +23,10 @@ pub(super) struct Peers {
     parts: Arc<Parts>,
 }
 
-/// The replies by node ID or name, and the nodes that did not reply.
+/// The replies by node ID, and the nodes that did not reply.
 #[derive(Debug, PartialEq)]
-pub(super) struct Heard<T, N = NodeId> {
-    pub replies: Vec<(N, T)>,
+pub(super) struct Heard<T> {
+    pub replies: Vec<(NodeId, T)>,
     pub missing: Vec<Missing>,
 }
 
@@ -83,17 +83,16 @@ impl Peers {
     pub(super) async fn gather<T>(
         &self,
         limit: usize,
-        question: impl Fn(&str, Option<String>, usize) -> Question,
+        question: impl Fn(Option<String>, usize) -> Question,
         read: impl Fn(Answer) -> Option<Page<T>>,
     ) -> Heard<Page<T>> {
         let (question, read, until) = (&question, &read, Instant::now() + LISTING_TIMEOUT);
-        let answers = self.asked(&question("", None, limit)).into_iter().map(|member| async move {
+        let answers = self.asked(&question(None, limit)).into_iter().map(|member| async move {
             let turn = |asked: Question| {
                 let member = &member;
                 async move { self.one(member, &asked, read).await }
             };
-            let of_node = |after, limit| question(&member.name, after, limit);
-            let (page, why) = pages(limit, until, of_node, turn).await;
+            let (page, why) = pages(limit, until, question, turn).await;
             (member, page, why)
         });
         let mut heard = Heard { replies: Vec::new(), missing: Vec::new() };
@@ -114,10 +113,21 @@ impl Peers {
         question: &Question,
         read: impl Fn(Answer) -> Option<T>,
     ) -> Result<T, String> {
+        self.one_within(member, question, read, TIMEOUT).await
+    }
+
+    /// Like [`Peers::one`], for a query that may take longer.
+    pub(super) async fn one_within<T>(
+        &self,
+        member: &Member,
+        question: &Question,
+        read: impl Fn(Answer) -> Option<T>,
+        timeout: Duration,
+    ) -> Result<T, String> {
         if self.is_dead(member.id) {
             return Err(if member.liveness == Liveness::Fenced { "fenced" } else { "down" }.to_owned());
         }
-        match exchange(&self.parts, member.id, question, TIMEOUT).await.map_err(|error| words(&error))? {
+        match exchange(&self.parts, member.id, question, timeout).await.map_err(|error| words(&error, timeout))? {
             Some(Answer::Refused { why }) => Err(why),
             answer => answer.and_then(read).ok_or_else(|| "its response cannot be decoded".to_owned()),
         }
@@ -167,6 +177,7 @@ fn concerns(question: &Question, member: &Member) -> bool {
     let knows = knows && (member.protocol >= FRAUD || !matches!(question, Question::Fraud { .. }));
     let knows = knows && (member.protocol >= REJECTIONS || !matches!(question, Question::Rejections));
     let knows = knows && (member.protocol >= SETTINGS || !matches!(question, Question::Settings | Question::Posted));
+    let knows = knows && (member.protocol >= COPIES || !matches!(question, Question::Inventories { .. }));
     let is_of_recording = matches!(question, Question::RecordingNames { .. } | Question::PauseRecording { .. });
     let knows = knows && (member.protocol >= RECORDINGS || !is_of_recording);
     knows && (matches!(question, Question::Node | Question::Fraud { .. }) || !member.witness)
@@ -176,9 +187,9 @@ pub(super) fn missing(member: &Member, why: String) -> Missing {
     Missing { node: member.name.to_string(), site: member.site.to_string(), why }
 }
 
-fn words(error: &mesh::Error) -> String {
+fn words(error: &mesh::Error, timeout: Duration) -> String {
     match error {
-        mesh::Error::TimedOut(_) => format!("silent for {} s", TIMEOUT.as_secs()),
+        mesh::Error::TimedOut(_) => format!("silent for {} s", timeout.as_secs()),
         mesh::Error::Refused(_) => "is not accepting queries yet".to_owned(),
         mesh::Error::Full(_) => "its send queue is full".to_owned(),
         mesh::Error::Unreachable(_)

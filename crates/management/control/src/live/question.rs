@@ -37,6 +37,9 @@ pub(super) const RECORDINGS: u32 = 13;
 /// The first inter-node protocol version with [`Question::Settings`] and [`Question::Posted`].
 pub(super) const SETTINGS: u32 = 15;
 
+/// The first inter-node protocol version with the queries of `copies.proto`.
+pub(super) const COPIES: u32 = 15;
+
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -177,6 +180,19 @@ pub(super) enum Question {
     Settings,
     /// How far the node's CDRs are charged.
     Posted,
+    /// The node's inventory. Requires protocol [`COPIES`].
+    Inventories {
+        /// The nodes whose last known inventory is wanted too.
+        of: Vec<u64>,
+    },
+    /// The checksums of recordings on the node's disk.
+    RecordingDigests {
+        /// The call IDs.
+        calls: Vec<String>,
+    },
+    /// Change a mirror of CDR files.
+    #[serde(skip)]
+    Mirror(cdr_log::mirror::Update),
     /// The node is about to be removed and must hand over its CDRs.
     Leave,
 }
@@ -211,6 +227,9 @@ pub(super) struct Records {
     pub number: Option<String>,
     /// Only unanswered calls.
     pub failed: bool,
+    /// Read the mirror of this series instead of the node's own files. Requires protocol [`COPIES`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub series: Option<String>,
 }
 
 /// A CDR with the cursor after it, or only a cursor up to which nothing matched.
@@ -224,6 +243,9 @@ pub(super) struct Recorded {
     /// CDR files from before this time have been moved off the node by a collector. Set only on the last item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collected: Option<String>,
+    /// A search for the newest CDRs ran out of time at this point. Set only on the last item.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub searched_since: Option<String>,
 }
 
 /// A node's reply to a query about its live state.
@@ -317,6 +339,21 @@ pub(super) enum Answer {
         written: u64,
         /// The rows below this number are in the ledger.
         posted: u64,
+    },
+    /// The reply to [`Question::Inventories`].
+    Inventories {
+        /// Those that the node knows.
+        inventories: Vec<crate::inventory::Inventory>,
+    },
+    /// The reply to [`Question::RecordingDigests`].
+    RecordingDigests {
+        /// In the order of the calls.
+        digests: Vec<u64>,
+    },
+    /// The reply to [`Question::Mirror`].
+    Mirror {
+        /// The ID of the mirror's newest file.
+        newest: String,
     },
     /// The reply to [`Question::Leave`].
     Leave {

@@ -18,6 +18,10 @@ pub(super) async fn names(parts: &Parts, call: String, after: Option<String>) ->
     .await
 }
 
+pub(super) async fn digests(parts: &Parts, calls: Vec<String>) -> Answer {
+    or_refusal(async { Ok(Answer::RecordingDigests { digests: store(parts)?.digests_here(calls).await? }) }).await
+}
+
 pub(super) async fn read(parts: &Parts, call: String, name: &str) -> Answer {
     or_refusal(async {
         let content = store(parts)?.get_here(call, parse(name)?).await?;

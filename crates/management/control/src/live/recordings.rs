@@ -96,7 +96,9 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
     let mut others: Vec<Member> = others.cloned().collect();
     let first = parse(&call)?.call.checked_rem(others.len() as u64)?;
     others.rotate_left(first as usize);
-    others.sort_by_key(|member| (member.liveness == Liveness::Fenced, *member.site == *site));
+    others.sort_by_key(|member| {
+        (member.liveness == Liveness::Fenced, member.liveness == Liveness::Draining, *member.site == *site)
+    });
     let question = Question::StoreRecording { call, name: name.to_string(), content };
     let peers = Peers::new(parts);
     for member in others.iter().take(COPY_ATTEMPTS) {

@@ -2,16 +2,35 @@
 //!
 //! Each node returns its rows in write order. A [`Cursor`] has one position per node, so a reader gets every row
 //! exactly once, including rows written long after their call ended and those of a temporarily unresponsive node.
+//! The rows of a removed node come from a mirror of its files, in which the same position is valid.
 
 use super::Control;
-use super::peers::Heard;
-use super::question::{Answer, Page, Question, Recorded, Records};
+use super::peers;
+use super::question::{Answer, COPIES, Page, Question, Recorded, Records};
 use api::{Problem, show_time};
-use cdr_log::export;
 use cdr_log::read::{FileCursor, Filter};
+use cdr_log::{export, mirror};
+use futures_util::future::join_all;
+use placement::Member;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// No further page is requested from a node after this long. The reader continues with its cursor.
+const READING: Duration = Duration::from_secs(4);
+/// The timeout for one page, for which a node may search many files.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// A series of CDR files, and where to read it.
+struct Source {
+    /// Its key in a cursor: the name of a member, or of a mirrored series.
+    name: String,
+    is_mirror: bool,
+    /// `None` for this node.
+    node: Option<Member>,
+}
 
 /// A reader's position in the CDRs of every node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,25 +72,33 @@ impl Control {
         let is_newest = known.is_none() && filter.since.is_none();
         let begun = || FileCursor::since(&filter.since.clone().unwrap_or_else(|| show_time(supervise::now().wall)));
         let mut cursor = known.clone().unwrap_or_else(|| Cursor { begun: begun(), places: BTreeMap::new() });
-        let question = |node: &str, after: Option<String>, limit: usize| {
-            let kept = known.as_ref().map(|known| known.places.get(node).unwrap_or(&known.begun).to_string());
-            let which = Records {
-                after: after.or(kept),
-                since: filter.since.clone(),
-                until: filter.until.clone(),
-                trunk: filter.trunk.clone(),
-                account: filter.account.clone(),
-                payer: filter.payer.clone(),
-                carrier: filter.carrier.clone(),
-                number: filter.number.clone(),
-                failed: filter.failed,
-            };
-            Question::Records { which, limit }
-        };
-        let read = |reply| if let Answer::Records(page) = reply { Some(page) } else { None };
+        let (sources, mut reads) = (self.cdr_sources(), Vec::new());
+        for source in &sources {
+            // A mirror continues where its writer was read last.
+            if source.is_mirror {
+                let place = cursor.places.get(mirror::writer(&source.name)).unwrap_or(&cursor.begun).clone();
+                cursor.places.entry(source.name.clone()).or_insert(place);
+            }
+            let after = known.is_some().then(|| cursor.places.get(&source.name).unwrap_or(&cursor.begun).to_string());
+            let api::CdrFilter { since, until, trunk, account, payer, carrier, number, failed, .. } = filter.clone();
+            let series = source.is_mirror.then(|| source.name.clone());
+            let which = Records { after, since, until, trunk, account, payer, carrier, number, failed, series };
+            // Request one extra row to detect more.
+            reads.push(self.read_source(source, which, limit + 1));
+        }
+        let (mut replies, mut missing): (NodePages, _) = (Vec::new(), Vec::new());
+        for (source, (page, failure)) in sources.iter().zip(join_all(reads).await) {
+            if let Some(why) = failure {
+                let node = source.node.as_ref().ok_or_else(|| Problem::new(500, format!("this node {why}")))?;
+                missing.push(peers::missing(node, why));
+            }
+            replies.push((source.name.clone(), page));
+        }
+        missing.sort_by(|one, other| one.node.cmp(&other.node));
+        missing.dedup_by(|one, other| one.node == other.node);
+        let searched_since =
+            replies.iter().flat_map(|(_, page)| &page.rows).filter_map(|it| it.searched_since.clone()).max();
         let is_asked_for = |before: &String| filter.since.as_ref().is_none_or(|since| since < before);
-        // Request one extra row to detect more, and one for a trailing cursor-only item.
-        let Heard { mut replies, missing } = self.gather_by_name(limit + 2, question, read).await?;
         let api::CdrFilter { trunk, account, payer, carrier, .. } = filter.clone();
         let parties = Filter { trunk, account, payer, carrier, ..Filter::default() };
         let redaction = self.redaction()?;
@@ -90,7 +117,61 @@ impl Control {
         } else {
             oldest(replies, limit, &mut cursor.places)
         };
-        Ok(api::Cdrs { cdrs: rows, more, next: cursor.to_string(), collected, missing })
+        let more = more || searched_since.is_some();
+        Ok(api::Cdrs { cdrs: rows, more, next: cursor.to_string(), collected, searched_since, missing })
+    }
+
+    /// This node, the other members, and the best mirror of each node that is gone.
+    fn cdr_sources(&self) -> Vec<Source> {
+        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let mut sources = vec![Source { name: self.local.name.clone(), is_mirror: false, node: None }];
+        for member in cluster.members().values().filter(|member| member.id != me && !member.witness) {
+            sources.push(Source { name: member.name.to_string(), is_mirror: false, node: Some(member.clone()) });
+        }
+        let known = self.local.inventories.lock();
+        for series in known.orphans(&cluster) {
+            let holders = cluster
+                .members()
+                .values()
+                .filter(|it| it.protocol >= COPIES && !known.mirrored(it.id, series).is_empty());
+            let best = holders.max_by_key(|it| (known.mirrored(it.id, series), !self.parts.cluster.is_dead(it.id)));
+            sources.extend(best.map(|it| Source {
+                name: series.clone(),
+                is_mirror: true,
+                node: (it.id != me).then(|| it.clone()),
+            }));
+        }
+        sources
+    }
+
+    /// Reads up to `limit` rows for at most about [`READING`]. Also returns the reason for a failure.
+    async fn read_source(
+        &self,
+        source: &Source,
+        mut which: Records,
+        mut limit: usize,
+    ) -> (Page<Recorded>, Option<String>) {
+        let (began, mut all) = (Instant::now(), Page { rows: Vec::new(), next: None });
+        loop {
+            let read = |reply| if let Answer::Records(page) = reply { Some(page) } else { None };
+            let answer = match &source.node {
+                Some(node) => {
+                    let question = Question::Records { which: which.clone(), limit };
+                    self.peers.one_within(node, &question, read, PAGE_TIMEOUT).await
+                }
+                None => self.local.records(which.clone(), limit).await,
+            };
+            let page = match answer {
+                Ok(page) => page,
+                Err(why) => return (all, Some(why)),
+            };
+            limit = limit.saturating_sub(page.rows.iter().filter(|it| it.row.is_some()).count());
+            all.rows.extend(page.rows);
+            (which.after, all.next) = (page.next.clone(), page.next);
+            if limit == 0 || all.next.is_none() || began.elapsed() >= READING {
+                return (all, None);
+            }
+        }
     }
 }
 
@@ -122,10 +203,10 @@ fn oldest(replies: NodePages, limit: usize, places: &mut BTreeMap<String, FileCu
 
 /// The newest rows, and whether there are older ones. The cursor moves past all rows.
 fn newest(replies: NodePages, limit: usize, places: &mut BTreeMap<String, FileCursor>) -> (Vec<api::Cdr>, bool) {
-    let (mut rows, _) = oldest(replies, usize::MAX, places);
+    let (mut rows, is_cut) = oldest(replies, usize::MAX, places);
     let older = rows.len().saturating_sub(limit);
     rows.drain(..older);
-    (rows, older > 0)
+    (rows, older > 0 || is_cut)
 }
 
 #[cfg(test)]
@@ -135,7 +216,7 @@ mod tests {
     /// A row with this end time in seconds at this cursor, or a bare cursor if there is no time.
     fn recorded(ended: Option<u32>, byte: u32) -> Recorded {
         let row = ended.map(|ended| api::Cdr::from([("ended".to_owned(), format!("{ended:03}"))]));
-        Recorded { at: format!("20260101T000000Z-1.{byte}"), row, collected: None }
+        Recorded { at: format!("20260101T000000Z-1.{byte}"), row, ..Recorded::default() }
     }
 
     fn page(rows: Vec<Recorded>, goes_on: bool) -> Page<Recorded> {

@@ -1,6 +1,6 @@
 //! Declares the control plane's services, and starts and stops them in a node's supervision tree.
 
-use super::{Control, backup, events, fraud, history, publish, settings, traces};
+use super::{Control, backup, copies, events, fraud, history, publish, settings, traces};
 use crate::{balances, fees, mail, schedules, vendors};
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
@@ -41,6 +41,7 @@ impl Services {
         let recordings = recordings.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?;
         let mut replicating = history::services(control, node.options().file_every).map_err(io::Error::other)?;
         replicating.extend(events::services(control));
+        replicating.extend(copies::services(control, &node.options().data_dir));
         let backup = options.backup.map(|config| backup::service(control, config)).transpose();
         replicating.extend(backup.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?);
 

@@ -30,6 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Permanently removes a node; its ID is not reused, and another node may take over its vote",
             remove,
         )
+        .query::<RemovalQuery>()
         .scope(Scope::Cluster),
         Route::new(
             Method::POST,
@@ -64,8 +65,19 @@ async fn drain(State(state): State<AppState>, Body(asked): Body<Drain>) -> Resul
     state.control.drain(asked.clone()).await.map(|()| Json(asked))
 }
 
-async fn remove(State(state): State<AppState>, Path(name): Path<String>) -> Result<StatusCode, Problem> {
-    state.control.remove(name).await.map(|()| StatusCode::NO_CONTENT)
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct RemovalQuery {
+    /// Remove the node even if that loses its `sole_copies`.
+    #[serde(default)]
+    force: bool,
+}
+
+async fn remove(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    Parameters(query): Parameters<RemovalQuery>,
+) -> Result<StatusCode, Problem> {
+    state.control.remove(name, query.force).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 async fn rescue(State(state): State<AppState>, Body(asked): Body<Rescue>) -> Result<Json<Rescue>, Problem> {

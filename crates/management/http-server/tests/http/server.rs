@@ -156,7 +156,7 @@ impl ControlPlane for FakeControl {
         Box::pin(async { Ok(()) })
     }
 
-    fn remove(&self, name: String) -> Answer<'_, ()> {
+    fn remove(&self, name: String, _: bool) -> Answer<'_, ()> {
         Box::pin(async move {
             if name == "n2" { Ok(()) } else { Err(Problem::new(404, format!("there is no node `{name}`"))) }
         })

@@ -56,6 +56,8 @@ messages! {
         Records { which, limit } = ListCdrs(ListCdrsRequest),
         Settings {} = GetSettings(GetSettingsRequest),
         Posted {} = GetPosted(GetPostedRequest),
+        Inventories { of } = GetInventories(GetInventoriesRequest),
+        RecordingDigests { calls } = DigestRecordings(DigestRecordingsRequest),
         Leave {} = HandOverCdrs(HandOverCdrsRequest),
         Deliveries { filter } = ListDeliveries(ListDeliveriesRequest),
         Fraud { node, activity } = ReportActivity(ReportActivityRequest),
@@ -65,6 +67,7 @@ messages! {
         PauseRecording { call, paused, account } = PauseRecording(PauseRecordingRequest),
     }
     whole {
+        Mirror[0] = UpdateMirror,
         Events[request] = PollEvents,
         History[0] = AccessHistory,
     }
@@ -82,6 +85,9 @@ messages! {
         Registered { aors } = FindRegistered(FindRegisteredReply),
         Unregistered { found } = Unregister(UnregisterReply),
         Posted { written, posted } = GetPosted(GetPostedReply),
+        Inventories { inventories } = GetInventories(GetInventoriesReply),
+        RecordingDigests { digests } = DigestRecordings(DigestRecordingsReply),
+        Mirror { newest } = UpdateMirror(UpdateMirrorReply),
         Leave { ready } = HandOverCdrs(HandOverCdrsReply),
         Fraud {} = ReportActivity(ReportActivityReply),
         ReadRecording { content } = ReadRecording(ReadRecordingReply),

@@ -1,0 +1,284 @@
+//! Copies of other nodes' CSV files, from which the CDR feed is served once such a node is removed. All functions block.
+//!
+//! The files of one data directory are a *series*. A mirror has them byte for byte and in order, so that a reader's
+//! cursor is valid in it. A file's ID is `TIME-SEQUENCE/NAME`, which sorts in write order.
+
+use crate::csv_file;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use primitives::clock::Wall;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+/// Sorts after every ID.
+pub const END: &str = "~";
+/// The most bytes of files per [`Update`].
+const UPDATE_BYTES: u64 = 256 << 10;
+/// The space that even the smallest mirror leaves free.
+const RESERVE_BYTES: u64 = 256 << 20;
+/// The file with a mirror's [`Summary`].
+const SUMMARY: &str = "summary";
+/// The file with the name of this node's series.
+const OWN: &str = "own";
+
+/// A change of a mirror.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Update {
+    /// The mirrored series.
+    pub series: String,
+    /// The pieces are ignored unless this is the mirror's newest file.
+    pub after: String,
+    /// The next files.
+    pub pieces: Vec<Piece>,
+    /// Deletes the files whose IDs sort before this.
+    pub keep_from: Option<String>,
+}
+
+/// A file, or a part of one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Piece {
+    /// The file's ID.
+    pub id: String,
+    /// The byte at which the piece begins.
+    pub offset: u64,
+    /// The bytes.
+    pub content: Bytes,
+    /// Whether the file ends here.
+    pub is_last: bool,
+}
+
+proto::convert!(Update, UpdateMirrorRequest);
+proto::convert!(Piece, FilePiece);
+
+/// What a mirror has. It is stored, because a directory may have too many files to list for each update.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Summary {
+    /// The ID of the newest file; empty if there is none.
+    pub newest: String,
+    /// The number of files.
+    pub files: u64,
+    bytes: u64,
+}
+
+/// The mirrors on one node.
+pub struct Mirrors {
+    root: PathBuf,
+    writing: Mutex<()>,
+}
+
+impl Mirrors {
+    /// Does not touch the disk.
+    #[must_use]
+    pub fn new(data_dir: &Path) -> Self {
+        Self { root: data_dir.join("cdr-copies"), writing: Mutex::default() }
+    }
+
+    /// The name of this node's series, `NODE~TIME`. A node with a new disk begins a new one.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn own_series(&self, node: &str) -> io::Result<String> {
+        let stored = unless_absent(fs::read_to_string(self.root.join(OWN)))?;
+        if let Some(series) = stored.filter(|series| writer(series) == node) {
+            return Ok(series);
+        }
+        let series = format!("{node}~{:x}", supervise::now().wall.0);
+        fs::create_dir_all(&self.root)?;
+        replace(&self.root, OWN, series.as_bytes()).map(|()| series)
+    }
+
+    /// The directory of a mirror.
+    ///
+    /// # Errors
+    /// `series` is not the name of one.
+    pub fn folder(&self, series: &str) -> io::Result<PathBuf> {
+        let is_valid = series.contains('~') && !series.contains('/');
+        if is_valid { Ok(self.root.join(series)) } else { Err(ErrorKind::InvalidInput.into()) }
+    }
+
+    /// The mirrors that have files, by series.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn summaries(&self) -> io::Result<BTreeMap<String, Summary>> {
+        let mut all = BTreeMap::new();
+        for series in names(&self.root)? {
+            if let Ok(folder) = self.folder(&series) {
+                all.insert(series, summary(&folder)?);
+            }
+        }
+        all.retain(|_, summary| summary.files > 0);
+        Ok(all)
+    }
+
+    /// Applies an update durably, and returns the ID of the mirror's newest file.
+    ///
+    /// # Errors
+    /// The update is invalid, or the disk fails or has too little space.
+    pub fn apply(&self, update: &Update) -> io::Result<String> {
+        let (_writing, folder) = (self.writing.lock(), self.folder(&update.series)?);
+        let old = summary(&folder)?;
+        let mut new = old.clone();
+        if !update.pieces.is_empty() && update.after == old.newest {
+            fs::create_dir_all(&folder)?;
+            check_room(&folder, old.bytes)?;
+            update.pieces.iter().try_for_each(|piece| write(&folder, piece, &mut new))?;
+            csv_file::sync_folder(&folder)?;
+        }
+        if let Some(keep_from) = &update.keep_from {
+            let ids = list(&folder)?;
+            let (unwanted, kept) = ids.split_at(ids.partition_point(|id| id < keep_from));
+            for id in unwanted {
+                let path = path(&folder, id)?;
+                new.bytes = new.bytes.saturating_sub(fs::metadata(&path)?.len());
+                fs::remove_file(path)?;
+            }
+            if kept.is_empty() {
+                return unless_absent(fs::remove_dir_all(folder)).map(|_| String::new());
+            }
+            new.files = kept.len() as u64;
+        }
+        if new != old {
+            replace(&folder, SUMMARY, &serde_json::to_vec(&new)?)?;
+        }
+        Ok(new.newest)
+    }
+}
+
+/// The name of the node that wrote a series.
+#[must_use]
+pub fn writer(series: &str) -> &str {
+    series.rsplit_once('~').map_or("", |(node, _)| node)
+}
+
+/// Sorts between the IDs of the files from before and after `time`.
+#[must_use]
+pub fn id_at(time: Wall) -> String {
+    csv_file::stamp(&csv_file::time_text(time))
+}
+
+/// The IDs of the CDR files in a directory, in order.
+///
+/// # Errors
+/// The disk fails.
+pub fn list(folder: &Path) -> io::Result<Vec<String>> {
+    let mut ids: Vec<String> = names(folder)?.into_iter().filter_map(|name| csv_file::id(&name)).collect();
+    ids.sort_unstable();
+    Ok(ids)
+}
+
+/// Reads the pieces for one update, from byte `offset` of the first file.
+///
+/// # Errors
+/// The disk fails, or a file has been collected.
+pub fn read(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<Piece>> {
+    let (mut pieces, mut room) = (Vec::new(), UPDATE_BYTES);
+    for id in ids {
+        let file = File::open(path(folder, &id)?)?;
+        let left = file.metadata()?.len().saturating_sub(offset);
+        let mut content = vec![0; left.min(room) as usize];
+        file.read_exact_at(&mut content, offset)?;
+        pieces.push(Piece { id, offset, content: content.into(), is_last: left <= room });
+        (offset, room) = (0, room.saturating_sub(left));
+        if room == 0 {
+            break;
+        }
+    }
+    Ok(pieces)
+}
+
+fn write(folder: &Path, piece: &Piece, summary: &mut Summary) -> io::Result<()> {
+    let path = path(folder, &piece.id)?;
+    let unfinished = path.with_extension("part");
+    let file = File::options().write(true).create(true).truncate(piece.offset == 0).open(&unfinished)?;
+    if file.metadata()?.len() < piece.offset || piece.id <= summary.newest {
+        return Err(io::Error::other("a piece is out of order"));
+    }
+    file.write_all_at(&piece.content, piece.offset)?;
+    file.sync_data()?;
+    if piece.is_last {
+        fs::rename(unfinished, path)?;
+        let bytes = summary.bytes + file.metadata()?.len();
+        *summary = Summary { newest: piece.id.clone(), files: summary.files + 1, bytes };
+    }
+    Ok(())
+}
+
+/// A node rejects calls when its disk is full, so a mirror leaves as much free as it takes, up to a quarter of the disk.
+fn check_room(folder: &Path, taken: u64) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(folder)?;
+    let [free, size] = [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
+    if free < (RESERVE_BYTES + taken).min(size / 4) { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
+}
+
+/// A damaged summary reads as empty, so the files are copied again.
+fn summary(folder: &Path) -> io::Result<Summary> {
+    let stored = unless_absent(fs::read(folder.join(SUMMARY)))?;
+    Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
+}
+
+fn path(folder: &Path, id: &str) -> io::Result<PathBuf> {
+    let parts = id.split_once('/').filter(|(_, name)| csv_file::id(name).is_some_and(|it| it == id));
+    parts.map(|(_, name)| folder.join(name)).ok_or_else(|| ErrorKind::InvalidInput.into())
+}
+
+fn names(folder: &Path) -> io::Result<Vec<String>> {
+    let entries = unless_absent(fs::read_dir(folder))?.into_iter().flatten();
+    entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+}
+
+fn replace(folder: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let new = folder.join("new");
+    let mut file = File::create(&new)?;
+    file.write_all(content)?;
+    file.sync_data()?;
+    fs::rename(new, folder.join(name))
+}
+
+fn unless_absent<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_takes_whole_files_in_order_and_follows_the_collector() {
+        let dir = tempfile::tempdir().unwrap();
+        let (source, mirrors) = (dir.path(), Mirrors::new(dir.path()));
+        let contents = [vec![1; 10], (0..UPDATE_BYTES).map(|at| (at % 251) as u8).collect()];
+        for (first, content) in (0..).zip(&contents) {
+            fs::write(source.join(csv_file::name("a", "20260101T000000Z", first)), content).unwrap();
+        }
+        let (ids, series) = (list(source).unwrap(), mirrors.own_series("a").unwrap());
+        let apply = |after: &str, pieces: &[Piece], keep_from: Option<&str>| {
+            let keep_from = keep_from.map(str::to_owned);
+            mirrors
+                .apply(&Update { series: series.clone(), after: after.into(), pieces: pieces.into(), keep_from })
+                .ok()
+        };
+        let (head, rest) =
+            (read(source, ids.clone(), 0).unwrap(), read(source, ids[1..].into(), UPDATE_BYTES - 10).unwrap());
+        assert_eq!(apply(&ids[0], &rest, None).unwrap(), "", "it lacks the file before");
+        assert_eq!(apply("", &rest, None), None, "it lacks the piece before");
+        assert_eq!(apply("", &[Piece { id: ids[0].replace('/', "/../"), ..head[0].clone() }], None), None);
+        assert_eq!(apply("", &head, None).unwrap(), ids[0]);
+        assert_eq!(apply(&ids[0], &rest, Some(&ids[1])).unwrap(), ids[1]);
+        let folder = mirrors.folder(&series).unwrap();
+        assert!(fs::read(path(&folder, &ids[1]).unwrap()).unwrap() == contents[1]);
+        assert_eq!(
+            mirrors.summaries().unwrap()[&series],
+            Summary { newest: ids[1].clone(), files: 1, bytes: UPDATE_BYTES }
+        );
+        assert_eq!((apply("", &[], Some(END)), folder.exists()), (Some(String::new()), false));
+        assert!(mirrors.folder("../a~1").is_err() && mirrors.own_series("a").unwrap() == series);
+    }
+}

@@ -1,0 +1,239 @@
+//! Keeps every kind of stored data on two nodes, and reports what is not. `docs/internals/copies.md` has the design.
+
+mod cdr_files;
+mod logs;
+mod recording_repair;
+
+use super::Control;
+use super::question::{Answer, COPIES, Question};
+use crate::inventory::{Audit, Inventories, KINDS, keepers};
+use crate::{Sample, state_file};
+use api::DataCount;
+use placement::{Cluster, Liveness, Member, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use supervise::{Service, blocking, until_tick};
+use tokio::time::{Instant, sleep};
+
+/// The pause between two rounds of repair.
+const ROUND: Duration = Duration::from_secs(1);
+/// The pause between two requests for the other nodes' inventories.
+const POLL: Duration = Duration::from_secs(2);
+/// How often inventories are saved while no node comes or goes, and how often a lasting failure is logged.
+const MINUTE: Duration = Duration::from_secs(60);
+/// For how long a node may be down before its copies are made again. A reboot should not cause that.
+const GRACE: Duration = Duration::from_secs(600);
+/// The timeout of a request that waits for another node's disk.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a stopping node may take to copy its last data.
+const LAST_ROUND: Duration = Duration::from_secs(2);
+
+/// One kind of stored data on this node.
+trait DataSet: Send + 'static {
+    /// Its name in [`KINDS`].
+    const KIND: &'static str;
+
+    /// Does a bounded part of the work of giving every item a second copy, and returns where the copies are; `None` if
+    /// that is not known yet. On a drained node, this is the hand-over.
+    fn repair(&mut self, round: &Round) -> impl Future<Output = io::Result<Option<Audit>>> + Send;
+
+    /// Completes when the next round should not wait for its time.
+    fn has_work(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
+    /// Prepares for the node's stop, and returns whether that needs a last round.
+    fn flush(&mut self, _control: &Control) -> impl Future<Output = bool> + Send {
+        std::future::ready(false)
+    }
+}
+
+/// The cluster at the start of a round.
+struct Round {
+    control: Arc<Control>,
+    cluster: Arc<Cluster>,
+    /// The nodes that can take a copy, the best first.
+    keepers: Vec<NodeId>,
+    /// The nodes whose copies need no replacement: the keepers and, unless this node is drained, those that have been
+    /// down for less than [`GRACE`].
+    trusted: Vec<NodeId>,
+    /// This node is drained and has no calls left.
+    is_drained: bool,
+}
+
+impl Round {
+    /// `None` on a witness, and while a member runs an older release. `last_seen` has when each node was last a keeper.
+    fn begin(control: &Arc<Control>, last_seen: &mut BTreeMap<NodeId, Instant>) -> Option<Self> {
+        let (parts, cluster, now) = (&control.parts, control.parts.cluster.replicated(), Instant::now());
+        let me = cluster.member(parts.cluster.me()).filter(|me| !me.witness && is_supported(&cluster))?;
+        let is_drained =
+            me.liveness == Liveness::Draining && !parts.cluster.owns_any(me.id) && parts.calls.carried() == 0;
+        let running = keepers(&cluster, me, |node| !parts.cluster.is_dead(node));
+        last_seen.extend(running.iter().map(|node| (*node, now)));
+        let mut trusted = keepers(&cluster, me, |node| !is_drained || running.contains(&node));
+        trusted.retain(|node| last_seen.entry(*node).or_insert(now).elapsed() < GRACE);
+        Some(Self { control: Arc::clone(control), cluster, keepers: running, trusted, is_drained })
+    }
+
+    /// An empty result of this round.
+    const fn audit(&self) -> Audit {
+        Audit { holdings: Vec::new(), is_final: self.is_drained }
+    }
+
+    async fn ask<T>(&self, node: NodeId, question: Question, read: fn(Answer) -> Option<T>) -> io::Result<T> {
+        let member = self.cluster.member(node).ok_or(io::ErrorKind::NotFound)?;
+        let answer = self.control.peers.one_within(member, &question, read, TIMEOUT).await;
+        answer.map_err(|why| io::Error::other(format!("{}: {why}", member.name)))
+    }
+}
+
+fn is_supported(cluster: &Cluster) -> bool {
+    cluster.members().values().all(|member| member.protocol >= COPIES)
+}
+
+/// One service per kind of data, and one that collects the inventories; none on a standalone node.
+pub(super) fn services(control: &Arc<Control>, data_dir: &Path) -> Vec<Service> {
+    if control.parts.cluster.mesh().is_none() {
+        return Vec::new();
+    }
+    vec![
+        Service::new("inventories", (Arc::clone(control), data_dir.join("inventories")), |state| async move {
+            collect(&state.0, &state.1).await;
+        }),
+        service(control, |_| logs::History::default()),
+        service(control, cdr_files::CdrFiles::new),
+        service(control, |_| recording_repair::Recordings::default()),
+        service(control, |_| logs::Events::default()),
+        service(control, |_| logs::Sinks),
+    ]
+}
+
+fn service<D: DataSet>(control: &Arc<Control>, open: fn(&Control) -> D) -> Service {
+    Service::graceful(
+        &format!("copies:{}", D::KIND),
+        LAST_ROUND,
+        Arc::clone(control),
+        move |control, shutdown| async move {
+            let mut worker = Worker { data: open(&control), last_seen: BTreeMap::new(), warned: None };
+            tokio::select! {
+                biased;
+                () = shutdown.requested() => {}
+                () = worker.run(&control) => {}
+            }
+            if worker.data.flush(&control).await {
+                worker.round(&control).await;
+            }
+        },
+    )
+}
+
+struct Worker<D> {
+    data: D,
+    last_seen: BTreeMap<NodeId, Instant>,
+    warned: Option<Instant>,
+}
+
+impl<D: DataSet> Worker<D> {
+    async fn run(&mut self, control: &Arc<Control>) {
+        loop {
+            let has_succeeded = self.round(control).await;
+            tokio::select! {
+                biased;
+                () = sleep(until_tick(ROUND)) => {}
+                () = self.data.has_work(), if has_succeeded => tokio::task::yield_now().await,
+            }
+        }
+    }
+
+    async fn round(&mut self, control: &Arc<Control>) -> bool {
+        let result = match Round::begin(control, &mut self.last_seen) {
+            Some(round) => self.data.repair(&round).await.map(Some),
+            None => Ok(None),
+        };
+        if let Err(error) = &result {
+            warn(&mut self.warned, D::KIND, error);
+        }
+        let has_succeeded = matches!(result, Ok(Some(_)));
+        control.local.change_inventory(|own| match result {
+            Ok(Some(Some(audit))) => drop(own.audits.insert(D::KIND.to_owned(), audit)),
+            Ok(_) | Err(_) => drop(own.audits.remove(D::KIND)),
+        });
+        has_succeeded
+    }
+}
+
+fn warn(last: &mut Option<Instant>, kind: &str, error: &io::Error) {
+    if last.is_none_or(|at| at.elapsed() >= MINUTE) {
+        *last = Some(Instant::now());
+        tracing::warn!(kind, %error, "copies: failed to check or copy stored data; retrying");
+    }
+}
+
+/// Polls the other nodes. Their inventories are saved, because that of a dead node decides whether it may be removed.
+async fn collect(control: &Control, file: &Path) {
+    let path = file.to_owned();
+    let stored: Option<(String, Inventories)> = blocking(move || state_file::load(&path)).await;
+    if let Some((_, mut stored)) = stored.filter(|(id, _)| *id == control.parts.cluster.replicated().id) {
+        stored.0.remove(&control.parts.cluster.me());
+        stored.0.into_values().for_each(|inventory| control.local.inventories.lock().merge(inventory));
+    }
+    let mut saved = (BTreeSet::new(), Instant::now());
+    loop {
+        sleep(until_tick(POLL)).await;
+        let running = control.refresh_inventories().await;
+        if running != saved.0 || saved.1.elapsed() >= MINUTE {
+            let (path, id) = (file.to_owned(), control.parts.cluster.replicated().id.clone());
+            let all = control.local.inventories.lock().clone();
+            if blocking(move || state_file::save(&path, &(id, all))).await.is_ok() {
+                saved = (running, Instant::now());
+            }
+        }
+    }
+}
+
+impl Control {
+    /// Fetches the other nodes' inventories. Returns the nodes that responded, and this one.
+    pub(super) async fn refresh_inventories(&self) -> BTreeSet<NodeId> {
+        let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let mut running = BTreeSet::from([me]);
+        let of =
+            cluster.members().keys().copied().filter(|node| *node != me && !self.parts.cluster.is_up(*node)).collect();
+        let read = |answer| if let Answer::Inventories { inventories } = answer { Some(inventories) } else { None };
+        let replies = self.peers.ask(&Question::Inventories { of }, read).await.replies;
+        let mut known = self.local.inventories.lock();
+        for (node, inventories) in replies {
+            running.insert(node);
+            for inventory in inventories {
+                // A node that restarts without a quorum keeps its incarnation, and counts from 0 again.
+                if inventory.node == node {
+                    known.0.insert(node, inventory);
+                } else {
+                    known.merge(inventory);
+                }
+            }
+        }
+        known.0.retain(|node, _| *node == me || cluster.member(*node).is_some());
+        running
+    }
+
+    /// The data that only `member` has, and whether there may be more. Nothing is reported for a cluster of one node.
+    pub(super) fn sole_copies(&self, member: &Member, is_running: impl Fn(NodeId) -> bool) -> (Vec<DataCount>, bool) {
+        let cluster = self.parts.cluster.replicated();
+        if cluster.members().len() < 2 || !is_supported(&cluster) {
+            return (Vec::new(), false);
+        }
+        self.local.inventories.lock().sole_copies(&cluster, member, is_running)
+    }
+
+    pub(super) fn copy_samples(&self) -> [Sample; KINDS.len()] {
+        let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated());
+        let own = replicated.member(cluster.me()).map(|me| self.sole_copies(me, |node| !cluster.is_dead(node)).0);
+        KINDS.map(|kind| {
+            let items = own.iter().flatten().find(|count| count.kind == kind).map_or(0, |count| count.items);
+            Sample::new("tandem_sole_copies", &[("kind", kind)], items as f64)
+        })
+    }
+}

@@ -1,0 +1,228 @@
+//! Mirrors this node's CDR files to another node, and passes on the mirrors of nodes that are gone.
+
+use super::{DataSet, ROUND, Round, warn};
+use crate::inventory::Audit;
+use crate::live::Control;
+use crate::live::question::{Answer, Question};
+use cdr_log::mirror::{self, Update};
+use placement::NodeId;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use supervise::blocking;
+use tokio::sync::broadcast::Receiver;
+use tokio::time::{Instant, timeout};
+
+/// How often a directory is listed to find the files that were collected or have expired.
+const RELIST: Duration = Duration::from_secs(120);
+/// The most files per update, each of which the mirror syncs.
+const UPDATE_FILES: usize = 32;
+
+pub(super) struct CdrFiles {
+    new_files: Receiver<String>,
+    own: Option<Series>,
+    /// The mirrors on this node whose writers are gone.
+    inherited: BTreeMap<String, Series>,
+}
+
+/// A series of files on this node, and the progress of copying it.
+#[derive(Default)]
+struct Series {
+    name: String,
+    folder: PathBuf,
+    /// When the directory was listed; `None` if that is due.
+    listed: Option<Instant>,
+    files: u64,
+    /// The node with the mirror, the mirror's newest file, and how many bytes it has of the next.
+    target: Option<NodeId>,
+    copied: String,
+    offset: u64,
+    /// The files after `copied`.
+    waiting: VecDeque<String>,
+    /// The oldest file of the last listing, until the mirror has been trimmed to it.
+    oldest: Option<String>,
+    is_advancing: bool,
+    warned: Option<Instant>,
+}
+
+impl CdrFiles {
+    pub(super) fn new(control: &Control) -> Self {
+        Self { new_files: control.parts.cdr.new_files(), own: None, inherited: BTreeMap::new() }
+    }
+
+    /// Waits for a new file of this node.
+    async fn receive(&mut self) {
+        let received = self.new_files.recv().await;
+        let Some(own) = &mut self.own else { return };
+        match received {
+            Ok(id) if id > *own.waiting.back().unwrap_or(&own.copied) => {
+                own.waiting.push_back(id);
+                (own.files, own.oldest) = (own.files + 1, own.oldest.take().filter(|id| id != mirror::END));
+            }
+            Ok(_) | Err(_) => own.listed = None,
+        }
+    }
+
+    async fn repair_own(&mut self, round: &Round, audit: &mut Audit) -> io::Result<()> {
+        while !self.new_files.is_empty() {
+            self.receive().await;
+        }
+        let local = &round.control.local;
+        let own = match &mut self.own {
+            Some(own) => own,
+            none @ None => {
+                let opening = Arc::clone(local);
+                let name = blocking(move || opening.mirrors.own_series(&opening.name)).await?;
+                local.change_inventory(|inventory| inventory.series.clone_from(&name));
+                none.insert(Series { name, folder: local.parts.cdr.folder(), ..Series::default() })
+            }
+        };
+        own.repair(round, audit).await?;
+        if !own.waiting.is_empty() || own.target.is_none() && own.files > 0 {
+            return Ok(());
+        }
+        // Any other mirror was made while the target was down.
+        let oldest = own.oldest.take();
+        for &node in &round.keepers {
+            let is_surplus = !local.inventories.lock().mirrored(node, &own.name).is_empty() && !round.is_drained;
+            let keep_from =
+                if own.target == Some(node) { oldest.clone() } else { is_surplus.then(|| mirror::END.to_owned()) };
+            if keep_from.is_some() {
+                // A failure only delays the deletion.
+                let _ = send(round, node, Update { series: own.name.clone(), keep_from, ..Update::default() }).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn repair_mirrors(&mut self, round: &Round, audit: &mut Audit) -> io::Result<()> {
+        let (local, reading) = (&round.control.local, Arc::clone(&round.control.local));
+        let summaries = blocking(move || reading.mirrors.summaries()).await?;
+        let newest = summaries.iter().map(|(name, summary)| (name.clone(), summary.newest.clone())).collect();
+        local.change_inventory(|inventory| inventory.mirrors = newest);
+        let mut former = std::mem::take(&mut self.inherited);
+        for (name, summary) in summaries {
+            let writer = local.inventories.lock().writer(&round.cluster, &name);
+            if writer.is_some_and(|node| round.trusted.contains(&node)) {
+                audit.add(summary.files, writer);
+                continue;
+            }
+            let new = Series { name: name.clone(), folder: local.mirrors.folder(&name)?, ..Series::default() };
+            let mut series = former.remove(&name).unwrap_or(new);
+            series.listed.take_if(|_| summary.newest > *series.waiting.back().unwrap_or(&series.copied));
+            let expiry = local.policy.cutoffs().history;
+            if series.oldest.take().is_some() && writer.is_none() && expiry.is_agreed && local.history.is_on() {
+                let update =
+                    Update { series: name.clone(), keep_from: Some(mirror::id_at(expiry.rows)), ..Update::default() };
+                let local = Arc::clone(local);
+                blocking(move || local.mirrors.apply(&update)).await?;
+            }
+            series.repair(round, audit).await?;
+            self.inherited.insert(name, series);
+        }
+        Ok(())
+    }
+}
+
+impl DataSet for CdrFiles {
+    const KIND: &'static str = "cdr_files";
+
+    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+        let (log, mut audit) = (&round.control.parts.cdr, round.audit());
+        if round.is_drained && log.pending() > 0 {
+            log.export_now();
+            audit.is_final = false;
+        }
+        self.repair_own(round, &mut audit).await?;
+        self.repair_mirrors(round, &mut audit).await?;
+        Ok(Some(audit))
+    }
+
+    async fn has_work(&mut self) {
+        let has_backlog = self.own.iter().chain(self.inherited.values()).any(|series| series.is_advancing);
+        if !has_backlog {
+            self.receive().await;
+        }
+    }
+
+    async fn flush(&mut self, control: &Control) -> bool {
+        if control.parts.cdr.pending() > 0 {
+            control.parts.cdr.export_now();
+            let _ = timeout(ROUND, self.receive()).await;
+        }
+        !self.new_files.is_empty() || self.own.as_ref().is_some_and(|own| !own.waiting.is_empty())
+    }
+}
+
+impl Series {
+    async fn list(&mut self) -> io::Result<()> {
+        let folder = self.folder.clone();
+        let ids = blocking(move || mirror::list(&folder)).await?;
+        self.oldest = Some(ids.first().map_or(mirror::END, String::as_str).to_owned());
+        (self.listed, self.files, self.offset) = (Some(Instant::now()), ids.len() as u64, 0);
+        self.waiting = ids.into_iter().filter(|id| *id > self.copied).collect();
+        self.waiting.shrink_to_fit();
+        Ok(())
+    }
+
+    /// Sends the next files to the node that has the most of them, or else to the next best.
+    async fn repair(&mut self, round: &Round, audit: &mut Audit) -> io::Result<()> {
+        if self.offset == 0 && self.listed.is_none_or(|at| at.elapsed() >= RELIST) {
+            self.list().await?;
+        }
+        let mut nodes = if self.files > 0 { round.keepers.clone() } else { Vec::new() };
+        nodes.sort_by_cached_key(|node| {
+            let (known, is_target) = (round.control.local.inventories.lock(), self.target == Some(*node));
+            Reverse((
+                if is_target { self.copied.as_str() } else { known.mirrored(*node, &self.name) }.to_owned(),
+                is_target,
+            ))
+        });
+        let (mut target, before) = (None, (self.copied.clone(), self.offset));
+        for node in nodes {
+            let Err(error) = self.extend(round, node).await else {
+                target = Some(node);
+                break;
+            };
+            self.offset = 0;
+            warn(&mut self.warned, CdrFiles::KIND, &error);
+        }
+        // Without a pause, nodes that answer but cannot store would be tried in turn at full speed.
+        self.is_advancing = !self.waiting.is_empty() && (&self.copied, self.offset) > (&before.0, before.1);
+        self.target = target;
+        audit.add(self.files.saturating_sub(self.waiting.len() as u64), target);
+        audit.add(self.waiting.len() as u64, None);
+        Ok(())
+    }
+
+    /// Sends one update. One without files confirms that the mirror still exists.
+    async fn extend(&mut self, round: &Round, node: NodeId) -> io::Result<()> {
+        let offset = if self.target == Some(node) { self.offset } else { 0 };
+        let (folder, ids) = (self.folder.clone(), self.waiting.iter().take(UPDATE_FILES).cloned().collect());
+        let pieces = match blocking(move || mirror::read(&folder, ids, offset)).await {
+            // A collector was faster.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.list().await.map(|()| Vec::new())?,
+            pieces => pieces?,
+        };
+        let expected = pieces.iter().rfind(|piece| piece.is_last).map_or(&self.copied, |piece| &piece.id).clone();
+        let offset = pieces.last().filter(|it| !it.is_last).map_or(0, |it| it.offset + it.content.len() as u64);
+        let update = Update { series: self.name.clone(), after: self.copied.clone(), pieces, keep_from: None };
+        let newest = send(round, node, update).await?;
+        let is_behind = newest < self.copied;
+        self.waiting.drain(..self.waiting.partition_point(|id| *id <= newest));
+        (self.offset, self.copied) = (if newest == expected { offset } else { 0 }, newest);
+        if is_behind {
+            self.listed = None;
+            self.list().await?;
+        }
+        Ok(())
+    }
+}
+
+async fn send(round: &Round, node: NodeId, update: Update) -> io::Result<String> {
+    let read = |answer| if let Answer::Mirror { newest } = answer { Some(newest) } else { None };
+    round.ask(node, Question::Mirror(update), read).await
+}

@@ -1,0 +1,94 @@
+//! The data that its own crate replicates continuously, so that a round only has to find out how far that has got.
+
+use super::{DataSet, Round};
+use crate::inventory::Audit;
+use crate::live::question::{Answer, Question};
+use cdr_store::Extent;
+use events::Cursor;
+use placement::NodeId;
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use supervise::blocking;
+
+/// Under traffic, the newest items are always on their way. So a log is judged by its end of this many rounds ago.
+const DELAY_ROUNDS: usize = 10;
+
+fn delayed<T: Clone>(recent: &mut VecDeque<T>, now: T) -> T {
+    if recent.len() == DELAY_ROUNDS {
+        recent.pop_front();
+    }
+    recent.push_back(now);
+    recent[0].clone()
+}
+
+#[derive(Default)]
+pub(super) struct History {
+    recent: VecDeque<Extent>,
+    /// The keepers in the last round.
+    keepers: BTreeSet<NodeId>,
+}
+
+impl DataSet for History {
+    const KIND: &'static str = "history";
+
+    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+        let (history, mut audit) = (round.control.local.history.clone(), round.audit());
+        if !history.is_on() {
+            return Ok(Some(audit));
+        }
+        // Every row is written to two nodes, so the delay hides nothing unless the nodes change.
+        let keepers = BTreeSet::from_iter(round.keepers.iter().copied());
+        if keepers != self.keepers {
+            *self = Self { recent: VecDeque::new(), keepers };
+        }
+        let reader = history.clone();
+        let Some(extent) = blocking(move || reader.extent()).await else { return Ok(None) };
+        let extent = delayed(&mut self.recent, extent.clone()).within(&extent);
+        let (rows, mut copies) = (extent.rows(), Vec::new());
+        for node in history.holders().into_iter().filter(|node| rows > 0 && round.keepers.contains(node)) {
+            let read = |answer| if let Answer::History(reply) = answer { Extent::copied(reply) } else { None };
+            copies
+                .push((node, round.ask(node, Question::History(Box::new(extent.request())), read).await.unwrap_or(0)));
+        }
+        let most = copies.iter().map(|(_, copied)| *copied).max().unwrap_or(0);
+        audit.add(most, copies.iter().filter(|(_, copied)| *copied == most).map(|(node, _)| *node));
+        audit.add(rows.saturating_sub(most), None);
+        Ok(Some(audit))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Events {
+    recent: VecDeque<Cursor>,
+}
+
+impl DataSet for Events {
+    const KIND: &'static str = "events";
+
+    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+        let (local, mut audit) = (&round.control.local, round.audit());
+        let (heads, own) = (local.events.heads(), local.events.head());
+        local.change_inventory(|inventory| inventory.events = heads.to_string());
+        let heads = delayed(&mut self.recent, heads);
+        if local.events.is_recording() && heads != Cursor::default() {
+            let known = local.inventories.lock();
+            let cursor = |node: &NodeId| known.0.get(node)?.events.parse::<Cursor>().ok();
+            audit.add(1, round.keepers.iter().copied().filter(|node| cursor(node).is_some_and(|it| it.covers(&heads))));
+            audit.is_final &= local.events.is_replicated(own);
+        }
+        Ok(Some(audit))
+    }
+}
+
+/// The backlogs of sinks. The node with the replica of the CDR log inherits the rest of them.
+pub(super) struct Sinks;
+
+impl DataSet for Sinks {
+    const KIND: &'static str = "sinks";
+
+    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+        let (log, mut audit) = (round.control.parts.cdr.clone(), round.audit());
+        audit.add(blocking(move || log.unreplicated_backlog()).await, None);
+        Ok(Some(audit))
+    }
+}

@@ -1,0 +1,196 @@
+//! Makes sure that another node has all objects of each recording on this node's disk.
+//!
+//! A new recording is checked once, when it has ended. The whole disk is scanned after a start, when copies are lost, and
+//! daily. Only the counts are kept.
+
+use super::{DataSet, Round, TIMEOUT, warn};
+use crate::inventory::Audit;
+use crate::live::peers::pages;
+use crate::live::question::{Answer, Question};
+use futures_util::future::{join_all, try_join_all};
+use placement::NodeId;
+use recordings::{Name, Store};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use supervise::blocking;
+use tokio::time::Instant;
+
+/// The recordings per request, and per round of a scan.
+const BATCH: usize = 200;
+/// How many objects are sent at the same time.
+const COPYING: usize = 8;
+/// A recording without a new object for this long has ended.
+const QUIET: Duration = Duration::from_secs(10);
+const DAY: Duration = Duration::from_secs(86_400);
+/// A scan that has left copies missing is repeated after this multiple of its duration, but within [`LONGEST_RETRY`].
+const RETRY_FACTOR: u32 = 10;
+const LONGEST_RETRY: Duration = Duration::from_secs(600);
+
+#[derive(Default)]
+pub(super) struct Recordings {
+    /// The recordings that have not ended, with the time of their last object.
+    growing: BTreeMap<String, Instant>,
+    /// Where the others are; `None` until a scan is complete.
+    ended: Option<Audit>,
+    scan: Option<Scan>,
+    /// When the last scan ended, and the pause before another may begin.
+    scanned: Option<(Instant, Duration)>,
+    warned: Option<Instant>,
+}
+
+struct Scan {
+    calls: Box<dyn Iterator<Item = String> + Send + Sync>,
+    found: Audit,
+    began: Instant,
+}
+
+impl DataSet for Recordings {
+    const KIND: &'static str = "recordings";
+
+    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+        let Some(store) = round.control.parts.calls.recordings() else { return Ok(None) };
+        match store.take_written() {
+            Some(calls) => self.growing.extend(calls.into_iter().map(|call| (call, Instant::now()))),
+            None => *self = Self::default(),
+        }
+        let result = self.advance(round, store).await;
+        result.inspect_err(|_| *self = Self::default())
+    }
+
+    async fn has_work(&mut self) {
+        if self.scan.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+impl Recordings {
+    async fn advance(&mut self, round: &Round, store: &Arc<Store>) -> io::Result<Option<Audit>> {
+        let quiet: Vec<String> = self.growing.extract_if(.., |_, at| at.elapsed() >= QUIET).map(|it| it.0).collect();
+        for node in self.check(round, store, &quiet).await? {
+            let scanned = self.scan.as_mut().map(|scan| &mut scan.found);
+            self.ended.iter_mut().chain(scanned).for_each(|audit| audit.add(1, node));
+        }
+        if self.scan.is_none() && self.is_scan_due(round, store) {
+            self.scan = Some(Scan { calls: store.calls_here().await?, found: Audit::default(), began: Instant::now() });
+        }
+        self.continue_scan(round, store).await?;
+        let Some(mut audit) = self.ended.clone() else { return Ok(None) };
+        audit.is_final = round.is_drained;
+        if round.is_drained {
+            let growing: Vec<String> = self.growing.keys().cloned().collect();
+            self.check(round, store, &growing).await?.into_iter().for_each(|node| audit.add(1, node));
+        }
+        Ok(Some(audit))
+    }
+
+    fn is_scan_due(&self, round: &Round, store: &Store) -> bool {
+        let Some((audit, (at, pause))) = self.ended.as_ref().zip(self.scanned) else { return true };
+        let is_outdated = match store.is_uploading() {
+            true => !audit.holdings.is_empty(),
+            false => audit.missing_from(&round.trusted) > 0 && !round.keepers.is_empty(),
+        };
+        at.elapsed() >= if is_outdated { pause } else { DAY }
+    }
+
+    async fn continue_scan(&mut self, round: &Round, store: &Arc<Store>) -> io::Result<()> {
+        let Some(mut scan) = self.scan.take() else { return Ok(()) };
+        let (mut calls, mut scan) = blocking(move || (Vec::from_iter(scan.calls.by_ref().take(BATCH)), scan)).await;
+        let is_last = calls.len() < BATCH;
+        calls.retain(|call| !self.growing.contains_key(call));
+        self.check(round, store, &calls).await?.into_iter().for_each(|node| scan.found.add(1, node));
+        if is_last {
+            let factor = if scan.found.missing_from(&round.trusted) > 0 { RETRY_FACTOR } else { 0 };
+            self.scanned = Some((Instant::now(), (scan.began.elapsed() * factor).min(LONGEST_RETRY)));
+            self.ended = Some(scan.found);
+        } else {
+            self.scan = Some(scan);
+        }
+        Ok(())
+    }
+
+    /// Repairs recordings. Returns for each one that is still kept here the other node that has it, if any.
+    async fn check(&mut self, round: &Round, store: &Arc<Store>, calls: &[String]) -> io::Result<Vec<Option<NodeId>>> {
+        let (mut found, cutoff) = (Vec::new(), round.control.local.policy.cutoffs().recordings);
+        // What waits for a working bucket is safe once it is there.
+        let keepers = if store.is_uploading() { &[][..] } else { &round.keepers[..] };
+        for calls in calls.chunks(BATCH) {
+            let own = store.digests_here(calls.to_vec()).await?;
+            let asked: Vec<_> = keepers.iter().map(|node| digests(round, *node, calls.to_vec())).collect();
+            let mut others: Vec<(NodeId, Vec<u64>)> = join_all(asked).await.into_iter().flatten().collect();
+            // A node that is restarting probably has what the others lack.
+            let may_copy = round.trusted.len() <= round.keepers.len();
+            for (at, call) in calls.iter().enumerate() {
+                let mut holder = others.iter().find(|(_, digests)| digests[at] == own[at]).map(|(node, _)| *node);
+                if own[at] == 0 {
+                    continue;
+                }
+                if holder.is_none() {
+                    let names = store.names_here(call.clone()).await?;
+                    if names.iter().filter_map(Name::time).max().is_some_and(|ended| ended < cutoff) {
+                        continue;
+                    }
+                    // A node with a part of the recording comes first.
+                    while let Some(index) =
+                        (0..others.len()).min_by_key(|it| others[*it].1[at] == 0).filter(|_| may_copy)
+                    {
+                        let Err(error) = self.complete(round, store, others[index].0, call, &names).await else {
+                            holder = Some(others[index].0);
+                            break;
+                        };
+                        warn(&mut self.warned, Self::KIND, &error);
+                        others.remove(index);
+                    }
+                }
+                found.push(holder);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Sends a node the objects of a recording that it lacks.
+    async fn complete(
+        &mut self,
+        round: &Round,
+        store: &Arc<Store>,
+        node: NodeId,
+        call: &str,
+        names: &[Name],
+    ) -> io::Result<()> {
+        let question = |after, _| Question::RecordingNames { call: call.to_owned(), after };
+        let read = |answer| if let Answer::RecordingNames(page) = answer { Some(page) } else { None };
+        let turn = |question| async move { round.ask(node, question, read).await.map_err(|error| error.to_string()) };
+        // After a failure, more objects are sent than necessary.
+        let theirs = BTreeSet::from_iter(pages(usize::MAX, Instant::now() + TIMEOUT, question, turn).await.0.rows);
+        let lacking: Vec<Name> = names.iter().filter(|name| !theirs.contains(&name.to_string())).cloned().collect();
+        for names in lacking.chunks(COPYING) {
+            let sending: Vec<_> = names.iter().map(|name| send(round, store, node, call, name)).collect();
+            try_join_all(sending).await?;
+        }
+        // This shows the progress of a scan. Only its end can show that nothing is left.
+        let mut holdings = self.ended.iter_mut().flat_map(|audit| &mut audit.holdings);
+        if let Some(holding) = holdings.find(|it| it.items > 1 && !it.is_on_any(&round.keepers)) {
+            holding.items -= u64::from(!lacking.is_empty());
+        }
+        Ok(())
+    }
+}
+
+async fn digests(round: &Round, node: NodeId, calls: Vec<String>) -> Option<(NodeId, Vec<u64>)> {
+    let read = |answer| if let Answer::RecordingDigests { digests } = answer { Some(digests) } else { None };
+    let count = calls.len();
+    let digests = round.ask(node, Question::RecordingDigests { calls }, read).await.ok()?;
+    (digests.len() == count).then_some((node, digests))
+}
+
+async fn send(round: &Round, store: &Arc<Store>, node: NodeId, call: &str, name: &Name) -> io::Result<()> {
+    let content = match store.get_here(call.to_owned(), name.clone()).await {
+        // It has been uploaded or has expired, or a power failure has left nothing to copy.
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => return Ok(()),
+        content => content?,
+    };
+    let question = Question::StoreRecording { call: call.to_owned(), name: name.to_string(), content };
+    round.ask(node, question, |answer| (answer == Answer::StoreRecording).then_some(())).await
+}
