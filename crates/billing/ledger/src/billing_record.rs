@@ -23,7 +23,13 @@ impl BillingRecord {
     /// The number of the invoice or credit note, such as `INV-000042`.
     #[must_use]
     pub fn number(&self) -> Option<String> {
-        self.series.as_ref().map(|series| format!("{series}-{:06}", self.serial))
+        self.series.as_ref().map(|series| Self::number_in(series, self.serial))
+    }
+
+    /// The number at a position of a series.
+    #[must_use]
+    pub fn number_in(series: &str, serial: u64) -> String {
+        format!("{series}-{serial:06}")
     }
 }
 

@@ -84,3 +84,20 @@ pub struct BackupJobs {
     /// The jobs, the oldest first.
     pub jobs: Vec<BackupJob>,
 }
+
+/// A request to issue invoices again after a restore.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ResumeInvoices {
+    /// The last number that the lost cluster issued in each series, such as `INV-000042`.
+    pub last: Vec<String>,
+    /// Confirms that no number was issued since the backup in any series that `last` omits.
+    pub none_issued: bool,
+}
+
+/// How invoices will be numbered.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct NextInvoices {
+    /// The next number of each series.
+    pub next: Vec<String>,
+}

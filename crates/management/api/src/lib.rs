@@ -43,7 +43,7 @@ pub use self::tables::{
 };
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalance};
 pub use actors::{Actor, Actors};
-pub use backups::{Backup, BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob};
+pub use backups::{Backup, BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, NextInvoices, ResumeInvoices};
 pub use bans::{Ban, Bans};
 pub use cluster::{Cluster, DataCount, Drain, Member, Rescue, SipAddress, SipAddresses, StorageWarning};
 pub use code::Code;

@@ -21,6 +21,7 @@ pub mod incidents;
 mod inventory;
 mod invite_preview;
 pub mod invoice_files;
+pub mod invoice_numbers;
 pub mod invoices;
 mod live;
 pub mod logins;

@@ -2,15 +2,17 @@
 
 use super::{AppState, Route, TIMEOUT_TABLES};
 use crate::request::Body;
-use api::{BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, Principal, Problem, Scope};
+use api::{
+    BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, NextInvoices, Principal, Problem, ResumeInvoices, Scope,
+};
 use axum::Json;
 use axum::extract::State;
 use axum::http::Method;
 
 const NO_DESTINATION: &str = "this node has no [backup] in its node.toml";
 
-pub(super) fn routes() -> [Route; 3] {
-    [
+pub(super) fn routes() -> Vec<Route> {
+    let backups = [
         Route::new(Method::GET, "/api/v1/backups", "The complete backups in this node's destination", list)
             .timeout(TIMEOUT_TABLES)
             .response::<Backups>(),
@@ -19,8 +21,13 @@ pub(super) fn routes() -> [Route; 3] {
         Route::new(Method::POST, "/api/v1/backups/jobs", "Starts to make, verify or restore a complete backup", start)
             .body::<NewBackupJob>()
             .response::<BackupJob>(),
-    ]
-    .map(|route| route.scope(Scope::Secrets))
+    ];
+    let mut routes = Vec::from(backups.map(|route| route.scope(Scope::Secrets)));
+    let numbers = Route::new(Method::POST, "/api/v1/restore/invoices", "Resumes invoicing after a restore", resume);
+    routes.push(
+        numbers.scope(Scope::Accounts).timeout(TIMEOUT_TABLES).body::<ResumeInvoices>().response::<NextInvoices>(),
+    );
+    routes
 }
 
 async fn list(State(state): State<AppState>) -> Result<Json<Backups>, Problem> {
@@ -50,4 +57,11 @@ async fn start(
         .ok_or_else(missing)?
         .submit(request, principal.sign(String::new(), String::new()))
         .map(Json)
+}
+
+async fn resume(
+    State(state): State<AppState>,
+    Body(request): Body<ResumeInvoices>,
+) -> Result<Json<NextInvoices>, Problem> {
+    control::invoice_numbers::resume(&state.tables, &request).await.map(Json)
 }
