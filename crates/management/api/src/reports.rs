@@ -50,7 +50,8 @@ pub struct Report {
     pub rows: Vec<ReportRow>,
     /// The sums of all rows, one for each currency.
     pub totals: Vec<ReportRow>,
-    /// Present if the CDR store is more than a minute behind: calls that ended after this time may be missing.
+    /// Present if the CDR store is more than a minute behind, or has lost CDRs of the range: calls that ended after
+    /// this time may be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub complete_until: Option<String>,
 }

@@ -305,7 +305,9 @@ impl Command {
                     client::drain::drain(&reach.client()?, &name, timeout, until_unused, until_copied)
                 }
                 Cluster::Undrain { name } => client::drain::undrain(&reach.client()?, &name),
-                Cluster::Remove { name, .. } => client::cluster::remove(&reach.client()?, &name),
+                Cluster::Remove { name, force, timeout } => {
+                    client::cluster::remove(&reach.client()?, &name, force, std::time::Duration::from_secs(timeout))
+                }
                 Cluster::Rescue { lost } => client::cluster::rescue(&reach.client()?, &lost),
             },
             Self::Backup { what, reach } => client::backup_jobs::run(&reach.client()?, what),
@@ -332,7 +334,7 @@ mod tests {
     #[test]
     fn the_removed_node_is_separate_from_the_queried_node() {
         let words = ["tandem", "cluster", "remove", "ams-1", "--node", "http://127.0.2.1:8060"];
-        let Command::Cluster { what: Cluster::Remove { name }, reach } = Cli::parse_from(words).command else {
+        let Command::Cluster { what: Cluster::Remove { name, .. }, reach } = Cli::parse_from(words).command else {
             panic!("it is cluster remove");
         };
         assert_eq!((name.as_str(), reach.node.as_deref()), ("ams-1", Some("http://127.0.2.1:8060")));

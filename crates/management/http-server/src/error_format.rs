@@ -33,8 +33,9 @@ const OPTIONS: [&str; 16] = [
 ];
 
 /// Flags and commands with their equivalents in the API.
-const PHRASES: [(&str, &str); 14] = [
+const PHRASES: [(&str, &str); 15] = [
     ("with `--overwrite`", "by omitting `since`"),
+    ("loss with --force", "loss with force=true"),
     ("--replace", "replace=true"),
     ("`tandem accounts`", "`GET /api/v1/accounts`"),
     ("`tandem apply`", "`PUT /api/v1/tables`"),

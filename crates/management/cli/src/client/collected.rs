@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, anyhow};
 use cdr_log::export;
-use cdr_log::read::{self, FileCursor, Filter};
+use cdr_log::read::{self, Budget, FileCursor, Filter};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -12,12 +12,13 @@ use std::path::Path;
 /// Fails if the directory or a file in it cannot be read.
 pub(super) fn answer(folder: &Path, filter: &Filter, place: Option<&str>) -> anyhow::Result<Value> {
     let unreadable = || format!("failed to search {}", folder.display());
-    let from = match (place, &filter.since) {
-        (Some(place), _) => place.parse().map_err(|()| anyhow!("{place} is not a valid CDR cursor"))?,
-        (None, Some(since)) => FileCursor::since(since),
-        (None, None) => read::newest(folder, filter).with_context(unreadable)?,
+    let from =
+        place.map(|place| place.parse().map_err(|()| anyhow!("{place} is not a valid CDR cursor"))).transpose()?;
+    let part = match from.or_else(|| filter.since.as_deref().map(FileCursor::since)) {
+        Some(from) => read::after(folder, &from, filter, Budget::UNLIMITED),
+        None => read::newest(folder, filter, Budget::UNLIMITED),
     };
-    let part = read::after(folder, &from, filter, usize::MAX).with_context(unreadable)?;
+    let part = part.with_context(unreadable)?;
     let rows: Vec<_> = part.rows.into_iter().filter_map(|(row, _)| export::row(filter, row)).collect();
     Ok(json!({ "cdrs": rows, "more": part.more, "next": part.end.to_string(), "missing": [] }))
 }

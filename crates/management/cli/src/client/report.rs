@@ -102,7 +102,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         lines(&report, arguments.calls, text_table::terminal())?.iter().for_each(|line| print_line(line));
     }
     if let Some(time) = report.complete_until.filter(|_| !client.json) {
-        remark(&format!("the CDR store is behind: calls that ended after {time} may be missing"));
+        remark(&format!("the CDR store is behind or has lost CDRs: calls that ended after {time} may be missing"));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -89,7 +89,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let body = html! {
         (controls(&cx, range, &currencies))
         @if let Some(time) = groups.complete_until.as_deref().and_then(api::parse_time) {
-            (ui::notice(Tone::Warn, html! { "Calls that ended after " (ui::time(&cx, time)) " may still be missing." }))
+            (ui::notice(Tone::Warn, html! { "Calls that ended after " (ui::time(&cx, time)) " may be missing." }))
         }
         @if let Some(total) = total {
             @let rows: Vec<_> = groups.rows.iter().filter(|row| row.currency == total.currency).collect();
