@@ -742,6 +742,24 @@ groups:
             The sink's backlog has outgrown the replica on another node. The sink would miss these CDRs if the node's
             disk failed, and will miss them once the CDR log reaches 8 GB.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrsinkbacklognotreplicated"
+      - alert: TooFewCopies
+        expr: max by (node, site, kind) (tandem_sole_copies) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }} in {{ $labels.site }} has the only copy of some {{ $labels.kind }}"
+          description: >-
+            That data is lost if the node's disk fails. Start or remove the nodes that are down, and check for full disks.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#toofewcopies"
+      - alert: CdrHistoryLost
+        expr: max(tandem_history_incomplete_days - min_over_time(tandem_history_incomplete_days[1d])) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The CDR history has lost calls of {{ $value }} days"
+          description: >-
+            Reports and invoices for those days are incomplete. Restore the calls from a backup.
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrhistorylost"
       - alert: CdrSinkRejects
         expr: sum by (node, site, sink) (increase(tandem_cdr_sink_rejected_total[15m])) > 0
         labels: {severity: ticket}

@@ -176,6 +176,22 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="MediaGapLong",alertstate="firing",severity="ticket",site="lon"}
             value: 1
+  - name: a repair does not finish, and the history loses two days
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tandem",node="fra-1",site="fra"}', values: 1x40}
+      - {series: 'tandem_raft_leader{node="fra-1",site="fra"}', values: 1x40}
+      - {series: 'tandem_sole_copies{node="fra-1",site="fra",kind="recordings"}', values: 7x40}
+      - {series: 'tandem_history_incomplete_days{node="fra-1",site="fra"}', values: 0x20 2x20}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 35m
+        exp_samples:
+          - labels: ALERTS{alertname="TooFewCopies",alertstate="firing",kind="recordings",node="fra-1",severity="ticket",site="fra"}
+            value: 1
+          - labels: ALERTS{alertname="CdrHistoryLost",alertstate="firing",severity="ticket"}
+            value: 1
   - name: a bucket fails, and later the disk is full too
     interval: 1m
     input_series:
