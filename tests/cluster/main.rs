@@ -9,6 +9,7 @@ mod calls;
 mod changes;
 mod clocks;
 mod consoles;
+mod copies;
 mod credit;
 mod days;
 mod decks;

@@ -1,0 +1,86 @@
+//! Stored data outlives the removal of its nodes, or else the removal names it.
+
+use serde_json::Value;
+use tests::audio::G711::Pcma;
+use tests::node::send;
+use tests::process::wait_until;
+use tests::{Cluster, Lab};
+
+use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
+use crate::records::remove;
+
+fn get(cluster: &Cluster<'_>, node: &str, path: &str) -> Value {
+    let (_, body) = send("GET", &format!("{}/api/v1/{path}", cluster.member(node).node().url()), "", "");
+    serde_json::from_str(&body).expect("JSON")
+}
+
+/// A cluster with one recorded call per node, and its nodes' names with the holders of the history first.
+fn with_calls(lab: &Lab) -> (Cluster<'_>, [&'static str; 3]) {
+    let (cluster, mut names) = (Cluster::three_sites(lab), ["fra-1", "lon-1", "ams-1"]);
+    let trunks = [10, 11, 12, 20, 21, 22].map(|host| (host, "record = true"));
+    cluster.wait_revision(cluster.apply("fra-1", tables(lab, "", &trunks).text()), WAIT);
+    for (host, name) in (10..).zip(names) {
+        let (caller, callee) = (party(lab, host, Pcma), party(lab, host + 10, Pcma));
+        assert_eq!(caller.call(&cluster.member(name).sip(), &number_of(host + 10)), 200);
+        hear_each_other([(&caller, host), (&callee, host + 10)]);
+        assert_eq!(caller.hang_up(), 200);
+    }
+    let is_holder = |name: &str| cluster.member(name).metric("tandem_history_rows", "") == 3.0;
+    wait_until("the CDRs are stored", WAIT, || {
+        names.iter().filter(|name| is_holder(name)).count() == 2
+            && get(&cluster, "fra-1", "cdrs")["cdrs"][2].is_object()
+    });
+    names.sort_by_cached_key(|name| !is_holder(name));
+    (cluster, names)
+}
+
+#[test]
+fn history_recordings_and_feed_outlive_the_removal_of_two_nodes() {
+    let lab = Lab::shared();
+    let (mut cluster, [first, second, last]) = with_calls(&lab);
+    let page = get(&cluster, last, "cdrs?since=2020-01-01T00:00:00Z&limit=1");
+    let rest = format!("cdrs?after={}", page["next"].as_str().expect("a cursor"));
+    let stored = |cluster: &Cluster<'_>| {
+        let [history, feed] = ["cdrs/search", rest.as_str()].map(|path| get(cluster, last, path)["cdrs"].take());
+        let calls = history.as_array().into_iter().flatten().filter_map(|row| row["call_id"].as_str());
+        let recordings: Vec<Value> = calls.map(|id| get(cluster, last, &format!("calls/{id}/recording"))).collect();
+        (history, feed, recordings)
+    };
+    wait_until("all audio is stored", WAIT, || {
+        stored(&cluster).2.iter().filter(|it| it["duration_ms"].as_u64() > Some(0)).count() == 3
+    });
+    let before = stored(&cluster);
+    assert_eq!(before.1.as_array().map(Vec::len), Some(2));
+    for name in [first, second] {
+        cluster.type_at(last, &format!("tandem cluster drain {name} --until-copied --timeout 60"), &[]);
+        cluster.stop(name);
+        remove(&cluster, name);
+    }
+    wait_until("the last node serves everything", WAIT, || stored(&cluster) == before);
+    let next = get(&cluster, last, &rest)["next"].take();
+    assert!(get(&cluster, last, &format!("cdrs?after={}", next.as_str().expect("a cursor")))["cdrs"][0].is_null());
+}
+
+#[test]
+fn removing_the_last_copy_needs_force_and_marks_reports() {
+    let lab = Lab::shared();
+    let (mut cluster, [first, second, last]) = with_calls(&lab);
+    let shows = |cluster: &Cluster<'_>, text: &str| cluster.member(last).cli(&["cluster", "status"]).1.contains(text);
+    cluster.kill(first);
+    wait_until("the status warns", WAIT, || shows(&cluster, "3 CDRs of the history") && shows(&cluster, "fenced"));
+    let metric = || cluster.member(second).metric("tandem_sole_copies", "kind=\"history\"");
+    wait_until("the metric warns", WAIT, || metric() == 3.0 && shows(&cluster, &format!("only {second} has 3 CDRs")));
+    cluster.kill(second);
+    let last = cluster.member(last);
+    wait_until("the last node is rescued", WAIT, || last.cli(&["cluster", "rescue", first, second]).0 == Some(0));
+    wait_until("the removal is refused", WAIT, || {
+        let (status, output) = last.cli(&["cluster", "remove", second]);
+        assert_eq!(status, Some(2), "{output}");
+        output.contains("3 CDRs of the history") && output.contains("--force")
+    });
+    let (status, output) = last.cli(&["cluster", "remove", second, "--force"]);
+    assert!(status == Some(0) && output.contains("3 CDRs of the history"), "{output}");
+    assert_eq!(last.cli(&["cluster", "remove", first, "--force"]).0, Some(0));
+    wait_until("the loss is noticed", WAIT, || last.metric("tandem_history_incomplete_days", "") > 0.0);
+    assert!(last.cli(&["report", "traffic", "--since", "2d"]).1.contains("has lost CDRs"));
+}
