@@ -98,6 +98,11 @@ fn one_command_per_host_forms_a_cluster_that_outlives_its_founder() {
     };
     wait_until("all vote", WAIT, || [&fra, &lon, &ams].map(voters) == [3; 3]);
     fra.assert_refused(&commands[0], "holds a node's data");
+    let findings = lon.json(&commands[4])["findings"].to_string();
+    assert!(
+        findings.starts_with('[') && !findings.contains("differences") && !findings.contains("config"),
+        "{findings}"
+    );
 
     drop(fra);
     wait_until("the others have taken over", WAIT, || lon.json(&commands[3]).to_string().contains("fenced"));

@@ -15,6 +15,7 @@ mod days;
 mod decks;
 mod dialog;
 mod distance;
+mod doctor;
 mod environment_faults;
 mod erasure;
 mod events;

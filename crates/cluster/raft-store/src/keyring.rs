@@ -91,6 +91,12 @@ impl Keyring {
         self.keys.first().filter(|_| self.encrypts).map(|key| key.id)
     }
 
+    /// Identifies the key that encrypts without revealing it; `None` if encryption is off.
+    #[must_use]
+    pub fn fingerprint(&self) -> Option<String> {
+        self.current().map(|id| id.to_string())
+    }
+
     /// Encrypts a value, unless encryption is off. Decrypting needs the same `context`.
     pub(crate) fn encrypt(&self, context: &[u8], mut value: Vec<u8>) -> Vec<u8> {
         let Some(key) = self.keys.first().filter(|_| self.encrypts) else { return value };

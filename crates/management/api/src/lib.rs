@@ -12,6 +12,7 @@ mod cdr;
 mod cluster;
 mod code;
 mod decks;
+mod doctor;
 mod enrolment;
 mod events;
 mod fraud;
@@ -51,6 +52,7 @@ pub use decks::{
     CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,
     NoticeQuery, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat,
 };
+pub use doctor::{Finding, Findings, Severity};
 pub use enrolment::{CreatedJoinToken, Enrolment, EnrolmentRequest, NewJoinToken};
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};

@@ -4,6 +4,7 @@ proto::convert!(crate::Actor, ActorStatus);
 proto::convert!(crate::Call, Call);
 proto::convert!(crate::Delivery, Delivery);
 proto::convert!(crate::DeliveryFilter, DeliveryFilter);
+proto::convert!(crate::Finding, DoctorFinding);
 proto::convert!(crate::Gateway, Gateway);
 proto::convert!(crate::GatewaySite, GatewaySite);
 proto::convert!(crate::MediaSide, MediaSide);

@@ -3,6 +3,7 @@
 mod access;
 mod call;
 mod calls;
+mod doctor;
 mod fraud;
 mod outage;
 mod overview;
@@ -50,6 +51,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/registrations", access::registrations).menu(Menu::Monitor, "Registrations", icon::LIST),
         Page::post("/registrations/remove", access::unregister).scope(Scope::Calls),
         Page::get("/rejections", access::rejections).menu(Menu::Monitor, "Rejected sources", icon::KEY),
+        Page::get("/doctor", doctor::page).menu(Menu::Monitor, "System checks", icon::SEARCH),
         Page::post("/rejections/unban", access::lift_ban).scope(Scope::Calls),
     ]
 }

@@ -52,7 +52,7 @@ pub use cdr_store::Options as HistoryOptions;
 pub use events::Storage as EventStorage;
 pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
 pub use live::{Control, ServiceOptions, Services};
-pub use machine::Machine;
+pub use machine::{Diagnosis, Machine};
 pub use memory::{address_space, upload_memory};
 pub use plane::{Answer, ControlPlane, Recording, RunningCosts};
 pub use policy::NodeSettings;

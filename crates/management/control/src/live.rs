@@ -6,6 +6,7 @@ mod backup;
 mod bans;
 mod cluster;
 mod copies;
+mod doctor;
 mod erasure;
 mod events;
 mod explain;
@@ -58,7 +59,6 @@ pub struct Control {
     local: Arc<Local>,
     peers: Peers,
     admission: Option<crate::Admission>,
-    machine: Arc<Machine>,
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
     backup_jobs: OnceLock<Arc<crate::BackupJobs>>,
@@ -80,18 +80,10 @@ impl Control {
         let policy = Arc::new(Policy::new(Arc::clone(&parts), &node.options().data_dir, settings, options.is_on));
         let history = history::open(Arc::clone(&parts), Arc::clone(&policy), node.options().site.clone(), options);
         let events = events::open(node, event_storage, history.clone(), Arc::clone(&policy))?;
-        let local = Arc::new(Local::new(node, events, history, policy));
+        let local = Arc::new(Local::new(node, machine, events, history, policy));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
-        Ok(Self {
-            peers,
-            parts,
-            local,
-            machine,
-            admission: None,
-            external_store: OnceLock::new(),
-            backup_jobs: OnceLock::new(),
-        })
+        Ok(Self { peers, parts, local, admission: None, external_store: OnceLock::new(), backup_jobs: OnceLock::new() })
     }
 
     /// Lets new hosts join through this node.
@@ -223,6 +215,10 @@ impl ControlPlane for Control {
         Box::pin(self.actors_of(node))
     }
 
+    fn doctor(&self) -> Answer<'_, api::Findings> {
+        Box::pin(async move { Ok(self.findings().await) })
+    }
+
     fn rejections(&self) -> Answer<'_, api::Rejections> {
         Box::pin(async move { Ok(self.rejected_sources().await) })
     }
@@ -261,7 +257,7 @@ impl ControlPlane for Control {
 
     fn samples(&self) -> Vec<Sample> {
         let mut all = samples::of(&self.parts);
-        all.extend(self.machine.samples());
+        all.extend(self.local.machine.samples());
         all.extend(self.storage_samples());
         all.extend(self.copy_samples());
         let is_overdue = self.local.policy.is_backup_overdue();

@@ -1,21 +1,73 @@
-//! Host metrics: free disk space and certificate expiry.
+//! The state of the host, as metrics and as findings: free disk space and certificate expiry.
 
 use crate::Sample;
+use api::Finding;
+use api::Severity::{Critical, Warning};
 use parking_lot::Mutex;
+use primitives::clock::Wall;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use x509_parser::pem::Pem;
+
+/// The percentages of free space or inodes below which a finding is critical, and a warning.
+const DISK_PERCENT: [u64; 2] = [5, 10];
+/// The same in days until a certificate expires, as in the alert rules.
+const CERTIFICATE_DAYS: [u64; 2] = [3, 21];
+
+/// What a node finds by itself.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Diagnosis {
+    /// They do not name the node.
+    pub findings: Vec<Finding>,
+    /// What should be equal on all nodes that report it. Nodes of other releases compare by these keys.
+    pub facts: BTreeMap<String, String>,
+}
+
+proto::convert!(Diagnosis, DiagnoseReply);
 
 /// The source of disk and certificate metrics.
 pub struct Machine {
     data_dir: PathBuf,
     /// Each file with its earliest certificate expiry.
     certificates: Mutex<Vec<(PathBuf, i64)>>,
+    checks: Box<dyn Fn() -> Diagnosis + Send + Sync>,
 }
 
 impl Machine {
     /// Creates the source with no certificates recorded.
     pub fn new(data_dir: &Path) -> Self {
-        Self { data_dir: data_dir.to_owned(), certificates: Mutex::default() }
+        Self { data_dir: data_dir.to_owned(), certificates: Mutex::default(), checks: Box::new(Diagnosis::default) }
+    }
+
+    /// Adds the checks that need node.toml.
+    #[must_use]
+    pub fn with_checks(self, checks: impl Fn() -> Diagnosis + Send + Sync + 'static) -> Self {
+        Self { checks: Box::new(checks), ..self }
+    }
+
+    /// Runs all checks of the host. Blocks.
+    pub fn diagnose(&self, now: Wall) -> Diagnosis {
+        let mut diagnosis = (self.checks)();
+        if let Ok(disk) = rustix::fs::statvfs(&self.data_dir) {
+            let blocks = disk.f_blocks.saturating_sub(disk.f_bfree) + disk.f_bavail;
+            for (unit, free, all) in [("space", disk.f_bavail, blocks), ("inodes", disk.f_favail, disk.f_files)] {
+                // Some file systems have no fixed number of inodes.
+                let Some(percent) = free.saturating_mul(100).checked_div(all) else { continue };
+                let what = format!("the disk of {} has {percent} % of its {unit} left", self.data_dir.display());
+                let fix = "collect the files in `data_dir/cdr`, shorten the retention, or enlarge the disk";
+                diagnosis.findings.extend(below(percent, DISK_PERCENT).map(|it| it.finding("disk", what, fix)));
+            }
+        }
+        for (file, ends) in self.certificates.lock().iter() {
+            let ends = Wall(u64::try_from(*ends).unwrap_or(0) * 1000);
+            let severity = below(ends.0.saturating_sub(now.0) / 86_400_000, CERTIFICATE_DAYS);
+            diagnosis.findings.extend(severity.map(|severity| {
+                let what = format!("the certificate {} is valid only until {}", file.display(), api::show_time(ends));
+                severity.finding("certificates", what, "replace the file; the node loads it without a restart")
+            }));
+        }
+        diagnosis
     }
 
     /// Records the expiry of certificate files that the node has just loaded and uses until the next reload.
@@ -46,6 +98,10 @@ impl Machine {
         }));
         all
     }
+}
+
+fn below(value: u64, [critical, warning]: [u64; 2]) -> Option<api::Severity> {
+    (value < warning).then_some(if value < critical { Critical } else { Warning })
 }
 
 /// The earliest certificate expiry in a PEM file, in Unix seconds.
@@ -80,6 +136,11 @@ mod tests {
         assert!(text.contains(&*path) && text.contains(&*file), "{text}");
         let end = Sample::new("tandem_certificate_expiry_timestamp_seconds", &[("file", &file)], 1_924_992_000.0);
         assert_eq!(samples[2], end);
+        let severity = |days_left: u64| {
+            let findings = machine.diagnose(Wall((1_924_992_000 - days_left * 86_400) * 1000)).findings;
+            findings.iter().find(|finding| finding.check == "certificates").map(|finding| finding.severity)
+        };
+        assert_eq!([21, 20, 2].map(severity), [None, Some(Warning), Some(Critical)]);
         std::fs::write(&*file, certificate(2041)).expect("written");
         assert_eq!(machine.samples()[2], end, "the node goes by the former one");
         machine.has_read(&[PathBuf::from(&*file)]);

@@ -115,6 +115,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Ok(api::Actors::default()) })
     }
 
+    /// What is wrong with the nodes, their hosts and their settings.
+    fn doctor(&self) -> Answer<'_, api::Findings> {
+        Box::pin(async { Ok(api::Findings::default()) })
+    }
+
     /// The sources that failed authentication on any node, the most recent first.
     fn rejections(&self) -> Answer<'_, api::Rejections> {
         Box::pin(async { Ok(api::Rejections::default()) })

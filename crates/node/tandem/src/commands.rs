@@ -8,7 +8,7 @@ mod usage_error;
 
 pub(crate) use usage_error::report;
 
-use crate::{demo, install, load_command, node_command};
+use crate::{demo, doctor_command, install, load_command, node_command};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -27,6 +27,8 @@ enum Command {
     Init(install::Init),
     /// Set up this host as a further node of a cluster.
     Join(install::Join),
+    /// Check the nodes and their hosts, and say how to fix each finding.
+    Doctor(doctor_command::Arguments),
     /// Run one node.
     Node(node_command::Arguments),
     /// Run a three-site demo cluster with simulated carriers and real audio.
@@ -70,6 +72,7 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match cli.command {
         Command::Init(arguments) => install::init(arguments),
         Command::Join(arguments) => install::join(arguments),
+        Command::Doctor(arguments) => doctor_command::run(&arguments),
         Command::Node(arguments) => node_command::run(arguments),
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Completions { shell } => manual::completions(shell, command()),

@@ -31,6 +31,18 @@ impl Outcome {
         }
     }
 
+    /// Why RTP is forwarded in userspace although the kernel was tried.
+    pub(crate) fn finding(&self) -> Option<api::Finding> {
+        let (severity, why, fix) = match self.0.as_ref()? {
+            Ok(path) => (api::Severity::Warning, path.attach().err()?.to_string(), "drain and restart the node"),
+            Err(error) => {
+                let fix = "see docs/operate/kernel-forwarding.md, or set `kernel = \"off\"` in [media]";
+                (api::Severity::Notice, error.to_string(), fix)
+            }
+        };
+        Some(severity.finding("kernel", format!("kernel forwarding is unavailable, so RTP takes more CPU: {why}"), fix))
+    }
+
     /// Logs the outcome in one line, and returns the fast path.
     pub(crate) fn report(&self) -> Option<Arc<FastPath>> {
         match self.0.as_ref()? {

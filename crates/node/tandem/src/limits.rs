@@ -1,6 +1,6 @@
-//! Process limits, signals and exit.
+//! Process limits, signals, exit and the state of the kernel's clock.
 
-#![allow(unsafe_code, reason = "getrlimit, setrlimit, kill and _exit have no safe wrapper among our dependencies")]
+#![allow(unsafe_code, reason = "these system calls have no safe wrapper among our dependencies")]
 
 /// Raises the soft limit of open files to the hard limit, and returns the resulting limit.
 pub(crate) fn raise_open_files() -> u64 {
@@ -15,6 +15,17 @@ pub(crate) fn raise_open_files() -> u64 {
         libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit);
     }
     limit.rlim_cur
+}
+
+/// Whether NTP disciplines the clock; `None` if a sandbox such as systemd's `ProtectClock=` forbids asking.
+pub(crate) fn is_clock_synchronised() -> Option<bool> {
+    // SAFETY: the struct consists of integers, and with `modes` at 0 the call only fills it in.
+    let (state, clock) = unsafe {
+        let mut clock: libc::timex = std::mem::zeroed();
+        (libc::adjtimex(&mut clock), clock)
+    };
+    // The kernel caps the error at 16 s. Its status flag is no guide, because chrony may leave that unset.
+    (state >= 0).then_some(clock.maxerror < 16_000_000)
 }
 
 /// Exits immediately. With exit(3), RocksDB would wait for its threads, forever if one still has a store open. The

@@ -4,6 +4,7 @@ use crate::allocator;
 use crate::cluster_runtime::{self, ClusterRuntime};
 use crate::config::{Config, Problem};
 use crate::fast_path;
+use crate::host_checks::{self, is_here};
 use crate::limits;
 use crate::logging;
 use crate::reload::{Hangup, Renewal};
@@ -14,7 +15,7 @@ use cli::output::print_line;
 use control::{Control, Machine, ServiceOptions, Services};
 use http_server::{Listener, PendingServer, Recorder};
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -38,6 +39,8 @@ pub(crate) struct Arguments {
     log: logging::Format,
 }
 
+/// The descriptors that a node needs besides those for media.
+const OTHER_FILES: u64 = 1_000;
 /// How long calls may take to clear at shutdown.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a starting node listens for stray RTP sent to the previous process's ports: three typical packet intervals.
@@ -102,9 +105,7 @@ fn warnings(path: &Path, config: &Config) -> Vec<String> {
 
 /// Performs the startup checks with the same exit code, without binding or writing anything.
 fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<ExitCode> {
-    // Reads the certificates as well.
-    let mesh = options(config).with_context(|| path.display().to_string())?.mesh;
-    mesh.map_or(Ok(()), |mesh| mesh.check()).with_context(|| format!("{}: [cluster]", path.display()))?;
+    check_options(path, config)?;
     warnings.iter().for_each(|line| print_line(&format!("warning: {line}")));
     for ip in config.own_addresses().into_iter().filter(|ip| !is_here(*ip)) {
         print_line(&format!(
@@ -116,10 +117,13 @@ fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether the address is currently assigned to this machine.
-fn is_here(ip: IpAddr) -> bool {
-    let bound = UdpSocket::bind((ip, 0));
-    !bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+/// Loads the certificates, and checks the cluster's settings.
+///
+/// # Errors
+/// The node would not start.
+pub(crate) fn check_options(path: &Path, config: &Config) -> anyhow::Result<()> {
+    let mesh = options(config).with_context(|| path.display().to_string())?.mesh;
+    mesh.map_or(Ok(()), |mesh| mesh.check()).with_context(|| format!("{}: [cluster]", path.display()))
 }
 
 fn http_options(config: &Config) -> http_server::Options {
@@ -145,7 +149,7 @@ pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
 /// Warns at startup about a low descriptor limit, which would otherwise show only later as rejected calls.
 fn check_files(config: &Config) {
     let allowed = limits::raise_open_files();
-    let needed = media(config).descriptors() + 1_000;
+    let needed = media(config).descriptors() + OTHER_FILES;
     if allowed < needed {
         tracing::warn!(
             allowed,
@@ -271,7 +275,7 @@ async fn serve(
     if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
         mesh.runtime = cluster.handle();
     }
-    let machine = Arc::new(Machine::new(&config.node.data_dir));
+    let machine = Arc::new(machine(file, config, &options, fast_path));
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
@@ -308,6 +312,16 @@ async fn serve(
     services.stop(node.stop(TIMEOUT)).await;
     process.stop().await;
     Ok(0)
+}
+
+fn machine(file: &Path, config: &Config, options: &switch::Options, fast_path: fast_path::Outcome) -> Machine {
+    let (file, config) = (file.to_owned(), config.clone());
+    let (key, files) = (options.keys.fingerprint(), options.media.descriptors() + OTHER_FILES);
+    Machine::new(&config.node.data_dir).with_checks(move || {
+        let mut diagnosis = host_checks::run(&file, &config, key.as_deref());
+        diagnosis.findings.extend(host_checks::open_files(files).into_iter().chain(fast_path.finding()));
+        diagnosis
+    })
 }
 
 fn node_settings(config: &Config) -> control::NodeSettings {

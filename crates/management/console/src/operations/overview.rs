@@ -18,10 +18,15 @@ use primitives::clock::Wall;
 const TROUBLES: usize = 6;
 
 pub(super) async fn page(cx: Cx) -> Reply {
-    let (status, survey, day, customers) =
-        tokio::join!(snapshots::status(&cx), snapshots::survey(&cx), snapshots::day(&cx), snapshots::customers(&cx));
+    let (status, survey, day, customers, findings) = tokio::join!(
+        snapshots::status(&cx),
+        snapshots::survey(&cx),
+        snapshots::day(&cx),
+        snapshots::customers(&cx),
+        snapshots::findings(&cx)
+    );
     let (status, survey) = (status?, known(survey.as_ref()));
-    let troubles = troubles::all(&cx, &status, survey, known(customers.as_ref()));
+    let troubles = troubles::all(&cx, &status, survey, known(customers.as_ref()), known(findings.as_ref()));
     let body = html! {
         // Until the cluster declares a silent node down, nothing else explains why its calls are not counted.
         @if !status.cluster.nodes.iter().any(is_down) { (ui::missing(&status.cluster.missing)) }
@@ -66,12 +71,12 @@ fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
 }
 
 fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool) -> Markup {
-    if cx.view().trunks().next().is_none() && troubles.is_empty() {
+    if cx.view().trunks().next().is_none() {
         let hint = html! {
             a href="/config/new/trunk" { "Add a carrier's trunk" } ", then "
             a href="/customers/new" { "a customer" } "."
         };
-        return ui::empty("No trunks yet", hint);
+        return html! { (ui::empty("No trunks yet", hint)) @if !troubles.is_empty() { (trouble::list(troubles)) } };
     }
     if troubles.is_empty() {
         let checked = if has_cdrs { "trunks, accounts and the calls of the last hour" } else { "trunks and accounts" };

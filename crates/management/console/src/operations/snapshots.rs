@@ -40,6 +40,7 @@ struct Shared {
     calls: Watched<api::Calls>,
     spending: Watched<Spending>,
     customers: Watched<Customers>,
+    findings: Watched<api::Findings>,
 }
 
 fn shared(cx: &Cx) -> Arc<Shared> {
@@ -173,4 +174,19 @@ pub(super) async fn customers(cx: &Cx) -> Option<Reading<Customers>> {
         Ok(Customers { accounts, rejections: runtime.block_on(control.rejections())? })
     });
     shared(cx).customers.get("", AUXILIARY, reader).await
+}
+
+/// The findings of `tandem doctor`, if they are already there.
+pub(super) async fn findings(cx: &Cx) -> Option<Reading<api::Findings>> {
+    read_findings(cx, AUXILIARY).await
+}
+
+pub(super) async fn awaited_findings(cx: &Cx) -> Reading<api::Findings> {
+    required(read_findings(cx, Pace { wait: STATUS.wait, ..AUXILIARY }).await)
+}
+
+async fn read_findings(cx: &Cx, pace: Pace) -> Option<Reading<api::Findings>> {
+    let control = cx.control_arc();
+    let reader: Reader<api::Findings> = Arc::new(move |runtime, _| runtime.block_on(control.doctor()));
+    shared(cx).findings.get("", pace, reader).await
 }

@@ -51,7 +51,7 @@ pub(super) fn list(troubles: &[Trouble]) -> Markup {
                     span { (severity.badge()) }
                     div {
                         strong { @if let Some(href) = href { a href=(href) { (title) } } @else { (title) } }
-                        p { (detail) }
+                        p { (ui::prose(detail)) }
                     }
                     @if let Some(trend) = trend { (trend) }
                 }

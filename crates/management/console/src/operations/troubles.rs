@@ -14,7 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 const REJECTED_MS: u64 = 600_000;
 
 /// All troubles, the worst first. Within a severity, those that affect more calls come first.
-pub(super) fn all(cx: &Cx, status: &Status, survey: Option<&Survey>, customers: Option<&Customers>) -> Vec<Trouble> {
+pub(super) fn all(
+    cx: &Cx,
+    status: &Status,
+    survey: Option<&Survey>,
+    customers: Option<&Customers>,
+    findings: Option<&api::Findings>,
+) -> Vec<Trouble> {
     let is_current =
         |found: &Degradation| found.until.is_none() && found.due_to.is_none() && !quality::is_blocked(found);
     let mut all = of_cluster(&status.cluster);
@@ -22,6 +28,7 @@ pub(super) fn all(cx: &Cx, status: &Status, survey: Option<&Survey>, customers: 
     all.extend(status.trunks.iter().flat_map(|trunk| of_trunk(cx, trunk)));
     all.extend(survey.iter().flat_map(|survey| quality::troubles(cx, survey, is_current)));
     all.extend(customers.iter().flat_map(|customers| of_customers(cx, customers)));
+    all.extend(findings.into_iter().flat_map(super::doctor::for_overview));
     all.sort_by_key(|trouble| trouble.severity);
     all
 }

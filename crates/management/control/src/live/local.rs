@@ -7,6 +7,7 @@ use super::explain::{self, TraceRenderer};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
 use super::recording_disk;
 use crate::inventory::{Inventories, Inventory};
+use crate::machine::Machine;
 use crate::policy::Policy;
 use api::show_time;
 use call::CallId;
@@ -47,6 +48,7 @@ const NEWEST_CDRS: Budget = Budget { bytes: PAGE_BYTES, time: Duration::from_sec
 /// Answers queries from this node's own state.
 pub(super) struct Local {
     pub(super) parts: Arc<Parts>,
+    pub(super) machine: Arc<Machine>,
     pub(super) events: Arc<events::Events>,
     pub(super) history: cdr_store::History,
     pub(super) policy: Arc<Policy>,
@@ -65,6 +67,7 @@ pub(super) struct Local {
 impl Local {
     pub(super) fn new(
         node: &Node,
+        machine: Arc<Machine>,
         events: Arc<events::Events>,
         history: cdr_store::History,
         policy: Arc<Policy>,
@@ -72,6 +75,7 @@ impl Local {
         let options = node.options();
         Self {
             parts: Arc::clone(node.parts()),
+            machine,
             events,
             history,
             policy,
@@ -90,6 +94,7 @@ impl Local {
     pub(super) async fn answer(&self, question: Question) -> Answer {
         match question {
             Question::Node => Answer::Node { node: Box::new(self.node().await) },
+            Question::Diagnose => Answer::Diagnosis(self.diagnose().await),
             Question::Actors => Answer::Actors { actors: self.actors().await.actors },
             Question::Calls { trunk, account, after, limit } => {
                 match after.map(|id| parse(&id).ok_or(id)).transpose() {

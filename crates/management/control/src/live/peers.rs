@@ -1,6 +1,8 @@
 //! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
-use super::question::{Answer, COPIES, FRAUD, Page, Question, RECORDINGS, REJECTIONS, SETTINGS, UNBILLED, legacy};
+use super::question::{
+    Answer, COPIES, DIAGNOSE, FRAUD, Page, Question, RECORDINGS, REJECTIONS, SETTINGS, UNBILLED, legacy,
+};
 use api::Missing;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -173,6 +175,9 @@ pub(super) async fn exchange(
 /// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the counts
 /// of fraud control. No node gets a query that its release lacks.
 fn concerns(question: &Question, member: &Member) -> bool {
+    if matches!(question, Question::Diagnose) {
+        return member.protocol >= DIAGNOSE;
+    }
     let knows = member.protocol >= UNBILLED || !matches!(question, Question::Unbilled { .. });
     let knows = knows && (member.protocol >= FRAUD || !matches!(question, Question::Fraud { .. }));
     let knows = knows && (member.protocol >= REJECTIONS || !matches!(question, Question::Rejections));

@@ -40,6 +40,9 @@ pub(super) const SETTINGS: u32 = 15;
 /// The first inter-node protocol version with the queries of `copies.proto`.
 pub(super) const COPIES: u32 = 15;
 
+/// The first inter-node protocol version with [`Question::Diagnose`].
+pub(super) const DIAGNOSE: u32 = 15;
+
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -48,6 +51,8 @@ pub(super) enum Question {
     Node,
     /// The node's supervision tree. Requires protocol 14.
     Actors,
+    /// The node's part of `tandem doctor`.
+    Diagnose,
     /// The node's calls, ordered by ID.
     Calls {
         /// Only calls from or to this trunk.
@@ -262,6 +267,8 @@ pub(super) enum Answer {
         /// In starting order, each supervisor before its children.
         actors: Vec<api::Actor>,
     },
+    /// The reply to [`Question::Diagnose`].
+    Diagnosis(crate::machine::Diagnosis),
     /// The reply to [`Question::Calls`].
     Calls(Page<api::Call>),
     /// The reply to [`Question::Call`].

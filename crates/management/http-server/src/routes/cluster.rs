@@ -12,6 +12,8 @@ use axum::http::{Method, StatusCode};
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/cluster", "The cluster as this node sees it", cluster).response::<Cluster>(),
+        Route::new(Method::GET, "/api/v1/doctor", "What is wrong with the nodes, and how to fix it", doctor)
+            .response::<api::Findings>(),
         Route::new(Method::GET, "/api/v1/actors", "A node's supervision tree", actors)
             .query::<ActorsQuery>()
             .response::<Actors>(),
@@ -59,6 +61,10 @@ async fn actors(
     Parameters(query): Parameters<ActorsQuery>,
 ) -> Result<Json<Actors>, Problem> {
     Ok(Json(state.control.actors(query.node).await?))
+}
+
+async fn doctor(State(state): State<AppState>) -> Result<Json<api::Findings>, Problem> {
+    Ok(Json(state.control.doctor().await?))
 }
 
 async fn drain(State(state): State<AppState>, Body(asked): Body<Drain>) -> Result<Json<Drain>, Problem> {

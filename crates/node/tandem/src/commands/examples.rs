@@ -6,6 +6,7 @@ use clap::Command;
 const EXAMPLES: &[&str] = &[
     "tandem init --name fra-1 --site fra",
     "tandem join TOKEN --name lon-1 --site lon",
+    "tandem doctor --json",
     "tandem node -c /etc/tandem/node.toml --check",
     "tandem demo --calls 50 --exit",
     "tandem apply -f tables.toml --dry-run",

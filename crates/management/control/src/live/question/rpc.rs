@@ -44,6 +44,7 @@ messages! {
     by_field {
         Node {} = GetNode(GetNodeRequest),
         Actors {} = ListActors(ListActorsRequest),
+        Diagnose {} = Diagnose(DiagnoseRequest),
         Rejections {} = ListRejections(ListRejectionsRequest),
         Calls { trunk, account, after, limit } = ListCalls(ListCallsRequest),
         Call { id, messages } = GetCall(GetCallRequest),
@@ -95,6 +96,7 @@ messages! {
         PauseRecording { outcome } = PauseRecording(PauseRecordingReply),
     }
     whole {
+        Diagnosis[0] = Diagnose,
         Rejections[0] = ListRejections,
         Calls[0] = ListCalls,
         Settings[0] = GetSettings,

@@ -1,0 +1,164 @@
+//! `tandem doctor`: collects what each node finds by itself, and compares the nodes.
+
+use super::Control;
+use super::local::{Local, blocking};
+use super::question::{Answer, Question};
+use crate::machine::Diagnosis;
+use api::Finding;
+use api::Severity::{Critical, Warning};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use transcoder::Codec;
+
+/// The clock offset that is reported, as in the alert rules.
+const CLOCK_MS: u64 = 1_000;
+/// The codecs that need libraries, with Debian's packages.
+const LIBRARIES: [(&str, &str); 4] = [
+    ("opus", "libopus0"),
+    ("G729", "libbcg729-0"),
+    ("AMR", "libopencore-amrnb0"),
+    ("AMR-WB", "libopencore-amrwb0 and libvo-amrwbenc0"),
+];
+
+impl Control {
+    pub(super) async fn findings(&self) -> api::Findings {
+        let read = |answer| if let Answer::Diagnosis(diagnosis) = answer { Some(diagnosis) } else { None };
+        let (cluster, own, heard) =
+            tokio::join!(self.seen(), self.local.diagnose(), self.peers.ask(&Question::Diagnose, read));
+        let replicated = self.parts.cluster.replicated();
+        let named = |(id, diagnosis)| Some((replicated.member(id)?.name.to_string(), diagnosis));
+        let mut nodes: BTreeMap<String, Diagnosis> = heard.replies.into_iter().filter_map(named).collect();
+        nodes.insert(self.local.name.clone(), own);
+        // An older release cannot be asked.
+        for member in replicated.members().values() {
+            let facts = &mut nodes.entry(member.name.to_string()).or_default().facts;
+            facts.insert("protocol version".to_owned(), member.protocol.to_string());
+        }
+        let peers = self.parts.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+        let offsets =
+            peers.iter().filter(|peer| peer.is_heard()).filter_map(|peer| Some((peer.clock_ms?, &*peer.name)));
+
+        let mut findings = of_cluster(&cluster, &heard.missing);
+        findings.extend(wrong_clocks(offsets.chain([(0, &*self.local.name)]).collect()));
+        findings.extend(differences(&nodes));
+        findings.extend(self.storage_warnings().into_iter().map(|it| Warning.finding(it.check, it.what, it.fix)));
+        for (name, diagnosis) in nodes {
+            findings.extend(diagnosis.findings.into_iter().map(|finding| finding.on(&name)));
+        }
+        findings.sort_by_key(|finding| finding.severity);
+        api::Findings { findings }
+    }
+}
+
+impl Local {
+    pub(super) async fn diagnose(&self) -> Diagnosis {
+        let (machine, parts) = (Arc::clone(&self.machine), Arc::clone(&self.parts));
+        blocking(move || {
+            let mut diagnosis = machine.diagnose(supervise::now().wall);
+            if !parts.cdr.stores() {
+                let what = "the disk is full or failing, so the node cannot store CDRs and takes no calls";
+                let fix = "free space in `data_dir`; the node returns to service by itself";
+                diagnosis.findings.insert(0, Critical.finding("disk", what, fix));
+            }
+            let (replicated, peers) = (parts.cluster.replicated(), parts.cluster.mesh().map(mesh::Handle::peers));
+            let detoured = peers.iter().flatten().filter(|peer| peer.via.is_some());
+            for member in detoured.filter_map(|peer| replicated.member(peer.id)) {
+                let what = format!("the node reaches {} only through a third node", member.name);
+                diagnosis.findings.push(Warning.finding("ports", what, format!("allow TCP to {}", member.mesh)));
+            }
+            if !replicated.member(parts.cluster.me()).is_some_and(|me| me.witness) {
+                diagnosis.findings.extend(missing_codecs(&parts.tables.view()));
+            }
+            diagnosis
+        })
+        .await
+    }
+}
+
+fn missing_codecs(view: &routing::View) -> Vec<Finding> {
+    let missing = |(codec, packages): (&str, &str)| {
+        let lists = |codecs: &[String]| codecs.iter().any(|listed| listed == codec);
+        let trunk = view.trunks().find(|trunk| {
+            let is_allowed = trunk.codecs.is_empty() || lists(&trunk.codecs);
+            lists(&trunk.licensed_codecs) || codec == "opus" && trunk.transcode && is_allowed
+        })?;
+        let what = format!("trunk {} uses {codec}, but the node lacks its library and cannot transcode it", trunk.name);
+        let fix = format!("install {packages}, and restart the node");
+        (!Codec::described(codec, None)?.is_available()).then(|| Warning.finding("codecs", what, fix))
+    };
+    LIBRARIES.into_iter().filter_map(missing).collect()
+}
+
+fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding> {
+    let mut all = Vec::new();
+    if !cluster.quorum {
+        let what = "the cluster has no quorum, so no call is taken over and nothing can be changed";
+        all.push(Critical.finding("cluster", what, "start or reconnect a majority of the voting nodes"));
+    }
+    for node in &cluster.nodes {
+        if let Some(missing) = cluster.missing.iter().chain(unchecked).find(|missing| missing.node == node.name) {
+            let what = format!("the node does not answer ({})", missing.why);
+            let fix = format!("run `tandem doctor` on its host, and allow TCP to {}", node.address);
+            all.push(Critical.finding("cluster", what, fix).on(&node.name));
+        }
+        if node.uplink_lost {
+            let what = "SIP peers answer only the other nodes, so this one takes no calls";
+            all.push(Critical.finding("cluster", what, "check its routes and firewall for SIP").on(&node.name));
+        }
+    }
+    all
+}
+
+/// Compares each node's offset in milliseconds with the median, so that a node with a wrong clock blames itself.
+fn wrong_clocks(mut offsets: Vec<(i64, &str)>) -> Vec<Finding> {
+    offsets.sort_unstable();
+    let Some(&(median, reference)) = offsets.get(offsets.len() / 2) else { return Vec::new() };
+    let finding = |(offset, node): (i64, &str)| {
+        let (seconds, side) =
+            ((offset.abs_diff(median) + 500) / 1000, if offset > median { "ahead of" } else { "behind" });
+        let what = format!("the clock is {seconds} s {side} that of {reference}, so their CDRs' times disagree");
+        Warning.finding("clock", what, "run NTP on both hosts: `timedatectl set-ntp true`").on(node)
+    };
+    offsets.into_iter().filter(|(offset, _)| offset.abs_diff(median) >= CLOCK_MS).map(finding).collect()
+}
+
+fn differences(nodes: &BTreeMap<String, Diagnosis>) -> Vec<Finding> {
+    let mut facts = BTreeMap::<&str, BTreeMap<&str, Vec<&str>>>::new();
+    for (node, diagnosis) in nodes {
+        for (fact, value) in &diagnosis.facts {
+            facts.entry(fact).or_default().entry(value).or_default().push(node);
+        }
+    }
+    let finding = |(fact, values): (&str, BTreeMap<&str, Vec<&str>>)| {
+        let groups = Vec::from_iter(values.iter().map(|(value, nodes)| format!("{value} on {}", nodes.join(", "))));
+        let fix = match fact.ends_with("version") {
+            true => "finish the rolling upgrade",
+            false => "make it equal on all nodes, and restart those that change one at a time",
+        };
+        Warning.finding("differences", format!("the nodes differ in {fact}: {}", groups.join("; ")), fix)
+    };
+    facts.into_iter().filter(|(_, values)| values.len() > 1).map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_with_the_wrong_clock_blames_itself() {
+        let [found] = &wrong_clocks(vec![(7_200_000, "a"), (7_200_900, "b"), (0, "me")])[..] else { panic!("one") };
+        assert!(found.node.as_deref() == Some("me") && found.what.contains("7200 s behind that of a"), "{found:?}");
+    }
+
+    #[test]
+    fn only_nodes_that_report_a_fact_are_compared() {
+        let node = |name: &str, value: Option<&str>| {
+            let facts = value.map(|value| ("key".to_owned(), value.to_owned())).into_iter().collect();
+            (name.to_owned(), Diagnosis { findings: Vec::new(), facts })
+        };
+        let mut nodes = BTreeMap::from([node("a", Some("1")), node("b", Some("1")), node("witness", None)]);
+        assert_eq!(differences(&nodes), []);
+        nodes.extend([node("c", Some("2"))]);
+        assert_eq!(differences(&nodes)[0].what, "the nodes differ in key: 1 on a, b; 2 on c");
+    }
+}
