@@ -1,6 +1,7 @@
 //! A node's part of the cluster's history: it delivers rows to two nodes, sends queries to a holder, and answers the
 //! requests of other nodes.
 
+mod audit;
 mod maintenance;
 
 use crate::cluster::{COPIES, Cluster, Member, by_priority};
@@ -8,7 +9,7 @@ use crate::database::{Database, TOTALS_TIME};
 use crate::day::day_of;
 use crate::engine::Memory;
 use crate::error::{Result, failed};
-use crate::files::{forget_loaded_files, is_storable};
+use crate::files::{Additions, forget_loaded_files, is_storable};
 use crate::privacy::{Erasure, Erasures, Redaction};
 use crate::wire::legacy::{self, LongReplies};
 use crate::wire::{DayCopy, Reply, Request, Rows, Status};
@@ -20,6 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+pub use audit::Extent;
 
 /// The timeout of a request other than a query.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,10 +40,6 @@ pub struct Options {
     pub memory: Option<Memory>,
     /// Whether the node takes part in the history.
     pub is_on: bool,
-    /// How many days before the current UTC day are kept; all if `None`.
-    pub keep_days: Option<u32>,
-    /// How many days before the current UTC day keep their numbers unmasked; all if `None`.
-    pub mask_days: Option<u32>,
 }
 
 /// The cluster's CDR history, as reached from one node. Clones share their state.
@@ -69,6 +68,8 @@ struct Progress {
     has_loaded_files: bool,
     /// A holder's erasures, while this node's database cannot be opened.
     borrowed_erasures: Option<Arc<Erasures>>,
+    census: audit::Census,
+    additions: Additions,
     /// Each past day's number of rows at the last check for retention.
     rows_seen: BTreeMap<u64, u64>,
     /// Whether this node is a holder that has caught up, and so answers queries.
@@ -95,10 +96,23 @@ impl History {
         self.0.options.is_on
     }
 
-    /// See [`Options::keep_days`].
-    #[must_use]
-    pub fn keep_days(&self) -> Option<u32> {
-        self.0.options.keep_days
+    /// The erasures that this node remembers, for a backup.
+    ///
+    /// # Errors
+    /// This node's database cannot be opened.
+    pub fn erasures(&self) -> Result<Vec<Erasure>> {
+        Ok(self.redaction()?.erasures.iter().collect())
+    }
+
+    /// Applies the erasures of a backup. The other nodes get them in their next round of copying.
+    ///
+    /// # Errors
+    /// This node's database cannot be written.
+    pub fn restore_erasures(&self, erasures: &[Erasure]) -> Result<()> {
+        if self.is_on() {
+            return self.0.database()?.erase(erasures, self.0.cluster.now(), 0);
+        }
+        erasures.iter().try_for_each(|erasure| self.0.write(&Request::Erase(*erasure), true))
     }
 
     /// What to remove from copies of CDRs before they are served. It asks no other node.
@@ -109,7 +123,8 @@ impl History {
         }
         let borrowed = self.0.progress.lock().borrowed_erasures.clone();
         let erasures = borrowed.or_else(|| Some(self.0.database().ok()?.erasures())).unwrap_or_default();
-        Redaction { erasures, first_day: self.0.first_day(), first_unmasked_day: self.0.first_unmasked_day() }
+        let expiry = self.0.cluster.expiry();
+        Redaction { erasures, first_day: day_of(expiry.rows), first_unmasked_day: day_of(expiry.numbers) }
     }
 
     /// Answers a request from [`Cluster::ask`] on another node.
@@ -175,6 +190,10 @@ impl Store for History {
         if let Reply::CompleteUntil(time) = reply { Ok(time) } else { Err(unexpected()) }
     }
 
+    fn first_loss(&self, span: std::ops::Range<Wall>) -> Option<Wall> {
+        self.0.progress.lock().census.first_loss(&span)
+    }
+
     /// Also covers the calls in progress. Every node rewrites its files in the background; one that is down does so
     /// when it returns.
     fn erase(&self, number: &str) -> Result<()> {
@@ -215,11 +234,13 @@ impl Node {
 
     /// The oldest day that is kept.
     fn first_day(&self) -> u64 {
-        self.options.keep_days.map_or(0, |days| day_of(self.cluster.now()).saturating_sub(days.into()))
+        let expiry = self.cluster.expiry();
+        if expiry.is_agreed { day_of(expiry.rows) } else { 0 }
     }
 
     fn first_unmasked_day(&self) -> u64 {
-        self.options.mask_days.map_or(0, |days| day_of(self.cluster.now()).saturating_sub(days.into()))
+        let expiry = self.cluster.expiry();
+        if expiry.is_agreed { day_of(expiry.numbers) } else { 0 }
     }
 
     /// Sends a change to two nodes: the holders, or other nodes in place of holders that fail. One node suffices if all
@@ -312,6 +333,10 @@ impl Node {
                 let has = |it: &DayCopy| database.copied(it.day, it.copy).is_ok_and(|rows| rows >= it.rows);
                 Reply::HasCopied(days.iter().filter(|it| it.day >= self.first_day()).all(has))
             }
+            Request::CountCopied(days) => {
+                let copied = days.iter().map(|it| Ok(database.copied(it.day, it.copy)?.min(it.rows)));
+                Reply::Copied(copied.sum::<Result<u64>>()?)
+            }
             Request::Erasures => Reply::Erasures(database.erasures().iter().collect()),
             Request::Erase(erasure) => {
                 database.erase(&[*erasure], self.cluster.now(), self.first_day()).map(|()| Reply::Done)?
@@ -334,11 +359,18 @@ impl Node {
 
     fn status(&self, database: &Database) -> Status {
         // The times are read before the days, so that the days cover them.
-        let (delivered_until, complete_until) = {
+        let mut status = {
             let progress = self.progress.lock();
-            (progress.own_delivered, progress.complete_until)
+            Status {
+                delivered_until: progress.own_delivered,
+                complete_until: progress.complete_until,
+                days: Vec::new(),
+                erasures: 0,
+                expected: progress.census.expected.clone().into_iter().collect(),
+                incomplete_days: progress.census.incomplete_days.clone(),
+            }
         };
-        let days = database.days().into_iter().map(|(day, state)| DayCopy { day, copy: state.copy, rows: state.rows });
-        Status { delivered_until, complete_until, days: days.collect(), erasures: database.erasures().checksum() }
+        (status.days, status.erasures) = (audit::days(database), database.erasures().checksum());
+        status
     }
 }

@@ -5,12 +5,15 @@
 
 mod accounts;
 mod actors;
+mod backups;
 mod bans;
 mod billing;
 mod cdr;
 mod cluster;
 mod code;
 mod decks;
+mod doctor;
+mod enrolment;
 mod events;
 mod fraud;
 mod history;
@@ -41,13 +44,16 @@ pub use self::tables::{
 };
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalance};
 pub use actors::{Actor, Actors};
+pub use backups::{Backup, BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, NextInvoices, ResumeInvoices};
 pub use bans::{Ban, Bans};
-pub use cluster::{Cluster, Drain, Member, Rescue, SipAddress, SipAddresses};
+pub use cluster::{Cluster, DataCount, Drain, Member, Rescue, SipAddress, SipAddresses, StorageWarning};
 pub use code::Code;
 pub use decks::{
     CompareQuery, ComparedDeck, DeckComparison, DeriveDeck, DerivedDeck, ExportQuery, ExportedDeck, ExportedRate,
     NoticeQuery, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat,
 };
+pub use doctor::{Finding, Findings, Severity};
+pub use enrolment::{CreatedJoinToken, Enrolment, EnrolmentRequest, NewJoinToken};
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
 pub use history::{CdrErasure, CdrPage, CdrSearch, CdrsErased};

@@ -2,8 +2,11 @@
 
 mod actors;
 mod aors;
+mod backup;
 mod bans;
 mod cluster;
+mod copies;
+mod doctor;
 mod erasure;
 mod events;
 mod explain;
@@ -18,17 +21,20 @@ mod question;
 mod recording_disk;
 mod recordings;
 mod records;
+mod recovery;
 mod registered;
 mod rejections;
 mod restore;
 mod samples;
 mod services;
+mod settings;
 mod spending;
 mod test_call;
 mod traces;
 mod traffic;
 
 use crate::machine::Machine;
+use crate::policy::{NodeSettings, Policy};
 use crate::{Answer, ControlPlane, Import, Sample};
 use ::events::{Cursor, Filter, Subscription};
 use api::Problem;
@@ -52,9 +58,10 @@ pub struct Control {
     parts: Arc<Parts>,
     local: Arc<Local>,
     peers: Peers,
-    machine: Arc<Machine>,
+    admission: Option<crate::Admission>,
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
+    backup_jobs: OnceLock<Arc<crate::BackupJobs>>,
 }
 
 impl Control {
@@ -67,27 +74,22 @@ impl Control {
         machine: Arc<Machine>,
         options: cdr_store::Options,
         event_storage: ::events::Storage,
+        settings: NodeSettings,
     ) -> Result<Self, ::events::Error> {
         let parts = Arc::clone(node.parts());
-        let history = history::open(Arc::clone(&parts), node.options().site.clone(), options);
-        let local = Arc::new(Local::new(node, events::open(node, event_storage, history.clone())?, history));
+        let policy = Arc::new(Policy::new(Arc::clone(&parts), &node.options().data_dir, settings, options.is_on));
+        let history = history::open(Arc::clone(&parts), Arc::clone(&policy), node.options().site.clone(), options);
+        let events = events::open(node, event_storage, history.clone(), Arc::clone(&policy))?;
+        let local = Arc::new(Local::new(node, machine, events, history, policy));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
-        Ok(Self { peers, parts, local, machine, external_store: OnceLock::new() })
+        Ok(Self { peers, parts, local, admission: None, external_store: OnceLock::new(), backup_jobs: OnceLock::new() })
     }
 
-    /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
-    async fn gather_by_name<T>(
-        &self,
-        limit: usize,
-        question: impl Fn(&str, Option<String>, usize) -> Question,
-        read: fn(RenderedTrace) -> Option<Page<T>>,
-    ) -> Result<Heard<Page<T>, String>, Problem> {
-        let Heard { replies, missing } = self.gather_from(limit, question, read).await?;
-        let replicated = self.parts.cluster.replicated();
-        let name =
-            |node| replicated.member(node).map_or_else(|| self.local.name.clone(), |member| member.name.to_string());
-        Ok(Heard { replies: replies.into_iter().map(|(node, page)| (name(node), page)).collect(), missing })
+    /// Lets new hosts join through this node.
+    #[must_use]
+    pub fn with_admission(self, admission: Option<crate::Admission>) -> Self {
+        Self { admission, ..self }
     }
 
     /// Collects pages from all nodes, this node's first.
@@ -95,15 +97,6 @@ impl Control {
         &self,
         limit: usize,
         question: impl Fn(Option<String>, usize) -> Question,
-        read: fn(RenderedTrace) -> Option<Page<T>>,
-    ) -> Result<Heard<Page<T>>, Problem> {
-        self.gather_from(limit, |_, after, limit| question(after, limit), read).await
-    }
-
-    async fn gather_from<T>(
-        &self,
-        limit: usize,
-        question: impl Fn(&str, Option<String>, usize) -> Question,
         read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Heard<Page<T>>, Problem> {
         let (own, others) = tokio::join!(self.own(limit, &question, read), self.peers.gather(limit, &question, read));
@@ -116,7 +109,7 @@ impl Control {
     async fn own<T>(
         &self,
         limit: usize,
-        question: impl Fn(&str, Option<String>, usize) -> Question,
+        question: impl Fn(Option<String>, usize) -> Question,
         read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Page<T>, Problem> {
         let here = |asked: Question| async move {
@@ -126,10 +119,9 @@ impl Control {
             }
             read(replies).ok_or_else(|| "sent an unexpected response".to_owned())
         };
-        let own_question = |after, limit| question(&self.local.name, after, limit);
         // Local queries need no timeout.
         let with_long_timeout = Instant::now() + Duration::from_secs(3600);
-        match pages(limit, with_long_timeout, own_question, here).await {
+        match pages(limit, with_long_timeout, question, here).await {
             (page, None) => Ok(page),
             (_, Some(why)) => Err(Problem::new(500, format!("this node {why}"))),
         }
@@ -215,8 +207,16 @@ impl ControlPlane for Control {
         Err("the node is joining the cluster".to_owned())
     }
 
+    fn admission(&self) -> Option<&crate::Admission> {
+        self.admission.as_ref()
+    }
+
     fn actors(&self, node: Option<String>) -> Answer<'_, api::Actors> {
         Box::pin(self.actors_of(node))
+    }
+
+    fn doctor(&self) -> Answer<'_, api::Findings> {
+        Box::pin(async move { Ok(self.findings().await) })
     }
 
     fn rejections(&self) -> Answer<'_, api::Rejections> {
@@ -257,7 +257,11 @@ impl ControlPlane for Control {
 
     fn samples(&self) -> Vec<Sample> {
         let mut all = samples::of(&self.parts);
-        all.extend(self.machine.samples());
+        all.extend(self.local.machine.samples());
+        all.extend(self.storage_samples());
+        all.extend(self.copy_samples());
+        let is_overdue = self.local.policy.is_backup_overdue();
+        all.extend(is_overdue.map(|it| Sample::new("tandem_backup_overdue", &[], f64::from(it))));
         let lag = |(name, lag): (String, Duration)| {
             Sample::new("tandem_webhook_lag_seconds", &[("webhook", &*name)], lag.as_secs_f64())
         };
@@ -355,7 +359,7 @@ impl ControlPlane for Control {
     fn own_trunks(&self) -> Answer<'_, api::Trunks> {
         Box::pin(async move {
             let read = |reply| if let RenderedTrace::Trunks(page) = reply { Some(page) } else { None };
-            let page = self.own(usize::MAX, |_, after, _| Question::Trunks { after }, read).await?;
+            let page = self.own(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
             Ok(api::Trunks { trunks: merge::trunks([page]), ..api::Trunks::default() })
         })
     }
@@ -393,8 +397,8 @@ impl ControlPlane for Control {
         Box::pin(async move { self.empty(&asked).await })
     }
 
-    fn remove(&self, name: String) -> Answer<'_, ()> {
-        Box::pin(async move { self.take_out(&name).await })
+    fn remove(&self, name: String, force: bool) -> Answer<'_, ()> {
+        Box::pin(async move { self.take_out(&name, force).await })
     }
 
     fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()> {
@@ -402,6 +406,9 @@ impl ControlPlane for Control {
     }
 
     fn import(&self, import: Import) -> Answer<'_, api::Imported> {
+        if matches!(import.what, crate::ImportOf::Backup) {
+            return Box::pin(restore::run(self, import));
+        }
         Box::pin(imports::run(self.parts.tables.clone(), import, crate::decks::kept_since(self)))
     }
 
@@ -415,8 +422,19 @@ impl ControlPlane for Control {
         Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
     }
 
+    fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>> {
+        self.backup_jobs.get().cloned()
+    }
+
+    fn erasures(&self) -> Vec<cdr_store::Erasure> {
+        self.local.history.erasures().unwrap_or_else(|error| {
+            tracing::warn!(%error, "backup: failed to read the erasures; the backup lacks them");
+            Vec::new()
+        })
+    }
+
     fn cdr_keep_days(&self) -> Option<u32> {
-        self.local.history.keep_days()
+        self.local.policy.cdr_keep_days()
     }
 
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {

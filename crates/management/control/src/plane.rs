@@ -24,6 +24,7 @@ pub struct RunningCosts {
 /// A call's recording, whose objects have been located.
 pub struct Recording {
     pub(crate) call: String,
+    pub(crate) names: Vec<recordings::Name>,
     pub(crate) timeline: recordings::Timeline,
     pub(crate) missing: Vec<api::Missing>,
     pub(crate) fetch: Box<dyn Fn(recordings::Name) -> Fetched + Send + Sync>,
@@ -114,6 +115,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Ok(api::Actors::default()) })
     }
 
+    /// What is wrong with the nodes, their hosts and their settings.
+    fn doctor(&self) -> Answer<'_, api::Findings> {
+        Box::pin(async { Ok(api::Findings::default()) })
+    }
+
     /// The sources that failed authentication on any node, the most recent first.
     fn rejections(&self) -> Answer<'_, api::Rejections> {
         Box::pin(async { Ok(api::Rejections::default()) })
@@ -144,12 +150,17 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The cluster as this node sees it.
     fn cluster(&self) -> Answer<'_, api::Cluster>;
 
+    /// What this node needs to admit new hosts, if it has the CA's key and serves HTTPS.
+    fn admission(&self) -> Option<&crate::Admission> {
+        None
+    }
+
     /// Starts draining a node, or returns it to service. Its calls and shards move to other nodes while it keeps
     /// running.
     fn drain(&self, asked: api::Drain) -> Answer<'_, ()>;
 
-    /// Permanently removes a node from the cluster.
-    fn remove(&self, name: String) -> Answer<'_, ()>;
+    /// Permanently removes a node from the cluster. Without `force`, it fails if that could lose data.
+    fn remove(&self, name: String, force: bool) -> Answer<'_, ()>;
 
     /// Continues without all other nodes, which are permanently lost.
     fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()>;
@@ -165,6 +176,16 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Returns how many CDRs had it.
     fn erase_cdrs(&self, _number: String) -> Answer<'_, u64> {
         Box::pin(async { Err(crate::cdr_search::switched_off()) })
+    }
+
+    /// The node's backup jobs, if it has `[backup]`.
+    fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>> {
+        None
+    }
+
+    /// The erasures that a backup must carry. It may block.
+    fn erasures(&self) -> Vec<cdr_store::Erasure> {
+        Vec::new()
     }
 
     /// For how many days CDRs are kept; `None` for ever.

@@ -1,10 +1,12 @@
 //! Every route of the API in one table: the router and the OpenAPI document are both made from it.
 
 mod accounts;
+mod backups;
 mod bans;
 mod calls;
 mod cluster;
 mod decks;
+mod enrolment;
 mod events;
 mod gate;
 mod health;
@@ -78,11 +80,13 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(invoices::routes());
     routes.extend(invoice_files::routes());
     routes.extend(mail::routes());
+    routes.extend(backups::routes());
     routes.extend(tables::routes());
     routes.extend(imports::routes());
     routes.extend(decks::routes());
     routes.extend(reports::routes());
     routes.extend(cluster::routes());
+    routes.extend(enrolment::routes());
     routes.extend(tokens::routes());
     routes.extend(logins::routes());
     routes.extend(rows::routes(&routes));

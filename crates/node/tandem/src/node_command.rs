@@ -4,6 +4,7 @@ use crate::allocator;
 use crate::cluster_runtime::{self, ClusterRuntime};
 use crate::config::{Config, Problem};
 use crate::fast_path;
+use crate::host_checks::{self, is_here};
 use crate::limits;
 use crate::logging;
 use crate::reload::{Hangup, Renewal};
@@ -14,7 +15,7 @@ use cli::output::print_line;
 use control::{Control, Machine, ServiceOptions, Services};
 use http_server::{Listener, PendingServer, Recorder};
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -38,6 +39,8 @@ pub(crate) struct Arguments {
     log: logging::Format,
 }
 
+/// The descriptors that a node needs besides those for media.
+const OTHER_FILES: u64 = 1_000;
 /// How long calls may take to clear at shutdown.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a starting node listens for stray RTP sent to the previous process's ports: three typical packet intervals.
@@ -49,7 +52,15 @@ const STRAYS: Duration = Duration::from_millis(60);
 /// # Errors
 /// Fails if the file is invalid, a port is in use, a store is damaged, or the cluster rejects the node.
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let config = Config::load(&arguments.config)?;
+    let mut config = Config::load(&arguments.config)?;
+    let _trial = if arguments.check { config.with_trial_certificate()? } else { None };
+    // A full disk must not keep a node with a valid certificate from starting; the reload service reports the error.
+    if let Some(certificate) = config.own_certificate()
+        && let Err(error) = certificate.renew(api::now())
+        && !certificate.files.cert.exists()
+    {
+        return Err(error).context("cannot issue the certificate of [cluster.tls]");
+    }
     config.find_files(&arguments.config)?;
     let http = http_options(&config);
     http.check().map_err(|error| Problem::found(&arguments.config, "http.tokens", error.to_string()))?;
@@ -61,6 +72,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         net::certificates::trust::add_private(file.certificates()?);
     }
     allocator::keep_huge_pages();
+    store_memory::set_budget(config.node.store_megabytes);
     let fast_path = fast_path::Outcome::load(config.media.kernel, &media(&config)).map_err(|error| {
         let text = format!("is \"required\", but the kernel fast path is unavailable: {error}");
         Problem::found(&arguments.config, "media.kernel", text)
@@ -93,9 +105,7 @@ fn warnings(path: &Path, config: &Config) -> Vec<String> {
 
 /// Performs the startup checks with the same exit code, without binding or writing anything.
 fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<ExitCode> {
-    // Reads the certificates as well.
-    let mesh = options(config).with_context(|| path.display().to_string())?.mesh;
-    mesh.map_or(Ok(()), |mesh| mesh.check()).with_context(|| format!("{}: [cluster]", path.display()))?;
+    check_options(path, config)?;
     warnings.iter().for_each(|line| print_line(&format!("warning: {line}")));
     for ip in config.own_addresses().into_iter().filter(|ip| !is_here(*ip)) {
         print_line(&format!(
@@ -107,14 +117,22 @@ fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether the address is currently assigned to this machine.
-fn is_here(ip: IpAddr) -> bool {
-    let bound = UdpSocket::bind((ip, 0));
-    !bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+/// Loads the certificates, and checks the cluster's settings.
+///
+/// # Errors
+/// The node would not start.
+pub(crate) fn check_options(path: &Path, config: &Config) -> anyhow::Result<()> {
+    let mesh = options(config).with_context(|| path.display().to_string())?.mesh;
+    mesh.map_or(Ok(()), |mesh| mesh.check()).with_context(|| format!("{}: [cluster]", path.display()))
 }
 
 fn http_options(config: &Config) -> http_server::Options {
-    let tls = config.http.tls.as_ref().map(|tls| http_server::Tls { cert: tls.cert.clone(), key: tls.key.clone() });
+    let cluster = config.own_certificate().map(|own| http_server::ClusterCertificate {
+        server_name: mesh::certs::dns_name(&config.node.name),
+        cert: own.files.cert,
+        key: own.files.key,
+    });
+    let tls = config.http.tls.clone().map(|tls| http_server::Tls { cert: tls.cert, key: tls.key, cluster });
     http_server::Options { listen: config.http.listen, tokens: tokens(config), tls }
 }
 
@@ -131,7 +149,7 @@ pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
 /// Warns at startup about a low descriptor limit, which would otherwise show only later as rejected calls.
 fn check_files(config: &Config) {
     let allowed = limits::raise_open_files();
-    let needed = media(config).descriptors() + 1_000;
+    let needed = media(config).descriptors() + OTHER_FILES;
     if allowed < needed {
         tracing::warn!(
             allowed,
@@ -223,10 +241,10 @@ fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, me
         mesh::Certificates::load(files, &config.node.name)
     };
     Ok(mesh::Options {
-        join: config.cluster.join.iter().map(ToString::to_string).collect(),
+        join: config.cluster.seeds(),
         tls: config.cluster.tls.as_ref().map(read).transpose()?,
         witness: config.node.witness,
-        mesh: config.cluster.advertised().unwrap_or(listen).to_string(),
+        mesh: config.cluster.advertised().unwrap_or_else(|| listen.to_string()),
         http: config.http.listen.to_string(),
         ..mesh::Options::new(&config.node.name, &config.node.site, listen)
     })
@@ -257,7 +275,7 @@ async fn serve(
     if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
         mesh.runtime = cluster.handle();
     }
-    let machine = Arc::new(Machine::new(&config.node.data_dir));
+    let machine = Arc::new(machine(file, config, &options, fast_path));
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
@@ -267,7 +285,9 @@ async fn serve(
         server.serve(shutdown.requested()).await;
     });
     let tree = Tree::default();
-    let process = tree.start(vec![http, renewal.service(hangup), Service::new("log", (), |_| logging::watch())]).await;
+    let mut process = vec![http, renewal.service(hangup), Service::new("log", (), |_| logging::watch())];
+    process.extend(options.media.kernel.clone().map(fast_path::service));
+    let process = tree.start(process).await;
     #[cfg(debug_assertions)]
     tree.start(vec![panic_injection(&tree)?]).await;
     let mut node = tokio::select! {
@@ -278,8 +298,9 @@ async fn serve(
         }
     };
     let events = control::EventStorage::Disk(config.node.data_dir.join("events"));
-    let control =
-        Arc::new(Control::new(&node, machine, config.records.history_options(&config.node.data_dir), events)?);
+    let history = config.records.history_options(&config.node.data_dir);
+    let control = Control::new(&node, machine, history, events, node_settings(config))?;
+    let control = Arc::new(control.with_admission(config.admission()));
     let services = Services::start(&node, &control, service_options(config)).await?;
     open_http(opening, config, &control, &node.parts().tables);
     watchdog::start()?;
@@ -293,9 +314,30 @@ async fn serve(
     Ok(0)
 }
 
+fn machine(file: &Path, config: &Config, options: &switch::Options, fast_path: fast_path::Outcome) -> Machine {
+    let (file, config) = (file.to_owned(), config.clone());
+    let (key, files) = (options.keys.fingerprint(), options.media.descriptors() + OTHER_FILES);
+    Machine::new(&config.node.data_dir).with_checks(move || {
+        let mut diagnosis = host_checks::run(&file, &config, key.as_deref());
+        diagnosis.findings.extend(host_checks::open_files(files).into_iter().chain(fast_path.finding()));
+        diagnosis
+    })
+}
+
+fn node_settings(config: &Config) -> control::NodeSettings {
+    control::NodeSettings {
+        cdr_keep_days: config.records.keep_days,
+        cdr_mask_days: config.records.mask_days,
+        recording_keep_days: config.recording.keep_days,
+        sinks: config.records.sink.iter().map(|sink| sink.name().to_owned()).collect(),
+        bucket: config.recording.s3.clone(),
+    }
+}
+
 fn service_options(config: &Config) -> ServiceOptions<'_> {
     ServiceOptions {
         recording: &config.recording,
+        backup: config.backup.as_ref(),
         sinks: &config.records.sink,
         search_sink: config.records.search_sink.as_deref(),
         traces: config.ladder.disk_options(&config.node.data_dir),
@@ -357,7 +399,10 @@ async fn until_signalled(
 /// not there yet, the clock is not set, or a certificate is about to be replaced.
 pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
     let of_node = |cause: &(dyn std::error::Error + 'static)| {
-        cause.is::<switch::Error>() || cause.is::<mesh::Error>() || cause.is::<http_server::Error>()
+        cause.is::<enrolment::Error>()
+            || cause.is::<switch::Error>()
+            || cause.is::<mesh::Error>()
+            || cause.is::<http_server::Error>()
     };
     error.chain().any(of_node)
         && error.chain().any(|cause| {

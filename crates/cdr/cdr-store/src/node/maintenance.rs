@@ -56,14 +56,19 @@ impl History {
         })
     }
 
-    /// Loads the CSV files, unless that is done.
+    /// Loads the CSV files, unless that is done, and those that were added since.
     pub(crate) fn load(&self, files: &CsvFiles) -> Result<()> {
         if !self.0.progress.lock().has_loaded_files {
             // Opening creates the directory, or replaces a damaged one together with its record of loaded files.
             self.0.database()?;
             files.load(&self.0.options.folder, |rows| self.clone().write(rows).map(drop))?;
-            self.0.progress.lock().has_loaded_files = true;
         }
+        let (options, mut additions) = (&self.0.options, std::mem::take(&mut self.0.progress.lock().additions));
+        // The times of files are not those of a simulation.
+        let is_done = options.memory.is_some()
+            || files.load_added(&options.folder, &mut additions, |rows| self.clone().write(rows).map(drop))?;
+        let mut progress = self.0.progress.lock();
+        (progress.has_loaded_files, progress.additions) = (is_done, additions);
         Ok(())
     }
 
@@ -75,6 +80,7 @@ impl History {
             progress.borrowed_erasures = None;
             progress.own_delivered = fed_until.filter(|_| progress.has_loaded_files).unwrap_or_default();
         }
+        node.update_census(&database)?;
         let holders: Vec<Member> = node.stores().into_iter().take(COPIES).collect();
         let is_holder = holders.iter().any(|holder| holder.id == node.cluster.me());
         let result = if is_holder { node.catch_up(&database, &holders) } else { node.hand_over(&database, &holders) };
@@ -82,6 +88,8 @@ impl History {
         metrics::gauge!("tandem_history_rows").set(float(rows));
         metrics::gauge!("tandem_history_bytes").set(float(database.bytes()));
         metrics::gauge!("tandem_history_erasures_pending").set(float(database.pending_erasures() as u64));
+        let incomplete_days = node.progress.lock().census.incomplete_days.len();
+        metrics::gauge!("tandem_history_incomplete_days").set(float(incomplete_days as u64));
         metrics::gauge!("tandem_history_holder").set(u8::from(node.progress.lock().is_ready));
         result
     }
@@ -91,10 +99,10 @@ impl History {
         let (node, database) = (&*self.0, self.0.database()?);
         let _changing = node.changing_days.lock();
         let today = day_of(node.cluster.now());
-        let first_unmasked = node.first_unmasked_day();
+        let (first_day, first_unmasked) = (node.first_day(), node.first_unmasked_day());
         database.apply_erasures()?;
         for (day, state) in database.days() {
-            if day < node.first_day() {
+            if day < first_day {
                 database.delete(day, state)?;
             } else if day < first_unmasked && !state.is_masked {
                 database.mask(day)?;
@@ -134,6 +142,7 @@ impl Node {
         {
             database.erase(&erasures, self.cluster.now(), self.first_day())?;
         }
+        self.progress.lock().census.expect(status.expected.iter().copied());
         Ok(Some(status))
     }
 
@@ -146,6 +155,8 @@ impl Node {
             let delivering = members.iter().filter(|member| !progress.switched_off.contains(&member.id));
             delivering.map(|member| delivered(member.id).copied().unwrap_or_default()).min().unwrap_or_default()
         };
+        // Likewise, only the rows that were counted before this round are certain to be in it.
+        let expected = self.progress.lock().census.expected.clone();
         members.retain(|member| member.id != me && member.has_history);
         let (mut has_met_all, mut has_met_holders, mut of_others) = (true, true, Wall::default());
         for member in &members {
@@ -155,7 +166,8 @@ impl Node {
                 has_met_holders &= !(is_missing && holders.contains(member));
                 continue;
             };
-            for day in status.days.iter().rev().filter(|it| it.day >= self.first_day()) {
+            let first_day = self.first_day();
+            for day in status.days.iter().rev().filter(|it| it.day >= first_day) {
                 self.copy(database, member.id, *day)?;
             }
             self.progress.lock().delivered.insert(member.id, status.delivered_until);
@@ -166,6 +178,7 @@ impl Node {
         if saved.is_none() && !has_met_holders {
             return Ok(());
         }
+        self.find_losses(database, expected, has_met_all, saved.is_none() && of_others == Wall::default());
         if !has_met_all {
             complete_until = Wall::default();
         }
@@ -208,7 +221,9 @@ impl Node {
         // A node that was switched off may have been switched on, and so have become a holder.
         let switched_off = self.progress.lock().switched_off.clone();
         for member in self.cluster.members().iter().filter(|it| holders.contains(it) || switched_off.contains(&it.id)) {
-            self.meet(database, member)?;
+            if let Some(status) = self.meet(database, member)?.filter(|it| it.complete_until > Wall::default()) {
+                self.progress.lock().census.incomplete_days = status.incomplete_days;
+            }
         }
         let days = database.days();
         let copies = days.iter().map(|(day, state)| DayCopy { day: *day, copy: state.copy, rows: state.rows });

@@ -1,7 +1,7 @@
 //! Several nodes' histories, connected in memory.
 
 use super::{START, after_hours, everything, rows};
-use crate::{Cluster, CsvFiles, History, Member, Options};
+use crate::{Cluster, CsvFiles, Expiry, History, Member, Options};
 use cdr::{Cdr, Column, Sink, Store};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 #[derive(Clone, Default)]
 struct Network(Arc<Mutex<BTreeMap<u64, (Member, History)>>>);
 
-struct View(u64, Network);
+struct View(u64, Network, Option<u32>);
 
 impl Cluster for View {
     fn me(&self) -> u64 {
@@ -27,6 +27,11 @@ impl Cluster for View {
 
     fn now(&self) -> Wall {
         after_hours(100)
+    }
+
+    fn expiry(&self) -> Expiry {
+        let rows = Wall(self.2.map_or(0, |days| self.now().0 - u64::from(days) * crate::day::DAY_MS));
+        Expiry { rows, numbers: Wall(0), is_agreed: true }
     }
 
     fn ask(&self, node: u64, request: AccessHistoryRequest, _: Duration) -> Result<AccessHistoryReply, String> {
@@ -64,9 +69,12 @@ impl Lab {
 
     fn join(&self, id: u64, site: &str, is_on: bool) {
         let folder = self.folder.path().join(id.to_string());
-        let options = Options { folder, memory: None, is_on, keep_days: self.keep_days, mask_days: None };
+        let options = Options { folder, memory: None, is_on };
         let member = Member { id, site: site.to_owned(), has_history: true, is_down: false };
-        self.network.0.lock().insert(id, (member, History::new(options, Box::new(View(id, self.network.clone())))));
+        self.network
+            .0
+            .lock()
+            .insert(id, (member, History::new(options, Box::new(View(id, self.network.clone(), self.keep_days)))));
     }
 
     fn node(&self, id: u64) -> History {
@@ -232,4 +240,32 @@ fn every_node_redacts_other_copies_of_erased_masked_and_expired_rows() {
     assert_eq!(masking.apply(&rows[0]), Some(rows[0].masked()));
     let expired = crate::Redaction { first_day: u64::MAX, ..masking }.apply(&rows[0]).unwrap();
     assert_eq!([Column::CallerIn, Column::CalledIn].map(|column| expired.get(column)), ["erased"; 2]);
+}
+
+#[test]
+fn rows_count_as_copied_only_when_the_new_holder_has_them() {
+    let lab = Lab::new(&["fra", "ams", "lon"], None);
+    lab.node(1).write(&rows(20, 30)).unwrap();
+    lab.settle(30);
+    let extent = lab.node(2).extent().unwrap();
+    let copied = |id| crate::Extent::copied(lab.node(id).answer(extent.request()));
+    assert_eq!((extent.rows(), copied(1), copied(3)), (20, Some(20), Some(0)));
+    lab.network.0.lock().remove(&1);
+    lab.settle(30);
+    assert_eq!((copied(3), lab.node(3).first_loss(Wall(0)..after_hours(100))), (Some(20), None));
+}
+
+#[test]
+fn loss_of_both_holders_is_reported_until_the_rows_are_restored() {
+    let (lab, rows) = (Lab::new(&["fra", "ams", "lon"], None), rows(20, 30));
+    lab.node(1).write(&rows).unwrap();
+    lab.settle(30);
+    lab.network.0.lock().retain(|id, _| *id == 3);
+    [(5, "fra"), (6, "ams")].into_iter().for_each(|(id, site)| lab.join(id, site, true));
+    lab.settle(31);
+    let losses = |since| [3, 5, 6].map(|id| lab.node(id).first_loss(after_hours(since)..after_hours(100)));
+    assert_eq!((losses(1), losses(72)), ([Some(after_hours(1)); 3], [None; 3]));
+    lab.node(6).write(&rows).unwrap();
+    lab.settle(32);
+    assert_eq!(losses(1), [None; 3]);
 }

@@ -22,7 +22,7 @@ const COPY_ATTEMPTS: usize = 2;
 const OBJECTS: usize = 100_000;
 
 impl Control {
-    /// Sets up this node's storage of recordings. The returned service uploads and expires them.
+    /// Sets up this node's storage of recordings. The returned service uploads them.
     ///
     /// # Errors
     /// The invalid key of `[recording]`, and what is wrong with it.
@@ -62,11 +62,12 @@ impl Control {
             return Ok(None);
         }
         let (parts, store) = (Arc::clone(&self.parts), Arc::clone(store));
+        let names = holders.keys().cloned().collect();
         let fetch = Box::new(move |name: Name| {
             let nodes = holders.get(&name).cloned().unwrap_or_default();
             Box::pin(fetch(Arc::clone(&parts), Arc::clone(&store), nodes, id.to_string(), name)) as _
         });
-        Ok(Some(Recording { call, timeline, missing, fetch }))
+        Ok(Some(Recording { call, names, timeline, missing, fetch }))
     }
 
     /// Pauses or resumes a recording on whichever node has the call.
@@ -95,7 +96,9 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
     let mut others: Vec<Member> = others.cloned().collect();
     let first = parse(&call)?.call.checked_rem(others.len() as u64)?;
     others.rotate_left(first as usize);
-    others.sort_by_key(|member| (member.liveness == Liveness::Fenced, *member.site == *site));
+    others.sort_by_key(|member| {
+        (member.liveness == Liveness::Fenced, member.liveness == Liveness::Draining, *member.site == *site)
+    });
     let question = Question::StoreRecording { call, name: name.to_string(), content };
     let peers = Peers::new(parts);
     for member in others.iter().take(COPY_ATTEMPTS) {

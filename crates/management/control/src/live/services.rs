@@ -1,6 +1,6 @@
 //! Declares the control plane's services, and starts and stops them in a node's supervision tree.
 
-use super::{Control, events, fraud, history, publish, traces};
+use super::{Control, backup, copies, events, fraud, history, publish, settings, traces};
 use crate::{balances, fees, mail, schedules, vendors};
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
@@ -16,6 +16,8 @@ pub struct ServiceOptions<'c> {
     pub sinks: &'c [SinkConfig],
     /// The sink that answers searches and reports instead of the embedded store.
     pub search_sink: Option<&'c str>,
+    /// The destination and schedule of complete backups.
+    pub backup: Option<&'c backups::Config>,
     /// The storage of SIP traces.
     pub traces: switch::trace::disk::Options,
 }
@@ -39,13 +41,20 @@ impl Services {
         let recordings = recordings.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?;
         let mut replicating = history::services(control, node.options().file_every).map_err(io::Error::other)?;
         replicating.extend(events::services(control));
+        replicating.extend(copies::services(control, &node.options().data_dir));
+        let backup = options.backup.map(|config| backup::service(control, config)).transpose();
+        replicating.extend(backup.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?);
 
         let parts = || Arc::clone(&control.parts);
         let mut local = vec![
             recordings,
             Service::new("gauges", parts(), |parts| async move { publish(&parts).await }),
-            Service::new("schedules", parts(), |parts| async move { schedules::run(&parts.tables).await }),
-            Service::new("fees", parts(), |parts| async move { fees::post(&parts.tables).await }),
+            Service::new("schedules", Arc::clone(&control.local), |local| async move {
+                schedules::run(&local.parts.tables, &local.policy.clock).await;
+            }),
+            Service::new("fees", Arc::clone(&control.local), |local| async move {
+                fees::post(&local.parts.tables, &local.policy.clock).await;
+            }),
             Service::new("opening_balances", parts(), |parts| async move { balances::open(&parts.tables).await }),
             Service::new("low_balances", Arc::clone(control), |control| async move {
                 balances::warn(&control.parts.tables, &control).await;
@@ -57,6 +66,7 @@ impl Services {
         ];
         local.extend(fraud::services(control));
         local.extend(sinks(control, &options).map_err(io::Error::other)?);
+        local.extend(settings::services(control));
         local.push(traces::service(Arc::clone(&control.local), options.traces));
 
         let (local, replicating) = (node.tree().start(local).await, node.tree().start(replicating).await);

@@ -12,6 +12,8 @@ use axum::http::{Method, StatusCode};
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/cluster", "The cluster as this node sees it", cluster).response::<Cluster>(),
+        Route::new(Method::GET, "/api/v1/doctor", "What is wrong with the nodes, and how to fix it", doctor)
+            .response::<api::Findings>(),
         Route::new(Method::GET, "/api/v1/actors", "A node's supervision tree", actors)
             .query::<ActorsQuery>()
             .response::<Actors>(),
@@ -30,6 +32,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Permanently removes a node; its ID is not reused, and another node may take over its vote",
             remove,
         )
+        .query::<RemovalQuery>()
         .scope(Scope::Cluster),
         Route::new(
             Method::POST,
@@ -60,12 +63,27 @@ async fn actors(
     Ok(Json(state.control.actors(query.node).await?))
 }
 
+async fn doctor(State(state): State<AppState>) -> Result<Json<api::Findings>, Problem> {
+    Ok(Json(state.control.doctor().await?))
+}
+
 async fn drain(State(state): State<AppState>, Body(asked): Body<Drain>) -> Result<Json<Drain>, Problem> {
     state.control.drain(asked.clone()).await.map(|()| Json(asked))
 }
 
-async fn remove(State(state): State<AppState>, Path(name): Path<String>) -> Result<StatusCode, Problem> {
-    state.control.remove(name).await.map(|()| StatusCode::NO_CONTENT)
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+struct RemovalQuery {
+    /// Remove the node even if that loses its `sole_copies`.
+    #[serde(default)]
+    force: bool,
+}
+
+async fn remove(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    Parameters(query): Parameters<RemovalQuery>,
+) -> Result<StatusCode, Problem> {
+    state.control.remove(name, query.force).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 async fn rescue(State(state): State<AppState>, Body(asked): Body<Rescue>) -> Result<Json<Rescue>, Problem> {

@@ -4,6 +4,9 @@ use clap::Command;
 
 /// Each line is shown for the command that it runs, and for that command's parent group.
 const EXAMPLES: &[&str] = &[
+    "tandem init --name fra-1 --site fra",
+    "tandem join TOKEN --name lon-1 --site lon",
+    "tandem doctor --json",
     "tandem node -c /etc/tandem/node.toml --check",
     "tandem demo --calls 50 --exit",
     "tandem apply -f tables.toml --dry-run",
@@ -67,12 +70,17 @@ const EXAMPLES: &[&str] = &[
     "tandem actors lon-1",
     "tandem top --once --columns 120",
     "tandem cluster status --node http://192.0.2.11:8060",
+    "tandem cluster token --expires 30m",
     "tandem cluster certs --out certs fra-1 lon-1 ams-1",
     "tandem cluster drain ams-1 --timeout 600",
     "tandem cluster undrain ams-1",
     "tandem cluster remove ams-1",
     "tandem cluster rescue lon-1 ams-1",
     "tandem backup tables.backup",
+    "tandem backup now",
+    "tandem backup list",
+    "tandem backup verify /mnt/backup/tandem",
+    "tandem backup restore",
     "tandem restore tables.backup --dry-run",
     "tandem import rates alpha.xlsx --deck alpha --dry-run",
     "tandem import rates alpha.csv --deck alpha --column Setup=connect_fee --ignore-column ASR",

@@ -44,6 +44,7 @@ messages! {
     by_field {
         Node {} = GetNode(GetNodeRequest),
         Actors {} = ListActors(ListActorsRequest),
+        Diagnose {} = Diagnose(DiagnoseRequest),
         Rejections {} = ListRejections(ListRejectionsRequest),
         Calls { trunk, account, after, limit } = ListCalls(ListCallsRequest),
         Call { id, messages } = GetCall(GetCallRequest),
@@ -54,6 +55,10 @@ messages! {
         Registered { aors } = FindRegistered(FindRegisteredRequest),
         Unregister { aor } = Unregister(UnregisterRequest),
         Records { which, limit } = ListCdrs(ListCdrsRequest),
+        Settings {} = GetSettings(GetSettingsRequest),
+        Posted {} = GetPosted(GetPostedRequest),
+        Inventories { of } = GetInventories(GetInventoriesRequest),
+        RecordingDigests { calls } = DigestRecordings(DigestRecordingsRequest),
         Leave {} = HandOverCdrs(HandOverCdrsRequest),
         Deliveries { filter } = ListDeliveries(ListDeliveriesRequest),
         Fraud { node, activity } = ReportActivity(ReportActivityRequest),
@@ -63,6 +68,7 @@ messages! {
         PauseRecording { call, paused, account } = PauseRecording(PauseRecordingRequest),
     }
     whole {
+        Mirror[0] = UpdateMirror,
         Events[request] = PollEvents,
         History[0] = AccessHistory,
     }
@@ -79,6 +85,10 @@ messages! {
         Unbilled { accounts } = GetUnbilled(GetUnbilledReply),
         Registered { aors } = FindRegistered(FindRegisteredReply),
         Unregistered { found } = Unregister(UnregisterReply),
+        Posted { written, posted } = GetPosted(GetPostedReply),
+        Inventories { inventories } = GetInventories(GetInventoriesReply),
+        RecordingDigests { digests } = DigestRecordings(DigestRecordingsReply),
+        Mirror { newest } = UpdateMirror(UpdateMirrorReply),
         Leave { ready } = HandOverCdrs(HandOverCdrsReply),
         Fraud {} = ReportActivity(ReportActivityReply),
         ReadRecording { content } = ReadRecording(ReadRecordingReply),
@@ -86,8 +96,10 @@ messages! {
         PauseRecording { outcome } = PauseRecording(PauseRecordingReply),
     }
     whole {
+        Diagnosis[0] = Diagnose,
         Rejections[0] = ListRejections,
         Calls[0] = ListCalls,
+        Settings[0] = GetSettings,
         Trunks[0] = ListTrunks,
         Registrations[0] = ListRegistrations,
         Records[0] = ListCdrs,
