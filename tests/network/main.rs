@@ -4,6 +4,7 @@
 //! expectations from that page.
 
 mod deployments;
+mod life_cycle;
 mod outcome;
 mod sites;
 mod trial;
