@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tests::process::{Process, holds_within, wait_until};
-use tests::{Lab, Page, node};
+use tests::{Lab, Page, Tool, node, page};
 
 const WAIT: Duration = Duration::from_secs(20);
 
@@ -171,4 +171,69 @@ fn running_node_renews_its_certificate_and_admits_hosts_beside_a_public_one() {
     let token = first.json(&format!("tandem cluster token --ca {}", cert.display()));
     second.install(&format!("tandem join {} --name lon-1", text(&token["token"])));
     assert_eq!((second.read("ca.pem"), second.read("secrets.key")), (next.trusted, kept_key));
+}
+
+/// Runs a script as root of a host with its own `/etc`, `/var/lib` and network, and without systemd. `uplink` creates
+/// its interface, and `await` polls a command.
+#[track_caller]
+fn on_own_host(script: &str) -> String {
+    const HOST: &str = r#"set -e
+        for dir in /etc /var/lib; do
+            mkdir -p /mnt$dir.new /mnt$dir.work
+            mount -t overlay -o lowerdir=$dir,upperdir=/mnt$dir.new,workdir=/mnt$dir.work none $dir
+        done
+        mount -t tmpfs none /run
+        rm -rf /etc/tandem /var/lib/tandem
+        sed -i '/^tandem:/d' /etc/passwd /etc/group
+        touch /mnt/tandem; mount --bind "$EXECUTABLE" /mnt/tandem; PATH=/mnt:$PATH
+        uplink() {
+            ip link add eth0 up type veth peer name switch; ip link set switch up
+            ip address add 192.0.2.11/24 dev eth0; ip route add default dev eth0
+        }
+        await() { for _ in $(seq 150); do "$@" && return; sleep 0.2; done; cat /var/lib/tandem/node.log; false; }
+        uplink
+        "#;
+    let output =
+        page::world(&format!("{HOST}{script}")).env("EXECUTABLE", node::executable()).output().expect("it starts");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn packaged_host_detects_its_address_and_is_joined_by_name() {
+    if !tests::has(Tool::World) {
+        return;
+    }
+    let printed = on_own_host(
+        r"echo tandem:x:917:917::/:/bin/false >>/etc/passwd; echo tandem:x:917: >>/etc/group
+        printf '192.0.2.11 fra-1.example\n192.0.2.12 lon-1.example\n' >/etc/hosts
+        tandem init --host-name fra-1.example
+        stat -c '%n %a %U:%G' /etc/tandem/ca.key /var/lib/tandem/tables
+        ip address add 192.0.2.12/24 dev eth0
+        join() { tandem join $(tandem cluster token) -c /mnt/lon/node.toml --data-dir /mnt/data $@ 2>&1; }
+        join --name lon-1 || join --host-name lon-1.example --address 192.0.2.12
+        tandem cluster status",
+    );
+    for expected in [
+        "for node fra-1 in site fra-1, at 192.0.2.11",
+        "https://fra-1.example:8060/welcome",
+        "ca.key 640 root:tandem",
+        "tables 700 tandem:tandem",
+        "several addresses: 192.0.2.11, 192.0.2.12",
+        "lon-1.example:7060",
+    ] {
+        assert!(printed.contains(expected), "no `{expected}` in {printed}");
+    }
+}
+
+#[test]
+fn kernel_forwarding_resumes_on_an_interface_that_is_created_again() {
+    if !tests::has(Tool::World) || !tests::need() {
+        return;
+    }
+    let printed = on_own_host(
+        "tandem init --name fra-1; ip link delete eth0; uplink
+        await grep 'kernel forwarding resumes' /var/lib/tandem/node.log",
+    );
+    assert!(printed.contains("eth0"), "{printed}");
 }

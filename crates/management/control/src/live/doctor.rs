@@ -101,6 +101,10 @@ fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding
             let fix = format!("run `tandem doctor` on its host, and allow TCP to {}", node.address);
             all.push(Critical.finding("cluster", what, fix).on(&node.name));
         }
+        if let Some(data) = node.data_at_risk().filter(|_| !node.sole_copies.is_empty()) {
+            let fix = "keep its disk until another node has a copy; see docs/operate/copies.md";
+            all.push(Warning.finding("cluster", format!("only this node has {data}"), fix).on(&node.name));
+        }
         if node.uplink_lost {
             let what = "SIP peers answer only the other nodes, so this one takes no calls";
             all.push(Critical.finding("cluster", what, "check its routes and firewall for SIP").on(&node.name));
