@@ -245,7 +245,7 @@ impl<'s> Table<'s> {
         let column = &self.0[place];
         let longest = |place: usize| self.0[place].values.iter().filter_map(|text| text.parse::<u32>().ok()).max();
         let is_initial = match self.places(|other| other.words.is_empty() && other.has_seconds())[..] {
-            _ if column.says(&FIRST) => true,
+            _ if column.says(&FIRST) || column.words == ["duration"] && self.has("increment") => true,
             _ if column.says(&STEPS) => false,
             [only] if only == place => false,
             [first, next] if column.words.is_empty() && next == first + 1 && longest(first) >= longest(next) => {

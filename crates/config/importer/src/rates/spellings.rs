@@ -167,7 +167,9 @@ pub(super) const COLUMNS: &[Column] = &[
             "subsequent",
         ],
     )
-    .or(&["next|subsequent|sub|additional increment|inc|incr|interval|block|pulse|period|duration ?billing ?seconds"]),
+    .or(&[
+        "next|subsequent|sub|succ|additional increment|inc|incr|interval|block|pulse|period|duration ?billing ?seconds",
+    ]),
     Column::optional(
         "increment",
         &[

@@ -64,6 +64,7 @@ fn the_proposed_mapping_is_complete_but_never_applied_unasked() {
         ("Destination,Description,Price\n51,Peru,0.02\n", "51 0.02 0 1/1"),
         ("Billing is 30/6\nValid from 1 Feb 2027\nCode,Rate\n51,1\n", "51 1 0 30/6 2027-02-01"),
         ("Code,Rate,Grace Period\n51,1,3\n", "51 1 0 1/1 3"),
+        ("code,duration,increment,rate\n51,30,6,1\n", "51 1 0 30/6"),
         ("Code,Rate,Date\n51,1,01/02/2027\n", "51 1 0 1/1 2027-02-01"),
         ("ACD must be above 60 seconds\nCode,LATA,Rate\n617555,128,1\n", "1617555 1 0 1/1"),
     ] {
