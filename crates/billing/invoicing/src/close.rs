@@ -133,6 +133,10 @@ impl Billing<'_> {
             closing_balance: self.shown(closing_balance),
         });
         let mut invoice = Invoice { summary, ..self.write_invoice(period, &sheet)? };
+        if self.store.first_loss(span.clone()).is_some() {
+            let note = invoice.customer.note.take().map(|note| note + " ").unwrap_or_default();
+            invoice.customer.note = Some(note + "Some calls of this period may be missing, and may be invoiced later.");
+        }
         let (calls, late, entries) = (sums.total(), late.periods, taken.entries);
         let billed = Some(Billed { period, span, calls, late, entries, closing_balance, split, classes });
         let (billed, backfilled) = if is_backfill { (None, billed) } else { (billed, None) };

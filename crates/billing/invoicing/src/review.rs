@@ -179,6 +179,10 @@ impl Billing<'_> {
     pub fn warnings(&self, draft: &Invoice) -> Vec<String> {
         let Ok(parties) = self.parties() else { return Vec::new() };
         let (account, series, mut warnings) = (&self.account.name, &parties.seller.series, Vec::new());
+        let period = format!("{}..{}", draft.from, draft.through).parse().ok();
+        if period.and_then(|period| self.store.first_loss(self.span(period))).is_some() {
+            warnings.push("the CDR history has lost calls of the period; restore them from a backup".to_owned());
+        }
         let previous = self.history.invoices().next_back().map(|(invoice, _)| self.history.current(invoice));
         let is_undated = parties.customer.taxes.is_empty() && parties.seller.customer_taxes.is_empty();
         if let Some(previous) = previous.filter(|it| is_undated && it.tax_percent != draft.tax_percent) {

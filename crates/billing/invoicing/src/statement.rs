@@ -66,7 +66,8 @@ impl Billing<'_> {
     /// The CDR store failed.
     pub fn statement(&self, period: Period) -> Result<Statement, Error> {
         let span = self.span(period);
-        let complete = self.store.complete_until()?.min(self.now) >= span.end;
+        let complete =
+            self.store.complete_until()?.min(self.now) >= span.end && self.store.first_loss(span.clone()).is_none();
         let (opening, calls) = (self.balance_at(period.first)?, self.calls().total(&span)?);
         let [mut fees, mut bundles, mut adjustments, mut tax, mut rounding, mut payments] = [Money::ZERO; 6];
         let mut closing = opening - calls.amount;

@@ -121,4 +121,8 @@ impl Store for SharedTotals {
     fn complete_until(&self) -> Result<Wall, cdr::Error> {
         Ok(self.complete_until)
     }
+
+    fn first_loss(&self, span: std::ops::Range<Wall>) -> Option<Wall> {
+        self.store.first_loss(span)
+    }
 }

@@ -39,8 +39,8 @@ currency = "CURRENCY"
 rate = [{ prefix = "44", rate = "1", initial = 60, next = 60 }]
 "#;
 
-/// The reference store, complete up to a settable time.
-struct Stored(MemoryStore, Wall);
+/// The reference store, complete up to a settable time, and with the time of a lost CDR.
+struct Stored(MemoryStore, Wall, Option<Wall>);
 
 impl Store for Stored {
     fn search(&self, search: &Search) -> Result<Page, cdr::Error> {
@@ -53,6 +53,10 @@ impl Store for Stored {
 
     fn complete_until(&self) -> Result<Wall, cdr::Error> {
         Ok(self.1)
+    }
+
+    fn first_loss(&self, span: std::ops::Range<Wall>) -> Option<Wall> {
+        self.2.filter(|time| span.contains(time))
     }
 }
 
@@ -86,7 +90,7 @@ impl World {
         let mut cluster = Cluster::default();
         cluster.apply(&ClusterChange::Found { id: "c".into(), secret: [0; 32], founder });
         let (tables, ledger, entries, records) = Default::default();
-        let (store, now) = (Stored(MemoryStore::default(), Wall(u64::MAX)), at("02-02T09:00"));
+        let (store, now) = (Stored(MemoryStore::default(), Wall(u64::MAX), None), at("02-02T09:00"));
         let mut world = Self { tables, cluster, ledger, entries, records, store, now };
         world.configure(&TABLES.replace("MORE", more).replace("CURRENCY", currency));
         world

@@ -161,3 +161,16 @@ fn a_seller_cannot_be_deleted() {
     let change = schema::Change { put: Vec::new(), delete: vec![schema::RowKey::Account("us".into())] };
     assert!(World::new("EUR", "").tables.apply(&change).is_err());
 }
+
+#[test]
+fn invoice_and_statement_say_if_their_period_has_lost_cdrs() {
+    for (lost, is_affected) in [("01-20T00:00", true), ("02-01T00:00", false)] {
+        let mut world = World::new("EUR", "");
+        world.call("01-10T10:00", "1", &[]);
+        world.store.2 = Some(at(lost));
+        let invoice = world.close("2027-01");
+        let statement = world.with(|billing| billing.statement("2027-01".parse().unwrap())).unwrap();
+        let warns = world.with(|billing| billing.warnings(&invoice)).concat().contains("lost");
+        assert_eq!([invoice.customer.note.is_some(), !statement.complete, warns], [is_affected; 3]);
+    }
+}

@@ -237,7 +237,7 @@ pub(crate) fn statement(client: &Client, name: &str, period: &str) -> anyhow::Re
     lines[1]["calls"] = answer["call_count"].clone();
     text_table::print(&LINES, &lines, "");
     if answer["complete"] != true {
-        print_line("the period has not ended, or not all its CDRs are stored yet");
+        print_line("the period has not ended, or some of its CDRs are not stored yet or were lost");
     }
     Ok(ExitCode::SUCCESS)
 }
