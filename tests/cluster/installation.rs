@@ -183,6 +183,7 @@ fn on_own_host(script: &str) -> String {
             mount -t overlay -o lowerdir=$dir,upperdir=/mnt$dir.new,workdir=/mnt$dir.work none $dir
         done
         mount -t tmpfs none /run
+        unset TANDEM_CLIENT_CONFIG
         rm -rf /etc/tandem /var/lib/tandem
         sed -i '/^tandem:/d' /etc/passwd /etc/group
         touch /mnt/tandem; mount --bind "$EXECUTABLE" /mnt/tandem; PATH=/mnt:$PATH
@@ -228,7 +229,7 @@ fn packaged_host_detects_its_address_and_is_joined_by_name() {
 
 #[test]
 fn kernel_forwarding_resumes_on_an_interface_that_is_created_again() {
-    if !tests::has(Tool::World) || !tests::need() {
+    if !tests::has(Tool::World) || !tests::need::has_fast_path() {
         return;
     }
     let printed = on_own_host(

@@ -319,7 +319,8 @@ pub(crate) fn cli(url: &str, arguments: &[&str]) -> (Option<i32>, String) {
 
 /// Runs a command that asks no node; the exit code and all that it printed.
 pub fn run(arguments: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(executable()).args(arguments).output().expect("tandem starts");
+    let output =
+        Command::new(executable()).args(arguments).env("TANDEM_CLIENT_CONFIG", "").output().expect("tandem starts");
     let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
     text.push_str(&String::from_utf8_lossy(&output.stderr));
     (output.status.code(), text)

@@ -135,6 +135,7 @@ pub(crate) fn has_world() -> bool {
 /// whatever it has started.
 pub fn world(script: &str) -> Command {
     let mut command = Command::new("unshare");
+    command.env("TANDEM_CLIENT_CONFIG", "");
     command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command.args(["bash", "-c", &format!("{WORLD}{script}")]);
     command

@@ -108,7 +108,11 @@ fn in_two_networks(lab: &Lab, held: &str) -> Value {
     let mut shell = page::world("\"$SCRIPT\" \"$FOLDER\" $HELD || { tail \"$FOLDER\"/*.out; exit 1; }");
     shell.env("HELD", held);
     shell.env("SCRIPT", concat!(env!("CARGO_MANIFEST_DIR"), "/peers/pjsua/moves.sh")).env("FOLDER", lab.dir());
-    shell.env("TANDEM", node::executable()).env("PYTHON", python()).env_remove("TANDEM_NODE");
+    shell
+        .env("TANDEM", node::executable())
+        .env("PYTHON", python())
+        .env_remove("TANDEM_NODE")
+        .env("TANDEM_CLIENT_CONFIG", "");
     let output = shell.output().expect("it starts");
     let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
     assert!(output.status.success(), "{printed}");

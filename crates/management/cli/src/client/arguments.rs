@@ -49,7 +49,7 @@ impl ClientArgs {
     pub fn client(&self) -> anyhow::Result<Client> {
         let named = std::env::var_os("TANDEM_CLIENT_CONFIG").map(PathBuf::from);
         let path = named.or_else(|| std::fs::File::open(DEFAULT_CONFIG).is_ok().then(|| DEFAULT_CONFIG.into()));
-        if let Some(path) = path.filter(|_| self.node.is_none()) {
+        if let Some(path) = path.filter(|path| self.node.is_none() && !path.as_os_str().is_empty()) {
             return self.configured(&path).map_err(|what| anyhow::anyhow!("{}: {what}", path.display()));
         }
         let node = self.node.as_deref().unwrap_or(DEFAULT_NODE);

@@ -33,6 +33,8 @@ async fn create(
     principal: Principal,
     Body(request): Body<NewJoinToken>,
 ) -> Result<impl IntoResponse, Problem> {
+    // The token obtains the key of all secrets.
+    principal.require(Scope::Secrets)?;
     let token = admission(&state)?.create_token(&state.tables, request, principal.token).await?;
     Ok(([(CACHE_CONTROL, "no-store")], Json(token)))
 }
