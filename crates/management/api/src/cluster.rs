@@ -125,7 +125,7 @@ impl Member {
     /// What removing the node could lose, in words; `None` if nothing.
     #[must_use]
     pub fn data_at_risk(&self) -> Option<String> {
-        let unknown = self.copies_unknown.then(|| "data that it has not checked yet".to_owned());
+        let unknown = self.copies_unknown.then(|| "data that it has not reported yet".to_owned());
         let all: Vec<String> = self.sole_copies.iter().map(ToString::to_string).chain(unknown).collect();
         (!all.is_empty()).then(|| all.join(", "))
     }

@@ -1,8 +1,6 @@
 //! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
-use super::question::{
-    Answer, COPIES, DIAGNOSE, FRAUD, Page, Question, RECORDINGS, REJECTIONS, SETTINGS, UNBILLED, legacy,
-};
+use super::question::{Answer, Page, Question, legacy};
 use api::Missing;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -175,17 +173,8 @@ pub(super) async fn exchange(
 /// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the counts
 /// of fraud control. No node gets a query that its release lacks.
 fn concerns(question: &Question, member: &Member) -> bool {
-    if matches!(question, Question::Diagnose) {
-        return member.protocol >= DIAGNOSE;
-    }
-    let knows = member.protocol >= UNBILLED || !matches!(question, Question::Unbilled { .. });
-    let knows = knows && (member.protocol >= FRAUD || !matches!(question, Question::Fraud { .. }));
-    let knows = knows && (member.protocol >= REJECTIONS || !matches!(question, Question::Rejections));
-    let knows = knows && (member.protocol >= SETTINGS || !matches!(question, Question::Settings | Question::Posted));
-    let knows = knows && (member.protocol >= COPIES || !matches!(question, Question::Inventories { .. }));
-    let is_of_recording = matches!(question, Question::RecordingNames { .. } | Question::PauseRecording { .. });
-    let knows = knows && (member.protocol >= RECORDINGS || !is_of_recording);
-    knows && (matches!(question, Question::Node | Question::Fraud { .. }) || !member.witness)
+    let is_for_witnesses = matches!(question, Question::Node | Question::Diagnose | Question::Fraud { .. });
+    member.protocol >= question.since() && (is_for_witnesses || !member.witness)
 }
 
 pub(super) fn missing(member: &Member, why: String) -> Missing {

@@ -202,6 +202,40 @@ pub(super) enum Question {
     Leave,
 }
 
+impl Question {
+    /// The protocol version below which a member is left out when all are asked.
+    pub(super) const fn since(&self) -> u32 {
+        match self {
+            Self::Unbilled { .. } => UNBILLED,
+            Self::Fraud { .. } => FRAUD,
+            Self::Rejections => REJECTIONS,
+            Self::RecordingNames { .. }
+            | Self::ReadRecording { .. }
+            | Self::StoreRecording { .. }
+            | Self::PauseRecording { .. } => RECORDINGS,
+            Self::Diagnose => DIAGNOSE,
+            Self::Settings | Self::Posted => SETTINGS,
+            Self::Inventories { .. } | Self::RecordingDigests { .. } | Self::Mirror(_) => COPIES,
+            // A member that lacks one of these is reported as missing.
+            Self::Node
+            | Self::Actors
+            | Self::Calls { .. }
+            | Self::Call { .. }
+            | Self::Hangup { .. }
+            | Self::Trunks { .. }
+            | Self::Registrations { .. }
+            | Self::Unregister { .. }
+            | Self::Registered { .. }
+            | Self::Records { .. }
+            | Self::Events { .. }
+            | Self::Deliveries { .. }
+            | Self::History(_)
+            | Self::LegacyHistory { .. }
+            | Self::Leave => 0,
+        }
+    }
+}
+
 /// A CDR filter. Absent fields match everything.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

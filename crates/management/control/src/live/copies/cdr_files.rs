@@ -200,6 +200,10 @@ impl Series {
 
     /// Sends one update. One without files confirms that the mirror still exists.
     async fn extend(&mut self, round: &Round, node: NodeId) -> io::Result<()> {
+        let is_confirmed = round.control.local.inventories.lock().mirrored(node, &self.name) == self.copied;
+        if self.waiting.is_empty() && self.target == Some(node) && is_confirmed {
+            return Ok(());
+        }
         let offset = if self.target == Some(node) { self.offset } else { 0 };
         let (folder, ids) = (self.folder.clone(), self.waiting.iter().take(UPDATE_FILES).cloned().collect());
         let pieces = match blocking(move || mirror::read(&folder, ids, offset)).await {
