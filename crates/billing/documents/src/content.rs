@@ -5,39 +5,59 @@ use invoicing::{AccountSummary, Invoice, InvoiceLine, InvoiceParty, InvoiceTax, 
 use schema::TaxCategory;
 
 /// Everything that a reader sees, in order.
-pub(crate) struct Content {
-    pub(crate) title: String,
-    pub(crate) seller: Party,
-    pub(crate) customer: Party,
-    pub(crate) facts: Vec<(&'static str, String)>,
-    pub(crate) charges: Table,
-    pub(crate) notes: Vec<String>,
-    pub(crate) summaries: Vec<Table>,
+pub struct Content {
+    /// The kind and number.
+    pub title: String,
+    /// The issuer.
+    pub seller: Party,
+    /// The recipient.
+    pub customer: Party,
+    /// Dates and references, each with its label.
+    pub facts: Vec<(&'static str, String)>,
+    /// The lines, taxes and total.
+    pub charges: Table,
+    /// Tax notices, payment terms and the parties' own notes.
+    pub notes: Vec<String>,
+    /// The calls by jurisdiction and the account's balance, where the invoice has them.
+    pub summaries: Vec<Table>,
 }
 
-pub(crate) struct Party {
-    pub(crate) name: String,
-    pub(crate) lines: Vec<String>,
+/// The seller or the customer.
+pub struct Party {
+    /// The legal name.
+    pub name: String,
+    /// The address and the registration numbers.
+    pub lines: Vec<String>,
 }
 
 /// A column of text, followed by columns of figures.
-pub(crate) struct Table {
-    pub(crate) header: Vec<String>,
-    pub(crate) rows: Vec<Row>,
-    pub(crate) totals: Vec<Total>,
+pub struct Table {
+    /// The names of all columns.
+    pub header: Vec<String>,
+    /// The rows.
+    pub rows: Vec<Row>,
+    /// The sums below the last column.
+    pub totals: Vec<Total>,
 }
 
-pub(crate) struct Row {
-    pub(crate) text: String,
+/// A row of a [`Table`].
+pub struct Row {
+    /// The first column.
+    pub text: String,
     /// Small print below the text; may be empty.
-    pub(crate) detail: String,
-    pub(crate) figures: Vec<String>,
+    pub detail: String,
+    /// The other columns.
+    pub figures: Vec<String>,
 }
 
-pub(crate) struct Total {
-    pub(crate) label: String,
-    pub(crate) amount: String,
-    pub(crate) is_bold: bool,
+/// A sum below a [`Table`].
+pub struct Total {
+    /// What is summed.
+    pub label: String,
+    /// The amount, with its currency if it is bold.
+    pub amount: String,
+    /// Whether it is a final result.
+    pub is_bold: bool,
 }
 
 impl Row {
@@ -91,7 +111,7 @@ pub(crate) fn payment_terms(invoice: &Invoice) -> String {
     terms.extend(invoice.due.iter().map(|day| format!(" by {day}")));
     terms.extend(invoice.seller.iban.iter().map(|iban| format!(" to IBAN {iban}")));
     terms.extend(invoice.seller.bic.iter().map(|bic| format!(" (BIC {bic})")));
-    format!("{terms}, quoting {}.", invoice.number)
+    format!("{terms}, quoting {}.", if invoice.number.is_empty() { "the invoice number" } else { &invoice.number })
 }
 
 /// Why no tax is charged. The words "Reverse charge" are mandatory (VAT Directive, Article 226(11a)).
@@ -110,7 +130,9 @@ pub(crate) fn exemption(tax: &InvoiceTax) -> Option<String> {
 }
 
 impl Content {
-    pub(crate) fn of(invoice: &Invoice) -> Self {
+    /// Words an invoice or credit note of any release.
+    #[must_use]
+    pub fn of(invoice: &Invoice) -> Self {
         let (charges, mut notes) = if invoice.taxes.is_empty() {
             (charges_without_prices(invoice), Vec::new())
         } else {

@@ -3,7 +3,7 @@
 //! Nothing here computes a charge or a tax. `content` words an invoice once, and HTML and PDF only lay it out. The only
 //! I/O is reading the system's fonts, for text that the built-in font lacks.
 
-mod content;
+pub mod content;
 mod html;
 pub mod journal;
 mod pdf;

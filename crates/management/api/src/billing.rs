@@ -1,6 +1,7 @@
 //! Requests and responses for invoices and re-rating.
 
-use invoicing::{Invoice, RerateResult};
+use crate::LedgerEntry;
+use invoicing::{Invoice, RerateResult, Uninvoiced};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,12 @@ pub struct ClosePeriod {
 pub struct ClosedPeriod {
     /// The result for each account.
     pub accounts: Vec<ClosedAccount>,
+    /// The charges and unpriced calls that no invoice covers afterwards.
+    #[serde(default)]
+    pub uninvoiced: Vec<Uninvoiced>,
+    /// Missing legal details, and settings that are probably not intended.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// The result of closing a period for one account.
@@ -51,6 +58,57 @@ pub struct Invoices {
     /// The value of `after` for the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+}
+
+/// A request to refund a part of an invoice.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreditInvoice {
+    /// The amount without tax.
+    #[schemars(extend("format" = "decimal"))]
+    pub amount: String,
+    /// The line whose taxes apply, from 1; by default all in proportion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<usize>,
+    /// Identifies the credit within its account. Each is issued once.
+    pub reference: String,
+    /// The explanation that the customer sees, up to 200 characters.
+    pub reason: String,
+    /// Only show what would be issued.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// A request to cancel or reissue an invoice.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CancelInvoice {
+    /// The explanation that the customer sees, up to 200 characters.
+    pub reason: String,
+    /// Only show what would be issued.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// The result of correcting an invoice.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct AmendedInvoice {
+    /// The credit note, and the replacement of a reissued invoice. Drafts have no number.
+    pub documents: Vec<Invoice>,
+    /// Whether this request issued any of them.
+    pub issued: bool,
+    /// Missing legal details, and settings that are probably not intended.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}
+
+/// The result of posting a one-off charge.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Charged {
+    /// Its entry in the ledger.
+    pub entry: LedgerEntry,
+    /// The reference was already posted, so nothing has changed.
+    pub known: bool,
 }
 
 /// A request to rate a period's calls again with the current decks.

@@ -38,7 +38,10 @@ mod time;
 mod tokens;
 mod wire;
 
-pub use self::billing::{ClosePeriod, ClosedAccount, ClosedPeriod, Invoices, Rerate, Rerated, ReratedAccount};
+pub use self::billing::{
+    AmendedInvoice, CancelInvoice, Charged, ClosePeriod, ClosedAccount, ClosedPeriod, CreditInvoice, Invoices, Rerate,
+    Rerated, ReratedAccount,
+};
 pub use self::tables::{
     Applied, Apply, Attempt, Candidate, Charge, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
 };

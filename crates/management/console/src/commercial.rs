@@ -6,6 +6,7 @@
 pub(crate) mod account;
 pub(crate) mod amount;
 mod balances;
+mod corrections;
 mod customers;
 mod derive;
 mod import;
@@ -21,6 +22,7 @@ pub(crate) mod settings;
 use crate::{Cx, Menu, Page, icon, segment, ui};
 use api::Scope;
 use control::invoice_files::Format;
+use invoicing::Amendment;
 use maud::{Markup, Render, html};
 use std::time::Duration;
 
@@ -59,6 +61,15 @@ pub(crate) fn pages() -> Vec<Page> {
         records(Page::get("/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, Format::Pdf))),
         records(Page::get("/invoices/{number}/xml", |cx| invoice_files::invoice(cx, Format::Xml))),
         records(Page::get("/invoices/{number}/calls", invoices::calls)),
+        Page::get("/customers/{name}/charge", corrections::charge_form).scope(Scope::Accounts),
+        Page::post("/customers/{name}/charge", corrections::charge).scope(Scope::Accounts),
+        Page::get("/invoices/{number}/credit", corrections::credit_form).scope(Scope::Accounts),
+        Page::post("/invoices/{number}/credit", corrections::credit).scope(Scope::Accounts),
+        Page::get("/invoices/{number}/cancel", corrections::cancel_form).scope(Scope::Accounts),
+        Page::post("/invoices/{number}/cancel", |cx| corrections::amend(cx, Amendment::Cancel)).scope(Scope::Accounts),
+        Page::get("/invoices/{number}/reissue", corrections::reissue_form).scope(Scope::Accounts),
+        Page::post("/invoices/{number}/reissue", |cx| corrections::amend(cx, Amendment::Reissue))
+            .scope(Scope::Accounts),
         Page::get("/invoices/{number}/mail", mail::invoice_form).scope(Scope::Accounts),
         Page::post("/invoices/{number}/mail", mail::send_invoice).scope(Scope::Accounts),
         bulk(records(Page::get("/invoices/journal", invoice_files::journal))),

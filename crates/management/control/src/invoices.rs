@@ -1,13 +1,18 @@
 //! Statements, invoices and re-rating: takes the snapshots that the `invoicing` crate computes from, and commits its
 //! results through Raft.
 
+mod closing;
+mod corrections;
+mod listing;
+pub(crate) mod monthly;
+
 use crate::ControlPlane;
 use crate::accounts::unknown;
-use api::{ClosePeriod, ClosedAccount, ClosedPeriod, Principal, Problem, Rerate, Rerated, ReratedAccount};
+use api::{Principal, Problem, Rerate, Rerated, ReratedAccount};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use invoicing::{Billing, Closing, History, Invoice, Period, RerateOptions, Statement};
+use invoicing::{Billing, History, Invoice, Period, RerateOptions, Statement};
 use ledger::credit::Day;
-use ledger::{BillingRecord, Change};
+use ledger::{BillingRecord, Change, LedgerEntry};
 use raft_store::Handle;
 use schema::{Account, Name};
 use std::sync::Arc;
@@ -42,39 +47,6 @@ impl Invoicing {
         }
         let period = parse(period)?;
         self.compute(account, move |billing| billing.statement(period)).await
-    }
-
-    /// Up to `limit` invoices and credit notes without their lines, newest first, continuing after a number.
-    ///
-    /// # Errors
-    /// `account` is not the principal's, `after` is unknown, or the records are unreadable.
-    pub async fn list(
-        &self,
-        account: Option<String>,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<Invoice>, Problem> {
-        let account = self.principal.account_filter(account)?;
-        let position = |invoice: &Invoice| (invoice.date.clone(), invoice.number.len(), invoice.number.clone());
-        let after = match after {
-            Some(number) => Some(position(&self.get(number).await?)),
-            None => None,
-        };
-        let trim = move |page: &mut Vec<Invoice>| {
-            page.sort_by_cached_key(|invoice| std::cmp::Reverse(position(invoice)));
-            page.truncate(limit);
-        };
-        let add = move |(page, failure): &mut (Vec<Invoice>, Option<invoicing::Error>), record: BillingRecord| {
-            let invoice = invoicing::invoice_of(&record).map_err(|error| *failure = Some(error)).unwrap_or_default();
-            let invoice = invoice.filter(|invoice| after.as_ref().is_none_or(|after| position(invoice) < *after));
-            page.extend(invoice.map(without_lines));
-            if page.len() > 2 * limit {
-                trim(page);
-            }
-        };
-        let (mut page, failure) = self.tables.fold_billing_records(account.as_deref(), add).await?;
-        trim(&mut page);
-        failure.map_or(Ok(page), |error| Err(problem(&error)))
     }
 
     /// An invoice or credit note.
@@ -115,48 +87,6 @@ impl Invoicing {
         Ok(stream::iter(first.map(Ok)).chain(stream::poll_fn(move |context| chunks.poll_recv(context))).boxed())
     }
 
-    /// Closes a period for one account or all. An account that fails does not stop the others.
-    ///
-    /// # Errors
-    /// The period is invalid, or the named account cannot be closed.
-    pub async fn close(&self, request: &ClosePeriod) -> Result<ClosedPeriod, Problem> {
-        let (period, mut accounts) = (parse(&request.period)?, Vec::new());
-        self.store()?;
-        let has_seller = |account: &Account| account.invoice.as_ref().is_some_and(|it| it.seller.is_some());
-        for account in self.selected(request.account.as_deref(), has_seller) {
-            let (result, invoice, error) = match self.close_one(&account, period, request.dry_run).await {
-                Ok((result, invoice)) if request.account.is_some() => (result, invoice, None),
-                Ok((result, invoice)) => (result, invoice.map(without_lines), None),
-                Err(problem) if request.account.is_some() => return Err(problem),
-                Err(problem) => ("failed", None, Some(problem.error)),
-            };
-            accounts.push(ClosedAccount { account, result: result.to_owned(), invoice, error });
-        }
-        Ok(ClosedPeriod { accounts })
-    }
-
-    async fn close_one(
-        &self,
-        account: &str,
-        period: Period,
-        dry_run: bool,
-    ) -> Result<(&'static str, Option<Invoice>), Problem> {
-        for _ in 0..ATTEMPTS {
-            let token = self.principal.token.clone();
-            match self.compute(account, move |billing| billing.close(period, &token)).await? {
-                Closing::Closed(invoice) => return Ok(("already_closed", Some(*invoice))),
-                Closing::Empty => return Ok(("nothing_to_invoice", None)),
-                Closing::Draft(invoice, _) if dry_run => return Ok(("draft", Some(*invoice))),
-                Closing::Draft(_, change) => {
-                    if let Some(record) = self.commit(account, *change).await? {
-                        return Ok(("issued", Some(invoice_of(&record)?)));
-                    }
-                }
-            }
-        }
-        Err(contended())
-    }
-
     /// Rates a period again for one account or all, and posts the differences if the request says so.
     ///
     /// # Errors
@@ -164,7 +94,7 @@ impl Invoicing {
     pub async fn rerate(&self, request: &Rerate) -> Result<Rerated, Problem> {
         let (options, mut accounts) = (self.options(request)?, Vec::new());
         self.store()?;
-        for account in self.selected(request.account.as_deref(), |_| true) {
+        for account in self.selected(request.account.as_deref()) {
             match self.rerate_one(&account, &options, request.post).await {
                 Ok(one) if request.account.is_none() && one.result.as_ref().is_some_and(|it| it.calls == 0) => {}
                 Ok(one) => accounts.push(one),
@@ -210,13 +140,13 @@ impl Invoicing {
         Err(contended())
     }
 
-    /// The named account, or else all that `is_default` accepts.
-    fn selected(&self, named: Option<&str>, is_default: impl Fn(&Account) -> bool) -> Vec<String> {
+    /// The named account, or else all.
+    fn selected(&self, named: Option<&str>) -> Vec<String> {
         if let Some(name) = named {
             return vec![name.to_owned()];
         }
         let view = self.tables.view();
-        view.tables().accounts().values().filter(|it| is_default(it)).map(|it| it.name.to_string()).collect()
+        view.tables().accounts().values().map(|it| it.name.to_string()).collect()
     }
 
     fn store(&self) -> Result<Arc<dyn cdr::Store>, Problem> {
@@ -238,13 +168,29 @@ impl Invoicing {
         name: &str,
         job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
     ) -> Result<T, Problem> {
-        let (view, store, now) = (self.tables.view(), self.store()?, api::now());
+        let view = self.tables.view();
         let account = view.account(name).cloned().ok_or_else(|| unknown(view.tables(), name))?;
+        self.compute_for(account, job).await
+    }
+
+    /// All billing records and ledger entries of an account, oldest first.
+    async fn past(&self, name: &str) -> Result<(Vec<BillingRecord>, Vec<LedgerEntry>), Problem> {
         // The history is read first: if the account is billed after that, the ledger refuses the result.
         let records = self.tables.billing_records(Some(name)).await?;
         let mut entries = self.tables.entries(name, Day(0)..Day(i32::MAX), None, usize::MAX).await?;
         entries.reverse();
-        let book = self.tables.books().book(name).cloned().unwrap_or_default();
+        Ok((records, entries))
+    }
+
+    /// Like [`Self::compute`], for a row that need not be in the tables.
+    async fn compute_for<T: Send + 'static>(
+        &self,
+        account: Arc<Account>,
+        job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let (view, store, now) = (self.tables.view(), self.store()?, api::now());
+        let (records, entries) = self.past(&account.name).await?;
+        let book = self.tables.books().book(&account.name).cloned().unwrap_or_default();
         let run = move || {
             let history = History::parse(&records)?;
             job(&Billing { view: &view, account: &account, book, entries, history, store: &*store, now })
@@ -279,6 +225,12 @@ fn without_lines(invoice: Invoice) -> Invoice {
     Invoice { lines: Vec::new(), ..invoice }
 }
 
+/// The details that a draft lacks as a legal document, or else as XML.
+fn shortcomings(billing: &Billing<'_>, draft: &Invoice) -> Vec<String> {
+    let missing = billing.missing_details(draft);
+    if missing.is_empty() { Vec::from_iter(crate::invoice_files::xml_warning(draft)) } else { missing }
+}
+
 fn contended() -> Problem {
     Problem::new(409, "other requests are billing the account").hint("try again")
 }
@@ -288,6 +240,9 @@ fn problem(error: &invoicing::Error) -> Problem {
     let status = match error {
         E::Store(_) | E::Incomplete => 503,
         E::NotOver(_) | E::NoSeller | E::NoSellerDetails(_) | E::MixedTerms => 409,
+        E::MissingDetails(_) | E::NotAnInvoice(_) | E::Cancelled(_) | E::OtherCurrency => 409,
+        E::ReferenceInUse(_) => return Problem::new(409, error.to_string()).field("reference"),
+        E::Invalid(field, what) => return Problem::new(422, what).field(*field),
         E::Unreadable(_) => 500,
     };
     Problem::new(status, error.to_string())

@@ -101,6 +101,10 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
 
 /// Name and meaning of every gauge.
 pub(crate) const GAUGES: &[(&str, &str)] = &[
+    (
+        "tandem_accounts_unclosed",
+        "Accounts whose month is due to be closed automatically, but is not; 0 except on the Raft leader",
+    ),
     ("tandem_media_engine_budget_ratio", "CPU use of the media engine, as a fraction of its budget"),
     ("tandem_media_engine_sessions", "Media sessions on the media engine's threads"),
     ("tandem_relay_free_port_pairs", "Free RTP/RTCP port pairs"),

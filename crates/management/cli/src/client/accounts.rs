@@ -13,6 +13,8 @@ use std::process::ExitCode;
 pub(crate) enum AccountsCommand {
     /// Post a payment. Repeating it with the same reference has no effect.
     Pay(Pay),
+    /// Post a one-off charge, such as a setup fee, which the next invoice lists and taxes.
+    Charge(super::invoices::ChargeArguments),
     /// List an account's payments, newest first.
     Payments {
         /// The account.
@@ -213,6 +215,7 @@ pub(crate) fn run(client: &Client, what: &AccountsCommand) -> anyhow::Result<Exi
     match what {
         AccountsCommand::Intervene(action) => super::operations::on_account(client, action),
         AccountsCommand::Pay(pay) => book(client, pay),
+        AccountsCommand::Charge(arguments) => super::invoices::charge(client, arguments),
         AccountsCommand::Statement { name, period } => super::invoices::statement(client, name, period),
         AccountsCommand::Entries { name, month, after, most } => {
             let mut path = format!("accounts/{}/entries?limit={}", escape(name), most.limit());

@@ -1,4 +1,4 @@
-//! `tandem invoices`, `tandem rerate` and `tandem accounts statement`.
+//! `tandem invoices`, `tandem rerate`, `tandem accounts statement` and `tandem accounts charge`.
 
 use super::lists::{self, RowLimit};
 use super::text_table::{self, Column, cell};
@@ -7,6 +7,7 @@ use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 /// `tandem invoices`
@@ -17,6 +18,9 @@ pub(crate) struct Arguments {
     /// Only this account.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
+    /// Only those with this status.
+    #[arg(long, value_name = "STATUS", value_parser = ["open", "overdue", "paid", "cancelled", "credited"])]
+    status: Option<String>,
     /// Continue the listing that printed this cursor.
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
@@ -43,12 +47,73 @@ enum Action {
         /// Its number, such as INV-000042.
         number: String,
         /// Print it as an HTML page.
-        #[arg(long)]
+        #[arg(long, group = "form")]
         html: bool,
+        /// Print it as PDF; redirect the output to a file.
+        #[arg(long, group = "form")]
+        pdf: bool,
+        /// Print it as an EN 16931 electronic invoice.
+        #[arg(long, group = "form")]
+        xml: bool,
         /// Print its itemised calls as CSV.
-        #[arg(long, conflicts_with = "html")]
+        #[arg(long, group = "form")]
         calls: bool,
     },
+    /// Refund a part of an invoice with a credit note.
+    Credit {
+        #[command(flatten)]
+        correction: Correction,
+        /// The amount without tax, such as 25.00.
+        #[arg(allow_negative_numbers = true)]
+        amount: String,
+        /// Identifies the credit within its account. Repeating it has no effect.
+        #[arg(long = "ref", value_name = "REFERENCE")]
+        reference: String,
+        /// Refund the taxes of this line, instead of all in proportion.
+        #[arg(long, value_name = "N")]
+        line: Option<usize>,
+    },
+    /// Cancel an invoice with a credit note.
+    Cancel(Correction),
+    /// Cancel an invoice, and issue its charges again with the current details and taxes.
+    Reissue(Correction),
+    /// Print the postings of a period's documents and payments as CSV, for accounting.
+    Journal {
+        /// A month, a day or a range, such as 2026-12 or 2026-12-01..2026-12-15.
+        period: String,
+    },
+}
+
+#[derive(Args)]
+struct Correction {
+    /// The invoice's number, such as INV-000042.
+    number: String,
+    /// The explanation that the customer sees.
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    /// Only show what would be issued.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct ChargeArguments {
+    /// The account.
+    name: String,
+    /// The price per unit without tax, such as 49.00. A negative one is a discount.
+    #[arg(allow_negative_numbers = true)]
+    amount: String,
+    /// The text on the invoice.
+    description: String,
+    /// Identifies the charge within its account. Repeating it has no effect.
+    #[arg(long = "ref", value_name = "REFERENCE")]
+    reference: String,
+    /// The number of units.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    quantity: u32,
+    /// The day of the supply, instead of today.
+    #[arg(long, value_name = "DAY")]
+    date: Option<String>,
 }
 
 /// `tandem rerate`
@@ -67,7 +132,7 @@ pub(crate) struct RerateArguments {
     post: Option<String>,
 }
 
-const INVOICES: [Column; 8] = [
+const INVOICES: [Column; 10] = [
     ("NUMBER", "number"),
     ("KIND", "kind"),
     ("ACCOUNT", "account"),
@@ -76,6 +141,8 @@ const INVOICES: [Column; 8] = [
     ("THROUGH", "through"),
     ("TOTAL", "total"),
     ("CURRENCY", "currency"),
+    ("STATUS", "status"),
+    ("UNPAID", "outstanding"),
 ];
 const CLOSED: [Column; 7] = [
     ("ACCOUNT", "account"),
@@ -85,6 +152,15 @@ const CLOSED: [Column; 7] = [
     ("THROUGH", "through"),
     ("TOTAL", "total"),
     ("CURRENCY", "currency"),
+];
+const PRICED_LINES: [Column; 7] = [
+    ("LINE", "line"),
+    ("DESCRIPTION", "description"),
+    ("CALLS", "calls"),
+    ("QUANTITY", "quantity"),
+    ("UNIT", "unit"),
+    ("PRICE", "unit_price"),
+    ("AMOUNT", "amount"),
 ];
 const LINES: [Column; 3] = [("DESCRIPTION", "description"), ("CALLS", "calls"), ("AMOUNT", "amount")];
 const RERATED: [Column; 7] = [
@@ -110,50 +186,153 @@ const STATEMENT: [(&str, &str); 9] = [
     ("Closing balance", "closing_balance"),
 ];
 
-/// Lists, issues or shows invoices.
+/// Lists, issues, shows or corrects invoices.
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, Arguments { action, account, after, most }: Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(
+    client: &Client,
+    Arguments { action, account, status, after, most }: Arguments,
+) -> anyhow::Result<ExitCode> {
     match action {
         None => {
             let mut path = format!("invoices?limit={}", most.limit());
-            for (key, value) in [("account", account), ("after", after)] {
+            for (key, value) in [("account", account), ("status", status), ("after", after)] {
                 path.extend(value.iter().map(|value| format!("&{key}={}", escape(value))));
             }
-            lists::list(client, &path, &INVOICES, "no invoice", |_| {})
+            lists::list(client, &path, &INVOICES, "no invoice", add_status)
         }
         Some(Action::Close { period, account: named, dry_run }) => {
             close(client, &api::ClosePeriod { period, account: named.or(account), dry_run })
         }
-        Some(Action::Show { number, html, calls }) if html || calls => {
-            let path = format!("invoices/{}/{}", escape(&number), if html { "html" } else { "calls" });
-            std::io::copy(&mut client.download(&path)?, &mut std::io::stdout()).context("the output is incomplete")?;
-            Ok(ExitCode::SUCCESS)
-        }
-        Some(Action::Show { number, .. }) => {
-            let invoice = client.get(&format!("invoices/{}", escape(&number)))?;
-            if client.json {
-                print_line(&invoice.to_string());
-            } else {
-                text_table::print(&INVOICES, std::slice::from_ref(&invoice), "");
-                for corrected in invoice["corrects"].as_array().into_iter().flatten() {
-                    print_line(&format!("corrects {}", cell(Some(corrected))));
-                }
-                print_lines(&invoice);
+        Some(Action::Show { number, html, pdf, xml, calls }) => {
+            anyhow::ensure!(!pdf || !std::io::stdout().is_terminal(), "a PDF is not text; add `> {number}.pdf`");
+            let path = format!("invoices/{}", escape(&number));
+            match [("html", html), ("pdf", pdf), ("xml", xml), ("calls", calls)].into_iter().find(|(_, is_set)| *is_set)
+            {
+                Some((form, _)) => download(client, &format!("{path}/{form}")),
+                None => show(client, &path),
             }
-            Ok(ExitCode::SUCCESS)
+        }
+        Some(Action::Credit { correction, amount, reference, line }) => {
+            amend(client, "credit", &correction, json!({ "amount": amount, "reference": reference, "line": line }))
+        }
+        Some(Action::Cancel(correction)) => amend(client, "cancel", &correction, json!({})),
+        Some(Action::Reissue(correction)) => amend(client, "reissue", &correction, json!({})),
+        Some(Action::Journal { period }) => {
+            anyhow::ensure!(account.is_none(), "the journal has all accounts; remove --account");
+            download(client, &format!("journal?period={}", escape(&period)))
         }
     }
 }
 
+fn download(client: &Client, path: &str) -> anyhow::Result<ExitCode> {
+    std::io::copy(&mut client.download(path)?, &mut std::io::stdout()).context("the output is incomplete")?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn add_status(invoice: &mut Value) {
+    for key in ["status", "outstanding"] {
+        invoice[key] = invoice["settlement"][key].clone();
+    }
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn show(client: &Client, path: &str) -> anyhow::Result<ExitCode> {
+    let mut invoice = client.get(path)?;
+    if client.json {
+        print_line(&invoice.to_string());
+    } else {
+        // A node of an older release has no status.
+        invoice["settlement"] = client.get(&format!("{path}/status")).unwrap_or_default();
+        add_status(&mut invoice);
+        print_document(&invoice);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_document(invoice: &Value) {
+    let settlement = &invoice["settlement"];
+    let columns = if settlement.is_null() { &INVOICES[..INVOICES.len() - 2] } else { &INVOICES[..] };
+    text_table::print(columns, std::slice::from_ref(invoice), "");
+    let related = [
+        ("corrects", &invoice["corrects"]),
+        ("replaces", &invoice["replaces"]),
+        ("corrected by", &settlement["credit_notes"]),
+        ("replaced by", &settlement["replaced_by"]),
+    ];
+    for (relation, numbers) in related {
+        for number in items(numbers).iter().chain([numbers]).filter_map(Value::as_str) {
+            print_line(&format!("{relation} {number}"));
+        }
+    }
+    print_lines(invoice);
+}
+
 fn print_lines(invoice: &Value) {
-    let mut lines = invoice["lines"].as_array().cloned().unwrap_or_default();
-    let tax = format!("{} {} %", cell(invoice.get("tax_name")), cell(invoice.get("tax_percent")));
-    let sums = [("Net", "net"), (tax.as_str(), "tax"), ("Total", "total")];
-    lines.extend(sums.map(|(description, key)| json!({ "description": description, "amount": invoice[key] })));
+    let mut lines = items(&invoice["lines"]).to_vec();
+    lines.iter_mut().zip(1..).for_each(|(line, number)| line["line"] = json!(number));
+    let sum = |description: &str, amount: &Value| json!({ "description": description, "amount": amount });
+    let tax = |of: &Value, [name, percent, amount]: [&str; 3]| {
+        sum(&format!("{} {} %", cell(of.get(name)), cell(of.get(percent))), &of[amount])
+    };
+    lines.push(sum("Net", &invoice["net"]));
+    match items(&invoice["taxes"]) {
+        [] => lines.push(tax(invoice, ["tax_name", "tax_percent", "tax"])),
+        taxes => lines.extend(taxes.iter().map(|one| tax(one, ["name", "percent", "amount"]))),
+    }
+    lines.push(sum("Total", &invoice["total"]));
     print_line("");
-    text_table::print(&LINES, &lines, "");
+    text_table::print(&PRICED_LINES, &lines, "");
+}
+
+fn print_findings(answer: &Value) {
+    let uninvoiced = items(&answer["uninvoiced"]).iter().map(|it| &it["message"]);
+    uninvoiced.chain(items(&answer["warnings"])).filter_map(Value::as_str).for_each(remark);
+}
+
+fn amend(client: &Client, verb: &str, correction: &Correction, mut body: Value) -> anyhow::Result<ExitCode> {
+    (body["reason"], body["dry_run"]) = (json!(correction.reason), json!(correction.dry_run));
+    let answer = client.send("POST", &format!("invoices/{}/{verb}", escape(&correction.number)), &body)?;
+    if client.json {
+        print_line(&answer.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    for document in items(&answer["documents"]) {
+        print_document(document);
+        print_line("");
+    }
+    if answer["issued"] != true {
+        print_line(if correction.dry_run {
+            "dry run: nothing has changed"
+        } else {
+            "already issued: nothing has changed"
+        });
+    }
+    print_findings(&answer);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Posts a one-off charge.
+///
+/// # Errors
+/// Fails if the node is unreachable or rejects the request.
+pub(crate) fn charge(client: &Client, arguments: &ChargeArguments) -> anyhow::Result<ExitCode> {
+    let ChargeArguments { name, amount, description, reference, quantity, date } = arguments;
+    let body = json!({
+        "amount": amount, "description": description, "reference": reference, "quantity": quantity, "date": date,
+    });
+    let answer = client.send("POST", &format!("accounts/{}/charges", escape(name)), &body)?;
+    let [amount, date] = ["amount", "date"].map(|key| cell(answer["entry"].get(key)));
+    print_line(&match (client.json, answer["known"] == true) {
+        (true, _) => answer.to_string(),
+        (false, true) => format!("{reference} was already posted on {date}: nothing has changed"),
+        (false, false) => format!("{reference} is posted on {date}, and changes the balance of {name} by {amount}"),
+    });
+    Ok(ExitCode::SUCCESS)
 }
 
 fn close(client: &Client, request: &api::ClosePeriod) -> anyhow::Result<ExitCode> {
@@ -164,9 +343,7 @@ fn close(client: &Client, request: &api::ClosePeriod) -> anyhow::Result<ExitCode
     } else {
         text_table::print(&CLOSED, &accounts, "no account has a `seller` in its [account.invoice]");
         accounts.iter().filter(|row| row["lines"].get(0).is_some()).for_each(print_lines);
-    }
-    for row in &accounts {
-        warn_unless_zero(row, &row["summary"]["not_itemised"], "of the balance is for calls without a stored CDR");
+        print_findings(&answer);
     }
     Ok(report_failures(&accounts))
 }

@@ -68,6 +68,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
         @if row.is_some() && is_customer {
             (ui::link_button(format!("{here}/settings"), "Settings to send"))
             @if cx.may(Scope::Tables) { (ui::link_button(format!("{here}/prices"), "Derive prices")) }
+            @if cx.may(Scope::Accounts) { (ui::link_button(format!("{here}/charge"), "Add charge")) }
         }
         @if cx.may(Scope::Accounts) {
             (ui::primary_link(

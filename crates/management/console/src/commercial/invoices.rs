@@ -5,10 +5,10 @@ use crate::change::Review;
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
-use api::{ClosePeriod, ClosedAccount, Problem, ReportQuery, Scope};
+use api::{ClosePeriod, ClosedAccount, Problem, Scope};
 use control::invoices::Invoicing;
-use control::reports;
-use invoicing::{Invoice, InvoiceParty};
+use documents::content::{Content, Party, Table};
+use invoicing::{Invoice, InvoiceStatus, Settlement};
 use jiff::ToSpan as _;
 use maud::{Markup, html};
 use rust_decimal::Decimal;
@@ -28,24 +28,41 @@ pub(crate) fn months(cx: &Cx, skipped: usize) -> Vec<(String, String)> {
 }
 
 pub(super) async fn list(cx: Cx) -> Reply {
-    let actions = html! { @if cx.may(Scope::Accounts) { (ui::primary_link("/invoices/close", "Close a month")) } };
-    cx.page_with("Invoices", actions, of_account(&cx, None).await?)
+    let actions = html! {
+        (ui::link_button("/invoices/journal", "Journal"))
+        @if cx.may(Scope::Accounts) { (ui::primary_link("/invoices/close", "Close a month")) }
+    };
+    let tabs = ui::tabs(&cx, "status", &[("all", "All"), ("open", "Open"), ("overdue", "Overdue"), ("paid", "Paid")]);
+    cx.page_with("Invoices", actions, html! { (tabs) (of_account(&cx, None).await?) })
+}
+
+const fn status_badge(status: InvoiceStatus) -> (Tone, &'static str) {
+    match status {
+        InvoiceStatus::Open => (Tone::Warn, "open"),
+        InvoiceStatus::Overdue => (Tone::Bad, "overdue"),
+        InvoiceStatus::Paid => (Tone::Good, "paid"),
+        InvoiceStatus::Cancelled => (Tone::Neutral, "cancelled"),
+        InvoiceStatus::Credited => (Tone::Info, "credit note"),
+    }
 }
 
 /// The list of one account's invoices, or of all that the viewer may see.
 pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup, Halt> {
     let most = batch(cx, "invoices", BATCH);
-    let invoices = invoicing(cx).list(account.map(str::to_owned), cx.value("after"), most).await?;
+    let status: Option<InvoiceStatus> = serde_json::from_value(cx.value("status").into()).ok();
+    let invoices = invoicing(cx).list(account.map(str::to_owned), status, cx.value("after"), most).await?;
     let more = invoices.get(most - 1).map(|last| last.number.to_string());
     let rows = invoices.iter().map(|invoice| {
+        let badge = invoice.settlement.as_ref().map(|it| status_badge(it.status));
         let mut cells = vec![Cell::mono(&invoice.number).link(page_url(cx, "invoices", &invoice.number))];
         cells.extend(account.is_none().then(|| Cell::text(&invoice.account).link(customer_url(&invoice.account))));
         cells.extend([
             Cell::text(format!("{} to {}", invoice.from, invoice.through)),
             Cell::text(&invoice.date),
-            invoice.due.as_ref().map_or_else(|| Cell::badge(Tone::Info, "credit note"), Cell::text),
+            invoice.due.as_ref().map_or_else(Cell::none, Cell::text),
             amount::cell(&invoice.net, &invoice.currency),
             amount::cell(&invoice.total, &invoice.currency),
+            badge.map_or_else(Cell::none, |(tone, text)| Cell::badge(tone, text)),
         ]);
         cells
     });
@@ -53,80 +70,106 @@ pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup,
     columns.extend(account.is_none().then(|| Column::text("Customer")));
     columns.extend([
         Column::text("Period").wide_only(),
-        Column::text("Issued"),
+        Column::text("Issued").wide_only(),
         Column::text("Due").wide_only(),
         Column::number("Net").wide_only(),
         Column::number("Total"),
+        Column::text("Status"),
     ]);
-    let list =
-        List::new("invoices", columns).more(more).empty("No invoices yet", "They are issued when a month is closed.");
+    let none = if status.is_some() { "No such invoices" } else { "No invoices yet" };
+    let list = List::new("invoices", columns).more(more).empty(none, "They are issued when a month is closed.");
     if account.is_some() { list.page_size(10).render(cx, rows) } else { list.render(cx, rows) }
 }
 
 pub(crate) async fn show(cx: Cx) -> Reply {
     let invoice = invoicing(&cx).get(cx.param("number")).await?;
-    let (here, is_invoice) = (page_url(&cx, "invoices", &invoice.number), invoice.kind == "invoice");
+    let settlement = invoicing(&cx).settlement(&invoice.number).await?;
+    let (here, content) = (page_url(&cx, "invoices", &invoice.number), Content::of(&invoice));
+    let button = |path: &str, label: &str| ui::link_button(format!("{here}/{path}"), label);
     let actions = html! {
-        @if is_invoice { (ui::link_button(format!("{here}/calls"), "Itemised calls")) }
-        (ui::primary_link(format!("{here}/html"), "Download to print"))
+        @if invoice.summary.is_some() || !invoice.is_credit_note() { (button("calls", "Itemised calls")) }
+        (button("html", "HTML"))
+        (button("xml", "E-invoice (XML)"))
+        (ui::primary_link(format!("{here}/pdf"), "Download PDF"))
     };
-    let mut dates =
-        vec![("Period", html! { (invoice.from) " to " (invoice.through) }), ("Issued", html! { (invoice.date) })];
-    dates.extend(invoice.due.as_ref().map(|due| ("Due", html! { (due) })));
-    dates.extend(
-        invoice.corrects.iter().map(|it| ("Corrects", html! { a href=(page_url(&cx, "invoices", it)) { (it) } })),
-    );
-    let body = html! {
-        div.card.letterhead { (party("From", &invoice.seller)) (party("To", &invoice.customer)) (ui::facts(&dates)) }
-        (ui::card("Charges", lines(&invoice)))
-        @for note in [&invoice.seller.note, &invoice.customer.note].into_iter().flatten() { p.muted { (note) } }
+    let corrections = html! {
+        @if cx.may(Scope::Accounts) {
+            (button("mail", "Mail"))
+            @if !matches!(settlement.status, InvoiceStatus::Cancelled | InvoiceStatus::Credited) {
+                (button("credit", "Credit"))
+                (button("cancel", "Cancel"))
+            }
+            @if !invoice.is_credit_note() && settlement.replaced_by.is_none() { (button("reissue", "Reissue")) }
+        }
     };
-    cx.page_with(format!("{} {}", if is_invoice { "Invoice" } else { "Credit note" }, invoice.number), actions, body)
+    let body =
+        html! { (ui::card_with("Status", corrections, standing(&cx, &invoice, &settlement))) (document(&content)) };
+    cx.page_with(&content.title, actions, body)
 }
 
-fn party(role: &str, party: &InvoiceParty) -> Markup {
+fn standing(cx: &Cx, invoice: &Invoice, settlement: &Settlement) -> Markup {
+    let (tone, status) = status_badge(settlement.status);
+    let outstanding = amount::markup(&settlement.outstanding, &invoice.currency);
+    let mut facts = vec![("Outstanding", html! { (outstanding) " " (ui::badge(tone, status)) })];
+    for (relation, numbers) in [
+        ("Corrects", &invoice.corrects[..]),
+        ("Replaces", invoice.replaces.as_slice()),
+        ("Corrected by", &settlement.credit_notes[..]),
+        ("Replaced by", settlement.replaced_by.as_slice()),
+    ] {
+        facts.extend(numbers.iter().map(|it| (relation, html! { a href=(page_url(cx, "invoices", it)) { (it) } })));
+    }
+    ui::facts(&facts)
+}
+
+/// An invoice in the words of its PDF.
+pub(super) fn document(content: &Content) -> Markup {
+    let facts: Vec<_> = content.facts.iter().map(|(name, value)| (*name, html! { (value) })).collect();
     html! {
-        p {
-            span.muted { (role) } br;
-            strong { (party.name) }
-            @for line in &party.address { br; (line) }
-            @if let Some(id) = &party.tax_id { br; "Tax ID " (id) }
-        }
+        div.card.letterhead { (party("From", &content.seller)) (party("To", &content.customer)) (ui::facts(&facts)) }
+        div.card { (table(&content.charges)) }
+        @for note in &content.notes { p.muted { (note) } }
+        @for summary in &content.summaries { div.card { (table(summary)) } }
     }
 }
 
-fn lines(invoice: &Invoice) -> Markup {
-    let money = |amount: &str| html! { td.num { (amount::markup(amount, &invoice.currency)) } };
+fn party(role: &str, party: &Party) -> Markup {
+    html! { p { span.muted { (role) } br; strong { (party.name) } @for line in &party.lines { br; (line) } } }
+}
+
+/// On a phone, it has only the first and the last column.
+fn table(table: &Table) -> Markup {
+    let inner = 1..table.header.len() - 1;
     html! {
         table.sheet {
-            thead { tr { th { "Description" } th.num { "Calls" } th.num { "Billed time" } th.num { "Amount" } } }
+            thead {
+                tr {
+                    @for (at, name) in table.header.iter().enumerate() {
+                        th.num[at > 0].wide-only[inner.contains(&at)] { (name) }
+                    }
+                }
+            }
             tbody {
-                @for line in &invoice.lines {
+                @for row in &table.rows {
                     tr {
-                        td { (line.description) }
-                        td.num { (line.calls.map(ui::count).unwrap_or_default()) }
-                        td.num {
-                            (line.billed_seconds.map(|seconds| ui::duration(seconds * 1_000)).unwrap_or_default())
+                        td { (row.text) @if !row.detail.is_empty() { div.muted { (row.detail) } } }
+                        @for (figure, at) in row.figures.iter().zip(1..) {
+                            td.num.wide-only[inner.contains(&at)] { (figure) }
                         }
-                        (money(&line.amount))
                     }
                 }
             }
             tfoot {
-                tr { th colspan="3" scope="row" { "Net" } (money(&invoice.net)) }
-                tr {
-                    th colspan="3" scope="row" { (invoice.tax_name) " " (invoice.tax_percent) " %" }
-                    (money(&invoice.tax))
+                @for total in &table.totals {
+                    tr.total[total.is_bold] {
+                        th scope="row" { (total.label) }
+                        @if !inner.is_empty() { td.wide-only colspan=(inner.len()) {} }
+                        td.num { (total.amount) }
+                    }
                 }
-                tr.total { th colspan="3" scope="row" { "Total" } (money(&invoice.total)) }
             }
         }
     }
-}
-
-pub(crate) async fn html(cx: Cx) -> Reply {
-    let invoice = invoicing(&cx).get(cx.param("number")).await?;
-    cx.download(&format!("{}.html", invoice.number), "text/html; charset=utf-8", invoicing::html(&invoice))
 }
 
 pub(crate) async fn calls(cx: Cx) -> Reply {
@@ -164,32 +207,22 @@ fn failures(accounts: &[ClosedAccount]) -> Vec<String> {
     accounts.iter().filter_map(|it| Some(format!("{}: {}", it.account, it.error.as_ref()?))).collect()
 }
 
-/// Warnings about the accounts that have call charges in a month, but that nobody invoices.
-async fn without_seller(cx: &Cx, month: &str) -> Result<Vec<String>, Problem> {
-    let Ok(first) = format!("{month}-01").parse::<jiff::civil::Date>() else { return Ok(Vec::new()) };
-    let (since, until) = (Some(first.to_string()), Some(first.saturating_add(1.month()).to_string()));
-    let query = ReportQuery { by: Some("account".to_owned()), since, until, ..ReportQuery::default() };
-    let report = reports::report(cx.control(), cx.tables(), cx.principal(), cdr_reports::Kind::Spend, query).await?;
-    let view = cx.view();
-    let warning = |row: &api::ReportRow| {
-        let (name, spend) = (row.account.as_deref()?, amount::text(row.spend.as_deref()?, row.currency.as_deref()?));
-        let seller = view.account(name).and_then(|account| account.invoice.as_ref()?.seller.as_ref());
-        seller
-            .is_none()
-            .then(|| format!("account {name} has calls for {spend}, but gets no invoice: it has no `seller`"))
-    };
-    Ok(report.rows.iter().filter_map(warning).collect())
-}
-
 pub(super) async fn close(cx: Cx) -> Reply {
     let (period, account) = (cx.required("period")?.to_owned(), cx.value("account").map(str::to_owned));
     let request = ClosePeriod { period, account, dry_run: true };
-    let accounts = invoicing(&cx).close(&request).await?.accounts;
+    let api::ClosedPeriod { accounts, uninvoiced, warnings } = invoicing(&cx).close(&request).await?;
+    let findings: Vec<String> = uninvoiced.into_iter().map(|it| it.message).chain(warnings).collect();
     let drafts: Vec<&Invoice> = with_result(&accounts, "draft").filter_map(|it| it.invoice.as_ref()).collect();
     if drafts.is_empty() {
         return match failures(&accounts).into_iter().next() {
             Some(failure) => Err(Problem::new(409, failure).into()),
-            None => cx.redirect("/invoices", &format!("Nothing is left to invoice for {}.", request.period)),
+            None => {
+                let body = html! {
+                    (ui::notice(Tone::Info, format!("Nothing is left to invoice for {}.", request.period)))
+                    @for finding in &findings { (ui::notice(Tone::Warn, ui::sentence(finding))) }
+                };
+                cx.page(format!("Close {}", request.period), body)
+            }
         };
     }
     let mut totals = BTreeMap::<&str, Decimal>::new();
@@ -205,17 +238,6 @@ pub(super) async fn close(cx: Cx) -> Reply {
         (ui::stat("Already invoiced", count("already_closed"), "", Tone::Neutral))
         (ui::stat("Nothing to invoice", count("nothing_to_invoice"), "", Tone::Neutral))
     });
-    let mut warnings = failures(&accounts);
-    if request.account.is_none() && !cx.is_confirmed() {
-        warnings.extend(without_seller(&cx, &request.period).await?);
-    }
-    for draft in &drafts {
-        let missing = draft.summary.as_ref().map(|it| &it.not_itemised).filter(|it| !amount::decimal(it).is_zero());
-        let warning = |missing| {
-            format!("{}: {missing} {} of calls have no CDR and are not invoiced", draft.account, draft.currency)
-        };
-        warnings.extend(missing.map(warning));
-    }
     let line = |it: &&Invoice| {
         format!(
             "+ invoice to {} for {} to {}: {}",
@@ -227,7 +249,7 @@ pub(super) async fn close(cx: Cx) -> Reply {
     };
     Review::new(format!("Close {}", request.period))
         .lines(drafts.iter().map(line).collect::<Vec<_>>())
-        .warnings(warnings)
+        .warnings([failures(&accounts), findings].concat())
         .effect(effect)
         .without_comment()
         .button("Issue invoices")

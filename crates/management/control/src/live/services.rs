@@ -1,7 +1,7 @@
 //! Declares the control plane's services, and starts and stops them in a node's supervision tree.
 
 use super::{Control, backup, copies, events, fraud, history, publish, settings, traces};
-use crate::{balances, fees, mail, schedules, vendors};
+use crate::{balances, fees, invoices, mail, schedules, vendors};
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
 use std::sync::Arc;
@@ -58,6 +58,9 @@ impl Services {
             Service::new("opening_balances", parts(), |parts| async move { balances::open(&parts.tables).await }),
             Service::new("low_balances", Arc::clone(control), |control| async move {
                 balances::warn(&control.parts.tables, &control).await;
+            }),
+            Service::new("monthly_close", Arc::clone(control), |control| async move {
+                invoices::monthly::run(&control.parts.tables, &*control).await;
             }),
             Service::new("mail", parts(), |parts| async move { mail::sender::run(&parts.tables).await }),
             Service::new("vendor_credit", parts(), |parts| async move {

@@ -3,15 +3,18 @@
 use super::{AppState, Route, TIMEOUT_IMPORT, TIMEOUT_TABLES, paging};
 use crate::request::{Body, Parameters};
 use crate::route::Content;
-use api::{ClosePeriod, ClosedPeriod, Invoices, Principal, Problem, Rerate, Rerated, Scope};
+use api::{
+    AmendedInvoice, CancelInvoice, Charged, ClosePeriod, ClosedPeriod, CreditInvoice, Invoices, Principal, Problem,
+    Rerate, Rerated, Scope,
+};
 use axum::Json;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::Method;
-use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use control::invoices::Invoicing;
-use invoicing::{Invoice, Statement};
+use invoicing::{Amendment, Invoice, InvoiceStatus, OneOffCharge, Settlement, Statement};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -32,13 +35,8 @@ pub(super) fn routes() -> Vec<Route> {
             .response::<Invoices>(),
         readable(Route::new(Method::GET, "/api/v1/invoices/{number}", "An invoice or credit note", one))
             .response::<Invoice>(),
-        readable(Route::new(
-            Method::GET,
-            "/api/v1/invoices/{number}/html",
-            "An invoice or credit note for printing",
-            page,
-        ))
-        .response_as(Content::text("text/html")),
+        readable(Route::new(Method::GET, "/api/v1/invoices/{number}/status", "Whether an invoice is paid", status))
+            .response::<Settlement>(),
         readable(Route::new(
             Method::GET,
             "/api/v1/invoices/{number}/calls",
@@ -62,6 +60,23 @@ pub(super) fn routes() -> Vec<Route> {
         ))
         .body::<Rerate>()
         .response::<Rerated>(),
+        posting(Route::new(Method::POST, "/api/v1/accounts/{name}/charges", "Posts a one-off charge", charge))
+            .body::<OneOffCharge>()
+            .response::<Charged>(),
+        posting(Route::new(Method::POST, "/api/v1/invoices/{number}/credit", "Refunds a part of an invoice", credit))
+            .body::<CreditInvoice>()
+            .response::<AmendedInvoice>(),
+        posting(Route::new(Method::POST, "/api/v1/invoices/{number}/cancel", "Cancels an invoice", cancel))
+            .body::<CancelInvoice>()
+            .response::<AmendedInvoice>(),
+        posting(Route::new(
+            Method::POST,
+            "/api/v1/invoices/{number}/reissue",
+            "Cancels and replaces an invoice",
+            reissue,
+        ))
+        .body::<CancelInvoice>()
+        .response::<AmendedInvoice>(),
     ]
 }
 
@@ -95,6 +110,8 @@ async fn statement(
 struct InvoicesPage {
     /// Only those of this account.
     account: Option<String>,
+    /// Only those with this status.
+    status: Option<InvoiceStatus>,
     /// The `next` of the previous page.
     after: Option<String>,
     /// Maximum number of rows to return, from 1 to 10,000; 1,000 by default.
@@ -106,7 +123,7 @@ async fn list(
     Parameters(query): Parameters<InvoicesPage>,
 ) -> Result<Json<Invoices>, Problem> {
     let limit = paging::limit(query.limit)?;
-    let found = billing.list(query.account, query.after.as_deref(), limit + 1).await?;
+    let found = billing.list(query.account, query.status, query.after.as_deref(), limit + 1).await?;
     let (invoices, next) = paging::page(found.into_iter(), limit, |invoice| invoice.number.clone());
     Ok(Json(Invoices { invoices, more: next.is_some(), next }))
 }
@@ -115,10 +132,8 @@ async fn one(Billing(billing): Billing, Path(number): Path<String>) -> Result<Js
     billing.get(&number).await.map(Json)
 }
 
-async fn page(Billing(invoicing): Billing, Path(number): Path<String>) -> Result<Response, Problem> {
-    let policy = "default-src 'none'; style-src 'unsafe-inline'";
-    let headers = [(CONTENT_TYPE, "text/html; charset=utf-8"), (CONTENT_SECURITY_POLICY, policy)];
-    Ok((headers, invoicing::html(&invoicing.get(&number).await?)).into_response())
+async fn status(Billing(billing): Billing, Path(number): Path<String>) -> Result<Json<Settlement>, Problem> {
+    billing.settlement(&number).await.map(Json)
 }
 
 async fn calls(Billing(billing): Billing, Path(number): Path<String>) -> Result<Response, Problem> {
@@ -128,6 +143,29 @@ async fn calls(Billing(billing): Billing, Path(number): Path<String>) -> Result<
 
 async fn close(Billing(billing): Billing, Body(request): Body<ClosePeriod>) -> Result<Json<ClosedPeriod>, Problem> {
     billing.close(&request).await.map(Json)
+}
+
+async fn charge(
+    Billing(billing): Billing,
+    Path(name): Path<String>,
+    Body(request): Body<OneOffCharge>,
+) -> Result<Json<Charged>, Problem> {
+    billing.charge(&name, &request, false).await.map(Json)
+}
+
+type Amended = Result<Json<AmendedInvoice>, Problem>;
+
+async fn credit(Billing(billing): Billing, Path(number): Path<String>, Body(request): Body<CreditInvoice>) -> Amended {
+    let CreditInvoice { amount, line, reference, reason, dry_run } = request;
+    billing.amend(&number, &Amendment::Credit { amount, line, reference }, &reason, dry_run).await.map(Json)
+}
+
+async fn cancel(Billing(billing): Billing, Path(number): Path<String>, Body(request): Body<CancelInvoice>) -> Amended {
+    billing.amend(&number, &Amendment::Cancel, &request.reason, request.dry_run).await.map(Json)
+}
+
+async fn reissue(Billing(billing): Billing, Path(number): Path<String>, Body(request): Body<CancelInvoice>) -> Amended {
+    billing.amend(&number, &Amendment::Reissue, &request.reason, request.dry_run).await.map(Json)
 }
 
 async fn rerate(Billing(billing): Billing, Body(request): Body<Rerate>) -> Result<Json<Rerated>, Problem> {

@@ -1,0 +1,148 @@
+//! The Raft leader's duty of closing each month for the sellers that have a `close_day`.
+//!
+//! It stores nothing: closing twice issues one invoice, so a new leader starts over. A leader whose clock is ahead
+//! closes nothing early, because the CDR store is complete only up to the time of the slowest node.
+
+use super::Invoicing;
+use crate::ControlPlane;
+use api::Principal;
+use invoicing::Period;
+use ledger::credit::{Calendar, Day};
+use primitives::clock::Wall;
+use raft_store::Handle;
+use schema::{Account, Name, Tables};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The interval at which due accounts are looked for.
+const EVERY: Duration = Duration::from_secs(5);
+/// The delay before an account that failed is tried again, unless the tables change.
+const AGAIN: Duration = Duration::from_secs(600);
+/// Up to this many accounts are read one by one, which is then cheaper than a pass over all CDRs.
+const FEW: usize = 10;
+/// The requester in the billing records.
+const AUTHOR: &str = "scheduler";
+
+/// What this leader has done.
+#[derive(Default)]
+struct Progress {
+    /// The month that each account was last closed for.
+    closed: BTreeMap<String, Period>,
+    /// When each account failed, and at which revision.
+    failed: BTreeMap<String, (Instant, u64)>,
+    /// The last month that was closed with a pass over all CDRs.
+    surveyed: Option<Period>,
+}
+
+/// Closes months while this node leads, until it stops.
+pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane) {
+    let mut progress = Progress::default();
+    loop {
+        let leads = tables.leadership().borrow().me;
+        let mut unclosed = 0;
+        if leads && tables.is_whole() {
+            let principal = Principal { token: AUTHOR.to_owned(), role: None, scopes: Vec::new(), account: None };
+            unclosed = progress.close_due(&Invoicing::new(tables, control, principal), supervise::now().wall).await;
+        }
+        metrics::gauge!("tandem_accounts_unclosed").set(unclosed as f64);
+        tokio::time::sleep(EVERY).await;
+    }
+}
+
+/// The previous month of each seller whose `close_day` has begun.
+fn due_months(tables: &Tables, now: Wall) -> BTreeMap<Name, Period> {
+    let due = |seller: &Account| {
+        let close_day = seller.invoice.as_ref()?.close_day?;
+        Some((seller.name.clone(), due_month(Calendar::of(seller.timezone.as_deref()).day(now), close_day)?))
+    };
+    tables.accounts().values().filter_map(|account| due(account)).collect()
+}
+
+fn due_month(today: Day, close_day: u32) -> Option<Period> {
+    let previous = Period::month_of(Day(today.month().start.0 - 1));
+    (today.0.abs_diff(previous.last.0) >= close_day).then_some(previous)
+}
+
+impl Progress {
+    /// Closes the accounts that are ready, and returns how many are due but still open.
+    async fn close_due(&mut self, invoicing: &Invoicing, now: Wall) -> usize {
+        let view = invoicing.tables.view();
+        let months = due_months(view.tables(), now);
+        let Some(&latest) = months.values().max() else { return 0 };
+        let due = invoicing.payers().into_iter().filter_map(|name| {
+            let account = view.account(&name);
+            // An account without a seller takes part too, so that its charges are reported.
+            let seller = account.and_then(|it| it.invoice.as_ref()?.seller.as_ref());
+            let month = seller.map_or(Some(latest), |seller| months.get(seller).copied());
+            let month = month.filter(|month| self.closed.get(&name) != Some(month))?;
+            let end = Calendar::of(account.and_then(|it| it.timezone.as_deref())).start(Day(month.last.0 + 1));
+            (end <= now).then_some((name, month, end))
+        });
+        let due: Vec<(String, Period, Wall)> = due.collect();
+        let Some(store) = invoicing.store.clone().filter(|_| !due.is_empty()) else { return due.len() };
+        let complete_until = supervise::blocking(move || store.complete_until()).await.unwrap_or_default();
+        self.failed.retain(|_, (at, revision)| at.elapsed() < AGAIN && *revision == view.revision);
+        let mut ready = BTreeMap::<Period, BTreeSet<String>>::new();
+        for (name, month, _) in
+            due.iter().filter(|(name, _, end)| *end <= complete_until && !self.failed.contains_key(name))
+        {
+            ready.entry(*month).or_default().insert(name.clone());
+        }
+        for (month, names) in ready {
+            self.close(invoicing, month, names, view.revision).await;
+        }
+        due.iter().filter(|(name, month, _)| self.closed.get(name) != Some(month)).count()
+    }
+
+    async fn close(&mut self, invoicing: &Invoicing, month: Period, names: BTreeSet<String>, revision: u64) {
+        let (mut open, mut has_customers) = (BTreeSet::new(), false);
+        for name in names {
+            let job = |billing: &invoicing::Billing<'_>| {
+                Ok((
+                    billing.history.closed_through(),
+                    billing.account.invoice.as_ref().is_some_and(|it| it.seller.is_some()),
+                ))
+            };
+            let (through, has_seller) = invoicing.compute(&name, job).await.unwrap_or_default();
+            // This spares a new leader from reading the CDRs of a month that is done.
+            if through < Some(month.last) {
+                has_customers |= has_seller;
+                open.insert(name.clone());
+            }
+            self.closed.insert(name, month);
+        }
+        // Only the full pass finds the calls without an account.
+        let result = if open.len() > FEW || (has_customers && self.surveyed != Some(month)) {
+            self.surveyed = Some(month);
+            invoicing.close_many(&open, month, false).await
+        } else {
+            invoicing.close_each(&open, month, BTreeMap::new(), false).await
+        };
+        for finding in result.uninvoiced.iter().map(|it| &it.message).chain(&result.warnings) {
+            tracing::warn!(%month, %finding, "invoices: closing the month found something to check");
+        }
+        for api::ClosedAccount { account, result, error, .. } in result.accounts {
+            let Some(error) = error else {
+                tracing::info!(%account, %month, %result, "invoices: closed the month");
+                continue;
+            };
+            tracing::warn!(%account, %month, %error, "invoices: failed to close the month; retrying");
+            self.closed.remove(&account);
+            self.failed.insert(account, (Instant::now(), revision));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn previous_month_is_due_from_the_close_day_to_the_end_of_the_month() {
+        let due = |today, close_day| due_month(Day::parse(today).expect("a day"), close_day);
+        let december = "2026-12".parse().ok();
+        assert_eq!([due("2027-01-01", 1), due("2027-01-03", 3), due("2027-01-31", 3)], [december; 3]);
+        assert_eq!([due("2027-01-02", 3), due("2027-02-01", 3)], [None; 2]);
+    }
+}
