@@ -20,7 +20,7 @@ const ACCOUNTS: &str = r#"
 [[account]]
 name = "us"
 currency = "EUR"
-invoice = { name = "Связь, Ltd", address = ["Hamburg"], country = "DE", tax_id = "DE123456789" }
+invoice = { name = "Связь, Ltd", address = ["Hamburg"], country = "DE", tax_id = "DE123456789", close_day = 1 }
 [[account]]
 name = "acme"
 currency = "EUR"
@@ -113,9 +113,9 @@ fn mail_is_encrypted_retried_and_survives_the_leader() {
     let greylisted = lab.write("ap@acme.example", "451 4.7.1 Greylisted");
     let unknown = lab.write("gone@acme.example", "550 5.1.1 No such user");
     clock.set(ahead + 3 * HOUR);
-    let close = ["invoices", "close", "2031-01", "--account", "acme"];
-    wait_until("the month is closed", WAIT, || cluster.member(NODES[0]).cli(&close).0 == Some(0));
-    wait_until("both are refused", WAIT, || cluster.members().iter().all(|it| statuses(it) == "failed retrying"));
+    wait_until("the month has closed by itself, and both mails are refused", WAIT, || {
+        cluster.members().iter().all(|it| statuses(it) == "failed retrying")
+    });
     let shown = run(cluster.member(NODES[1]), "mail --failed");
     assert!(shown.contains("451 Greylisted") && shown.contains("550 No such user"), "{shown}");
     let failed = |member: &Member| member.metric("tandem_mail_unsent", "status=\"failed\"");

@@ -221,7 +221,7 @@ fn close_the_month(demo: &Demo<'_>) {
     browser.check("close");
     browser.click("Preview");
     browser.expect("+ invoice to globex");
-    browser.expect("Account umbrella has calls for");
+    browser.expect("Account umbrella has charges of");
     browser.check("close-review");
     assert_eq!(api(demo, "invoices")["invoices"][0], Value::Null, "a preview issues nothing");
     browser.click("Issue invoices");
@@ -240,7 +240,35 @@ fn close_the_month(demo: &Demo<'_>) {
     browser.check("journal");
     let month = browser.read("document.querySelector('[name=period]').value");
     assert!(browser.fetch(&format!("/invoices/journal?period={month}")).1.starts_with("date,kind,document,"));
+    correct_an_invoice(demo);
     mail_an_invoice(demo);
+}
+
+fn correct_an_invoice(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    let submit = |action: &str, fields: &[(&str, &str)], button: &str, result: &str| {
+        let name = action.to_lowercase().replace(' ', "-");
+        browser.click(action);
+        fields.iter().for_each(|(label, value)| browser.fill(label, value));
+        browser.check(&name);
+        browser.click("Preview");
+        browser.check(&format!("{name}-review"));
+        browser.click(button);
+        browser.expect(result);
+    };
+    browser.open("/invoices/INV-000002");
+    submit(
+        "Credit",
+        &[("Amount in EUR", "0.01"), ("Reason", "Outage"), ("Reference", "t-1")],
+        "Issue",
+        "Issued INV-000004.",
+    );
+    browser.click("INV-000002");
+    submit("Reissue", &[("Reason", "New address")], "Issue", "Issued INV-000005 and INV-000006.");
+    assert_eq!(api(demo, "invoices?status=cancelled")["invoices"][0]["settlement"]["replaced_by"], "INV-000006");
+    browser.open("/customers/globex");
+    let fields = [("Description", "Installation"), ("Price in EUR", "49.00"), ("Reference", "o-1")];
+    submit("Add charge", &fields, "Post charge", "The charge o-1 is posted.");
 }
 
 fn mail_an_invoice(demo: &Demo<'_>) {

@@ -36,6 +36,14 @@ groups:
             `tandem schedule` shows the error. If it was a cut-over, calls to the number may fail until the change is
             made by hand.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#scheduledchangefailed"
+      - alert: MonthNotClosed
+        expr: max(tandem_accounts_unclosed) > 0
+        for: 6h
+        labels: {severity: ticket}
+        annotations:
+          summary: "Last month's invoices were not all issued"
+          description: "`tandem invoices close MONTH --dry-run` shows why."
+          runbook_url: "{{ $externalURL }}/consoles/alerts.html#monthnotclosed"
       - alert: MailNotSent
         expr: sum(max by (status) (tandem_mail_unsent{status=~"retrying|failed"})) > 0
         for: 30m

@@ -62,6 +62,16 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScheduledChangeFailed",alertstate="firing",severity="page"}', value: 1}
       - {expr: ALERTS, eval_time: 12m, exp_samples: []}
+  - name: a month that stays open for six hours opens a ticket
+    interval: 5m
+    input_series:
+      - {series: 'tandem_accounts_unclosed{node="fra-1",site="fra"}', values: 2x74 0}
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 367m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MonthNotClosed",alertstate="firing",severity="ticket"}', value: 1}
+      - {expr: ALERTS, eval_time: 377m, exp_samples: []}
   - name: mail that fails for half an hour opens a ticket, but a long queue does not
     interval: 5m
     input_series:
