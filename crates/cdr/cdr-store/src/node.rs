@@ -101,7 +101,7 @@ impl History {
     /// # Errors
     /// This node's database cannot be opened.
     pub fn erasures(&self) -> Result<Vec<Erasure>> {
-        Ok(self.redaction()?.erasures.iter().collect())
+        Ok(if self.is_on() { self.0.database()?.erasures().iter().collect() } else { Vec::new() })
     }
 
     /// Applies the erasures of a backup. The other nodes get them in their next round of copying.

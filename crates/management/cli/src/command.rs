@@ -4,7 +4,6 @@ use crate::client::tables::ApplyArguments;
 use crate::client::{self, ClientArgs};
 use crate::top;
 use clap::Subcommand;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// A command that talks to a running node.

@@ -150,19 +150,7 @@ fn account() -> impl Strategy<Value = Row> {
             numbering,
             fees: Vec::new(),
             bundles: Vec::new(),
-            invoice: prepaid.then(|| {
-                Box::new(schema::Invoicing {
-                    name: "Acme \"UK\" Ltd".into(),
-                    address: vec!["1 High Street".into(), "London".into()],
-                    tax_id: Some("GB1".into()),
-                    note: Some("Thank you".into()),
-                    seller: None,
-                    tax_percent: rust_decimal::Decimal::new(81, 1),
-                    tax_name: "GST".into(),
-                    due_days: 14,
-                    series: "2027".into(),
-                })
-            }),
+            invoice: prepaid.then(|| Box::new(invoicing())),
             fraud: prepaid.then(|| {
                 let (group, per, spend) =
                     ("premium".into(), schema::FraudPeriod::Day, balance.map(|amount| amount.abs()));
@@ -410,5 +398,31 @@ proptest! {
         let put = read(&text).unwrap().rows().cloned().collect();
         again.apply_unchecked(&Change { put, delete: vec![] });
         prop_assert!(again == tables, "{}", text);
+    }
+}
+
+fn invoicing() -> schema::Invoicing {
+    schema::Invoicing {
+        name: "Acme \"UK\" Ltd".into(),
+        address: vec!["1 High Street".into(), "London".into()],
+        tax_id: Some("GB1".into()),
+        note: Some("Thank you".into()),
+        seller: None,
+        tax_percent: rust_decimal::Decimal::new(81, 1),
+        tax_name: "GST".into(),
+        due_days: 14,
+        series: "2027".into(),
+        postcode: Some("EC1A 1AA".into()),
+        city: Some("London".into()),
+        country: None,
+        registration: Some("01234567".into()),
+        reference: Some("PO 7".into()),
+        iban: None,
+        bic: None,
+        taxes: Vec::new(),
+        customer_taxes: Vec::new(),
+        first_day: None,
+        close_day: Some(2),
+        require_details: true,
     }
 }
