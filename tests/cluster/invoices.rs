@@ -30,12 +30,16 @@ fn tables(page: &Page, fee: &str) -> String {
 }
 
 fn typed(member: &Member, page: &Page, heading: &str) -> String {
+    typed_for("2031-01", |words| member.cli(words), page, heading)
+}
+
+fn typed_for(month: &str, cli: impl Fn(&[&str]) -> (Option<i32>, String), page: &Page, heading: &str) -> String {
     let run = |command: &String| {
-        let command = command.replace("2026-12", "2031-01");
+        let command = command.replace("2026-12", month);
         let mut parts = command.split('"');
         let words: Vec<&str> =
             parts.next().unwrap_or_default().split_whitespace().skip(1).chain(parts.next()).collect();
-        let (status, output) = member.cli(&words);
+        let (status, output) = cli(&words);
         assert_eq!(status, Some(0), "{command}: {output}");
         output
     };
@@ -92,12 +96,15 @@ fn a_month_is_invoiced_once_on_any_node_then_rerated_and_restored() {
     cluster.wait_formed();
     wait_until("the store is complete", WAIT, || cluster.member(NODES[2]).cli(&["rerate", "2031-01"]).0 == Some(0));
     assert!(!typed(cluster.member(NODES[2]), &page, "Re-rating").contains("INV-"));
+    // Paid, so that its status is the same by the true clock of the restored node.
+    cluster.member(NODES[0]).json(&["accounts", "pay", "acme", "10.00", "--ref", "INV-000001"]);
+    wait_until("all nodes have the payment", WAIT, || NODES.iter().all(|name| owed(cluster.member(name)) < 0));
     let listing = cluster.member(NODES[0]).json(&["invoices"]);
     let total = |invoice: &Value| millionths(invoice["total"].as_str().expect("a total"));
     let totals: Vec<i64> = listing["invoices"].as_array().expect("a list").iter().map(total).collect();
     assert_eq!(totals, [-800_000, 7_940_000]);
     for member in running(&cluster) {
-        assert_eq!((member.json(&["invoices"]), owed(member)), (listing.clone(), 7_140_000), "{}", member.name());
+        assert_eq!((member.json(&["invoices"]), owed(member)), (listing.clone(), -2_860_000), "{}", member.name());
     }
 
     let (first, backup) = (cluster.member(NODES[0]), lab.path("invoices.backup").to_string_lossy().into_owned());
@@ -110,7 +117,7 @@ fn a_month_is_invoiced_once_on_any_node_then_rerated_and_restored() {
         assert_eq!(status, Some(0), "{output}");
         assert_eq!(
             (fresh.json(&["invoices"]), balance(&fresh.json(&["accounts"]), "acme")),
-            (listing.clone(), -7_140_000)
+            (listing.clone(), 2_860_000)
         );
     }
 }
@@ -123,6 +130,66 @@ fn assert_only_the_customer_sees_its_invoice(member: &Member) {
         }
         assert_eq!(ask("accounts statement acme 2031-01").0, Some(status));
         assert_eq!(ask("invoices").1.contains("INV-000001"), status == 0);
-        assert_eq!(ask("rerate 2031-01").0, Some(2));
+        for command in [
+            "rerate 2031-01",
+            "accounts charge acme -5 Discount --ref own",
+            "invoices credit INV-000001 1 --ref own --reason Own",
+            "invoices cancel INV-000001 --reason Own",
+            "invoices reissue INV-000001 --reason Own",
+        ] {
+            let (status, output) = ask(command);
+            assert!(status == Some(2) && output.contains("token"), "{command}: {output}");
+        }
     }
+}
+
+/// The total and the status of each document, oldest first.
+fn documents(node: &Node) -> Vec<String> {
+    let brief = |it: &Value| format!("{} {}", it["total"], it["settlement"]["status"]).replace('"', "");
+    node.json(&["invoices"])["invoices"].as_array().expect("a list").iter().rev().map(brief).collect()
+}
+
+#[test]
+fn one_off_charges_are_invoiced_corrected_paid_and_closed_automatically() {
+    let (lab, page, taxes) = (Lab::shared(), Page::read("operate/invoices.md"), Page::read("operate/taxes.md"));
+    let node = Node::start(&lab, &Tables::default());
+    let run = |command: &str| node.json(&command.split(' ').collect::<Vec<_>>());
+    let type_twice = |heading| [(); 2].map(|()| typed_for("2020-12", |words| node.cli(words), &page, heading));
+    let configure = |seller: &str, customer: &str| {
+        let (blocks, file) = (page.blocks(""), lab.path("accounts.toml"));
+        let text = [&*blocks[0], seller, &*blocks[1], customer].concat().replace("sell_deck", "# sell_deck");
+        std::fs::write(&file, text).expect("writable");
+        let (status, output) = node.cli(&["apply", "-f", &file.to_string_lossy()]);
+        assert_eq!(status, Some(0), "{output}");
+    };
+    configure("", "");
+    type_twice("One-off charges");
+    run("accounts charge acme 100 Setup --date 2020-10-05 --ref setup");
+    run("accounts charge us 7 Rent --date 2020-12-05 --ref rent");
+    wait_until("the store is complete", WAIT, || node.cli(&["invoices", "close", "2020-12", "--dry-run"]).0 == Some(0));
+    let left = run("invoices close 2020-12")["uninvoiced"].take();
+    let left: Vec<_> =
+        left.as_array().expect("a list").iter().map(|it| [it["cause"].clone(), it["amount"].clone()]).collect();
+    assert_eq!(left, [["earlier_period", "100.00"], ["no_seller", "7.00"]]);
+
+    let reverse_charge = taxes.blocks("Reverse charge and exemptions").concat();
+    configure("", &reverse_charge);
+    let (status, output) = node.cli(&["invoices", "reissue", "INV-000001", "--reason", "Wrong tax"]);
+    assert!(status == Some(2) && output.contains("acme has no `tax_id`"), "{output}");
+    assert_eq!(documents(&node), ["116.62 open"], "a refused reissue cancels nothing");
+    configure("", &format!("tax_id = 'ATU12345678'\n{reverse_charge}"));
+    type_twice("Correct an invoice");
+    let corrected = ["116.62 cancelled", "-11.90 credited", "-104.72 credited", "88.00 cancelled", "-88.00 credited"];
+    assert_eq!(documents(&node), corrected);
+    assert!(node.cli(&["invoices", "show", "INV-000004", "--html"]).1.contains("Reverse charge: Article 196"));
+
+    configure("", "");
+    run("invoices close 2020-10");
+    run("accounts charge acme 10 Support --date 2021-01-05 --ref support");
+    configure(&page.blocks("Close each month automatically").concat(), "");
+    wait_until("the month closes by itself", WAIT, || documents(&node).len() == corrected.len() + 2);
+    run("accounts pay acme 11.90 --ref SEPA/INV-000007");
+    assert_eq!(documents(&node)[corrected.len()..], ["119.00 open", "11.90 paid"]);
+    assert_eq!(run("invoices show INV-000007")["summary"]["not_itemised"], "0.00");
+    assert_eq!(balance(&run("accounts"), "acme"), -119_000_000);
 }
