@@ -1,15 +1,17 @@
 //! Makes a backup. Only the days that may have changed since the previous one are read from the cluster.
+//!
+//! What the cluster has lost before it expired is carried forward, so that pruning never deletes its last copy.
 
 use crate::chunks::Writer;
 use crate::destination::Destination;
 use crate::manifest::{Day, FORMAT, Index, Manifest, Recording, parse_id};
 use bytes::Bytes;
-use cdr::{Column, Filter, Period, Store, TotalsQuery};
+use cdr::{Cdr, Column, Filter, Period, Position, Store, TotalsQuery};
 use primitives::clock::Wall;
 use recordings::Name;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 /// For this long after a day's end, the last audio of its calls may still arrive.
@@ -31,6 +33,9 @@ pub trait Source {
 
     /// The CDRs, if there is a store.
     fn cdrs(&self) -> Option<Arc<dyn Store>>;
+
+    /// The time before which CDRs have expired.
+    fn cdrs_since(&self) -> Wall;
 
     /// The time before which recordings have expired.
     fn recordings_since(&self) -> Wall;
@@ -73,8 +78,13 @@ pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> i
         TotalsQuery { until: Wall(manifest.made.0 + AHEAD_MS), period: Some(Period::Day), ..TotalsQuery::default() };
     let mut run = Run { destination, source, manifest, failures: 0 };
     if let Some(store) = source.cdrs() {
-        for group in store.totals(&query).map_err(io::Error::other)?.groups {
-            let day = Day { start: group.start.unwrap_or_default(), cdrs: group.measures.attempts, ..Day::default() };
+        let since = source.cdrs_since();
+        let mut counts: BTreeMap<Wall, u64> =
+            previous.days.iter().filter(|day| day.end() > since).map(|day| (day.start, 0)).collect();
+        let groups = store.totals(&query).map_err(io::Error::other)?.groups;
+        counts.extend(groups.iter().map(|group| (group.start.unwrap_or_default(), group.measures.attempts)));
+        for (start, cdrs) in counts {
+            let day = Day { start, cdrs, ..Day::default() };
             let earlier = previous.days.iter().find(|earlier| earlier.start == day.start);
             let day = run.day(&*store, day, earlier)?;
             run.manifest.days.push(day);
@@ -99,15 +109,18 @@ impl Run<'_> {
         let old = earlier.and_then(|earlier| earlier.load_index(self.destination, series).ok());
         let has_recordings = day.end() > self.source.recordings_since();
         if let Some((earlier, old)) = earlier.zip(old.as_ref())
-            && earlier.cdrs == day.cdrs
+            && earlier.cdrs == day.cdrs + earlier.lost_cdrs
             && earlier.read.is_some_and(|read| read.0.abs_diff(now.0) < REFRESH_MS)
             && (has_recordings || earlier.recordings == 0)
             && old.files().all(|file| writer.has(file))
         {
             return Ok(earlier.clone());
         }
-        let calls = write_cdrs(store, &mut day, &mut writer).map_err(io::Error::other)?;
-        let (mut index, mut old) = (Index { cdrs: writer.finish_file()?, ..Index::default() }, old.unwrap_or_default());
+        let mut old = old.unwrap_or_default();
+        let old_cdrs = Some(old.cdrs).filter(|file| writer.has(file)).unwrap_or_default();
+        let old_cdrs = old_cdrs.open(self.destination, &day.folder(series));
+        let calls = write_cdrs(store, old_cdrs, &mut day, &mut writer).map_err(io::Error::other)?;
+        let mut index = Index { cdrs: writer.finish_file()?, ..Index::default() };
         let mut is_settled = now.0 > day.end().0 + SETTLING_MS;
         for call in calls.into_iter().filter(|_| has_recordings) {
             let mut recording = old.recordings.remove(&call).filter(|old| writer.has(&old.file));
@@ -135,7 +148,6 @@ impl Run<'_> {
         };
         self.failures = 0;
         let Some(Located { names, is_certain, contents }) = found else {
-            *stored = None;
             return Ok(true);
         };
         let (known, mut objects) = (stored.as_ref().map_or(0, |it| it.objects), 0);
@@ -156,22 +168,47 @@ impl Run<'_> {
     }
 }
 
-/// Writes and counts a day's CDRs, and returns the calls that were recorded.
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// Writes and counts the union of a day's stored CDRs and those of the previous backup, which are in the same order.
+/// Returns the calls whose recordings are wanted.
 fn write_cdrs(
     store: &dyn Store,
+    old: impl Read,
     day: &mut Day,
     output: impl Write,
-) -> Result<BTreeSet<String>, Box<dyn Error + Send + Sync>> {
-    let (mut csv, mut calls) = (csv::Writer::from_writer(output), BTreeSet::new());
+) -> Result<BTreeSet<String>, Failure> {
+    let (mut csv, mut old) = (csv::Writer::from_writer(output), csv::Reader::from_reader(old));
     csv.write_record(cdr::COLUMNS)?;
+    old.headers()?;
+    let mut old = old.into_records().map(|record| record.map(|values| Cdr::from_values(&values))).peekable();
+    let filter = Filter { since: Some(day.start), until: Some(day.end()), ..Filter::default() };
+    let (mut recorded, mut erased) = (BTreeSet::new(), BTreeSet::new());
     day.cdrs = 0;
-    cdr::scan(store, Filter { since: Some(day.start), until: Some(day.end()), ..Filter::default() }, |row| {
+    let mut write = |row: &Cdr, is_lost: bool| {
         day.cdrs += 1;
-        if !row.get(Column::Recording).is_empty() {
-            calls.insert(row.get(Column::CallId).to_owned());
+        day.lost_cdrs += u64::from(is_lost);
+        if row.has_erased_party() {
+            erased.insert(row.get(Column::CallId).to_owned());
+        } else if !row.get(Column::Recording).is_empty() {
+            recorded.insert(row.get(Column::CallId).to_owned());
         }
-        csv.write_record(row.values()).map_err(Box::<dyn Error + Send + Sync>::from)
+        csv.write_record(row.values()).map_err(Failure::from)
+    };
+    cdr::scan::<Failure>(store, filter, |row| {
+        let position = Position::of(row);
+        while let Some(earlier) =
+            old.next_if(|it| !it.as_ref().is_ok_and(|it| Position::of(it) > position)).transpose()?
+        {
+            if earlier.id() != row.id() {
+                write(&earlier, true)?;
+            }
+        }
+        write(row, false)
     })?;
+    for row in old {
+        write(&row?, true)?;
+    }
     csv.flush()?;
-    Ok(calls)
+    Ok(&recorded - &erased)
 }

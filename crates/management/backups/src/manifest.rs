@@ -39,6 +39,8 @@ pub struct Day {
     pub start: Wall,
     /// The number of CDRs.
     pub cdrs: u64,
+    /// How many of them the cluster has lost. They were taken over from the previous backup.
+    pub lost_cdrs: u64,
     /// The number of recordings.
     pub recordings: u64,
     /// When the day was read from the cluster; `None` if the next backup must read it again.

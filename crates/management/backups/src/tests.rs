@@ -16,6 +16,7 @@ struct Cluster {
     store: MemoryStore,
     lookups: Cell<usize>,
     is_bucket_down: bool,
+    since: Wall,
 }
 
 impl Cluster {
@@ -42,6 +43,10 @@ impl Source for Cluster {
 
     fn cdrs(&self) -> Option<Arc<dyn Store>> {
         Some(Arc::new(self.store.clone()))
+    }
+
+    fn cdrs_since(&self) -> Wall {
+        self.since
     }
 
     fn recordings_since(&self) -> Wall {
@@ -132,4 +137,18 @@ fn unreachable_recording_is_counted_and_fetched_by_the_next_backup() {
     assert_eq!((partial.unread_recordings, partial.days[0].recordings), (1, 1));
     cluster.is_bucket_down = false;
     assert_eq!(restored(&destination, &create(&destination, "a", &cluster).unwrap().id()), [first, second]);
+}
+
+#[test]
+fn lost_calls_stay_in_new_backups_until_they_expire() {
+    let ((destination, _folder), mut cluster) = (directory(), Cluster::default());
+    let mut rows = vec![cluster.call("1.1.1", 1), cluster.call("1.1.2", 2), cluster.call("1.1.4", 2)];
+    create(&destination, "a", &cluster).unwrap();
+    cluster.store = MemoryStore::default();
+    rows.insert(2, cluster.call("1.1.3", 2));
+    let manifest = create(&destination, "a", &cluster).unwrap();
+    prune(&destination, "a", 1).unwrap();
+    assert_eq!(restored(&destination, &manifest.id()), rows);
+    cluster.since = manifest.days[1].start;
+    assert_eq!(restored(&destination, &create(&destination, "a", &cluster).unwrap().id()), rows[1..]);
 }

@@ -129,16 +129,36 @@ impl Worker {
             return Err(io::Error::other("this node has no tables to back up; apply or restore them first"));
         }
         let series = self.series();
-        let created = backups::create(&self.jobs.destination, &series, &*self);
+        let created = self.check_restores().and_then(|()| backups::create(&self.jobs.destination, &series, &*self));
         if created.is_err() && self.last_made.is_none() {
             self.expect_backup_after(Wall(0));
         }
         let manifest = created?;
         self.note(&manifest);
+        let lost: u64 = manifest.days.iter().map(|day| day.lost_cdrs).sum();
+        if lost > 0 {
+            self.jobs.warn(format!(
+                "the history lacks {lost} CDRs; run `tandem backup restore {} --only-calls`",
+                manifest.id()
+            ));
+        }
         if let Err(error) = backups::prune(&self.jobs.destination, &series, self.keep) {
             self.jobs.warn(format!("failed to delete old backups: {error}"));
         }
         Ok(manifest)
+    }
+
+    /// Fails while a restore has brought the tables but not their balances. A backup of that would become the newest.
+    fn check_restores(&self) -> io::Result<()> {
+        let mut ids = Manifest::ids(&self.jobs.destination, None)?;
+        ids.dedup_by_key(|id| id.split('-').next().map(str::to_owned));
+        for Manifest { cluster, .. } in ids.iter().filter_map(|id| Manifest::load(&self.jobs.destination, id).ok()) {
+            let books = self.control.parts.tables.ledger();
+            if books.restored_backup(&cluster).is_some() && !books.has_reached(&cluster, ledger::Stage::Balances) {
+                return Err(io::Error::other("a restore is unfinished; repeat it first"));
+            }
+        }
+        Ok(())
     }
 
     fn verify(&self, id: Option<&str>) -> io::Result<Manifest> {

@@ -45,6 +45,10 @@ impl Source for Worker {
         Some(store)
     }
 
+    fn cdrs_since(&self) -> Wall {
+        self.control.local.policy.cutoffs().history.rows
+    }
+
     fn recordings_since(&self) -> Wall {
         self.control.local.policy.cutoffs().recordings
     }
