@@ -62,11 +62,16 @@ impl Expected {
     }
 }
 
+/// Whether two clocks confirm each other.
+pub(crate) const fn agrees(one: Wall, other: Wall) -> bool {
+    one.0.abs_diff(other.0) <= AGREEMENT_MS
+}
+
 /// The latest time that more than half of the clocks have reached, if more than half are close to it.
 fn majority_time(mut times: Vec<Wall>) -> Option<Wall> {
     times.sort_unstable();
     let median = times[times.len().checked_sub(1)? / 2];
-    let close = times.iter().filter(|time| time.0.abs_diff(median.0) <= AGREEMENT_MS).count();
+    let close = times.iter().filter(|time| agrees(**time, median)).count();
     (close * 2 > times.len()).then_some(median)
 }
 

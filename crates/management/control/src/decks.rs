@@ -77,8 +77,8 @@ fn refused(error: sell_decks::Error) -> Problem {
 /// The time by which a rate must have ended to be deleted: before the start of every call whose CDR is kept.
 pub(crate) fn kept_since(control: &dyn ControlPlane) -> Wall {
     // CDRs expire by whole days after their end, and a call may have begun on the day before.
-    let kept_ms = |days: u32| u64::from(days.saturating_add(2).max(HISTORY_DAYS)) * DAY_MS;
-    control.cdr_keep_days().map_or(Wall(0), |days| Wall(api::now().0.saturating_sub(kept_ms(days))))
+    let of_cdrs = control.cdrs_expired_before().0.saturating_sub(2 * DAY_MS);
+    Wall(of_cdrs.min(api::now().0.saturating_sub(u64::from(HISTORY_DAYS) * DAY_MS)))
 }
 
 /// Derives the deck `name` from vendors' decks and commits it as one revision, unless this is a dry run.

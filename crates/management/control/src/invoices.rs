@@ -202,6 +202,9 @@ impl Invoicing {
     /// Submits a billing record, and returns it with its number; `None` if its place was taken. That includes our own
     /// retry after a lost response, after which the caller finds that nothing is left to do.
     async fn commit(&self, account: &str, change: Change) -> Result<Option<BillingRecord>, Problem> {
+        if matches!(&change, Change::Bill { record, .. } if record.series.is_some()) {
+            crate::invoice_numbers::check(&self.tables)?;
+        }
         let outcome = self.tables.change_ledger(change.clone()).await?;
         let (ledger::Outcome::Done, Change::Bill { record: wanted, .. }) = (outcome, change) else { return Ok(None) };
         let stored = self.tables.billing_records(Some(account)).await?;

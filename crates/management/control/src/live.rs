@@ -41,6 +41,7 @@ use api::Problem;
 use local::{Local, parse};
 use peers::{Heard, Peers, pages};
 use placement::NodeId;
+use primitives::clock::Wall;
 use queries::Answering;
 use question::{Answer as RenderedTrace, Page, Question};
 use schema::Destination;
@@ -433,8 +434,9 @@ impl ControlPlane for Control {
         })
     }
 
-    fn cdr_keep_days(&self) -> Option<u32> {
-        self.local.policy.cdr_keep_days()
+    fn cdrs_expired_before(&self) -> Wall {
+        let expiry = self.local.policy.cutoffs().history;
+        if expiry.is_agreed { expiry.rows } else { Wall(0) }
     }
 
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {

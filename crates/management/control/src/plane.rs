@@ -4,6 +4,7 @@ use crate::imports::Import;
 use crate::sample::Sample;
 use api::Problem;
 use ledger::credit::Money;
+use primitives::clock::Wall;
 use schema::{Destination, Name};
 use std::collections::{BTreeMap, HashMap};
 use std::pin::Pin;
@@ -188,9 +189,9 @@ pub trait ControlPlane: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// For how many days CDRs are kept; `None` for ever.
-    fn cdr_keep_days(&self) -> Option<u32> {
-        None
+    /// The time before which CDRs have certainly expired; 0 if none has.
+    fn cdrs_expired_before(&self) -> Wall {
+        Wall(0)
     }
 
     /// The cluster's CDR history, or `None` if it is switched off. Its methods block.

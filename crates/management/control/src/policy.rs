@@ -184,12 +184,6 @@ impl Policy {
         (days, is_agreed)
     }
 
-    /// For how many days CDRs are kept; `None` for ever.
-    pub(crate) fn cdr_keep_days(&self) -> Option<u32> {
-        let ([days, ..], _) = self.days();
-        (days > 0).then_some(days)
-    }
-
     /// What has expired by now. It does not block.
     pub(crate) fn cutoffs(&self) -> Cutoffs {
         let ((days, is_agreed), now) = (self.days(), self.clock.for_deletion());

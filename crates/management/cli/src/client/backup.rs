@@ -124,6 +124,18 @@ pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// `tandem invoices resume`
+pub(super) fn resume_invoices(client: &Client, request: &api::ResumeInvoices) -> anyhow::Result<ExitCode> {
+    let answer = client.send("POST", "restore/invoices", &json!(request))?;
+    if client.json {
+        print_line(&answer.to_string());
+    } else {
+        let api::NextInvoices { next } = serde_json::from_value(answer)?;
+        next.iter().for_each(|number| print_line(&format!("invoices continue with {number}")));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
 /// Reads and verifies a file.
 pub(super) fn check(file: &Path) -> anyhow::Result<Backup> {
     let unreadable = || format!("{}: cannot be read", file.display());

@@ -42,6 +42,15 @@ enum Action {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Issue invoices again after a restore into a new cluster.
+    Resume {
+        /// The last number that the lost cluster issued in each series, such as INV-000042.
+        #[arg(value_name = "NUMBER")]
+        last: Vec<String>,
+        /// No number was issued since the backup, except in the named series.
+        #[arg(long)]
+        none_issued: bool,
+    },
     /// Show an invoice or credit note.
     Show {
         /// Its number, such as INV-000042.
@@ -204,6 +213,9 @@ pub(crate) fn run(
         }
         Some(Action::Close { period, account: named, dry_run }) => {
             close(client, &api::ClosePeriod { period, account: named.or(account), dry_run })
+        }
+        Some(Action::Resume { last, none_issued }) => {
+            super::backup::resume_invoices(client, &api::ResumeInvoices { last, none_issued })
         }
         Some(Action::Show { number, html, pdf, xml, calls }) => {
             anyhow::ensure!(!pdf || !std::io::stdout().is_terminal(), "a PDF is not text; add `> {number}.pdf`");

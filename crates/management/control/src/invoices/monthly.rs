@@ -1,10 +1,10 @@
 //! The Raft leader's duty of closing each month for the sellers that have a `close_day`.
 //!
-//! It stores nothing: closing twice issues one invoice, so a new leader starts over. A leader whose clock is ahead
-//! closes nothing early, because the CDR store is complete only up to the time of the slowest node.
+//! It stores nothing: closing twice issues one invoice, so a new leader starts over.
 
 use super::Invoicing;
 use crate::ControlPlane;
+use crate::clock::{Clock, Purpose};
 use api::Principal;
 use invoicing::Period;
 use ledger::credit::{Calendar, Day};
@@ -36,14 +36,15 @@ struct Progress {
 }
 
 /// Closes months while this node leads, until it stops.
-pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane) {
+pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane, clock: &Clock) {
     let mut progress = Progress::default();
     loop {
         let leads = tables.leadership().borrow().me;
         let mut unclosed = 0;
-        if leads && tables.is_whole() {
+        let now = clock.now(Purpose::Schedules).filter(|_| leads && tables.is_whole());
+        if let Some(now) = now {
             let principal = Principal { token: AUTHOR.to_owned(), role: None, scopes: Vec::new(), account: None };
-            unclosed = progress.close_due(&Invoicing::new(tables, control, principal), supervise::now().wall).await;
+            unclosed = progress.close_due(&Invoicing::new(tables, control, principal), now).await;
         }
         metrics::gauge!("tandem_accounts_unclosed").set(unclosed as f64);
         tokio::time::sleep(EVERY).await;
@@ -80,7 +81,9 @@ impl Progress {
             (end <= now).then_some((name, month, end))
         });
         let due: Vec<(String, Period, Wall)> = due.collect();
-        let Some(store) = invoicing.store.clone().filter(|_| !due.is_empty()) else { return due.len() };
+        // An invoice is dated by this node's own clock.
+        let may_issue = crate::clock::agrees(now, api::now()) && !invoicing.tables.ledger().holds_invoices();
+        let Some(store) = invoicing.store.clone().filter(|_| !due.is_empty() && may_issue) else { return due.len() };
         let complete_until = supervise::blocking(move || store.complete_until()).await.unwrap_or_default();
         self.failed.retain(|_, (at, revision)| at.elapsed() < AGAIN && *revision == view.revision);
         let mut ready = BTreeMap::<Period, BTreeSet<String>>::new();

@@ -60,7 +60,7 @@ impl Services {
                 balances::warn(&control.parts.tables, &control).await;
             }),
             Service::new("monthly_close", Arc::clone(control), |control| async move {
-                invoices::monthly::run(&control.parts.tables, &*control).await;
+                invoices::monthly::run(&control.parts.tables, &**control, &control.local.policy.clock).await;
             }),
             Service::new("mail", parts(), |parts| async move { mail::sender::run(&parts.tables).await }),
             Service::new("vendor_credit", parts(), |parts| async move {

@@ -40,6 +40,7 @@ const EXAMPLES: &[&str] = &[
     "tandem invoices credit INV-000042 25.00 --reason Outage --ref ticket-815",
     "tandem invoices cancel INV-000042 --reason Waived",
     "tandem invoices reissue INV-000042 --reason Relocation --dry-run",
+    "tandem invoices resume INV-000042",
     "tandem invoices journal 2026-12",
     "tandem mail --failed",
     "tandem mail test noc@example.com",
