@@ -144,7 +144,7 @@ fn assert_only_the_customer_sees_its_invoice(member: &Member) {
 }
 
 /// The total and the status of each document, oldest first.
-fn documents(node: &Node) -> Vec<String> {
+fn documents(node: &Node<'_>) -> Vec<String> {
     let brief = |it: &Value| format!("{} {}", it["total"], it["settlement"]["status"]).replace('"', "");
     node.json(&["invoices"])["invoices"].as_array().expect("a list").iter().rev().map(brief).collect()
 }
