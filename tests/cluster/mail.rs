@@ -30,6 +30,8 @@ fee = [{ name = "line", amount = "310" }]
 invoice = { seller = "us", name = "=Acme", address = ["München"], country = "DE", tax_percent = "19" }
 [[account]]
 name = "quiet"
+fee = [{ name = "line", amount = "31" }]
+invoice = { seller = "us", name = "Has no address" }
 currency = "EUR"
 sell_deck = "retail"
 [[deck]]
@@ -118,6 +120,10 @@ fn mail_is_encrypted_retried_and_survives_the_leader() {
     });
     let shown = run(cluster.member(NODES[1]), "mail --failed");
     assert!(shown.contains("451 Greylisted") && shown.contains("550 No such user"), "{shown}");
+    let unclosed = |member: &Member| member.metric("tandem_accounts_unclosed", "");
+    wait_until("the incomplete invoice is held back", WAIT, || {
+        cluster.members().iter().map(unclosed).sum::<f64>() == 1.0
+    });
     let failed = |member: &Member| member.metric("tandem_mail_unsent", "status=\"failed\"");
     wait_until("the metric shows it", WAIT, || cluster.members().iter().map(failed).sum::<f64>() == 1.0);
 

@@ -3,7 +3,7 @@
 use super::{ATTEMPTS, Invoicing, contended, invoice_of, parse, problem, shortcomings, without_lines};
 use api::{ClosePeriod, ClosedAccount, ClosedPeriod, Problem};
 use cdr::{Dimension, TotalsQuery};
-use invoicing::{Billing, CallSums, Closing, Period, SharedTotals, Uninvoiced};
+use invoicing::{Billing, CallSums, Closing, Invoice, Period, SharedTotals, Uninvoiced};
 use ledger::credit::{Calendar, Day, Money};
 use schema::Account;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,24 @@ use std::sync::Arc;
 
 /// The ISO 4217 code for no currency.
 const UNKNOWN_CURRENCY: &str = "XXX";
+
+/// What becomes of a draft.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Preview,
+    Issue,
+    /// Nobody reads the warnings first, so a draft with [`objections`] fails.
+    Unattended,
+}
+
+/// Why only an operator may issue a draft: it lacks legal details, or calls.
+fn objections(billing: &Billing<'_>, draft: &Invoice, period: Period) -> Vec<String> {
+    let calendar = Calendar::of(billing.account.timezone.as_deref());
+    let [start, end] =
+        [Day::parse(&draft.from).unwrap_or(period.first), Day(period.last.0 + 1)].map(|day| calendar.start(day));
+    let loss = billing.store.first_loss(start..end).map(|_| "the CDR history has lost calls of the period".to_owned());
+    billing.missing_details(draft).into_iter().chain(loss).collect()
+}
 
 impl Invoicing {
     /// Closes a period for one account or all. An account that fails does not stop the others.
@@ -20,9 +38,10 @@ impl Invoicing {
     pub async fn close(&self, request: &ClosePeriod) -> Result<ClosedPeriod, Problem> {
         let period = parse(&request.period)?;
         self.store()?;
+        let mode = if request.dry_run { Mode::Preview } else { Mode::Issue };
         match &request.account {
-            Some(account) => self.close_one(account, period, None, request.dry_run).await,
-            None => Ok(self.close_many(&self.payers(), period, request.dry_run).await),
+            Some(account) => self.close_one(account, period, None, mode).await,
+            None => Ok(self.close_many(&self.payers(), period, mode).await),
         }
     }
 
@@ -35,15 +54,15 @@ impl Invoicing {
     }
 
     /// Like [`Self::close_each`], but reads the CDRs of all accounts in one pass.
-    pub(super) async fn close_many(&self, names: &BTreeSet<String>, period: Period, dry_run: bool) -> ClosedPeriod {
+    pub(super) async fn close_many(&self, names: &BTreeSet<String>, period: Period, mode: Mode) -> ClosedPeriod {
         match self.survey(names, period).await {
             Ok((shared, sums, unowned)) => {
-                let mut closed = shared.close_each(names, period, sums, dry_run).await;
+                let mut closed = shared.close_each(names, period, sums, mode).await;
                 closed.uninvoiced.extend(Uninvoiced::unpriced("", unowned, period));
                 closed
             }
             Err(problem) => {
-                let mut closed = self.close_each(names, period, BTreeMap::new(), dry_run).await;
+                let mut closed = self.close_each(names, period, BTreeMap::new(), mode).await;
                 closed.warnings.push(format!("calls without an account were not counted: {}", problem.error));
                 closed
             }
@@ -77,7 +96,7 @@ impl Invoicing {
         names: &BTreeSet<String>,
         period: Period,
         mut sums: BTreeMap<String, CallSums>,
-        dry_run: bool,
+        mode: Mode,
     ) -> ClosedPeriod {
         let (view, mut all) = (self.tables.view(), ClosedPeriod::default());
         for name in names {
@@ -90,7 +109,7 @@ impl Invoicing {
                 }
                 continue;
             }
-            match self.close_one(name, period, sums.remove(name), dry_run).await {
+            match self.close_one(name, period, sums.remove(name), mode).await {
                 Ok(ClosedPeriod { accounts, uninvoiced, warnings }) => {
                     let brief = |it: ClosedAccount| ClosedAccount { invoice: it.invoice.map(without_lines), ..it };
                     all.accounts.extend(accounts.into_iter().map(brief));
@@ -114,25 +133,31 @@ impl Invoicing {
         account: &str,
         period: Period,
         mut surveyed: Option<CallSums>,
-        dry_run: bool,
+        mode: Mode,
     ) -> Result<ClosedPeriod, Problem> {
         for _ in 0..ATTEMPTS {
             let (token, known) = (self.principal.token.clone(), surveyed.take());
             let job = move |billing: &Billing<'_>| {
                 let sums = billing.read_calls(period, known)?;
                 let closing = billing.close_with(period, &sums, &token)?;
-                let warnings = match &closing {
-                    Closing::Draft(draft, _) => [shortcomings(billing, draft), billing.warnings(draft)].concat(),
-                    Closing::Closed(_) | Closing::Empty => Vec::new(),
+                let (warnings, objections) = match &closing {
+                    Closing::Draft(draft, _) => (
+                        [shortcomings(billing, draft), billing.warnings(draft)].concat(),
+                        objections(billing, draft, period),
+                    ),
+                    Closing::Closed(_) | Closing::Empty => (Vec::new(), Vec::new()),
                 };
-                Ok((billing.uninvoiced(period, &sums, &closing)?, warnings, closing, sums))
+                Ok((billing.uninvoiced(period, &sums, &closing)?, warnings, objections, closing, sums))
             };
-            let (uninvoiced, warnings, closing, sums) = self.compute(account, job).await?;
+            let (uninvoiced, warnings, objections, closing, sums) = self.compute(account, job).await?;
+            if mode == Mode::Unattended && !objections.is_empty() {
+                return Err(Problem::new(409, objections.join("; ")));
+            }
             surveyed = Some(sums);
             let (result, invoice) = match closing {
                 Closing::Closed(invoice) => ("already_closed", Some(*invoice)),
                 Closing::Empty => ("nothing_to_invoice", None),
-                Closing::Draft(invoice, _) if dry_run => ("draft", Some(*invoice)),
+                Closing::Draft(invoice, _) if mode == Mode::Preview => ("draft", Some(*invoice)),
                 Closing::Draft(_, change) => match self.commit(account, *change).await? {
                     Some(record) => ("issued", Some(invoice_of(&record)?)),
                     None => continue,
@@ -167,7 +192,7 @@ impl Invoicing {
         self.compute_for(account, job).await
     }
 
-    /// A row for a deleted account, in the currency of its calls.
+    /// A row for a deleted account, with the currency and time zone of its last invoice, or else of its calls and UTC.
     async fn stand_in(&self, name: &str, period: Period) -> Result<Arc<Account>, Problem> {
         let [since, until] = [period.first, Day(period.last.0 + 1)].map(|day| Calendar::of(None).start(day));
         let (only, by) = (vec![(Dimension::Payer, name.to_owned())], vec![Dimension::Currency]);
@@ -175,7 +200,11 @@ impl Invoicing {
         let totals = supervise::blocking(move || store.totals(&query)).await.map_err(|error| problem(&error.into()))?;
         let charged = totals.groups.iter().find(|group| group.measures.charges > 0);
         let currency = charged.map_or(UNKNOWN_CURRENCY, |group| &group.key.currency);
-        let row = serde_json::json!({ "name": name, "currency": currency, "billing": schema::Billing::Postpaid });
+        let last =
+            self.tables.billing_records(Some(name)).await?.iter().rev().find_map(|record| invoice_of(record).ok());
+        let (currency, zone) = last.as_ref().map_or((currency, "UTC"), |it| (&*it.currency, &*it.timezone));
+        let billing = schema::Billing::Postpaid;
+        let row = serde_json::json!({ "name": name, "currency": currency, "timezone": zone, "billing": billing });
         serde_json::from_value(row).map_err(|error| Problem::new(500, format!("internal error: {error}")))
     }
 }

@@ -3,6 +3,7 @@
 //! It stores nothing: closing twice issues one invoice, so a new leader starts over.
 
 use super::Invoicing;
+use super::closing::Mode;
 use crate::ControlPlane;
 use crate::clock::{Clock, Purpose};
 use api::Principal;
@@ -17,8 +18,10 @@ use tokio::time::Instant;
 
 /// The interval at which due accounts are looked for.
 const EVERY: Duration = Duration::from_secs(5);
-/// The delay before an account that failed is tried again, unless the tables change.
+/// The delay before an account that failed is tried again.
 const AGAIN: Duration = Duration::from_secs(600);
+/// The same after a change of the tables. An attempt may read all CDRs, so not every change can cause one.
+const AGAIN_IF_CHANGED: Duration = Duration::from_secs(60);
 /// Up to this many accounts are read one by one, which is then cheaper than a pass over all CDRs.
 const FEW: usize = 10;
 /// The requester in the billing records.
@@ -85,7 +88,9 @@ impl Progress {
         let may_issue = crate::clock::agrees(now, api::now()) && !invoicing.tables.ledger().holds_invoices();
         let Some(store) = invoicing.store.clone().filter(|_| !due.is_empty() && may_issue) else { return due.len() };
         let complete_until = supervise::blocking(move || store.complete_until()).await.unwrap_or_default();
-        self.failed.retain(|_, (at, revision)| at.elapsed() < AGAIN && *revision == view.revision);
+        self.failed.retain(|_, (at, revision)| {
+            at.elapsed() < if *revision == view.revision { AGAIN } else { AGAIN_IF_CHANGED }
+        });
         let mut ready = BTreeMap::<Period, BTreeSet<String>>::new();
         for (name, month, _) in
             due.iter().filter(|(name, _, end)| *end <= complete_until && !self.failed.contains_key(name))
@@ -118,9 +123,9 @@ impl Progress {
         // Only the full pass finds the calls without an account.
         let result = if open.len() > FEW || (has_customers && self.surveyed != Some(month)) {
             self.surveyed = Some(month);
-            invoicing.close_many(&open, month, false).await
+            invoicing.close_many(&open, month, Mode::Unattended).await
         } else {
-            invoicing.close_each(&open, month, BTreeMap::new(), false).await
+            invoicing.close_each(&open, month, BTreeMap::new(), Mode::Unattended).await
         };
         for finding in result.uninvoiced.iter().map(|it| &it.message).chain(&result.warnings) {
             tracing::warn!(%month, %finding, "invoices: closing the month found something to check");
