@@ -126,7 +126,7 @@ impl Run<'_> {
         let name = self.fleet.seats[node].node.name.clone();
         let (_, other) = self.fleet.up().next().expect("another node runs");
         let removal = other.runtime().spawn(async move {
-            while other.control.remove(name.clone()).await.is_err() {
+            while other.control.remove(name.clone(), false).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
             }
         });
