@@ -120,6 +120,16 @@ fn a_month_is_invoiced_once_on_any_node_then_rerated_and_restored() {
             (listing.clone(), 2_860_000)
         );
     }
+    assert_no_number_is_reused(&fresh);
+}
+
+fn assert_no_number_is_reused(restored: &Node<'_>) {
+    let credit = || restored.cli(&["invoices", "credit", "INV-000001", "1.00", "--reason", "Outage", "--ref", "1"]).1;
+    assert!(credit().contains("tandem invoices resume"));
+    for (last, status) in [("INV-000001", 2), ("INX-000007", 2), ("INV-000007", 0)] {
+        assert_eq!(restored.cli(&["invoices", "resume", last]).0, Some(status), "{last}");
+    }
+    assert!(credit().contains("INV-000008"));
 }
 
 fn assert_only_the_customer_sees_its_invoice(member: &Member) {
