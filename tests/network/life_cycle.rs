@@ -45,7 +45,7 @@ impl Machine {
     fn new(lab: &Lab, network: &Network, number: u8) -> Self {
         let name = format!("{}-{}", SITES[usize::from(number % 3)], number / 3 + 1);
         let (address, disk) = (Ipv4Addr::new(192, 0, 2, 10 + number), lab.path(&name));
-        fs::create_dir(&disk).unwrap();
+        fs::create_dir(&disk).expect("writable");
         Self { name, address, host: network.host(address), disk, node: None }
     }
 
@@ -67,8 +67,11 @@ impl Machine {
         let page = Page::read("operate/install.md");
         let printed = page.commands("").remove(usize::from(member.is_some()));
         let token = member.map(|it| it.json(&page.commands("Add a host later")[0])).unwrap_or_default();
-        let command =
-            printed.split(" --name").next().unwrap().replace("TOKEN", token["token"].as_str().unwrap_or_default());
+        let command = printed
+            .split(" --name")
+            .next()
+            .expect("a command")
+            .replace("TOKEN", token["token"].as_str().unwrap_or_default());
         let (name, site) = (&self.name, &self.name[..3]);
         self.run(&format!(
             "{command} --name {name} --site {site} -c \"$PWD/node.toml\" --data-dir \"$PWD/data\" --no-start"
@@ -77,7 +80,7 @@ impl Machine {
             let section = Page::read("operate/backup.md").blocks("Schedule backups").remove(0);
             let section = section.replace("/mnt/backup/tandem", &lab.path("backups").to_string_lossy());
             let file = self.disk.join("node.toml");
-            fs::write(&file, fs::read_to_string(&file).unwrap() + &section).unwrap();
+            fs::write(&file, fs::read_to_string(&file).expect("writable") + &section).expect("writable");
         }
     }
 
@@ -97,8 +100,9 @@ impl Machine {
 
     /// The output of `filter` for the body of an API response.
     fn download(&self, path: &str, filter: &str) -> String {
-        let client: toml::Table = fs::read_to_string(self.disk.join("client.toml")).unwrap().parse().unwrap();
-        let [url, token] = ["node", "token"].map(|key| client[key].as_str().unwrap());
+        let client: toml::Table =
+            fs::read_to_string(self.disk.join("client.toml")).expect("installed").parse().expect("installed");
+        let [url, token] = ["node", "token"].map(|key| client[key].as_str().expect("installed"));
         self.run(&format!(
             "curl -fsS --noproxy '*' --cacert ca.pem --oauth2-bearer '{token}' -o body '{url}{path}'; {filter} < body"
         ))
@@ -132,7 +136,7 @@ impl Machine {
         let row = format!(
             "1.1.1-1,1.1.1,1,true,{day}T12:00:00.000Z,{day}T12:00:00.000Z,{day}T12:00:09.000Z,9,acme,acme,1,EUR"
         );
-        fs::write(self.disk.join("data/cdr/archive.csv"), format!("{header}\n{row}\n")).unwrap();
+        fs::write(self.disk.join("data/cdr/archive.csv"), format!("{header}\n{row}\n")).expect("writable");
         day
     }
 }
@@ -165,7 +169,7 @@ fn under_traffic(lab: &Lab, partners: &Host, cluster: &VecDeque<Machine>, work: 
     wait_until("calls are up", WAIT, || items(&cluster[0].json("tandem calls")["calls"]).count() > 1);
     work();
     load.wait(WAIT);
-    let result: Value = serde_json::from_slice(&fs::read(lab.path("load.json")).unwrap()).unwrap();
+    let result: Value = serde_json::from_slice(&fs::read(lab.path("load.json")).expect("a report")).expect("a report");
     assert_eq!(result["completed"], CALLS, "{result}");
 }
 
