@@ -29,7 +29,7 @@ const GRACE: Duration = Duration::from_secs(600);
 /// The timeout of a request that waits for another node's disk.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a stopping node may take to copy its last data.
-const LAST_ROUND: Duration = Duration::from_secs(2);
+const LAST_ROUND: Duration = Duration::from_secs(3);
 
 /// One kind of stored data on this node.
 trait DataSet: Send + 'static {

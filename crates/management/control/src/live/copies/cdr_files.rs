@@ -1,6 +1,6 @@
 //! Mirrors this node's CDR files to another node, and passes on the mirrors of nodes that are gone.
 
-use super::{DataSet, ROUND, Round, warn};
+use super::{DataSet, POLL, ROUND, Round, warn};
 use crate::inventory::Audit;
 use crate::live::Control;
 use crate::live::question::{Answer, Question};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use supervise::blocking;
 use tokio::sync::broadcast::Receiver;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// How often a directory is listed to find the files that were collected or have expired.
 const RELIST: Duration = Duration::from_secs(120);
@@ -149,6 +149,16 @@ impl DataSet for CdrFiles {
     }
 
     async fn flush(&mut self, control: &Control) -> bool {
+        let (cluster, members) = (&control.parts.cluster, control.parts.cluster.replicated());
+        let has_peer =
+            members.members().values().any(|it| it.id != cluster.me() && it.carries() && cluster.is_up(it.id));
+        if has_peer && control.parts.calls.carried() > 0 {
+            // The file with the calls that the node now hangs up is copied only after its next start. The other nodes
+            // must have read that before it stops, so that they refuse its removal.
+            control.local.change_inventory(|own| own.audits.entry(Self::KIND.to_owned()).or_default().add(1, None));
+            sleep(POLL + POLL / 8).await;
+            return false;
+        }
         if control.parts.cdr.pending() > 0 {
             control.parts.cdr.export_now();
             let _ = timeout(ROUND, self.receive()).await;
