@@ -78,6 +78,32 @@ fn data_format_8_opens_whole() {
 }
 
 #[test]
+fn data_format_9_opens_whole() {
+    opens_whole("c93a90f5");
+}
+
+/// Whether `now` has every value of `then`. Objects may have gained fields.
+fn keeps(now: &Value, then: &Value) -> bool {
+    match (now, then) {
+        (_, Value::Object(then)) => then.iter().all(|(key, then)| keeps(&now[key], then)),
+        (Value::Array(now), Value::Array(then)) => {
+            now.len() == then.len() && now.iter().zip(then).all(|(now, then)| keeps(now, then))
+        }
+        _ => now == then,
+    }
+}
+
+#[test]
+fn an_invoice_of_data_format_9_is_unchanged() {
+    let lab = Lab::shared();
+    unpack(&lab, "c93a90f5");
+    let issued = std::fs::read(lab.path("invoice.json")).expect("unpacked");
+    let issued: Value = serde_json::from_slice(&issued).expect("JSON");
+    let shown = Node::start_on_existing_data(&lab).json(&["invoices", "show", "INV-000001"]);
+    assert!(keeps(&shown, &issued), "{shown}\n{issued}");
+}
+
+#[test]
 fn a_login_of_data_format_6_is_kept() {
     let lab = Lab::shared();
     unpack(&lab, "64091f4f");
