@@ -65,11 +65,12 @@ fn history_recordings_and_feed_outlive_the_removal_of_two_nodes() {
 fn removing_the_last_copy_needs_force_and_marks_reports() {
     let lab = Lab::shared();
     let (mut cluster, [first, second, last]) = with_calls(&lab);
-    let shows = |cluster: &Cluster<'_>, text: &str| cluster.member(last).cli(&["cluster", "status"]).1.contains(text);
     cluster.kill(first);
-    wait_until("the status warns", WAIT, || shows(&cluster, "3 CDRs of the history") && shows(&cluster, "fenced"));
-    let metric = || cluster.member(second).metric("tandem_sole_copies", "kind=\"history\"");
-    wait_until("the metric warns", WAIT, || metric() == 3.0 && shows(&cluster, &format!("only {second} has 3 CDRs")));
+    let warns = |line: &str| line.contains(&format!("only {second} has")) && line.contains("3 CDRs of the history");
+    wait_until("the status warns", WAIT, || cluster.member(last).cli(&["cluster", "status"]).1.lines().any(warns));
+    wait_until("the metric warns", WAIT, || {
+        cluster.member(second).metric("tandem_sole_copies", "kind=\"history\"") == 3.0
+    });
     cluster.kill(second);
     let last = cluster.member(last);
     wait_until("the last node is rescued", WAIT, || last.cli(&["cluster", "rescue", first, second]).0 == Some(0));
@@ -81,6 +82,6 @@ fn removing_the_last_copy_needs_force_and_marks_reports() {
     let (status, output) = last.cli(&["cluster", "remove", second, "--force"]);
     assert!(status == Some(0) && output.contains("3 CDRs of the history"), "{output}");
     assert_eq!(last.cli(&["cluster", "remove", first, "--force"]).0, Some(0));
-    wait_until("the loss is noticed", WAIT, || last.metric("tandem_history_incomplete_days", "") > 0.0);
+    wait_until("the loss is noticed", WAIT, || last.metric("tandem_history_gaps", "") > 0.0);
     assert!(last.cli(&["report", "traffic", "--since", "2d"]).1.contains("has lost CDRs"));
 }

@@ -752,7 +752,7 @@ groups:
             That data is lost if the node's disk fails. Start or remove the nodes that are down, and check for full disks.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#toofewcopies"
       - alert: CdrHistoryLost
-        expr: max(tandem_history_incomplete_days - min_over_time(tandem_history_incomplete_days[1d])) > 0
+        expr: max(tandem_history_gaps - min_over_time(tandem_history_gaps[1d])) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:

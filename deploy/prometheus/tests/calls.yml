@@ -182,7 +182,7 @@ tests:
       - {series: 'up{job="tandem",node="fra-1",site="fra"}', values: 1x40}
       - {series: 'tandem_raft_leader{node="fra-1",site="fra"}', values: 1x40}
       - {series: 'tandem_sole_copies{node="fra-1",site="fra",kind="recordings"}', values: 7x40}
-      - {series: 'tandem_history_incomplete_days{node="fra-1",site="fra"}', values: 0x20 2x20}
+      - {series: 'tandem_history_gaps{node="fra-1",site="fra"}', values: 0x20 2x20}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
       - expr: ALERTS{alertstate="firing"}

@@ -130,7 +130,7 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("tandem_history_rows", "CDR rows in this node's copy of the history"),
     ("tandem_history_bytes", "Size of this node's copy of the CDR history"),
     ("tandem_history_erasures_pending", "Erased numbers that are still in this node's history files"),
-    ("tandem_history_incomplete_days", "Days of which the CDR history has lost rows"),
+    ("tandem_history_gaps", "Days of which the CDR history has lost rows"),
     ("tandem_history_holder", "1 if this node holds the whole CDR history and answers searches"),
     ("tandem_cdr_sink_lag_rows", "CDR rows that a sink does not have yet"),
     ("tandem_cdr_sink_lag_seconds", "Time since a sink last had all CDR rows; 0 if none is waiting"),

@@ -89,7 +89,7 @@ impl History {
         metrics::gauge!("tandem_history_bytes").set(float(database.bytes()));
         metrics::gauge!("tandem_history_erasures_pending").set(float(database.pending_erasures() as u64));
         let incomplete_days = node.progress.lock().census.incomplete_days.len();
-        metrics::gauge!("tandem_history_incomplete_days").set(float(incomplete_days as u64));
+        metrics::gauge!("tandem_history_gaps").set(float(incomplete_days as u64));
         metrics::gauge!("tandem_history_holder").set(u8::from(node.progress.lock().is_ready));
         result
     }
