@@ -109,7 +109,6 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
     let all: Vec<_> = all.map(|charge| OtherCharge { deck: String::new(), terms: None, ..charge }).collect();
     let listed = if is_single { String::new() } else { serde_json::to_string(&all).unwrap_or_default() };
     let of_single = |value: &str| if is_single { value.to_owned() } else { String::new() };
-    let terms = first.terms.as_ref().and_then(|terms| serde_json::to_string(terms).ok());
     let columns = [
         ("payer", account.to_owned()),
         (other_charges::COLUMN, listed),
@@ -123,8 +122,8 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
         ("payer_role", first.role.clone()),
         ("sell_increments", of_single(&first.increments)),
         ("sell_connect_fee", of_single(&first.connect_fee)),
-        ("sell_deck", of_single(&first.deck)),
-        ("sell_terms", of_single(&terms.unwrap_or_default())),
+        ("sell_deck", String::new()),
+        ("sell_terms", String::new()),
         ("exchange_rate", String::new()),
         ("profit", String::new()),
     ];
