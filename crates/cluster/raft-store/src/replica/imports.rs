@@ -8,7 +8,7 @@ use crate::store::{Batch, Engine, Family};
 use schema::{Change, Row, RowKey, Tables};
 use schema::{Deck, PlanHead};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -82,22 +82,9 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
     let mut heads = Change::default();
     each::<Heads>(engine, import, pieces, |piece| {
         heads.delete.extend(piece.delete);
-        heads.put.extend(piece.put.into_iter().filter_map(|head| match head {
-            Head::Deck(deck) => Some(Row::Deck(deck)),
-            Head::Plan(plan) => Some(Row::Plan(plan)),
-            Head::Account(_) | Head::Rate(_) | Head::Route(_) | Head::Trunk(_) | Head::Number(_) => None,
-            Head::User(_)
-            | Head::Ported(_)
-            | Head::Dno(_)
-            | Head::Lookup(_)
-            | Head::Stream(_)
-            | Head::Group(_)
-            | Head::Menu(_)
-            | Head::Screen(_)
-            | Head::Exchange(_)
-            | Head::Webhook(_) => None,
-            Head::Zone(_) | Head::State(_) | Head::Band(_) | Head::Announcement(_) | Head::Schedule(_) => None,
-        }));
+        heads
+            .put
+            .extend(piece.put.into_iter().filter_map(|head| head.deck.map(Row::Deck).or(head.plan.map(Row::Plan))));
     })?;
     Ok(heads)
 }
@@ -152,29 +139,10 @@ struct Heads {
 
 /// A [`Row`] that is parsed only if it is a plan or deck header.
 #[derive(Deserialize)]
-enum Head {
-    Account(IgnoredAny),
-    Deck(Arc<Deck>),
-    Rate(IgnoredAny),
-    Plan(Arc<PlanHead>),
-    Route(IgnoredAny),
-    Trunk(IgnoredAny),
-    Number(IgnoredAny),
-    User(IgnoredAny),
-    Ported(IgnoredAny),
-    Screen(IgnoredAny),
-    Exchange(IgnoredAny),
-    Webhook(IgnoredAny),
-    Zone(IgnoredAny),
-    State(IgnoredAny),
-    Band(IgnoredAny),
-    Announcement(IgnoredAny),
-    Schedule(IgnoredAny),
-    Dno(IgnoredAny),
-    Lookup(IgnoredAny),
-    Stream(IgnoredAny),
-    Group(IgnoredAny),
-    Menu(IgnoredAny),
+#[serde(rename_all = "PascalCase")]
+struct Head {
+    deck: Option<Arc<Deck>>,
+    plan: Option<Arc<PlanHead>>,
 }
 
 fn key(import: RequestId, piece: u32) -> Vec<u8> {
