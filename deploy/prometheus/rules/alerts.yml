@@ -699,11 +699,11 @@ groups:
           description: "`tandem backup now` on that node shows the reason."
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#backupoverdue"
       - alert: StorageUnconfirmed
-        expr: max by (check) (tandem_storage_warnings{check!="backup"}) > 0
+        expr: max by (site, check) (tandem_storage_warnings{check!="backup"}) > 0
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: "The nodes cannot confirm their {{ $labels.check }} setting"
+          summary: "Nodes in {{ $labels.site }} cannot confirm their {{ $labels.check }} setting"
           description: "Data is kept for longer than intended, or a sink misses CDRs. `tandem doctor` has the details."
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#storageunconfirmed"
       - alert: RecordingStorageFailing

@@ -9,11 +9,13 @@ tests:
       - {series: 'tandem_backup_overdue{node="fra-1",site="fra"}', values: 1x8 0}
       - {series: 'tandem_storage_warnings{check="backup",node="fra-1",site="fra"}', values: 1x9}
       - {series: 'tandem_storage_warnings{check="sinks",node="fra-1",site="fra"}', values: 1x8 0}
-      - {series: 'tandem_storage_warnings{check="sinks",node="lon-1",site="lon"}', values: 1x8 0}
+      - {series: 'tandem_storage_warnings{check="sinks",node="fra-2",site="fra"}', values: 1x8 0}
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertname=~"Backup.*|Storage.*",alertstate="firing"})
+      - expr: ALERTS{alertname=~"Backup.*|Storage.*"}
         eval_time: 37m
         exp_samples:
-          - {labels: '{alertname="BackupOverdue"}', value: 1}
-          - {labels: '{alertname="StorageUnconfirmed"}', value: 1}
+          - labels: 'ALERTS{alertname="BackupOverdue",alertstate="firing",severity="ticket",node="fra-1",site="fra"}'
+            value: 1
+          - labels: 'ALERTS{alertname="StorageUnconfirmed",alertstate="firing",severity="ticket",check="sinks",site="fra"}'
+            value: 1
       - {expr: 'ALERTS{alertname=~"Backup.*|Storage.*"}', eval_time: 47m, exp_samples: []}
