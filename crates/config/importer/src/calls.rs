@@ -1,13 +1,14 @@
 //! Reads a partner's CDR file, for reconciliation with our own CDRs.
 
 use super::cells::{AlreadyReported, Cells};
-use super::columns::{Column, Layout, words};
+use super::columns::{Column, Layout};
 use super::dates::{Dates, Stamp};
 use super::file_errors::FileErrors;
 use super::list::Report;
 use super::money::{Money, Unit, may_part_thousands, money};
 use super::preview::Answer;
 use super::sheet::{Form, Sheet, reader};
+use super::spelling::words;
 use super::values::{Read, problem, whole};
 use crate::DateOrder;
 use primitives::clock::Wall;

@@ -27,6 +27,7 @@ mod preview;
 mod rates;
 mod record;
 mod sheet;
+mod spelling;
 mod stored;
 mod survey;
 mod users;

@@ -1,8 +1,8 @@
 //! Parses prices in common formats: with currency symbols, in cents, and with a decimal comma or point.
 
-use super::columns::words;
 use super::currency;
 use super::preview::Answer;
+use super::spelling::words;
 use super::values::{Read, problem, question};
 use rust_decimal::Decimal;
 use schema::import_options::DecimalSign;

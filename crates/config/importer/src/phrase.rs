@@ -3,8 +3,8 @@
 //! A pattern is a list of slots such as `connect|setup fee|cost ?call`. Each word of the header must fill its own slot,
 //! and only slots with a `?` may stay empty. One unknown word is therefore enough to leave a header unrecognized.
 
-use crate::columns::{plain, words};
 use crate::currency;
+use crate::spelling::{plain, words};
 
 /// Units that do not change which field a header names. The import format checks whether they fit that field.
 const UNITS: [&str; 7] = ["in", "cent", "cents", "ct", "s", "sec", "secs"];

@@ -4,12 +4,13 @@ mod lines;
 mod unreadable;
 
 use super::cells::Cells;
-use super::columns::{Column, Layout, MAX_COLUMNS, Schema, words};
+use super::columns::{Column, Layout, MAX_COLUMNS, Schema};
 use super::file_errors::{FileErrors, begin, excerpt};
 use super::list::Report;
 use super::opening::{Closed, Opening, first_records, open};
 use super::preview::{Answer, Preview};
 use super::record::{MAX_BYTES, Record, Records};
+use super::spelling::words;
 use super::stored::{self, LayoutChange};
 use super::survey::Survey;
 use super::workbook::{self, Chosen};

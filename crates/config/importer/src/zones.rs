@@ -20,7 +20,7 @@ const PREFIX: usize = 1;
 
 /// The name of the zone or band for a carrier's label: `Non EEA` is `non-eea`, or `alpha-non-eea` for the deck `alpha`.
 pub(super) fn name_of(deck: Option<&str>, label: &str) -> String {
-    let words = label.split(|sign: char| !sign.is_alphanumeric()).map(super::columns::plain);
+    let words = label.split(|sign: char| !sign.is_alphanumeric()).map(super::spelling::plain);
     deck.map(str::to_owned).into_iter().chain(words.filter(|word| !word.is_empty())).collect::<Vec<_>>().join("-")
 }
 

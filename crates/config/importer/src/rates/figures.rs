@@ -2,8 +2,8 @@
 
 use super::vocabulary::Concern;
 use crate::DateOrder;
-use crate::columns::words;
 use crate::dates::{Dates, midnight, month};
+use crate::spelling::words;
 use primitives::clock::Wall;
 
 /// The numbers of seconds that commonly occur in billing increments.

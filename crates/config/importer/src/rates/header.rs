@@ -2,10 +2,11 @@
 
 use super::spellings::{CONNECT_FEE, RATE};
 use super::vocabulary::{Concern, OTHER_UNITS, PRICE_UNITS, ZONES};
-use crate::columns::{Layout, plain, words};
+use crate::columns::Layout;
 use crate::currency;
 use crate::money::Unit;
 use crate::phrase::header_words;
+use crate::spelling::{plain, words};
 
 /// The error and its fix, if a header names a unit that a deck does not have or that is ambiguous.
 pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &'static str)> {

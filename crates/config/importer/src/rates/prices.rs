@@ -1,10 +1,11 @@
 //! The price columns of a rate sheet. With several, each has its own qualifier, and a row becomes several rates.
 
 use super::spellings::{FIRST_RATE, RATE};
-use crate::columns::{Layout, plain};
+use crate::columns::Layout;
 use crate::file_errors::FileErrors;
 use crate::money::Unit;
 use crate::phrase::header_words;
+use crate::spelling::plain;
 use schema::import_options::{Profile, normalized};
 use schema::qualifier::{Conditions, Jurisdiction, Qualifier};
 

@@ -11,12 +11,12 @@ use super::vocabulary::{
 };
 use crate::cells::is_nothing;
 use crate::codes::codes;
-use crate::columns::words;
 use crate::currency;
 use crate::dates::Dates;
 use crate::money::{Money, is_zero, money};
 use crate::phrase::header_words;
 use crate::preview::{Answer, Preview, Question};
+use crate::spelling::words;
 use crate::survey::Survey;
 use crate::values::steps;
 use jiff::tz::TimeZone;
@@ -81,6 +81,8 @@ impl Candidate<'_> {
         matches!(self.field, None | Some("destination"))
             && self.all(is_international)
             && !self.all(may_be_npanxx)
+            // `60/1` also reads as a list of two country codes.
+            && !self.all(is_increment)
             && self.concern().is_none()
             && (self.says(&PREFIXES) || !self.has_seconds() && !self.says(&IDENTIFIERS))
     }

@@ -4,10 +4,10 @@ use super::review::{describes, flag, is_change};
 use super::spellings::{CLOSED, DELETED, OPEN, STATUS};
 use super::vocabulary::{self, CHANGES, Concern, FILLER};
 use crate::cells::{AlreadyReported, Cells, is_nothing, is_struck};
-use crate::columns::words;
 use crate::file_errors::{FileErrors, excerpt};
 use crate::money::{Money, money};
 use crate::preview::Answer;
+use crate::spelling::words;
 use schema::import_options::{EMPTY, Profile, Status, quoted};
 
 /// The most unknown remarks reported per column. The others appear once these are resolved.

@@ -8,11 +8,12 @@ use super::vocabulary::{
     PRICING_WORDS, SENTENCE, SUPERSEDED,
 };
 use crate::cells::{Cells, is_nothing, is_struck};
-use crate::columns::{Layout, plain, words};
+use crate::columns::Layout;
 use crate::currency;
 use crate::file_errors::{FileErrors, begin};
 use crate::money::is_zero;
 use crate::phrase::header_words;
+use crate::spelling::{plain, words};
 use crate::values::whole;
 
 /// The kind of content that a column's header indicates.

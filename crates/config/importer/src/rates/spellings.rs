@@ -34,7 +34,7 @@ pub(super) const SHORT_CALL_FEE: usize = 28;
 pub(super) const UNUSED: usize = 29;
 
 /// The fields of a rate sheet, in the order of the index constants above. Header spellings are normalised as by
-/// `columns::plain`. A header belongs here only if it has one meaning; `proposal` handles the likely ones.
+/// `spelling::plain`. A header belongs here only if it has one meaning; `proposal` handles the likely ones.
 pub(super) const COLUMNS: &[Column] = &[
     Column::needed(
         "prefix",

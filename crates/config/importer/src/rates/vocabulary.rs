@@ -7,7 +7,7 @@
 use rustc_hash::FxHashSet;
 use std::sync::OnceLock;
 
-/// A word list, separated by spaces and normalised as by `columns::words`. A final `*` matches any ending.
+/// A word list, separated by spaces and normalised as by `spelling::words`. A final `*` matches any ending.
 pub(super) struct Words {
     text: &'static str,
     index: OnceLock<(FxHashSet<&'static str>, Vec<&'static str>)>,

@@ -2,9 +2,10 @@
 
 use super::{Form, Note};
 use crate::cells::Cells;
-use crate::columns::{Layout, Schema, words};
+use crate::columns::{Layout, Schema};
 use crate::file_errors::FileErrors;
 use crate::record::Record;
+use crate::spelling::words;
 
 /// Passes a CSV record to the import format. Returns whether it is a data row rather than a heading or note.
 pub(super) fn take<F: Form>(

@@ -461,7 +461,7 @@ fn a_list_travels_as_blocks_and_as_rows() {
     assert_eq!(list.blocks().count(), 3);
     list.blocks().for_each(|block| there.add_block(&block).expect("a block"));
     assert!(there.prices().eq(list.prices()));
-    assert!(there.add_block(b"E\x04\0").is_err());
+    assert!(there.add_block(b"E\xff\0").is_err());
     let batches: Vec<usize> = list.batches(4000).map(|batch| batch.len()).collect();
     assert_eq!(batches, [4000, 4000, 2000]);
     assert!(list.batches(4000).flatten().all(|row| row.key().kind() == Kind::Rate));

@@ -1,7 +1,7 @@
 //! Checks the header of a rate sheet for units, currencies and time zones.
 
 use super::{ONE_CURRENCY, RateForm};
-use crate::columns::{Layout, plain, words};
+use crate::columns::Layout;
 use crate::file_errors::{FileErrors, begin};
 use crate::money::Unit;
 use crate::preview::Answer;
@@ -10,6 +10,7 @@ use crate::rates::spellings::{
     CONNECT_FEE, FIRST_RATE, FROM, FROM_TIME, GRACE, INCREMENT, INITIAL, NEXT, RATE, SHORT_CALL_FEE,
     SHORT_CALL_SECONDS, TO,
 };
+use crate::spelling::{plain, words};
 use jiff::tz::TimeZone;
 
 /// Asks about a setup charge next to a rental, because it may be the one-off price of a number rather than of a call.
