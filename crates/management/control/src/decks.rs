@@ -4,7 +4,6 @@ mod request;
 mod sheet;
 
 pub use sheet::Download;
-pub(crate) use sheet::terms;
 
 use crate::ControlPlane;
 use crate::advice::Difference;

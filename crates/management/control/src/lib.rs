@@ -32,6 +32,7 @@ pub mod operations;
 pub mod payments;
 mod plane;
 mod policy;
+mod rate_terms;
 mod rates;
 pub mod reconciliation;
 pub mod recordings;

@@ -1,8 +1,9 @@
 //! Writes rates, rate notices and comparisons as JSON, CSV or XLSX.
 
-use api::{ComparedDeck, ExportedRate, Problem, RateChange, RateNotice, RateQualifiers, RateTerms, SheetFormat};
+use crate::rate_terms::terms;
+use api::{ComparedDeck, ExportedRate, Problem, RateChange, RateNotice, RateQualifiers, SheetFormat};
 use primitives::clock::Wall;
-use schema::{Conditions, Deck, Price, Qualifier, ShortCalls, Tables};
+use schema::{Conditions, Deck, Price, Qualifier, Tables};
 use sell_decks::{Comparison, Destination, Terms};
 use serde::Serialize;
 use sheets::write::Content::{self, Amount, Count, Text};
@@ -41,19 +42,6 @@ fn optional<R>(header: &'static str, content: Content, cell: fn(&R) -> Option<St
 /// Shortens a time to its date if it is midnight, and drops zero milliseconds.
 fn short(time: &str) -> String {
     time.trim_end_matches("T00:00:00.000Z").replace(".000Z", "Z")
-}
-
-pub(crate) fn terms(terms: Terms) -> RateTerms {
-    let ShortCalls { grace_seconds, seconds, fee } = terms.short_calls;
-    RateTerms {
-        rate: terms.rate.to_string(),
-        first_rate: terms.first_rate.map(|rate| rate.to_string()),
-        connect_fee: terms.connect_fee.to_string(),
-        increment: format!("{}/{}", terms.initial, terms.next),
-        grace_seconds: (grace_seconds > 0).then_some(grace_seconds),
-        short_call_seconds: (seconds > 0).then_some(seconds),
-        short_call_fee: (seconds > 0).then(|| fee.to_string()),
-    }
 }
 
 /// Describes the qualifiers of one deck to its customers.
