@@ -200,6 +200,7 @@ fn one_off_charges_are_invoiced_corrected_paid_and_closed_automatically() {
     wait_until("the month closes by itself", WAIT, || documents(&node).len() == corrected.len() + 2);
     run("accounts pay acme 11.90 --ref SEPA/INV-000007");
     assert_eq!(documents(&node)[corrected.len()..], ["119.00 open", "11.90 paid"]);
+    assert!(!type_twice("Paid and overdue").concat().contains("INV-"), "none is due yet");
     assert_eq!(run("invoices show INV-000007")["summary"]["not_itemised"], "0.00");
     assert_eq!(balance(&run("accounts"), "acme"), -119_000_000);
 }
