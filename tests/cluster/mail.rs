@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 use tests::cluster::Member;
 use tests::need::{self, Tool};
+use tests::page::Page;
 use tests::process::{Process, wait_until};
 use tests::wall_clock::{HOUR, WallClock};
 use tests::{Cluster, Lab};
@@ -92,6 +93,15 @@ fn run(member: &Member, command: &str) -> String {
     output
 }
 
+/// Types the commands of a section of the manual, without their redirections.
+fn typed(member: &Member, page: &str, heading: &str) -> String {
+    let one = |command: &String| {
+        let command = command.replace("000042", "000001").replace("2026-12", "2031-02");
+        run(member, command.trim_start_matches("tandem ").split(" >").next().unwrap_or_default())
+    };
+    Page::read(page).commands(heading).iter().map(one).collect()
+}
+
 #[test]
 fn mail_is_encrypted_retried_and_survives_the_leader() {
     if !need::has(Tool::Smtp) {
@@ -137,7 +147,7 @@ fn mail_is_encrypted_retried_and_survives_the_leader() {
     run(member, "mail retry");
     wait_until("the failed one is sent", WAIT, || statuses(member) == "sent sent");
     invoice_has_arrived_once(&lab, member, &server);
-    notice_and_warning_arrive(&cluster, &server);
+    notice_and_warning_arrive(&lab, &cluster, &server);
     assert!(!cluster.logs().contains("correct horse"));
 }
 
@@ -177,7 +187,8 @@ fn invoice_has_arrived_once(lab: &Lab, member: &Member, server: &Server) {
     let report = Command::new(need::python()).arg(validator).arg(lab.path("INV-000001.xml")).output().expect("it runs");
     assert!(report.status.success() && report.stdout.is_empty(), "{report:?}");
     run(member, "accounts pay acme 11.90 --ref bank-1");
-    let journal = run(member, "invoices journal 2031-02");
+    let journal = typed(member, "operate/invoice-formats.md", "Journal");
+    assert!(typed(member, "operate/invoice-formats.md", "").starts_with("%PDF-"));
     for posting in [
         ",%3DAcme,,receivable,,11.90,,",
         ",revenue,fees,,10.00,",
@@ -190,18 +201,22 @@ fn invoice_has_arrived_once(lab: &Lab, member: &Member, server: &Server) {
     assert_eq!((journal.lines().count(), run(member, "invoices journal 2031-01").lines().count()), (6, 1));
 }
 
-fn notice_and_warning_arrive(cluster: &Cluster<'_>, server: &Server) {
+fn notice_and_warning_arrive(lab: &Lab, cluster: &Cluster<'_>, server: &Server) {
     let member = cluster.member(NODES[0]);
     assert!(run(member, "mail notice retail --dry-run").contains("quiet gets no notice"));
     assert_eq!(statuses(member).split(' ').count(), 2);
-    for _ in 0..2 {
-        run(member, "mail notice retail");
-    }
+    typed(member, "operate/mail.md", "");
+    typed(member, "operate/mail.md", "What is sent");
+    run(member, "mail notice retail");
+    wait_until("each is sent once", WAIT, || statuses(member) == ["sent"; 5].join(" "));
+    lab.write("gone@acme.example", "550 5.1.1 No such user");
     cluster.apply(NODES[0], &ACCOUNTS.replace("email =", "warn_below = '5'\nemail ="));
-    wait_until("all are sent", WAIT, || statuses(member) == ["sent"; 6].join(" "));
+    wait_until("one warning fails", WAIT, || statuses(member).starts_with("failed sent"));
+    typed(member, "operate/mail.md", "Failed mail");
+    assert!(statuses(member).starts_with("cancelled sent"));
     let (notices, warnings) =
         (server.received("Rate notice for account acme"), server.received("Low balance on account acme"));
-    assert_eq!((notices.len(), warnings.len(), &notices[0]["files"]), (2, 2, &json!(["special-notice.xlsx"])));
+    assert_eq!((notices.len(), warnings.len(), &notices[0]["files"]), (2, 1, &json!(["special-notice.xlsx"])));
     assert!(notices[0]["body"].to_string().contains("Increases: 1"), "{notices:?}");
     assert!(warnings[0]["body"].to_string().contains("below 5.00 EUR"), "{warnings:?}");
 }

@@ -65,7 +65,7 @@ fn xml_that_would_be_invalid_is_refused() {
     assert!(refusal(samples::domestic(), |it| it.seller.tax_id = None).contains("seller's `tax_id`"));
     assert!(refusal(samples::domestic(), |it| it.net.push('5')).contains("two decimal places"));
     assert!(refusal(samples::domestic(), |it| it.lines[0].taxes = vec![0, 1]).contains("another tax"));
-    assert!(refusal(samples::reverse_charge(), |it| it.customer.tax_id = None).contains("BR-AE-02"));
+    assert!(refusal(samples::reverse_charge(), |it| it.customer = samples::domestic().customer).contains("BR-AE-02"));
 }
 
 #[test]

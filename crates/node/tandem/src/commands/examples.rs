@@ -46,7 +46,7 @@ const EXAMPLES: &[&str] = &[
     "tandem mail test noc@example.com",
     "tandem mail invoice INV-000042",
     "tandem mail notice retail --dry-run",
-    "tandem mail retry",
+    "tandem mail retry 7",
     "tandem mail cancel 7",
     "tandem rerate 2026-12 --account acme",
     "tandem decks derive retail --vendors alpha,beta,gamma --nth 2 --markup 20% --dry-run",
