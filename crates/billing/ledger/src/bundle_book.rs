@@ -4,14 +4,12 @@
 //! billed second, its balance is always zero, and its credit limit is the seconds that are left. Nodes allocate and
 //! reserve from it exactly as they do with money.
 
-use crate::credit::{Book, Calendar, CreditRequest, Day, Money, Run, Standing, Terms};
+use crate::credit::{BUNDLE_PREFIX, Book, Calendar, CreditRequest, Day, Money, Run, Standing, Terms};
 use crate::{ApplyContext, Booking, Key, Ledger, carriers};
 use primitives::clock::Wall;
 use rating::Tariff;
 use schema::{Account, Name};
 use std::collections::BTreeSet;
-
-const PREFIX: &str = "bundle:";
 
 /// The parts of a book's name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,14 +33,14 @@ impl<'a> BundleBook<'a> {
     /// The inverse of [`Self::name`]; `None` for the name of a balance.
     #[must_use]
     pub fn named(name: &'a str) -> Option<Self> {
-        let mut parts = name.strip_prefix(PREFIX)?.split(':');
+        let mut parts = name.strip_prefix(BUNDLE_PREFIX)?.split(':');
         Some(Self { account: parts.next()?, bundle: parts.next()?, month: Day(parts.next()?.parse().ok()?) })
     }
 
     /// The name in the ledger and in reservations.
     #[must_use]
     pub fn name(self) -> Name {
-        format!("{PREFIX}{}:{}:{}", self.account, self.bundle, self.month.0).into()
+        format!("{BUNDLE_PREFIX}{}:{}:{}", self.account, self.bundle, self.month.0).into()
     }
 
     /// Whether `other` names a book of the same account that is too old to have calls in this book's month.

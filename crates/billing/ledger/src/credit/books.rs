@@ -3,7 +3,6 @@
 //! The storage layer persists what [`Books::apply`] reports as changed, one value per [`Book`], and restores it with
 //! [`Books::insert`].
 
-use crate::bundle_book::BundleBook;
 use crate::credit::book::{Book, Settled};
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
@@ -16,6 +15,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// How many recent changes are kept by account name. A reader that falls further behind must scan all accounts.
 const REMEMBERED: usize = 4096;
+
+/// Begins the name of a book that allocates the seconds of a bundle, and is no balance.
+pub(crate) const BUNDLE_PREFIX: &str = "bundle:";
 
 /// An operation on the balances.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -109,7 +111,7 @@ impl Books {
 
     /// The balances and allocations of all accounts.
     pub fn all(&self) -> impl Iterator<Item = (&Name, &Book)> {
-        self.books.iter().filter(|(name, _)| BundleBook::named(name).is_none())
+        self.books.iter().filter(|(name, _)| !name.starts_with(BUNDLE_PREFIX))
     }
 
     /// An account's credit that is allocated to nodes.

@@ -129,7 +129,7 @@ fn another_kind_or_version_is_refused_by_name() {
     assert_eq!(decode_rates(&bytes), Err(BadBlock::Version(5)));
     assert_eq!(
         decode_rates(&bytes).unwrap_err().to_string(),
-        "the block has version 4, and this program reads up to version 3"
+        "the block has version 5, and this program reads up to version 4"
     );
 }
 
