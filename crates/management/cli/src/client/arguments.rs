@@ -59,9 +59,12 @@ impl ClientArgs {
     fn configured(&self, path: &Path) -> Result<Client, String> {
         let text = crate::toml_input::text(path, CONFIG_MAX)?;
         // The parser's full message would quote the line with the token.
-        let ClientConfig { node, token, ca } = toml::from_str(&text)
-            .map_err(|error| format!("{}; write `node`, `token` and `ca` as quoted strings", error.message()))?;
-        let ca = ca.map(|ca| authorities(&ca).map_err(|what| format!("{ca}: {what}"))).transpose()?;
+        let ClientConfig { node, token, ca } = toml::from_str(&text).map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = 1 + before.filter(|byte| *byte == b'\n').count();
+            format!("line {line}: {}; write `node`, `token` and `ca` as quoted strings", error.message())
+        })?;
+        let ca = ca.map(|ca| authorities(&ca).map_err(|what| format!("ca = {ca:?}: {what}"))).transpose()?;
         Ok(Client::new(&node, self.ca.as_ref().or(ca.as_ref()), self.token.as_deref().or(token.as_deref()), self.json))
     }
 }

@@ -32,7 +32,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
         @if !status.cluster.nodes.iter().any(is_down) { (ui::missing(&status.cluster.missing)) }
         (stats(&cx, &status, survey))
         div.split {
-            (ui::card("Needs attention", attention(&cx, &troubles, survey.is_some())))
+            (ui::card("Needs attention", attention(&cx, &troubles, survey.is_some(), findings.is_some())))
             (ui::card("Sites and nodes", sites(&status.cluster)))
         }
         (ui::columns(html! {
@@ -70,13 +70,16 @@ fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
     })
 }
 
-fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool) -> Markup {
+fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool, has_findings: bool) -> Markup {
     if cx.view().trunks().next().is_none() {
         let hint = html! {
             a href="/config/new/trunk" { "Add a carrier's trunk" } ", then "
             a href="/customers/new" { "a customer" } "."
         };
         return html! { (ui::empty("No trunks yet", hint)) @if !troubles.is_empty() { (trouble::list(troubles)) } };
+    }
+    if troubles.is_empty() && !has_findings {
+        return ui::empty("Checking the nodes", "Trunks and accounts are in order.");
     }
     if troubles.is_empty() {
         let checked = if has_cdrs { "trunks, accounts and the calls of the last hour" } else { "trunks and accounts" };
