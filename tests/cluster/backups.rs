@@ -112,7 +112,11 @@ fn complete_backup_restores_calls_recordings_and_credentials_to_an_empty_node() 
     let lab = Lab::shared();
     let directory = lab.path("backups").display().to_string();
     let config = format!("[recording]\nreserve_mb = 0\n[backup]\ndirectory = '{directory}'\nkeep = 1");
-    let node = Node::start_with(&lab, &tables(&lab, "", &[(10, ""), (20, "record = true")]), &config);
+    let node = Node::start_with(
+        &lab,
+        &tables(&lab, "", &[(10, ""), (20, "record = true")]).with("[[storage]]\nname = 'all'\ncdr_keep_days = 900"),
+        &config,
+    );
     wait_until("the scheduled backup", WAIT, || node.json(&["backup", "list"])["backups"][0].is_object());
     let (caller, callee) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma));
     assert_eq!(caller.call(&node.sip(), &number_of(20)), 200, "{}", node.log());

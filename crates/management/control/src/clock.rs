@@ -123,7 +123,7 @@ impl Clock {
         let is_alone = self.other_clocks().filter(|_| self.now(Purpose::Deletion).is_none())?.is_empty();
         let (what, fix) = if is_alone {
             let fix = format!("correct the clock; if it is right, delete {}", self.file.display());
-            ("the clock has jumped, or the node was off for long, so retention waits, and schedules and fees may", fix)
+            ("the clock has jumped, or the node was off for long, so nothing expires and billing may wait", fix)
         } else {
             (
                 "no majority of the clocks agrees, so retention, schedules and fees wait",

@@ -46,8 +46,8 @@ pub async fn resume(tables: &Handle, request: &ResumeInvoices) -> Result<NextInv
         unnamed.retain(|name| **name != *series);
     }
     if let Some(series) = unnamed.first().filter(|_| !request.none_issued) {
-        let what = format!("the backup's series ends at {}", BillingRecord::number_in(series, last[series]));
-        return Err(refuse(what, "name the last number that was issued in it, or add --none-issued"));
+        let what = format!("the lost cluster may have issued {}", BillingRecord::number_in(series, last[series] + 1));
+        return Err(refuse(what, "name the last number of that series, or add --none-issued"));
     }
     let next = last.iter().map(|(series, serial)| BillingRecord::number_in(series, serial + 1)).collect();
     tables.change_ledger(Change::Recover(Recovery::ResumeInvoices(last.into_iter().collect()))).await?;

@@ -164,7 +164,7 @@ impl Worker {
     fn verify(&self, id: Option<&str>) -> io::Result<Manifest> {
         let backup = Backup::open(&self.jobs.destination, id)?;
         self.control.parts.tables.read_access(&backup.access()?).map_err(io::Error::other)?;
-        backup.verify(|day| self.jobs.progress(day.date()))?;
+        backup.verify(|day| self.jobs.progress(format!("verifying the calls of {}", day.date())))?;
         Ok(backup.manifest)
     }
 }

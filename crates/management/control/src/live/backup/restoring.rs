@@ -86,7 +86,7 @@ impl Worker {
     }
 
     fn restore_tables(&self, backup: &Backup<'_>, by: Signature) -> io::Result<()> {
-        self.jobs.progress("tables and balances".to_owned());
+        self.jobs.progress("restoring tables and balances".to_owned());
         let ((sender, upload), id) = (Upload::channel(), backup.manifest.id());
         let import = Import {
             what: ImportOf::Backup,
@@ -122,7 +122,7 @@ impl Worker {
         if !is_of_lost_cluster || tables.ledger().has_reached(&cluster, Stage::Access) {
             return Ok(());
         }
-        self.jobs.progress("logins and tokens; calls are being served".to_owned());
+        self.jobs.progress("restoring logins and tokens; calls are being served".to_owned());
         let (at, action) = (supervise::now().wall, "Restored the".to_owned());
         let entry = access::logins::Entry { at, by: by.token, address: String::new(), action };
         let skipped = self.wait(async move {
@@ -143,12 +143,12 @@ impl Worker {
         if !history.is_on() {
             return Ok(());
         }
-        self.jobs.progress(format!("CDRs of {}", day.date()));
+        self.jobs.progress(format!("restoring the CDRs of {}", day.date()));
         backup.cdrs(day, |rows| history.write(rows).map(drop).map_err(io::Error::other))
     }
 
     fn restore_recordings(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
-        self.jobs.progress(format!("recordings of {}", day.date()));
+        self.jobs.progress(format!("restoring the recordings of {}", day.date()));
         let store = self.control.parts.calls.recordings().ok_or(io::ErrorKind::NotFound)?;
         backup.recordings(day, |objects| {
             let put = |object| {

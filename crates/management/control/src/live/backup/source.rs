@@ -68,6 +68,6 @@ impl Source for Worker {
     }
 
     fn progress(&self, day: &Day) {
-        self.jobs.progress(day.date());
+        self.jobs.progress(format!("backing up the calls of {}", day.date()));
     }
 }
