@@ -37,7 +37,11 @@ pub(crate) fn run(Arguments { config, reach }: &Arguments) -> anyhow::Result<Exi
     let found = match client.get_within("doctor", Some(TIMEOUT)) {
         Ok(answer) => serde_json::from_value(answer)?,
         Err(error) if cli::is_unreachable(&error) => {
-            let mut findings = vec![Critical.finding("cluster", error.to_string(), "see `journalctl -u tandem`")];
+            let mut findings = vec![Critical.finding(
+                "cluster",
+                error.to_string(),
+                "see `journalctl -u tandem`; on a new host, run `tandem init` or `tandem join`",
+            )];
             if config.exists() || config != Path::new(DEFAULT_CONFIG) {
                 let invalid =
                     |error| Critical.finding("config", format!("{error:#}"), "correct it, and start the node");

@@ -5,7 +5,7 @@ use super::local::{Local, blocking};
 use super::question::{Answer, Question};
 use crate::machine::Diagnosis;
 use api::Finding;
-use api::Severity::{Critical, Warning};
+use api::Severity::{Critical, Notice, Warning};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use transcoder::Codec;
@@ -40,6 +40,9 @@ impl Control {
 
         let mut findings = of_cluster(&cluster, &heard.missing);
         findings.extend(wrong_clocks(offsets.chain([(0, &*self.local.name)]).collect()));
+        let voters = self.parts.tables.voters();
+        let votes: Vec<_> = replicated.members().values().map(|it| (&*it.site, voters.contains(&it.id))).collect();
+        findings.extend(fragile_quorum(&votes));
         findings.extend(differences(&nodes));
         findings.extend(self.storage_warnings().into_iter().map(|it| Warning.finding(it.check, it.what, it.fix)));
         for (name, diagnosis) in nodes {
@@ -95,6 +98,10 @@ fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding
         let what = "the cluster has no quorum, so no call is taken over and nothing can be changed";
         all.push(Critical.finding("cluster", what, "start or reconnect a majority of the voting nodes"));
     }
+    if cluster.revision == 0 {
+        let what = "the tables are empty, so every call is rejected";
+        all.push(Notice.finding("cluster", what, "add trunks with the console or `tandem apply`, or restore a backup"));
+    }
     for node in &cluster.nodes {
         if let Some(missing) = cluster.missing.iter().chain(unchecked).find(|missing| missing.node == node.name) {
             let what = format!("the node does not answer ({})", missing.why);
@@ -111,6 +118,20 @@ fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding
         }
     }
     all
+}
+
+/// Finds a site or node whose failure ends the quorum of the others. Takes each member's site, and whether it votes.
+fn fragile_quorum(members: &[(&str, bool)]) -> Option<Finding> {
+    let voters: Vec<&str> = members.iter().filter(|(_, votes)| *votes).map(|(site, _)| *site).collect();
+    let site = voters.iter().find(|site| 2 * voters.iter().filter(|other| other == site).count() >= voters.len())?;
+    let (failure, fix) = if members.iter().any(|(other, _)| other != site) {
+        (format!("site {site}"), "add a node or a witness at a third site")
+    } else if members.len() == 2 {
+        ("the leader".to_owned(), "add a third node or a witness")
+    } else {
+        return None;
+    };
+    Some(Warning.finding("quorum", format!("if {failure} fails, the quorum is lost and no call is taken over"), fix))
 }
 
 /// Compares each node's offset in milliseconds with the median, so that a node with a wrong clock blames itself.
@@ -152,6 +173,16 @@ mod tests {
     fn node_with_the_wrong_clock_blames_itself() {
         let [found] = &wrong_clocks(vec![(7_200_000, "a"), (7_200_900, "b"), (0, "me")])[..] else { panic!("one") };
         assert!(found.node.as_deref() == Some("me") && found.what.contains("7200 s behind that of a"), "{found:?}");
+    }
+
+    #[test]
+    fn quorum_that_one_failure_ends_is_reported() {
+        let what = |members: &[(&str, bool)]| fragile_quorum(members).map(|it| it.what).unwrap_or_default();
+        assert!(what(&[("lon", false), ("fra", true)]).starts_with("if site fra fails"));
+        assert!(what(&[("lon", true), ("fra", true), ("fra", true)]).starts_with("if site fra fails"));
+        assert!(what(&[("fra", true), ("fra", false)]).starts_with("if the leader fails"));
+        assert_eq!(what(&[("fra", true), ("lon", true), ("ams", true)]), "");
+        assert_eq!([what(&[("fra", true)]), what(&[("fra", true); 3])], ["", ""]);
     }
 
     #[test]
