@@ -86,7 +86,10 @@ pub fn title(invoice: &Invoice) -> String {
 #[must_use]
 pub fn cover_letter(invoice: &Invoice) -> String {
     let Invoice { customer, seller, from, through, total, currency, .. } = invoice;
-    let (title, terms) = (title(invoice), payment_terms(invoice));
+    let (title, mut terms) = (title(invoice), String::new());
+    terms.extend(invoice.corrects.iter().map(|number| format!("It corrects {number}.\n")));
+    terms.extend(invoice.reason.iter().map(|reason| format!("Reason: {reason}\n")));
+    terms += &payment_terms(invoice);
     format!(
         "{title} for {} is attached.\n\nPeriod: {from} to {through}\nTotal: {total} {currency}\n\n{terms}\n\n{}\n",
         customer.name, seller.name
@@ -107,11 +110,17 @@ pub(crate) fn payment_terms(invoice: &Invoice) -> String {
     if due.starts_with('-') {
         return "The amount is credited to your account.".to_owned();
     }
-    let mut terms = format!("Please pay {due} {}", invoice.currency);
+    let replaced = invoice.replaces.as_ref().map(|old| format!("This invoice replaces {old}, which is cancelled. "));
+    let mut terms = format!("{}Please pay {due} {}", replaced.unwrap_or_default(), invoice.currency);
     terms.extend(invoice.due.iter().map(|day| format!(" by {day}")));
-    terms.extend(invoice.seller.iban.iter().map(|iban| format!(" to IBAN {iban}")));
+    terms.extend(invoice.seller.iban.iter().map(|iban| format!(" to IBAN {}", in_fours(iban))));
     terms.extend(invoice.seller.bic.iter().map(|bic| format!(" (BIC {bic})")));
     format!("{terms}, quoting {}.", if invoice.number.is_empty() { "the invoice number" } else { &invoice.number })
+}
+
+/// An IBAN in its print format (ISO 13616).
+fn in_fours(iban: &str) -> String {
+    iban.as_bytes().chunks(4).map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ")
 }
 
 /// Why no tax is charged. The words "Reverse charge" are mandatory (VAT Directive, Article 226(11a)).
@@ -159,7 +168,7 @@ fn party(party: &InvoiceParty) -> Party {
     }
     let mut lines = party.address.clone();
     lines.extend((!place.is_empty()).then(|| place.join(" ")));
-    lines.extend(party.country.clone());
+    lines.extend(party.country.iter().map(|code| format!("Country: {code}")));
     lines.extend(party.tax_id.iter().map(|id| format!("Tax ID: {id}")));
     lines.extend(party.registration.iter().map(|number| format!("Registration: {number}")));
     Party { name: party.name.clone(), lines }
@@ -255,7 +264,7 @@ fn notes(invoice: &Invoice) -> Vec<String> {
     let taxes = invoice.taxes.iter().enumerate();
     let mut notes: Vec<String> =
         taxes.filter_map(|(index, tax)| Some(tax_mark(invoice, index) + &exemption(tax)?)).collect();
-    notes.extend(invoice.seller_tax.iter().map(|tax| {
+    notes.extend(invoice.seller_tax.iter().filter(|_| !is_zero(&invoice.tax)).map(|tax| {
         format!("The tax is {} {2}, at {} {2} per {3}.", tax.amount, tax.rate, tax.currency, invoice.currency)
     }));
     notes.extend(invoice.reason.iter().map(|reason| format!("Reason: {reason}")));

@@ -138,6 +138,16 @@ fn long_invoice_loses_nothing_at_line_or_page_breaks() {
 }
 
 #[test]
+fn mail_names_the_invoice_that_is_no_longer_to_be_paid() {
+    let letter = documents::cover_letter(&samples::foreign_currency());
+    assert!(
+        letter.contains("replaces INV-000040, which is cancelled") && letter.contains("DE89 3704 0044"),
+        "{letter}"
+    );
+    assert!(documents::cover_letter(&samples::credit_note()).contains("corrects INV-000042.\nReason: Wrong address"));
+}
+
+#[test]
 fn markup_in_a_name_stays_text() {
     for format in [Format::Html, Format::Xml] {
         let written = text(format, &samples::markup());

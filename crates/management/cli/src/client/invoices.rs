@@ -299,6 +299,11 @@ fn print_lines(invoice: &Value) {
     lines.push(sum("Total", &invoice["total"]));
     print_line("");
     text_table::print(&PRICED_LINES, &lines, "");
+    for line in &lines {
+        if let Some(note) = line["note"].as_str() {
+            print_line(&format!("line {}: {note}", line["line"]));
+        }
+    }
 }
 
 fn print_findings(answer: &Value) {
