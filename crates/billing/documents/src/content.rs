@@ -233,7 +233,8 @@ fn detail(invoice: &Invoice, line: &InvoiceLine) -> String {
     let days = line.from.as_ref().zip(line.through.as_ref()).filter(|days| *days != (&invoice.from, &invoice.through));
     let parts = [
         calls.map(|calls| format!("{calls} {}", if calls == 1 { "call" } else { "calls" })),
-        days.map(|(from, through)| if from == through { from.clone() } else { format!("{from} to {through}") }),
+        days.map(|(from, through)| if from == through { from.clone() } else { format!("{from} to {through}") })
+            .filter(|days| !line.description.contains(days)),
         line.corrects.clone().filter(|_| invoice.corrects.len() > 1),
         line.note.clone(),
     ];
