@@ -77,8 +77,7 @@ impl Machine {
             "{command} --name {name} --site {site} -c \"$PWD/node.toml\" --data-dir \"$PWD/data\" --no-start"
         ));
         if site == SITES[0] {
-            let section = Page::read("operate/backup.md").blocks("Schedule backups").remove(0);
-            let section = section.replace("/mnt/backup/tandem", &lab.path("backups").to_string_lossy());
+            let section = format!("[backup]\ndirectory = {:?}\n", lab.path("backups"));
             let file = self.disk.join("node.toml");
             fs::write(&file, fs::read_to_string(&file).expect("writable") + &section).expect("writable");
         }
