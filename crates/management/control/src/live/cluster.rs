@@ -223,7 +223,7 @@ pub(super) fn no_node(name: &str) -> Problem {
 fn not_removed(name: &str, stale: &Stale) -> Problem {
     let Stale::Owns(_, shards) = stale else { return Problem::new(409, stale.to_string()) };
     Problem::new(409, format!("`{name}` still owns {shards} shards"))
-        .hint("stop it and retry in a few seconds, when other nodes have taken over its shards")
+        .hint("drain it first; if it has just failed, retry in a few seconds, when other nodes have its shards")
 }
 
 /// The members by name.
