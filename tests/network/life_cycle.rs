@@ -111,10 +111,11 @@ impl Machine {
     fn stored(&self, calls: usize) -> BTreeMap<String, String> {
         let mut cdrs = Value::Null;
         wait_until("every call is stored and charged", WAIT, || {
-            cdrs = self.json("tandem cdr --limit 1000")["cdrs"].take();
+            cdrs = self.run("tandem cdr --limit 1000 --json || true").lines().flat_map(str::parse::<Value>).collect();
             let accounts = self.json("tandem accounts");
             let balance =
                 items(&accounts["accounts"]).find(|it| it["name"] == "acme").and_then(|it| it["balance"].as_str());
+            // While the history is unavailable, the command lists the files, which lack the archived call.
             items(&cdrs).count() == calls + 1 && balance.map_or(0, millionths) == -1_000_000 * calls as i64
         });
         let mut all = BTreeMap::from([("invoice".to_owned(), self.run("tandem invoices show INV-000001 --json"))]);
