@@ -99,6 +99,12 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
 /// Fails if the file is unreadable or damaged, or the node rejects it. Nothing has changed then.
 pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     let Restore { file, dry_run, yes, expect, comment, reach } = arguments;
+    if file.is_dir() {
+        bail!(
+            "{}: is a directory; for a complete backup, name it in [backup] and run `tandem backup restore`",
+            file.display()
+        );
+    }
     check(file)?;
     let client = reach.client()?;
     let (name, who, comment) = (escape(&file.display().to_string()), escape(&who()), escape(comment));
@@ -131,7 +137,8 @@ pub(super) fn resume_invoices(client: &Client, request: &api::ResumeInvoices) ->
         print_line(&answer.to_string());
     } else {
         let api::NextInvoices { next } = serde_json::from_value(answer)?;
-        next.iter().for_each(|number| print_line(&format!("invoices continue with {number}")));
+        print_line("invoices can be issued again");
+        next.iter().for_each(|number| print_line(&format!("the next is {number}")));
     }
     Ok(ExitCode::SUCCESS)
 }
