@@ -12,7 +12,7 @@ use crate::sheet::{Line, Sheet, prorate, stored};
 use crate::snapshot::Billing;
 use ledger::credit::{Day, Money};
 use ledger::{Change, Item, LedgerEntry};
-use schema::Name;
+use schema::{Name, Supply};
 use std::collections::BTreeMap;
 
 /// How to correct an invoice.
@@ -75,14 +75,16 @@ impl Billing<'_> {
         let reason = format!("Re-rating of the calls of {}: {}", options.period, options.reason);
         let (mut corrected, mut lines) = (Vec::new(), Vec::new());
         for (original, billed) in self.history.invoices() {
-            let mut parts = BTreeMap::<Period, Money>::new();
+            let mut parts = BTreeMap::<(Period, Option<Supply>), Money>::new();
             for day in rerated.iter().filter(|it| billed.period.contains(it.day)) {
-                *parts.entry(billed.split.around(billed.period, day.day)).or_default() += day.amount;
+                *parts.entry((billed.split.around(billed.period, day.day), day.supply)).or_default() += day.amount;
             }
             let invoice = self.history.current(original);
             corrected.extend((!parts.is_empty()).then_some(invoice));
-            for (days, amount) in parts {
-                let is_affected = |line: &Line| line.text.kind == "calls" && line.class.days == days;
+            for ((days, supply), amount) in parts {
+                let is_affected = |line: &Line| {
+                    line.text.kind == "calls" && line.class.days == days && Some(line.class.supply) == supply
+                };
                 let shares = shares(&self.uncancelled(invoice)?, invoice, is_affected, ("adjustment", &reason), amount);
                 lines.extend(shares.into_iter().map(|line| Line { batch: corrected.len(), ..line }));
             }
@@ -123,12 +125,18 @@ fn shares(
 ) -> Vec<Line> {
     let is_any = sheet.lines.iter().any(&is_affected);
     let lines: Vec<&Line> = sheet.lines.iter().filter(|line| !is_any || is_affected(line)).collect();
-    let jurisdiction = |line: &Line| line.class.has_jurisdiction().then_some(line.class.supply);
-    let is_alike = |one: &Line, other: &Line| one.taxes == other.taxes && jurisdiction(one) == jurisdiction(other);
+    let is_alike = |one: &Line, other: &Line| one.taxes == other.taxes && one.class.supply == other.class.supply;
     let weights = lines.iter().filter_map(|line| Some((lines.iter().position(|it| is_alike(it, line))?, line.exact)));
     let line = |(at, share): (usize, Money)| {
         let class = lines.get(at)?.class;
-        let mut line = Line::new(kind, class.describe(reason), class, share);
+        let text = if class.supply == Supply::Fees {
+            format!("{reason} (monthly fees)")
+        } else if class.supply == Supply::OneOff {
+            format!("{reason} (one-off charges)")
+        } else {
+            class.describe(reason)
+        };
+        let mut line = Line::new(kind, text, class, share);
         (line.taxes, line.text.corrects) = (lines[at].taxes.clone(), Some(invoice.number.clone()));
         Some(line)
     };

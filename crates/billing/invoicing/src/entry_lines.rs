@@ -74,7 +74,10 @@ impl Billing<'_> {
                         let line = Line::new("one_off", reason.clone(), Class { days, supply: Supply::OneOff }, owed);
                         taken.lines.push(line.counting(charge.quantity.into(), InvoiceUnit::Piece, Some(charge.price)));
                     }
-                    None => taken.lines.extend(spread("adjustment", reason, days, owed, Vec::new())),
+                    None => taken.lines.extend(
+                        self.rerating_lines(entry, reason, owed)
+                            .unwrap_or_else(|| spread("adjustment", reason, days, owed, Vec::new())),
+                    ),
                 },
                 Item::Fee { name, price, quantity, .. } => {
                     let mut line = self.fee_line(name, entry.day, (*quantity, *price), owed);
@@ -91,6 +94,16 @@ impl Billing<'_> {
             taken.lines.extend(spread("bundle", &format!("Included minutes: {name}"), days, owed, weights));
         }
         taken
+    }
+
+    /// A line per jurisdiction, if the entry is of a re-rating that has recorded them.
+    fn rerating_lines(&self, entry: &LedgerEntry, reason: &str, owed: Money) -> Option<Vec<Line>> {
+        let amounts = self.history.rerating(&entry.id).filter(|it| it.values().copied().sum::<Money>() == owed)?;
+        let line = |(supply, amount): (Supply, Money)| {
+            let class = Class { days: Period { first: entry.day, last: entry.day }, supply };
+            Line::new("adjustment", class.describe(reason), class, amount)
+        };
+        Some(amounts.into_iter().map(line).collect())
     }
 
     fn fee_line(&self, name: &str, first: Day, (quantity, price): (i64, Money), owed: Money) -> Line {

@@ -10,8 +10,9 @@ use ledger::credit::{Day, Money};
 use ledger::{BillingRecord, Change, LedgerEntry};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
-use schema::Name;
+use schema::{Name, Supply};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The stored content of a [`BillingRecord`]. A new field needs `#[serde(default)]`.
@@ -51,12 +52,15 @@ pub(crate) struct OneOff {
     pub(crate) price: Decimal,
 }
 
-/// A correction of one day's calls.
+/// A correction of one day's calls of one jurisdiction.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Correction {
     pub(crate) day: Day,
-    /// The number of charges that could be rated.
+    /// The number of the whole day's charges that could be rated.
     pub(crate) rated: u64,
+    /// `None` before data format 10.
+    #[serde(default)]
+    pub(crate) supply: Option<Supply>,
     pub(crate) amount: Money,
 }
 
@@ -170,6 +174,16 @@ impl History {
     /// The one-off charge that posted the entry with this ID.
     pub(crate) fn one_off(&self, entry: &str) -> Option<&OneOff> {
         self.0.iter().filter_map(|body| body.one_off.as_ref()).find(|charge| charge.entry == entry)
+    }
+
+    /// The amounts by jurisdiction of the re-rating that posted the entry with this ID, if it has recorded them.
+    pub(crate) fn rerating(&self, entry: &str) -> Option<BTreeMap<Supply, Money>> {
+        let sequence: usize = entry.strip_prefix("rerating-")?.parse().ok()?;
+        let mut amounts = BTreeMap::<Supply, Money>::new();
+        for correction in &self.0.get(sequence)?.rerated {
+            *amounts.entry(correction.supply?).or_default() += correction.amount;
+        }
+        Some(amounts)
     }
 
     /// The history once a record is appended.

@@ -60,7 +60,12 @@ impl Billing<'_> {
     fn open_day(&self, date: &str) -> Result<Day, Error> {
         let after_invoices = self.history.invoices().next_back().map(|(_, billed)| billed.period.end());
         let (first, today) = (after_invoices.or(self.first_day()).unwrap_or_default(), self.today());
-        let wrong = || Error::Invalid("date", format!("`{date}` is not a day from {first} to {today}"));
-        Day::parse(date).filter(|day| (first..=today).contains(day)).ok_or_else(wrong)
+        let what = match Day::parse(date) {
+            Some(day) if day < first => format!("{day} is already invoiced; choose a day from {first} on"),
+            Some(day) if day > today => format!("{day} is in the future; post the charge on or after that day"),
+            Some(day) => return Ok(day),
+            None => format!("`{date}` is not a day; write it like {today}"),
+        };
+        Err(Error::Invalid("date", what))
     }
 }

@@ -13,7 +13,7 @@ use ledger::{Change, Item, LedgerEntry};
 use legacy::Continuing;
 use primitives::clock::Wall;
 use rating::{Quote, Tariff};
-use schema::{Name, Prefix};
+use schema::{Name, Prefix, Supply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -118,6 +118,8 @@ struct Sums {
     changed: BTreeMap<String, Comparison>,
     /// By day and covering bundle.
     days: BTreeMap<(Day, Option<Name>), Comparison>,
+    /// The changes within each of `days`, by jurisdiction.
+    changes: BTreeMap<(Day, Option<Name>, Supply), Money>,
 }
 
 /// The outcome for one charge.
@@ -129,16 +131,18 @@ struct Rerated {
 }
 
 impl Sums {
-    fn add(&mut self, day: Day, charge: &Charge, old: Money, Rerated { amount, bundle }: Rerated) {
+    fn add(&mut self, day: Day, supply: Supply, charge: &Charge, old: Money, Rerated { amount, bundle }: Rerated) {
         self.unrated += u64::from(amount.is_none());
         self.rated.entry(day).or_default().rated += u64::from(amount.is_some());
         let new = amount.unwrap_or(old);
         self.all.add(old, new);
+        // A free call has used no minutes.
+        let bundle = bundle.filter(|_| old != Money::ZERO);
         if new != old {
+            *self.changes.entry((day, bundle.clone(), supply)).or_default() += new - old;
             self.changed.entry(label(charge)).or_default().add(old, new);
         }
-        // A free call has used no minutes.
-        self.days.entry((day, bundle.filter(|_| old != Money::ZERO))).or_default().add(old, new);
+        self.days.entry((day, bundle)).or_default().add(old, new);
     }
 }
 
@@ -154,7 +158,7 @@ impl Billing<'_> {
             return Err(Error::Incomplete);
         }
         let sums = self.compare(options)?;
-        let (mut days, mut in_bundles, mut posted) = (sums.rated, Money::ZERO, Money::ZERO);
+        let (mut days, mut in_bundles, mut posted) = (sums.rated.clone(), Money::ZERO, Money::ZERO);
         for ((day, bundle), sum) in &sums.days {
             let covered = bundle.as_ref().map_or(Money::ZERO, |bundle| self.covered(*day, bundle, *sum));
             in_bundles += covered;
@@ -170,7 +174,8 @@ impl Billing<'_> {
         }
         days.retain(|day, due| due.amount != Money::ZERO && !skipped.contains(day));
         let difference: Money = days.values().map(|due| due.amount).sum();
-        let rerated = days.into_iter().map(|(day, due)| Correction { day, ..due }).collect();
+        let rerated =
+            days.into_iter().flat_map(|(day, due)| self.by_jurisdiction(Correction { day, ..due }, &sums)).collect();
         let posting =
             (difference != Money::ZERO).then(|| self.post_rerating(options, difference, rerated)).transpose()?;
         let mut changed: Vec<_> = sums.changed.into_iter().collect();
@@ -199,10 +204,33 @@ impl Billing<'_> {
         Ok((result, posting.map(|(_, change)| change)))
     }
 
+    /// Divides a day's correction among the jurisdictions of the calls that changed, because their taxes differ.
+    fn by_jurisdiction(&self, due: Correction, sums: &Sums) -> Vec<Correction> {
+        let mut amounts = BTreeMap::<Supply, Money>::new();
+        for ((day, bundle, supply), change) in sums.changes.iter().filter(|(key, _)| key.0 == due.day) {
+            let all = sums.days[&(*day, bundle.clone())];
+            let own = Comparison { new: all.old + *change, ..all };
+            let covered = bundle.as_ref().map_or(Money::ZERO, |bundle| self.covered(*day, bundle, own));
+            *amounts.entry(*supply).or_default() += *change - covered;
+        }
+        for earlier in self.history.rerated().filter(|earlier| earlier.day == due.day) {
+            *amounts.entry(earlier.supply.unwrap_or(Supply::Calls)).or_default() -= earlier.amount;
+        }
+        // The shares of a bundle are rounded separately.
+        let rest = due.amount - amounts.values().copied().sum::<Money>();
+        if let Some(largest) = amounts.values_mut().max_by_key(|amount| amount.0.unsigned_abs()) {
+            *largest += rest;
+        }
+        amounts.retain(|_, amount| *amount != Money::ZERO);
+        amounts.into_iter().map(|(supply, amount)| Correction { supply: Some(supply), amount, ..due }).collect()
+    }
+
     fn compare(&self, options: &RerateOptions) -> Result<Sums, Error> {
         let (mut sums, mut calendar) = (Sums::default(), self.calendar());
         let (calls, span) = (self.calls(), self.span(options.period));
         let (mut continuing, uncertain_days) = (Continuing::default(), self.days_of_cancelled_bundles());
+        let closed: Vec<_> = self.history.invoices().map(|(_, billed)| billed).collect();
+        let open = self.parties().map(|it| it.schedule().split(options.period, &calendar)).unwrap_or_default();
         calls.scan_answered(&(Wall(span.start.0.saturating_sub(LOOK_BACK_MS))..span.end), |row| {
             let (is_in_period, day) = (row.ended() >= span.start, calendar.day(row.ended()));
             sums.unpriced += u64::from(is_in_period && row.is_unpriced() && row.customer() == calls.account);
@@ -222,7 +250,8 @@ impl Billing<'_> {
                     None if charge.role.pays_outbound() && uncertain_days.contains(&day) => Rerated::default(),
                     None => self.rerate_legacy((row, &charge), usage.amount, deck, earlier.as_ref()),
                 };
-                sums.add(day, &charge, usage.amount, rerated);
+                let split = closed.iter().find(|it| it.period.contains(day)).map_or(&open, |it| &it.split);
+                sums.add(day, split.supply(&charge), &charge, usage.amount, rerated);
             }
             Ok::<_, Error>(())
         })?;

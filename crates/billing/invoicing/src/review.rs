@@ -115,7 +115,9 @@ impl Billing<'_> {
         let describe = |(cause, amount, text): (Cause, Money, String)| {
             let (account, currency) = (self.account.name.to_string(), self.account.currency.to_string());
             let amount = self.shown(amount);
-            let message = format!("account {account} has charges of {amount} {currency} {text}");
+            // ISO 4217 has XXX for an unknown currency, such as that of a deleted account.
+            let sum = if currency == "XXX" { amount.clone() } else { format!("{amount} {currency}") };
+            let message = format!("account {account} has charges of {sum} {text}");
             Uninvoiced { account, cause, amount: Some(amount), currency: Some(currency), calls: None, message }
         };
         let charges = found.into_iter().filter(|(_, amount, _)| *amount != Money::ZERO).map(describe);

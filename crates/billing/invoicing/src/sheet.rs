@@ -11,10 +11,10 @@ use schema::{Currency, Name, Supply};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// The decimal places of a quantity.
-const QUANTITY_PLACES: u32 = 4;
-/// The most decimal places of an average price.
-const PRICE_PLACES: u32 = 16;
+/// The fewest decimal places of a quantity or average price that is not exact.
+const MIN_PLACES: u32 = 4;
+/// The most decimal places of either.
+const MAX_PLACES: u32 = 16;
 
 /// A line that is being written.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ impl Line {
 
     /// Sets the quantity unless it is zero. It gets the sign of the amount.
     pub(crate) fn counting(self, quantity: Decimal, unit: InvoiceUnit, price: Option<Decimal>) -> Self {
-        let quantity = quantity.abs().round_dp(QUANTITY_PLACES).normalize();
+        let quantity = quantity.abs();
         if quantity.is_zero() { self } else { Self { units: (quantity, unit, price.map(|it| it.abs())), ..self } }
     }
 
@@ -77,15 +77,24 @@ impl Line {
     fn finish(&self, currency: Currency, rates: &[&TaxRate]) -> InvoiceLine {
         let ((quantity, unit, list_price), amount) = (self.units, round(self.exact.to_decimal(), currency));
         let size = amount.to_decimal().abs();
-        let fits = |price: &Decimal| round(price.saturating_mul(quantity), currency).to_decimal() == size;
+        let explains =
+            |quantity: Decimal, price: Decimal| round(price.saturating_mul(quantity), currency).to_decimal() == size;
+        // A high list price needs a more precise quantity.
+        let mut rounded = (MIN_PLACES..=MAX_PLACES).map(|places| quantity.round_dp(places));
+        let precise = rounded.find(|it| list_price.is_some_and(|price| explains(*it, price)));
+        let quantity = precise.unwrap_or(quantity.round_dp(MIN_PLACES)).normalize();
+        let fits = |price: &Decimal| explains(quantity, *price);
         let mut note = self.text.note.clone();
         let price = list_price.filter(fits).unwrap_or_else(|| {
             if matches!(unit, InvoiceUnit::Minute | InvoiceUnit::Call) {
                 let rate = list_price.map(|it| format!("; the rate is {} per minute", show_price(it, currency)));
-                note = Some(format!("Average price{}", rate.unwrap_or_default()));
+                note = Some(format!(
+                    "Average price, including any connect and short-call fees{}",
+                    rate.unwrap_or_default()
+                ));
             }
             let average = size.checked_div(quantity).unwrap_or(size);
-            (QUANTITY_PLACES..=PRICE_PLACES).map(|places| average.round_dp(places)).find(fits).unwrap_or(average)
+            (MIN_PLACES..=MAX_PLACES).map(|places| average.round_dp(places)).find(fits).unwrap_or(average)
         });
         InvoiceLine {
             amount: ledger::shown(amount, Some(currency)),

@@ -161,3 +161,17 @@ fn corrected_rate_comes_from_the_recorded_deck_and_is_converted_at_the_recorded_
     world.configure("[[exchange]]\nfrom = 'USD'\nto = 'EUR'\nrate = '0.5'");
     assert_eq!(world.rerate("2027-01"), "1.80 adjustment");
 }
+
+#[test]
+fn rerating_corrects_only_the_taxes_of_the_calls_that_changed() {
+    let mut world = World::new("EUR", "");
+    world.set_details("country = 'US'", "tax = [{ name = 'USF', percent = '30', on = ['international'] }]");
+    world.call("01-10T10:00", "1", &[]);
+    world.call("01-10T11:00", "9", &[(Column::SellPrefix, "1"), (Column::CalledE164, "+12125550199")]);
+    world.set_rates("{ prefix = '44', rate = '3' }");
+    assert_eq!(world.rerate("2027-01"), "2.00 adjustment");
+    assert_eq!(world.close("2027-01").tax, "0.90");
+    world.set_rates("{ prefix = '44', rate = '2' }");
+    assert_eq!(world.rerate("2027-01"), "-1.00 credit_note");
+    assert_eq!(world.last().tax, "-0.30");
+}

@@ -26,7 +26,10 @@ fn each_rate_has_a_line_whose_unit_price_explains_its_amount() {
         })
         .collect();
     assert_eq!(shown, [("Calls to +44", 1, "2", "2.00"), ("Calls to North America", 1, "1", "1.25")]);
-    assert_eq!(lines[1].note.as_deref(), Some("Average price; the rate is 1.00 per minute"));
+    assert_eq!(
+        lines[1].note.as_deref(),
+        Some("Average price, including any connect and short-call fees; the rate is 1.00 per minute")
+    );
 }
 
 #[test]
