@@ -145,6 +145,9 @@ pub struct Paid {
     /// The balance now.
     #[schemars(extend("format" = "decimal"))]
     pub balance: String,
+    /// Why the payment may belong to another account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// The payments of an account.

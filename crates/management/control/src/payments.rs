@@ -45,6 +45,7 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
         request: 0,
     };
     wanted.check().map_err(|error| wrong("reference", error))?;
+    let warning = if book == name { foreign_invoice(tables, name, &wanted.reference).await? } else { None };
     if book != name && tables.books().book(book).is_none() {
         // The ledger accepts a payment only for an account or an existing balance.
         tables.money(vec![ledger::credit::Entry::Open { account: book.into() }]).await?;
@@ -68,5 +69,21 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
         }
     };
     let balance = tables.books().book(book).map_or_else(Default::default, ledger::credit::Book::balance);
-    Ok(Paid { payment: payment(&booked, currency), known, balance: shown(balance, currency) })
+    Ok(Paid { payment: payment(&booked, currency), known, balance: shown(balance, currency), warning })
+}
+
+/// A warning if a payment's reference names the invoice of another account.
+async fn foreign_invoice(tables: &Handle, account: &str, reference: &str) -> Result<Option<String>, Problem> {
+    for word in reference.split([' ', '/', ',', ';', ':', '#']) {
+        if word.contains('-')
+            && let Some(record) = tables.billing_record(word).await?
+            && *record.account != *account
+        {
+            return Ok(Some(format!(
+                "{word} is an invoice of {}, not of {account}; check the account",
+                record.account
+            )));
+        }
+    }
+    Ok(None)
 }

@@ -2,7 +2,7 @@
 
 use super::lists::{self, RowLimit, below};
 use super::{Client, escape, rows, text_table, who};
-use crate::output::print_line;
+use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -253,10 +253,13 @@ fn book(client: &Client, pay: &Pay) -> anyhow::Result<ExitCode> {
         paid.payment.account = format!("our account with {name}");
     }
     print_line(&describe(&paid));
+    if let Some(warning) = &paid.warning {
+        remark(warning);
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-fn describe(api::Paid { payment, known, balance }: &api::Paid) -> String {
+fn describe(api::Paid { payment, known, balance, .. }: &api::Paid) -> String {
     let api::Payment { account, reference, amount, at, author: api::Author { who, .. }, .. } = payment;
     let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
     match known {
@@ -280,7 +283,7 @@ mod tests {
             author: api::Author::new("", "anna"),
             correction: String::new(),
         };
-        let paid = api::Paid { payment, known: false, balance: "350.00".into() };
+        let paid = api::Paid { payment, known: false, balance: "350.00".into(), warning: None };
         assert_eq!(describe(&paid), "100.00 posted as `SEPA 1`; acme has 350.00");
         let again = describe(&api::Paid { known: true, ..paid });
         assert!(again.contains("by anna: nothing has changed"), "{again}");

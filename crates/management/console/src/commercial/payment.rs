@@ -82,5 +82,6 @@ pub(super) async fn post(cx: Cx) -> Reply {
     let outcome = if paid.known { "was already posted" } else { "is posted" };
     cx.audit(format!("{title}: the {kind} {reference} of {written} {currency} {outcome}"));
     let notice = format!("The {kind} {reference} {outcome}. The balance is {}.", amount::text(&paid.balance, currency));
-    cx.redirect(customer_url(&account.name), &notice)
+    let warning = paid.warning.map(|warning| format!(" {warning}.")).unwrap_or_default();
+    cx.redirect(customer_url(&account.name), &format!("{notice}{warning}"))
 }
