@@ -188,6 +188,7 @@ impl<'v> Difference<'v> {
             warnings.extend(self.prices(customers, document, reported));
         }
         warnings.extend(money.warnings);
+        warnings.extend(crate::invoice_advice::warnings(before, after, &self.rows));
         warnings.extend(self.outages());
         warnings.extend(self.scheduled(handle));
         if document.is_none()

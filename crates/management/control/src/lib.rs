@@ -20,6 +20,7 @@ mod imports;
 pub mod incidents;
 mod inventory;
 mod invite_preview;
+mod invoice_advice;
 pub mod invoice_files;
 pub mod invoice_numbers;
 pub mod invoices;
