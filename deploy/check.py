@@ -19,7 +19,7 @@ OF_PROMETHEUS = {"up", "ALERTS"}
 # Cluster-wide alerts, which have no trunk or site label.
 OF_ALL = {
     "RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone", "WebhookBehind", "ScheduledChangeFailed", "MailNotSent",
-    "MonthNotClosed",
+    "MonthNotClosed", "CdrHistoryLost",
 }
 mistakes = []
 
