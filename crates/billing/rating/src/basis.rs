@@ -1,10 +1,9 @@
 //! What a charge takes from the tables besides its rate.
 
-use crate::Role;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::qualifier::Label;
-use schema::{Bundle, Currency, Jurisdiction, Prefix};
+use schema::{Currency, Jurisdiction, Prefix};
 
 /// How a tariff was selected, and how its amount is posted. It is fixed when the call is answered and stored in the CDR,
 /// so that no later change of the tables alters the charge.
@@ -26,12 +25,4 @@ pub struct Basis {
     pub bundle: Option<(Label, u32)>,
     /// The account's currency and the exchange rate to it, unless that is the deck's currency.
     pub conversion: Option<(Currency, Decimal)>,
-}
-
-/// The first bundle that covers a charge. If the charge was rated for another number, such as the LRN of a ported one,
-/// the rate's prefix stands for that number.
-#[must_use]
-pub fn covering_bundle(bundles: &[Bundle], role: Role, number: Prefix, rate_prefix: Prefix) -> Option<&Bundle> {
-    let number = if rate_prefix.begins(number) { number } else { rate_prefix };
-    bundles.iter().find(|bundle| role.pays_outbound() && bundle.destinations.covers(number))
 }

@@ -1,7 +1,7 @@
 //! One party's charge for a call leg.
 
 use crate::Tariff;
-use schema::Name;
+use schema::{Bundle, Name, Prefix};
 use std::sync::Arc;
 
 /// Why a party is charged or paid.
@@ -75,4 +75,12 @@ pub struct Charge {
     pub deck: Name,
     /// The matched rate.
     pub tariff: Tariff,
+}
+
+/// The first bundle that covers a charge. If the charge was rated for another number, such as the LRN of a ported one,
+/// the rate's prefix stands for that number.
+#[must_use]
+pub fn covering_bundle(bundles: &[Bundle], role: Role, number: Prefix, rate_prefix: Prefix) -> Option<&Bundle> {
+    let number = if rate_prefix.begins(number) { number } else { rate_prefix };
+    bundles.iter().find(|bundle| role.pays_outbound() && bundle.destinations.covers(number))
 }

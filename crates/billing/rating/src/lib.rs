@@ -16,7 +16,7 @@ pub mod exchange;
 mod packed;
 mod tariff;
 
-pub use basis::{Basis, covering_bundle};
-pub use charge::{Charge, Role};
+pub use basis::Basis;
+pub use charge::{Charge, Role, covering_bundle};
 pub use deal::{Bill, Deal};
 pub use tariff::{Billed, PLACES, Quote, Tariff, USUAL_MS};
