@@ -108,7 +108,7 @@ const EXAMPLES: &[&str] = &[
 pub(super) fn add(command: Command, path: &str) -> Command {
     command.mut_subcommands(|inner| {
         let path = format!("{path} {} ", inner.get_name());
-        let lines = EXAMPLES.iter().filter(|example| example.starts_with(&path));
+        let lines = EXAMPLES.iter().filter(|example| format!("{example} ").starts_with(&path));
         let text = lines.fold("Examples:".to_owned(), |text, line| format!("{text}\n  {line}"));
         add(inner.after_help(text), path.trim_end())
     })
