@@ -101,7 +101,7 @@ impl Clock {
         Some(wall)
     }
 
-    /// The time by which data expires. It stands still while it is unconfirmed, at first in 1970.
+    /// The time used for expiry: the last confirmed time, or the Unix epoch if none has been confirmed.
     pub(crate) fn for_deletion(&self) -> Wall {
         let (now, mut last) = (self.now(Purpose::Deletion), self.last_for_deletion.lock());
         *last = now.unwrap_or(*last);

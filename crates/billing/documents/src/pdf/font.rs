@@ -98,7 +98,7 @@ fn covers(data: &[u8], index: u32, text: &str) -> bool {
     has_outlines && text.chars().all(|sign| has_glyph(sign) || is_invisible(sign))
 }
 
-/// The installed fonts. Each document that needs one scans them anew, so installing a font needs no restart.
+/// The installed fonts. Each document that needs one scans them again, so installing a font needs no restart.
 pub(super) struct SystemFonts(fontdb::Database);
 
 impl SystemFonts {

@@ -132,7 +132,7 @@ fn a_node_claims_a_call_until_another_node_takes_it_over() {
         let now = supervise::now().wall.0 + seconds * 1_000;
         outbox.state().has_just_passed_on(taken.call, Wall(now))
     };
-    assert!(is_open(0) && !is_open(6), "whoever asks one node after the other is asked to wait");
+    assert!(is_open(0) && !is_open(6), "a client that polls the nodes in turn must wait");
     outbox.put_open(&taken).expect("kept");
     assert!(has_taken(&outbox, taken.call) && !is_open(0), "it has come back");
 }
@@ -386,7 +386,7 @@ fn a_node_that_took_a_call_over_and_died_closes_its_row_itself() {
         outbox.put_open(&taken).expect("kept");
         assert!(has_taken(&outbox, taken.call) && has_retaken(&outbox, taken.call));
         outbox.state().abandon(taken.call, taken.ended);
-        assert!(!has_retaken(&outbox, taken.call), "it is somebody else's now");
+        assert!(!has_retaken(&outbox, taken.call), "another node owns the call now");
         outbox.put_open(&taken).expect("kept");
         assert!(has_retaken(&outbox, taken.call), "it has come once more");
     }
