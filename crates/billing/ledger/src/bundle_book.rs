@@ -73,19 +73,22 @@ impl Ledger {
             && terms.daily.is_none_or(|daily| book.map_or(Money::ZERO, |book| book.charged_on(today)) < daily)
     }
 
-    /// The limits of the book `name`, which is the account's balance or one of its bundles.
+    /// The limits of the book `name`, which is the account's balance less its tax reserve, or one of its bundles.
     #[must_use]
     pub fn terms(&self, account: &Account, name: &str) -> Terms {
         match BundleBook::named(name) {
             Some(book) => Terms { credit: Some(self.bundle_left(account, book)), daily: None },
-            None => self.books.terms(account),
+            None => {
+                let terms = self.books.terms(account);
+                Terms { credit: terms.credit.map(|credit| credit - self.tax_reserve(name)), ..terms }
+            }
         }
     }
 
     /// The state of the book `name` as seen by one node process.
     #[must_use]
     pub fn standing(&self, account: &Account, name: &str, run: Run) -> Standing {
-        if BundleBook::named(name).is_none() {
+        if BundleBook::named(name).is_none() && self.books.book(name).is_none() {
             return self.books.standing(account, run);
         }
         let unused = Book::default();

@@ -177,6 +177,11 @@ impl Meters {
         self.0.values().flatten()
     }
 
+    /// The credit of the months that are kept.
+    pub(crate) fn credit(&self) -> Money {
+        self.all().map(|(_, meter)| meter.credit()).sum()
+    }
+
     /// The usage from which these meters can be rebuilt.
     pub(crate) fn usage(&self, account: &Name) -> Vec<Usage> {
         let mut usage = Vec::new();

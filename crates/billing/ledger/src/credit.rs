@@ -27,7 +27,7 @@ pub use calendar::{Calendar, Day};
 pub use member::{Member, Refusal, Reservation, Reserve, Ticket, Want};
 pub use money::Money;
 pub use request::{CreditRequest, Funds, Run, Standing};
-pub use terms::Terms;
+pub use terms::{Limits, Terms, book_of, daily_name};
 
 use std::time::Duration;
 

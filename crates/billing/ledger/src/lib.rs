@@ -19,6 +19,7 @@ mod fees;
 mod payment;
 mod plan;
 mod recovery;
+mod tax_reserve;
 pub mod vendor;
 mod worth;
 
@@ -30,6 +31,7 @@ pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
 pub use payment::{BadPayment, Payment, amount, places, shown};
 pub use plan::{PlanBackup, ServicePlan, total};
 pub use recovery::{DayCharge, LateCharges, Recovery, Stage, StoredCharges};
+pub use tax_reserve::TaxReserve;
 pub use worth::{converted, costs};
 
 use crate::bundle_book::BundleBook;
@@ -53,6 +55,8 @@ pub struct Ledger {
     counters: BTreeMap<Counter, u64>,
     /// See [`Ledger::restores`]. It is not stored.
     restores: u64,
+    /// See [`Ledger::tax_reserve`]. They are not stored, and applying a change must not read them.
+    tax_reserves: BTreeMap<Name, TaxReserve>,
 }
 
 /// What the storage layer has to write after a change.

@@ -6,10 +6,9 @@ use primitives::clock::{Instant, Now, Wall};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use switch::Parts;
+use switch::cluster::majority_time;
 
 const HOUR_MS: u64 = 3_600_000;
-/// Clocks that are at most this far apart confirm each other.
-const AGREEMENT_MS: u64 = HOUR_MS;
 /// How far the saved times may lag, so that an idle node seldom writes.
 const SAVE_MS: u64 = HOUR_MS / 6;
 
@@ -62,19 +61,6 @@ impl Expected {
     }
 }
 
-/// Whether two clocks confirm each other.
-pub(crate) const fn agrees(one: Wall, other: Wall) -> bool {
-    one.0.abs_diff(other.0) <= AGREEMENT_MS
-}
-
-/// The latest time that more than half of the clocks have reached, if more than half are close to it.
-fn majority_time(mut times: Vec<Wall>) -> Option<Wall> {
-    times.sort_unstable();
-    let median = times[times.len().checked_sub(1)? / 2];
-    let close = times.iter().filter(|time| agrees(**time, median)).count();
-    (close * 2 > times.len()).then_some(median)
-}
-
 impl Clock {
     pub(crate) fn new(parts: Arc<Parts>, data_dir: &Path) -> Self {
         let (file, now) = (data_dir.join("clock"), supervise::now());
@@ -90,7 +76,7 @@ impl Clock {
 
     /// The confirmed time; `None` while the work must wait.
     pub(crate) fn now(&self, purpose: Purpose) -> Option<Wall> {
-        let (mut times, mut expected) = (self.other_clocks()?, self.expected.lock());
+        let (mut times, mut expected) = (self.parts.cluster.other_clocks()?, self.expected.lock());
         let now = supervise::now();
         if times.is_empty() {
             return expected.check(now)[purpose as usize].then_some(now.wall);
@@ -108,19 +94,9 @@ impl Clock {
         *last
     }
 
-    /// The clocks of the reachable members; `None` unless they and this node include a quorum of the voters.
-    fn other_clocks(&self) -> Option<Vec<Wall>> {
-        let Some(mesh) = self.parts.cluster.mesh() else { return Some(Vec::new()) };
-        let (peers, voters) = (mesh.peers(), self.parts.tables.voters());
-        let (mut nodes, times): (Vec<_>, Vec<_>) =
-            peers.iter().filter(|peer| peer.is_up()).filter_map(|peer| Some((peer.id, peer.time?))).unzip();
-        nodes.push(self.parts.cluster.me());
-        (nodes.iter().filter(|node| voters.contains(*node)).count() * 2 > voters.len()).then_some(times)
-    }
-
     /// Why the time is unconfirmed although there is a quorum, and how to fix that.
     pub(crate) fn warning(&self) -> Option<api::StorageWarning> {
-        let is_alone = self.other_clocks().filter(|_| self.now(Purpose::Deletion).is_none())?.is_empty();
+        let is_alone = self.parts.cluster.other_clocks().filter(|_| self.now(Purpose::Deletion).is_none())?.is_empty();
         let (what, fix) = if is_alone {
             let fix = format!("correct the clock; if it is right, delete {}", self.file.display());
             ("the clock has jumped, or the node was off for long, so nothing expires and billing may wait", fix)

@@ -15,6 +15,7 @@ mod message_receiver;
 mod minting;
 pub(crate) mod reach;
 mod sip_probe;
+mod time;
 
 pub(crate) use body::Wire;
 pub(crate) use carried::Carried;
@@ -22,6 +23,7 @@ pub(crate) use follower::spawn as spawn_follower;
 pub(crate) use message_receiver::MessageReceiver;
 pub use message_receiver::QueryHandler;
 pub(crate) use sip_probe::Probe as SipProbe;
+pub use time::majority_time;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;

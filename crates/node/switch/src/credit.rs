@@ -14,7 +14,10 @@ mod unbilled;
 use crate::cluster::Cluster;
 use ledger::bundle_book::BundleBook;
 use ledger::credit::member::Effect;
-use ledger::credit::{Calendar, CreditRequest, Member, Money, Refusal, Reservation, Reserve, Run, Terms, Ticket, Want};
+use ledger::credit::{
+    Calendar, CreditRequest, Day, Funds, Member, Money, Refusal, Reservation, Reserve, Run, Terms, Ticket, Want,
+    book_of,
+};
 use metrics::{Counter, counter};
 use parking_lot::{Mutex, RwLock};
 use primitives::clock::Now;
@@ -28,11 +31,13 @@ pub(crate) use unbilled::Unbilled;
 
 /// The first inter-node protocol whose ledger allocates bundles, and moves credit away from failed nodes.
 const BUNDLE_BOOKS: u32 = 15;
+/// The first whose ledger also moves what calls within a bundle have used of a daily limit.
+const INHERITED_BUNDLED: u32 = 16;
 
 /// A party waiting for credit.
 pub(crate) trait Waiter: Send {
     /// The credit is reserved. Returns the reservation if the waiter is gone.
-    fn granted(self: Box<Self>, account: &Name, reservation: Reservation) -> Option<Reservation>;
+    fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation>;
     /// The credit was refused.
     fn refused(self: Box<Self>, why: Refusal);
 }
@@ -80,6 +85,8 @@ struct State {
     member: Member,
     row: Arc<Account>,
     calendar: Calendar,
+    /// The last result of [`Credit::today`].
+    today: Day,
     waiting: FxHashMap<Ticket, Box<dyn Waiter>>,
     /// Whether the account is listed in [`Credit::busy`] as having a timer pending.
     is_busy: bool,
@@ -128,8 +135,16 @@ impl Credit {
         self.tables.load().account(account).filter(|row| Terms::may_hold(row)).map(Arc::clone)
     }
 
-    fn has_bundle_books(&self) -> bool {
-        self.tables.cluster().members().values().all(|member| member.protocol >= BUNDLE_BOOKS)
+    /// The account's current day. The ledger's day never goes back, so a new one is checked against the other clocks.
+    fn today(&self, state: &mut State, now: Now) -> Day {
+        if state.calendar.day(now.wall) != state.today {
+            state.today = state.calendar.day(self.cluster.corrected_time(now.wall));
+        }
+        state.today
+    }
+
+    fn all_support(&self, protocol: u32) -> bool {
+        self.tables.cluster().members().values().all(|member| member.protocol >= protocol)
     }
 
     /// Whether a bundle is worth asking for `seconds`. Without this, each call on a spent bundle would wait for Raft.
@@ -143,7 +158,7 @@ impl Credit {
     fn wallet(&self, book: &str, row: &Arc<Account>) -> Option<Arc<Wallet>> {
         let bundle = BundleBook::named(book);
         // This also covers a member that has since been downgraded.
-        if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.has_bundle_books() {
+        if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.all_support(BUNDLE_BOOKS) {
             return None;
         }
         if let Some(wallet) = self.wallets.read().get(book) {
@@ -160,6 +175,7 @@ impl Credit {
                 member: Member::new(run, terms, trusts(book, row)),
                 row: Arc::clone(row),
                 calendar: Calendar::of(row.timezone.as_deref()),
+                today: Day::default(),
                 waiting: FxHashMap::default(),
                 is_busy: false,
             };
@@ -171,6 +187,7 @@ impl Credit {
     /// Reserves credit for an account, locally if possible. Otherwise it requests more from the ledger, and `wait`
     /// creates the waiter to notify.
     pub(crate) fn reserve(&self, account: &str, want: Want, wait: impl FnOnce() -> Box<dyn Waiter>) -> Reserved {
+        let account = book_of(account);
         let Some(row) = self.held(account) else { return Reserved::Uncounted };
         let wallet = self.wallet(account, &row);
         if BundleBook::named(account)
@@ -182,7 +199,7 @@ impl Credit {
         let now = supervise::now();
         self.work(&wallet, now, |state| {
             self.follow(account, state, &row, now);
-            let day = state.calendar.day(now.wall);
+            let day = self.today(state, now);
             match state.member.reserve(now.mono, day, want) {
                 Reserve::Taken(reservation) => Reserved::Now(reservation),
                 Reserve::Refused(why) => Reserved::Refused(why),
@@ -196,14 +213,15 @@ impl Credit {
 
     /// Records the credit that a call taken over from another node had reserved from `account`, and returns the
     /// reservation. `inherited` is the node, if it has failed, and what the call had spent there.
-    pub(crate) fn adopt(&self, account: &str, amount: Money, inherited: Option<(u64, Money)>) -> Reservation {
+    pub(crate) fn adopt(&self, account: &str, amount: Funds, inherited: Option<(u64, Funds)>) -> Reservation {
+        let account = book_of(account);
         let Some(wallet) = self.held(account).and_then(|row| self.wallet(account, &row)) else {
             return Reservation::default();
         };
-        let inherited = inherited.filter(|(_, spent)| *spent > Money::ZERO && self.has_bundle_books());
+        let inherited = inherited.filter(|(_, spent)| *spent != Funds::default() && self.all_support(BUNDLE_BOOKS));
         let now = supervise::now();
         self.work(&wallet, now, |state| {
-            let day = state.calendar.day(now.wall);
+            let day = self.today(state, now);
             if let Some((node, spent)) = inherited {
                 state.member.inherit(node, spent);
             }
@@ -216,21 +234,22 @@ impl Credit {
         if reservation == Reservation::default() && cost == Money::ZERO {
             return;
         }
+        let account = book_of(account);
         let known = self.wallets.read().get(account).map(Arc::clone);
         let Some(wallet) = known.or_else(|| self.wallet(account, &self.held(account)?)) else { return };
         let now = supervise::now();
         self.work(&wallet, now, |state| {
-            let day = state.calendar.day(now.wall);
+            let day = self.today(state, now);
             state.member.release(now.mono, day, reservation, cost);
         });
     }
 
     /// Ends the reservation of a call that leaves this node without a CDR.
     fn surrender(&self, account: &str, reservation: Reservation) {
-        let Some(wallet) = self.wallets.read().get(account).map(Arc::clone) else { return };
+        let Some(wallet) = self.wallets.read().get(book_of(account)).map(Arc::clone) else { return };
         let now = supervise::now();
         self.work(&wallet, now, |state| {
-            let day = state.calendar.day(now.wall);
+            let day = self.today(state, now);
             state.member.surrender(now.mono, day, reservation);
         });
     }
@@ -291,15 +310,14 @@ impl Credit {
             self.requests.lock().extend(todo.requests.into_iter().map(|request| (Arc::clone(wallet), request)));
             self.wake.notify_one();
         }
-        let gone =
-            todo.granted.into_iter().filter_map(|(waiter, reservation)| waiter.granted(&wallet.name, reservation));
+        let gone = todo.granted.into_iter().filter_map(|(waiter, reservation)| waiter.granted(reservation));
         let gone: Vec<Reservation> = gone.chain(todo.unclaimed).collect();
         for (waiter, why) in todo.denied {
             waiter.refused(why);
         }
         if !gone.is_empty() {
             self.work(wallet, now, |state| {
-                let day = state.calendar.day(now.wall);
+                let day = self.today(state, now);
                 gone.into_iter().for_each(|reservation| state.member.release(now.mono, day, reservation, Money::ZERO));
             });
         }

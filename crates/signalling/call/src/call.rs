@@ -3,9 +3,8 @@
 use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::event::Event;
-use crate::core::onward::Onward;
-use crate::core::pending::{Transfer, TransferReinvite};
-use crate::dialog::{digits, linked_pause, streaming};
+use crate::core::pending::TransferReinvite;
+use crate::dialog::{digits, linked_pause};
 use crate::effect::{Effect, Event as Count, MediaSide, Point};
 use crate::error::Error;
 use crate::id::CallId;
@@ -18,11 +17,12 @@ use crate::state::{Clearing, State, Transferring};
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
 use crate::takeover::moving::Moving;
-use crate::takeover::restore::{Parts, restore};
+use crate::takeover::restore::restore;
 use crate::takeover::undo::{Restored, Undone};
 use crate::takeover::{ago, restart_setup};
 use crate::transfer::refer;
-use crate::{menu, receive, siprec};
+use crate::{bridge, receive, siprec, steps};
+use ledger::credit::{Money, book_of};
 use primitives::clock::{Instant, Now};
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -55,7 +55,7 @@ impl Call {
     /// # Errors
     /// Fails if the bytes are not a checkpoint, or are one of another version.
     pub fn restore(bytes: &[u8], age: Duration, cx: &Context<'_>, now: Now) -> Result<Self, Error> {
-        let Parts { core, state, undone } = restore(Snapshot::read(bytes)?, age, &Env::new(cx, now));
+        let (core, state, undone) = restore(Snapshot::read(bytes)?, age, &Env::new(cx, now));
         Ok(Self { core, state, moving: None, undone })
     }
 
@@ -71,82 +71,62 @@ impl Call {
         self.core.take_room();
         self.take_back(&env);
         let core = &mut self.core;
-        let event = match input {
+        let mut event = None;
+        match input {
             Input::Message { message, flow } => {
-                receive::receive(core, &env, message, &flow).and_then(|event| core.make_room(event))
+                event = receive::receive(core, &env, message, &flow).and_then(|event| core.make_room(event));
             }
             Input::Admitted(result) => {
                 core.resources.admitted(result.is_ok());
-                Some(Event::Admitted(result))
+                event = Some(Event::Admitted(result));
             }
-            Input::DeliveryChecked(original) => Some(Event::DeliveryChecked(original)),
-            Input::Replied { id, reply } => Some(Event::Replied(id, reply)),
+            Input::DeliveryChecked(original) => event = Some(Event::DeliveryChecked(original)),
+            Input::Replied { id, reply } => event = Some(Event::Replied(id, reply)),
             Input::EgressAcquired { attempt, result } => {
                 let result = core.resources.on_acquired(&mut core.out, attempt, result);
-                result.map(|result| Event::EgressAcquired { attempt, result })
+                event = result.map(|result| Event::EgressAcquired { attempt, result });
             }
-            Input::Reserved { attempt, account, total } => {
-                self.on_reserved(&env, attempt, &account, total);
-                None
-            }
+            Input::Reserved { attempt, account, total } => self.on_reserved(&env, attempt, &account, total),
             Input::Anchored(ports) => {
                 core.resources.anchored(ports.is_some());
-                core.room_made(ports)
+                event = core.room_made(ports);
             }
-            Input::MediaUnheard { heard } => {
-                self.count_unheard(heard);
-                None
-            }
-            Input::MediaUnreadable(side) => self.on_undecryptable(side),
-            Input::MediaSilent { quiet } => Some(Event::MediaSilent { since: ago(env.now, quiet) }),
+            Input::MediaUnheard { heard } => self.count_unheard(heard),
+            Input::MediaUnreadable(side) => event = self.on_undecryptable(side),
+            Input::MediaSilent { quiet } => event = Some(Event::MediaSilent { since: ago(env.now, quiet) }),
             Input::MediaFreed(stats) => {
                 core.resources.freed();
-                Some(Event::MediaFreed(stats))
+                event = Some(Event::MediaFreed(stats));
             }
             Input::MediaSecured { side, stream, ours, theirs } => {
                 let has_changed = core.media.note_keys(side, stream, [ours, theirs]);
                 core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
-                None
             }
-            Input::MediaRenews { side, .. } => self.renew_keys(side, now),
-            Input::MediaInsecure { reason, .. } => Some(Event::Hangup { reason }),
+            Input::MediaRenews { side, .. } => event = self.renew_keys(side, now),
+            Input::MediaInsecure { reason, .. } => event = Some(Event::Hangup { reason }),
             Input::MediaProgress { side, stream, progress } => {
                 let has_changed = core.media.note_progress(side, stream, *progress);
                 core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
-                None
             }
-            Input::MediaDigit { to, digit } => self.on_digit(&env, to, digit),
+            Input::MediaDigit { to, digit } => steps::on_digit(core, &env, to, digit),
             Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
             Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
-            Input::FraudBlock => self.enforce(FRAUD),
-            Input::RecordingLost if core.media.is_recording_required() => self.enforce(NOT_RECORDED),
-            Input::RecordingLost | Input::MediaHeard(_) => None,
-            Input::Siprec(reply) => {
-                siprec::on_reply(core, &env, *reply);
-                None
+            Input::Bridge(it) => {
+                event = bridge::on_report(core, &env, self.state.connected().filter(|_| self.moving.is_none()), *it);
             }
-            Input::Stream { attempt, end } => streaming::on_end(core, &env, attempt, end),
-            Input::Unreachable { mark, tls } => {
-                receive::unreachable(core, &env, mark, tls);
-                None
-            }
-            Input::Returned { mark, flow } => {
-                core.on_return(mark, flow);
-                None
-            }
-            Input::Hangup { reason } => Some(Event::Hangup { reason }),
-        };
+            Input::FraudBlock => event = self.enforce(FRAUD),
+            Input::RecordingLost if core.media.is_recording_required() => event = self.enforce(NOT_RECORDED),
+            Input::RecordingLost | Input::MediaHeard(_) => {}
+            Input::Siprec(reply) => siprec::on_reply(core, &env, *reply),
+            Input::Stream { attempt, end } => steps::on_stream_end(core, &env, attempt, end),
+            Input::Unreachable { mark, tls } => receive::unreachable(core, &env, mark, tls),
+            Input::Returned { mark, flow } => core.on_return(mark, flow),
+            Input::Hangup { reason } => event = Some(Event::Hangup { reason }),
+        }
         self.run(&env, event);
     }
 
-    fn on_digit(&mut self, env: &Env<'_>, to: MediaSide, digit: transcoder::Digit) -> Option<Event> {
-        if !menu::on_digit(&mut self.core, env, to, digit) {
-            digits::queue(&mut self.core, to, digit);
-        }
-        None
-    }
-
-    fn on_reserved(&mut self, env: &Env<'_>, attempt: u32, account: &str, total: ledger::credit::Money) {
+    fn on_reserved(&mut self, env: &Env<'_>, attempt: u32, account: &str, total: Money) {
         let (core, Some(call)) = (&mut self.core, self.state.answered_mut()) else { return };
         let is_running_dry =
             core.media.services.is_some() && call.is_running_dry(env.now.mono, attempt, account, total);
@@ -155,18 +135,17 @@ impl Call {
             core.out.push_back(Effect::Checkpoint(Point::C4));
         }
         if is_running_dry {
-            let pays = |side: &MediaSide| core.party(*side).is_some_and(|party| *party.account() == *account);
+            let pays = |side: &MediaSide| core.party(*side).is_some_and(|it| *it.account() == *book_of(account));
             if let Some(payer) = [MediaSide::A, MediaSide::B].into_iter().find(pays) {
                 core.media.warn_of_low_balance(&mut core.out, env, payer);
             }
         }
     }
 
-    fn pause_recording(&mut self, account: Option<&str>, is_paused: bool) -> Option<Event> {
+    fn pause_recording(&mut self, account: Option<&str>, is_paused: bool) {
         if self.state.connected().is_some() {
             self.core.media.pause_recording(&mut self.core.out, account, is_paused);
         }
-        None
     }
 
     /// Ends the call for a rule that it breaks, unless it has since been transferred to an emergency number.
@@ -312,56 +291,30 @@ impl Call {
 
     /// The next event that the call has raised itself.
     fn next_event(&mut self, env: &Env<'_>) -> Option<Event> {
-        let (core, call) = (&mut self.core, self.state.connected());
-        let is_connected = call.is_some();
+        let (is_ready, core) = (self.is_ready(), &mut self.core);
         if core.events.is_empty() && self.state.answered().is_some() {
             siprec::update(core, env);
             linked_pause::update(core, env);
         }
         let event = core.events.pop_front().or_else(|| self.moving.is_none().then(|| core.let_on())?).or_else(|| {
             digits::send_next(core, env);
-            if core.media.update_recording(&mut core.out, env, is_connected) && !core.has_emergency_service() {
-                return Some(Event::Hangup { reason: NOT_RECORDED });
-            }
-            streaming::update(core, call);
-            let is_over = core.media.update_playback(&mut core.out, env, is_connected);
-            is_over.then_some(Event::Hangup { reason: "announcement ended" })
+            let call = self.state.connected();
+            bridge::update(core, env, call.filter(|_| is_ready)).or_else(|| steps::run(core, env, call, is_ready))
         });
-        event.or_else(|| self.go_onward(env))
-    }
-
-    /// Whether the next step of a menu or a transfer could be taken now.
-    fn may_go_onward(&self) -> bool {
-        matches!(&self.state, State::Connected(call) if call.left.is_none() || self.core.transfer.is_some())
-            && self.moving.is_none()
-            && !refer::is_busy(&self.core)
-    }
-
-    /// Calls the chosen destination, or lets the menu take its next step. Returns an event if anything has changed.
-    fn go_onward(&mut self, env: &Env<'_>) -> Option<Event> {
-        let is_replaced =
-            |it: &Onward| self.core.paths.first().is_none_or(|path| path.leg(it.side).attempt != it.attempt);
-        self.core.onward.take_if(|onward| is_replaced(onward));
-        if !self.may_go_onward() {
-            return None;
-        }
-        if self.core.transfer.is_none() {
-            let onward = self.core.onward.as_deref()?;
-            if !onward.is_under_way() {
-                return menu::advance(&mut self.core, env).then_some(Event::Timer);
-            }
-            self.core.transfer = Some(Transfer::new(onward.side, None, None));
+        if event.is_some() || !is_ready || core.transfer.is_none() {
+            return event;
         }
         if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
-            self.state = Transferring::begin(call, &mut self.core, env);
+            self.state = Transferring::begin(call, core, env);
         }
         Some(Event::Timer)
     }
 
-    /// When [`Self::go_onward`] is due.
-    fn onward_timeout(&self) -> Option<Instant> {
-        let onward = self.core.onward.as_deref().filter(|_| self.may_go_onward())?;
-        if onward.is_under_way() { Some(Instant::ORIGIN) } else { onward.menu.as_ref()?.poll_timeout() }
+    /// Whether the next step of a menu or a transfer could be taken now.
+    fn is_ready(&self) -> bool {
+        matches!(&self.state, State::Connected(call) if call.left.is_none() || self.core.transfer.is_some())
+            && self.moving.is_none()
+            && !refer::is_busy(&self.core)
     }
 
     /// When [`Self::handle_timeout`] is due.
@@ -384,11 +337,11 @@ impl Call {
             .chain(own)
             .chain(pays)
             .chain(self.core.reliability.as_ref().and_then(|own| Some(own.resend?.0)))
-            .chain(self.onward_timeout())
+            .chain(steps::poll_timeout(&self.core).filter(|_| self.is_ready()))
             .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
             .chain(self.state.answered().and_then(|_| linked_pause::poll_timeout(&self.core)))
             .chain(self.core.media.playback_timeout())
-            .chain(self.core.media.recording_timeout())
+            .chain(self.core.media.bridge_timeout())
             .min()
     }
 

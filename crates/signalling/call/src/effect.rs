@@ -7,7 +7,6 @@ use crate::record::Record;
 use crate::rejection::SetupResult;
 use bytes::Bytes;
 use dtls::Terms;
-use ledger::credit::Money;
 use protection::rejections::Customer;
 use routing::Target;
 use serde::{Deserialize, Serialize};
@@ -132,6 +131,8 @@ pub enum Effect {
     Siprec(Box<(schema::Name, siprec::Request)>),
     /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
     Stream(Box<StreamRequest>),
+    /// Deliver a report to another call of the bridge, as its [`crate::Input::Bridge`]. It may be lost.
+    Bridge(Box<(crate::id::CallId, proto::BridgeReport)>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
     /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
@@ -230,12 +231,10 @@ pub type Reservations = SmallVec<[Reservation; 1]>;
 /// The total credit to reserve from an account for an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reservation {
-    /// The paying account, or the [book of its bundle](ledger::bundle_book).
+    /// The paying account, its [daily limit](ledger::credit::daily_name), or the [book of its bundle](ledger::bundle_book).
     pub account: Arc<str>,
-    /// The minimum credit that the call needs to continue.
-    pub least: Money,
-    /// The preferred amount, which is reserved if the account has that much credit.
-    pub most: Money,
+    /// The amount, and the limits that it counts against.
+    pub amount: ledger::credit::Want,
     /// What an attempt reserves instead if this is refused: money, if a bundle has too few seconds.
     pub fallback: Option<Box<Self>>,
 }
@@ -273,9 +272,10 @@ impl Port {
 }
 
 /// Which side of the relay.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize, Default)]
 pub enum MediaSide {
     /// Towards the caller's leg.
+    #[default]
     A,
     /// Towards the callee's leg.
     B,

@@ -135,6 +135,8 @@ pub struct Node {
     pub restored: u64,
     /// Every executed effect with its call, if a test sets this to `Some`.
     pub effects: Option<Vec<(CallId, Effect)>>,
+    /// The reports between the calls of a bridge that are under way, each with its time and its receiver.
+    reports: Vec<(Instant, CallId, Input)>,
     seed: u64,
 }
 
@@ -196,6 +198,7 @@ impl Node {
             restores: false,
             restored: 0,
             effects: None,
+            reports: Vec::new(),
             seed,
         }
     }
@@ -269,13 +272,19 @@ impl Node {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let live = self.calls.iter().filter(|_| !self.is_dead);
-        live.filter_map(Call::poll_timeout).min()
+        let report = self.reports.first().filter(|_| !self.is_dead).map(|(at, ..)| *at);
+        live.filter_map(Call::poll_timeout).chain(report).min()
     }
 
     /// Runs the due timers of all calls.
     pub fn handle_timeout(&mut self, now: Now, net: &mut Net) {
         if self.is_dead {
             return;
+        }
+        for (_, to, input) in std::mem::take(&mut self.reports) {
+            if let Some(at) = self.calls.iter().position(|call| call.id() == to) {
+                self.input(now, net, at, input);
+            }
         }
         for at in (0..self.calls.len()).rev() {
             if self.calls[at].poll_timeout().is_some_and(|due| due <= now.mono) {
@@ -287,7 +296,7 @@ impl Node {
     }
 
     fn perform(&mut self, now: Now, net: &mut Net, at: usize) {
-        let mut ended = false;
+        let (mut ended, mut reports, id) = (false, Vec::new(), self.calls[at].id());
         while let Some(effect) = self.calls[at].poll_effect() {
             if self.burns(&effect) {
                 return;
@@ -299,6 +308,10 @@ impl Node {
                 self.points.push(point);
                 self.done.push(format!("{point:?}"));
                 self.keep(now, at, point);
+                continue;
+            }
+            if let Effect::Bridge(report) = effect {
+                reports.push(*report);
                 continue;
             }
             let answer = self.perform_one(now, net, effect, &mut ended);
@@ -313,6 +326,8 @@ impl Node {
         } else if self.restores {
             self.replace(now, at);
         }
+        self.reports
+            .extend(reports.into_iter().map(|(to, report)| (now.mono, to, Input::Bridge(Box::new((id, report))))));
     }
 
     /// Stores a checkpoint locally and on the simulated standby, which gets only a delta if just an ACK was added.
@@ -429,7 +444,7 @@ impl Node {
                 self.settings.callbacks.expect(now.mono, [(number, period)]);
             }
             Effect::StartRecording { accounts } => self.recordings.push(accounts),
-            Effect::Watch { .. } | Effect::Checkpoint(_) | Effect::Note(_) => {}
+            Effect::Watch { .. } | Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Note(_) => {}
             Effect::Ended => *ended = true,
         }
         None
@@ -469,11 +484,14 @@ impl Node {
     }
 
     fn can_pay(&self, wants: &Reservation, legs: i64) -> bool {
-        self.credit(wants).is_none_or(|credit| wants.least.0 * legs <= credit.0)
+        self.credit(wants).is_none_or(|credit| wants.amount.least.0 * legs <= credit.0)
             || wants.fallback.as_ref().is_some_and(|fallback| self.can_pay(fallback, legs))
     }
 
     fn credit(&self, wants: &Reservation) -> Option<Money> {
+        if wants.amount.limits == ledger::credit::Limits::Daily {
+            return self.policy.daily_credit;
+        }
         if BundleBook::named(&wants.account).is_some() {
             return Some(units(self.policy.bundle_seconds));
         }
@@ -481,7 +499,7 @@ impl Node {
     }
 
     fn reserve(&mut self, wants: &Reservation) -> Money {
-        let total = self.credit(wants).map_or(wants.most, |credit| wants.most.min(credit));
+        let total = self.credit(wants).map_or(wants.amount.most, |credit| wants.amount.most.min(credit));
         self.reserved.push(total);
         total
     }

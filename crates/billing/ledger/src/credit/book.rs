@@ -74,6 +74,9 @@ struct Allocation {
     /// The last applied [`CreditRequest::inherited`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     inherited: Vec<(u64, Money)>,
+    /// The last applied [`CreditRequest::inherited_bundled`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    inherited_bundled: Vec<(u64, Money)>,
 }
 
 impl Allocation {
@@ -216,14 +219,19 @@ impl Book {
             self.allocations.len() - 1
         });
         let before = std::mem::replace(&mut self.allocations[own].inherited, request.inherited.clone());
+        let bundled =
+            std::mem::replace(&mut self.allocations[own].inherited_bundled, request.inherited_bundled.clone());
         for &(node, total) in request.inherited.iter().filter(|(node, _)| *node != request.run.node && is_fenced(*node))
         {
-            let applied = before.iter().find(|(from, _)| *from == node).map_or(Money::ZERO, |(_, total)| *total);
+            let of_node = |all: &[(u64, Money)]| {
+                all.iter().find(|(from, _)| *from == node).map_or(Money::ZERO, |(_, total)| *total)
+            };
             let run = Run { node, number: self.last_run(node) };
             if let Some(failed) = self.allocations.iter_mut().find(|it| it.run == run && !settled.has(run)) {
-                let moved = (total - applied).clamp(Money::ZERO, failed.rest());
+                let moved = (total - of_node(&before)).clamp(Money::ZERO, failed.rest());
                 failed.allowance -= moved;
-                failed.today -= moved.min(failed.today);
+                let of_day = moved + of_node(&request.inherited_bundled) - of_node(&bundled);
+                failed.today -= of_day.max(Money::ZERO).min(failed.today);
             }
         }
     }
@@ -304,13 +312,14 @@ impl Book {
     pub(crate) fn standing(&self, run: Run, terms: &Terms, settled: &Settled) -> Standing {
         let own = self.allocations.iter().find(|allocation| allocation.run == run);
         let may_give = |allocation: &&Allocation| {
-            allocation.run != run && !settled.has(allocation.run) && allocation.rest() > Money::ZERO
+            let has_daily = terms.daily.is_some() && allocation.day == self.day && allocation.today > Money::ZERO;
+            allocation.run != run && !settled.has(allocation.run) && (has_daily || allocation.rest() > Money::ZERO)
         };
         let [balance, today] = self.free(terms, settled);
         // Calls made before the account had a limit were charged without any allocation.
         let is_day_spent = terms.daily.is_some_and(|daily| self.charged_on(self.day) >= daily);
         let is_over = |free: Option<Money>| free.is_some_and(|free| free < Money::ZERO);
-        let free = if is_day_spent { Some(Money::ZERO) } else { balance.into_iter().chain(today).min() };
+        let free = |free: Option<Money>| free.map_or(Money(i64::MAX), |free| free.max(Money::ZERO));
         Standing {
             sequence: own.map_or(0, |allocation| allocation.sequence),
             day: self.day,
@@ -318,7 +327,7 @@ impl Book {
                 balance: allocation.allowance,
                 today: if allocation.day == self.day { allocation.today } else { Money::ZERO },
             }),
-            free: free.map_or(Money(i64::MAX), |free| free.max(Money::ZERO)),
+            free: Funds { balance: free(balance), today: if is_day_spent { Money::ZERO } else { free(today) } },
             is_over_balance: is_over(balance),
             is_over_daily: is_day_spent || is_over(today),
             recall: self.recall,

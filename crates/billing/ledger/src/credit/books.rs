@@ -224,7 +224,7 @@ impl Books {
         names
     }
 
-    fn note_change(&mut self, account: &Name) {
+    pub(crate) fn note_change(&mut self, account: &Name) {
         self.version += 1;
         self.last.push_back(account.clone());
         if self.last.len() > REMEMBERED {

@@ -8,7 +8,7 @@ mod requests;
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
 use crate::credit::request::{CreditRequest, Funds, Run};
-use crate::credit::terms::Terms;
+use crate::credit::terms::{Limits, Terms};
 use crate::credit::{EMPTY, MAX_WAIT, MAX_WAITING, RECALL};
 use primitives::clock::Instant;
 use requests::Open;
@@ -28,13 +28,17 @@ pub struct Want {
     pub least: Money,
     /// The amount to reserve if it is available.
     pub most: Money,
+    /// What it counts against.
+    pub limits: Limits,
 }
 
 /// A call's reservation, and the part of it that counts against a day's limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Reservation {
-    /// The total amount.
+    /// The total that counts against the balance.
     pub amount: Money,
+    /// The total that counts against the daily limits of all days.
+    pub daily: Money,
     day: Day,
     today: Money,
 }
@@ -51,7 +55,12 @@ impl Reservation {
     pub fn with(self, more: Self) -> Self {
         // Drop the older day's part, which no longer counts against any limit.
         let day = self.day.max(more.day);
-        Self { amount: self.amount + more.amount, day, today: self.on(day) + more.on(day) }
+        Self {
+            amount: self.amount + more.amount,
+            daily: self.daily + more.daily,
+            day,
+            today: self.on(day) + more.on(day),
+        }
     }
 }
 
@@ -125,8 +134,8 @@ pub struct Member {
     recall: [u64; 2],
     /// Since when calls have been waiting although the ledger has responded to their credit request.
     short: Option<Instant>,
-    /// Until when the account is treated as exhausted.
-    empty_until: Instant,
+    /// Until when the account is treated as exhausted, by [`Limits`].
+    empty_until: [Instant; 3],
     /// More credit may be available than at the last request.
     may_get_more: bool,
     /// The level below which spare credit is replenished.
@@ -135,7 +144,7 @@ pub struct Member {
     recalled_at: Option<Instant>,
     stocked_at: Option<Instant>,
     /// See [`CreditRequest::inherited`].
-    inherited: BTreeMap<u64, Money>,
+    inherited: BTreeMap<u64, Funds>,
     /// Whether `inherited` has changed since the last credit request.
     has_inherited: bool,
     effects: VecDeque<Effect>,
@@ -162,7 +171,7 @@ impl Member {
             retry_at: Instant::ORIGIN,
             recall: [0; 2],
             short: None,
-            empty_until: Instant::ORIGIN,
+            empty_until: [Instant::ORIGIN; 3],
             may_get_more: true,
             low: Money::ZERO,
             recalled_at: None,
@@ -184,11 +193,11 @@ impl Member {
         }
         if self.is_lost {
             return match self.trusts {
-                true => Reserve::Taken(self.adopt(now, day, want.most)),
+                true => Reserve::Taken(self.adopt(now, day, want.limits.funds(want.most))),
                 false => Reserve::Refused(Refusal::Unreachable),
             };
         }
-        if now < self.empty_until && !self.may_get_more {
+        if now < self.empty_until[want.limits as usize] && !self.may_get_more {
             return Reserve::Refused(Refusal::Empty);
         }
         if self.waiting.len() >= MAX_WAITING {
@@ -211,7 +220,7 @@ impl Member {
 
     /// Reserves credit regardless of limits, for a call that was taken over or that proceeds while the ledger is
     /// unreachable.
-    pub fn adopt(&mut self, now: Instant, day: Day, amount: Money) -> Reservation {
+    pub fn adopt(&mut self, now: Instant, day: Day, amount: Funds) -> Reservation {
         self.begin_day(day);
         let reservation = self.add(amount);
         self.settle(now);
@@ -219,9 +228,15 @@ impl Member {
     }
 
     /// Notes what the call that is [adopted](Self::adopt) next had spent from the allocation of a failed node.
-    pub fn inherit(&mut self, node: u64, spent: Money) {
-        *self.inherited.entry(node).or_default() += spent;
+    pub fn inherit(&mut self, node: u64, spent: Funds) {
+        let total = self.inherited.entry(node).or_default();
+        *total = total.with(spent, |total, more| total + more);
         self.has_inherited = true;
+    }
+
+    /// Drops what later requests would report as [`CreditRequest::inherited_bundled`].
+    pub fn forget_inherited_bundled(&mut self) {
+        self.inherited.values_mut().for_each(|spent| spent.today = spent.balance);
     }
 
     /// Gives up the reservation of a call that may continue on another node. It does not become spare credit, because
@@ -236,10 +251,9 @@ impl Member {
     /// Releases a call's reservation and records its cost.
     pub fn release(&mut self, now: Instant, day: Day, reservation: Reservation, cost: Money) {
         self.begin_day(day);
-        let back = reservation.amount - cost;
-        self.uses.balance -= back;
+        self.uses.balance -= reservation.amount - cost;
         // Releasing yesterday's reservation does not reduce today's usage.
-        self.uses.today -= back.min(reservation.on(self.day));
+        self.uses.today -= (reservation.daily - cost).min(reservation.on(self.day));
         self.settle(now);
     }
 
@@ -281,10 +295,14 @@ impl Member {
     /// The spare credit that calls can reserve locally; `None` if there is no limit.
     #[must_use]
     pub fn keeps(&self) -> Option<Money> {
+        self.spare(Limits::Both)
+    }
+
+    fn spare(&self, limits: Limits) -> Option<Money> {
         let kept = |is_limited: bool, allowance: Money, uses: Money| is_limited.then(|| allowance - uses);
         let balance = kept(self.terms.credit.is_some(), self.allowance.balance, self.uses.balance);
         let today = kept(self.terms.daily.is_some(), self.allowance.today, self.uses.today);
-        balance.into_iter().chain(today).min()
+        limits.select(balance, today).flatten().min()
     }
 
     /// The number of waiting calls.
@@ -323,22 +341,22 @@ impl Member {
 
     /// Whether the account is over its balance or daily limit. The node then returns its spare credit instead of
     /// spending it. Once every node has done so, the remaining credit is allocated again.
-    const fn is_over_limit(&self) -> bool {
-        self.is_over_balance || self.is_over_daily
+    fn is_over(&self, limits: Limits) -> bool {
+        limits.select(self.is_over_balance, self.is_over_daily).any(|is_over| is_over)
     }
 
     /// Reserves the wanted amount, or a share of the spare credit if that meets the minimum. When credit is low, one
     /// call must not take all of it.
-    fn take(&mut self, want: Want) -> Option<Reservation> {
-        let Some(keeps) = self.keeps().map(|keeps| keeps.max(Money::ZERO)) else { return Some(self.add(want.most)) };
-        let keeps = if self.is_over_limit() { Money::ZERO } else { keeps };
-        let part = Money(keeps.0 / PARTS);
-        (keeps >= want.least).then(|| self.add(want.most.min(part).max(want.least)))
+    fn take(&mut self, Want { least, most, limits }: Want) -> Option<Reservation> {
+        let Some(spare) = self.spare(limits) else { return Some(self.add(limits.funds(most))) };
+        let spare = if self.is_over(limits) { Money::ZERO } else { spare.max(Money::ZERO) };
+        let part = Money(spare.0 / PARTS);
+        (spare >= least).then(|| self.add(limits.funds(most.min(part).max(least))))
     }
 
-    fn add(&mut self, amount: Money) -> Reservation {
-        self.uses = self.uses.with(Funds::both(amount), |uses, more| uses + more);
-        Reservation { amount, day: self.day, today: amount }
+    fn add(&mut self, amount: Funds) -> Reservation {
+        self.uses = self.uses.with(amount, |uses, more| uses + more);
+        Reservation { amount: amount.balance, daily: amount.today, day: self.day, today: amount.today }
     }
 
     /// Grants the available credit to waiting calls, in order.
@@ -365,28 +383,37 @@ impl Member {
     /// Resolves the waiting calls that can no longer get credit in time.
     fn give_up(&mut self, now: Instant) {
         self.is_lost |= self.open.as_ref().is_some_and(|open| open.lost_at() <= now);
-        let is_empty = self.short.is_some_and(|since| since + RECALL <= now);
-        while let Some(first) = self.waiting.front().copied()
-            && (is_empty || self.is_lost || first.until <= now)
+        if self.short.is_some_and(|since| since + RECALL <= now) {
+            self.find_empty(now);
+        }
+        while let Some(Waiter { ticket, want, until }) = self.waiting.front().copied()
+            && (self.is_lost || until <= now)
         {
             self.waiting.pop_front();
-            let effect = match (is_empty, self.trusts) {
-                (true, _) => Effect::Denied(first.ticket, Refusal::Empty),
-                (false, true) => Effect::Granted(first.ticket, self.add(first.want.most)),
-                (false, false) => Effect::Denied(first.ticket, Refusal::Unreachable),
+            let effect = match self.trusts {
+                true => Effect::Granted(ticket, self.add(want.limits.funds(want.most))),
+                false => Effect::Denied(ticket, Refusal::Unreachable),
             };
             self.effects.push_back(effect);
             // The next call may need less.
             self.serve();
         }
-        if is_empty {
-            self.find_empty(now);
-        }
     }
 
-    /// Marks the account as exhausted, which briefly suppresses requests.
+    /// Marks the limits of the first waiting call as exhausted, which briefly suppresses requests. Calls that wait for
+    /// other limits get another request, because an empty balance must not stop a call within a bundle.
     fn find_empty(&mut self, now: Instant) {
-        (self.short, self.may_get_more) = (None, false);
-        self.empty_until = now + EMPTY;
+        let limits = self.waiting.front().map_or(Limits::Both, |first| first.want.limits);
+        for waiter in std::mem::take(&mut self.waiting) {
+            match self.take(waiter.want) {
+                Some(reservation) => self.effects.push_back(Effect::Granted(waiter.ticket, reservation)),
+                None if waiter.want.limits == limits => {
+                    self.effects.push_back(Effect::Denied(waiter.ticket, Refusal::Empty))
+                }
+                None => self.waiting.push_back(waiter),
+            }
+        }
+        (self.short, self.may_get_more) = (None, !self.waiting.is_empty());
+        self.empty_until[limits as usize] = now + EMPTY;
     }
 }

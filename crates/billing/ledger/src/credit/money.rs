@@ -35,6 +35,23 @@ impl Money {
         Self::from_decimal(rounded).unwrap_or(Self(greatest))
     }
 
+    /// The most seconds whose `cost` this amount covers; `None` if it covers `longest`. The cost must not fall with the
+    /// duration. The search is quickest for a result up to `likely`.
+    pub fn lasts(self, likely: u64, longest: u64, cost: impl Fn(u64) -> Self) -> Option<u64> {
+        if cost(longest) <= self {
+            return None;
+        }
+        let (mut paid, mut unpaid) = (0, likely + 1);
+        while cost(unpaid) <= self {
+            (paid, unpaid) = (unpaid, unpaid * 2);
+        }
+        while unpaid - paid > 1 {
+            let between = paid + (unpaid - paid) / 2;
+            if cost(between) <= self { paid = between } else { unpaid = between }
+        }
+        Some(paid)
+    }
+
     /// The amount in currency units, with all decimal places.
     #[must_use]
     pub fn to_decimal(self) -> Decimal {

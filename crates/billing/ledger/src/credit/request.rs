@@ -61,6 +61,10 @@ pub struct CreditRequest {
     /// inter-node protocol 15.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub inherited: Vec<(u64, Money)>,
+    /// For each failed node, by how much that part is greater under the daily limit, because bundles covered it. Since
+    /// inter-node protocol 16.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inherited_bundled: Vec<(u64, Money)>,
 }
 
 /// An account's ledger state as seen by one node process (run).
@@ -72,8 +76,8 @@ pub struct Standing {
     pub day: Day,
     /// The total that this node process's calls may cost, since it started and on `day`.
     pub allowance: Funds,
-    /// The unallocated credit.
-    pub free: Money,
+    /// The unallocated credit under each limit; the greatest amount where there is none.
+    pub free: Funds,
     /// Whether more is allocated than the balance and credit limit cover, as after a correction or a lowered limit.
     pub is_over_balance: bool,
     /// Whether more is allocated or charged on `day` than the daily limit allows.

@@ -1,7 +1,60 @@
 //! An account's credit limits.
 
 use crate::credit::money::Money;
-use schema::{Account, Billing};
+use crate::credit::request::Funds;
+use schema::{Account, Billing, Name};
+
+/// Begins the name under which a call reserves from a daily limit alone. No account can have such a name.
+const DAILY_PREFIX: &str = "daily:";
+
+/// The name of a call's reservation from the daily limit of `account`; see [`Limits::Daily`].
+#[must_use]
+pub fn daily_name(account: &str) -> Name {
+    format!("{DAILY_PREFIX}{account}").into()
+}
+
+/// The ledger book that holds the reservations of this name.
+#[must_use]
+pub fn book_of(name: &str) -> &str {
+    name.strip_prefix(DAILY_PREFIX).unwrap_or(name)
+}
+
+/// The limits of an account against which a reservation counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Limits {
+    /// The balance and the daily limit.
+    #[default]
+    Both,
+    /// The balance, for the time beyond a bundle. The call also has a [`Self::Daily`] reservation.
+    Balance,
+    /// The daily limit, for the full price of a call that a bundle may cover.
+    Daily,
+}
+
+impl Limits {
+    /// The limits of the reservation `name`, given the names of `all` reservations of its leg.
+    pub fn of<'a>(name: &str, mut all: impl Iterator<Item = &'a str>) -> Self {
+        if name.starts_with(DAILY_PREFIX) {
+            Self::Daily
+        } else if all.any(|other| other.strip_prefix(DAILY_PREFIX) == Some(name)) {
+            Self::Balance
+        } else {
+            Self::Both
+        }
+    }
+
+    /// What an amount takes from each limit.
+    #[must_use]
+    pub fn funds(self, amount: Money) -> Funds {
+        let unless = |other| if self == other { Money::ZERO } else { amount };
+        Funds { balance: unless(Self::Daily), today: unless(Self::Balance) }
+    }
+
+    /// Those of two values that belong to these limits.
+    pub(crate) fn select<T>(self, balance: T, daily: T) -> impl Iterator<Item = T> {
+        (self != Self::Daily).then_some(balance).into_iter().chain((self != Self::Balance).then_some(daily))
+    }
+}
 
 /// An account's credit limit and daily limit. `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,7 +1,7 @@
 //! Allocations of bundle seconds, and of the credit of calls that were taken over.
 
 use super::*;
-use crate::credit::{CreditRequest, Funds};
+use crate::credit::{CreditRequest, Funds, Limits, member};
 
 const ACME: &str = "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nbilling = 'prepaid'\nbalance = '0'\n\
                     bundle = [{ name = 'uk', minutes = 10, prefixes = ['44'] }]";
@@ -64,4 +64,48 @@ fn spent_credit_of_an_adopted_call_leaves_only_a_fenced_node_and_only_once() {
             assert_eq!(world.lend("acme", adopted), allowance);
         }
     }
+}
+
+#[test]
+fn adopted_call_within_a_bundle_counts_once_against_the_daily_limit() {
+    let parts = [Limits::Balance.funds(Money(10)), Limits::Daily.funds(Money(60))];
+    for parts in [parts, [parts[1], parts[0]]] {
+        let mut world = World::new(&format!("{ACME}\ndaily_spend_limit = '0.0001'"));
+        world.make(&Change::Pay(payment("acme", "r", 50)));
+        // The failed node has also spent 20 on calls that have ended.
+        world.lend(
+            "acme",
+            CreditRequest { uses: Funds { balance: Money(30), today: Money(80) }, ..request(2, 1, 0, 0) },
+        );
+        let incarnation = world.cluster.member(2).unwrap().incarnation;
+        world.cluster.apply(&ClusterChange::Fence { node: 2, incarnation });
+        let (account, run) = (world.tables.accounts()["acme"].clone(), Run { node: 1, number: 1 });
+        let (mut heir, now) =
+            (member::Member::new(run, world.ledger.terms(&account, "acme"), false), primitives::clock::Instant::ORIGIN);
+        for spent in parts {
+            heir.inherit(2, spent);
+            heir.adopt(now, Day(0), spent);
+            while let Some(member::Effect::Enter(request)) = heir.poll_effect() {
+                world.lend("acme", request);
+                heir.read(now, &world.ledger.standing(&account, "acme", run));
+            }
+        }
+        assert_eq!(world.ledger.standing(&account, "acme", run).free, Funds::both(Money(20)));
+    }
+}
+
+#[test]
+fn replica_that_knows_no_tax_reserve_allocates_the_same_credit() {
+    let mut worlds = [World::new(ACME), World::new(ACME)];
+    let reserve = TaxReserve { percent: 20.into(), ..TaxReserve::default() };
+    worlds[0].ledger.set_tax_reserve(&"acme".into(), Some(reserve));
+    for world in &mut worlds {
+        world.make(&Change::Pay(payment("acme", "r", 1_200)));
+    }
+    let change = Change::Enter(worlds[0].ledger.credit_entries(&"acme".into(), request(1, 1, 0, 1_200)).collect());
+    for world in &mut worlds {
+        world.make(&change);
+        assert_eq!((world.ledger.books().lent("acme"), world.balance("acme").as_str()), (Money(1_000), "0.001200"));
+    }
+    assert_eq!(worlds[0].ledger.books().book("acme"), worlds[1].ledger.books().book("acme"));
 }

@@ -3,8 +3,8 @@
 use crate::world::tables;
 use ledger::credit::member::Effect;
 use ledger::credit::{
-    Books, CreditRequest, Day, Entry, Funds, Member, Money, PAUSE, Refusal, Reservation, Reserve, Run, TIMEOUT, Terms,
-    Want,
+    Books, CreditRequest, Day, Entry, Funds, Limits, Member, Money, PAUSE, Refusal, Reservation, Reserve, Run, TIMEOUT,
+    Terms, Want,
 };
 use primitives::clock::{Instant, Wall};
 use schema::Tables;
@@ -17,7 +17,7 @@ const OTHER: Run = Run { node: 2, number: 9 };
 const PREPAID: &str = "billing = \"prepaid\"\nbalance = \"12\"";
 
 fn want(least: i64, most: i64) -> Want {
-    Want { least: Money(least), most: Money(most) }
+    Want { least: Money(least), most: Money(most), limits: Limits::Both }
 }
 
 fn request(run: Run, sequence: u64, lacks: i64) -> CreditRequest {
@@ -56,7 +56,8 @@ impl Fixture {
     }
 
     fn free(&self) -> i64 {
-        self.standing(Run::default()).free.0
+        let free = self.standing(Run::default()).free;
+        free.balance.min(free.today).0
     }
 
     /// Submits a member's request and gives it the resulting ledger state. Returns its other effects.
@@ -102,7 +103,7 @@ fn who_gives_back_what_is_idle_still_owes_what_the_books_do_not_know() {
     let mut member = Member::new(ME, fixture.terms(), false);
     assert!(matches!(member.reserve(T0, TODAY, want(10, 50)), Reserve::Ask(_)));
     assert_eq!(fixture.serve(&mut member, T0).len(), 1, "it has some in stock");
-    member.adopt(T0, TODAY, Money(10_000_000));
+    member.adopt(T0, TODAY, Funds::both(Money(10_000_000)));
     let Some(Effect::Enter(lost)) = member.poll_effect() else { panic!("it says that it has a call more") };
     member.failed(T0, lost.sequence);
     fixture.lend(CreditRequest { recalls: true, ..request(OTHER, 1, 20_000_000) });
@@ -123,7 +124,7 @@ fn of_a_hundred_calls_that_can_pay_five_ask_the_books_at_most() {
     for number in 0..CALLS {
         now = now + Duration::from_millis(500);
         let member = &mut members[number % 2];
-        let reservation = match member.reserve(now, TODAY, Want { least: price, most: price }) {
+        let reservation = match member.reserve(now, TODAY, want(price.0, price.0)) {
             Reserve::Taken(reservation) => reservation,
             Reserve::Ask(_) => {
                 asked += 1;
@@ -295,7 +296,7 @@ fn a_node_that_cannot_reach_the_books_spends_what_it_has_and_then_refuses_or_tru
 fn money_that_is_given_back_today_and_was_reserved_yesterday_is_none_of_today() {
     let terms = Terms { credit: None, daily: Some(Money(100)) };
     let mut member = Member::new(ME, terms, false);
-    let yesterday = member.adopt(T0, TODAY, Money(80));
+    let yesterday = member.adopt(T0, TODAY, Funds::both(Money(80)));
     let tomorrow = Day(TODAY.0 + 1);
     let reservation = member.adopt(T0, tomorrow, Money(30));
     member.release(T0, tomorrow, yesterday.with(reservation), Money(20));
@@ -398,4 +399,29 @@ fn a_first_daily_limit_counts_what_was_charged_earlier_that_day() {
     member.handle_timeout(T0 + PAUSE);
     assert!(matches!(member.reserve(T0 + PAUSE, Day(TODAY.0 + 1), want(10, 50)), Reserve::Ask(_)));
     assert!(matches!(fixture.serve(&mut member, T0 + PAUSE)[..], [Effect::Granted(..)]), "the next day starts afresh");
+}
+
+#[test]
+fn empty_balance_does_not_stop_a_reservation_from_the_daily_limit() {
+    let mut fixture = Fixture::new("billing = 'prepaid'\nbalance = '0'\ndaily_spend_limit = '0.0001'");
+    let mut member = Member::new(ME, fixture.terms(), false);
+    let mut reserve = |wants: &[(i64, Limits)]| {
+        for &(amount, limits) in wants {
+            assert!(matches!(member.reserve(T0, TODAY, Want { limits, ..want(amount, amount) }), Reserve::Ask(_)));
+        }
+        fixture.serve(&mut member, T0).iter().map(|it| matches!(it, Effect::Granted(..))).collect::<Vec<_>>()
+    };
+    assert_eq!(reserve(&[(1, Limits::Both), (60, Limits::Daily)]), [false, true]);
+    assert_eq!(reserve(&[(1, Limits::Balance)]), [false]);
+    assert_eq!(reserve(&[(40, Limits::Daily), (1, Limits::Daily)]), [true, false]);
+}
+
+#[test]
+fn call_that_outlasts_its_bundle_counts_once_against_each_limit() {
+    let mut member = Member::new(ME, Terms::default(), false);
+    let [daily, beyond] = [(90, Limits::Daily), (30, Limits::Balance)]
+        .map(|(amount, limits)| taken(member.reserve(T0, TODAY, Want { limits, ..want(amount, amount) })));
+    assert_eq!(member.uses(), Funds { balance: Money(30), today: Money(90) });
+    member.release(T0, TODAY, daily.with(beyond), Money(70));
+    assert_eq!(member.uses(), Funds::both(Money(70)));
 }

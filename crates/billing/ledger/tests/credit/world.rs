@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub(crate) const MILLI: u64 = 1000;
 pub(crate) const SECOND: u64 = 1000 * MILLI;
 /// The minimum and maximum that a call reserves.
-pub(crate) const STEP: Want = Want { least: Money(10_000), most: Money(50_000) };
+pub(crate) const STEP: Want = Want { least: Money(10_000), most: Money(50_000), limits: ledger::credit::Limits::Both };
 
 /// Chance from a seed (splitmix64).
 pub(crate) struct SeededRng(pub(crate) u64);
@@ -392,7 +392,8 @@ impl World {
         let Some((_, reservation)) = self.node(from.node).orphans.remove(&call) else { return };
         let successor = successors[usize::try_from(self.rng.within(0..successors.len() as u64)).unwrap()];
         let (now, day) = (self.clock(), self.day);
-        let reservation = self.node(successor.node).member.adopt(now, day, reservation.amount);
+        let reservation =
+            self.node(successor.node).member.adopt(now, day, ledger::credit::Funds::both(reservation.amount));
         self.granted(successor.node, Some(call), reservation);
         self.perform(successor.node);
     }

@@ -27,7 +27,12 @@ impl Handle {
         RwLockReadGuard::map(self.ledger(), Ledger::books)
     }
 
-    /// Watches a counter that increases on every ledger change.
+    /// Sets or removes an account's [tax reserve](Ledger::tax_reserve), on this node only.
+    pub fn set_tax_reserve(&self, account: &schema::Name, reserve: Option<ledger::TaxReserve>) {
+        self.shared.core.replica.money.set_tax_reserve(account, reserve);
+    }
+
+    /// Watches a counter that increases on every change of the ledger, or of the tables, which hold its terms.
     #[must_use]
     pub fn books_watch(&self) -> watch::Receiver<u64> {
         self.shared.core.replica.money.watch()

@@ -101,7 +101,8 @@ impl Replica {
     }
 
     fn publish(&self, state: &State, effects: Effects) {
-        if !effects.made.is_empty() {
+        let has_new_rows = !effects.made.is_empty();
+        if has_new_rows {
             let before = self.publisher.view();
             let view = View::rebuild(&before, &state.tables, &effects.touched, state.revision);
             self.publisher.publish(Arc::new(view));
@@ -113,7 +114,7 @@ impl Replica {
         if effects.cluster {
             self.publisher.publish_cluster(&state.cluster);
         }
-        if effects.money {
+        if effects.money || has_new_rows {
             self.money.notify();
         }
     }

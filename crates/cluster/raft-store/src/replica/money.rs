@@ -36,7 +36,10 @@ impl Money {
 
     /// Reloads the ledger after the store was reopened or replaced.
     pub(super) fn reload(&self, engine: &Engine) -> Result<(), Error> {
-        *self.ledger.write() = read(engine)?;
+        let (new, mut ledger) = (read(engine)?, self.ledger.write());
+        let old = std::mem::replace(&mut *ledger, new);
+        ledger.keep_tax_reserves(old);
+        drop(ledger);
         self.notify();
         Ok(())
     }
@@ -44,6 +47,11 @@ impl Money {
     /// Read-locks the ledger. Hold it only briefly.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Ledger> {
         self.ledger.read()
+    }
+
+    pub(crate) fn set_tax_reserve(&self, account: &schema::Name, reserve: Option<ledger::TaxReserve>) {
+        self.ledger.write().set_tax_reserve(account, reserve);
+        self.notify();
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<u64> {

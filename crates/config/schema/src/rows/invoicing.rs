@@ -82,6 +82,10 @@ table! {
         /// Whether this seller refuses to issue an invoice that lacks a legal detail. Otherwise it warns.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         require_details: bool = FLAG.or(false).since(15),
+        /// Whether the calls of this prepaid customer may also spend the part of its balance that is otherwise
+        /// [reserved for tax](../operate/taxes.md#prepaid-accounts).
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        may_spend_tax: bool = FLAG.or(false).since(16),
     }
 }
 

@@ -424,5 +424,6 @@ fn invoicing() -> schema::Invoicing {
         first_day: None,
         close_day: Some(2),
         require_details: true,
+        may_spend_tax: true,
     }
 }

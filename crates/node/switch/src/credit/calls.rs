@@ -11,7 +11,7 @@ use ::call::input::Refused;
 use ::call::record::{NO_CREDIT, Record, Row};
 use ::call::{Call, Input};
 use ledger::bundle_book::{BundleBook, units};
-use ledger::credit::{Money, Refusal, Reservation, Terms, Want};
+use ledger::credit::{Limits, Money, Refusal, Reservation, Terms, Want};
 use schema::{Account, Name};
 use std::ops::ControlFlow;
 
@@ -20,6 +20,7 @@ struct Attempt {
     call: CallRef,
     purpose: Purpose,
     number: u32,
+    account: Name,
     fallback: Option<Box<RequiredCredit>>,
 }
 
@@ -31,14 +32,14 @@ struct Talking {
 }
 
 impl Waiter for Attempt {
-    fn granted(self: Box<Self>, account: &Name, reservation: Reservation) -> Option<Reservation> {
-        let Self { call, purpose, number, .. } = *self;
+    fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
+        let Self { call, purpose, number, account, .. } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
-        let unclaimed = call.slot.add_reservation(number, account, reservation);
+        let unclaimed = call.slot.add_reservation(number, &account, reservation);
         if unclaimed.is_some() || call.cast(waited(purpose, Ok(()))) {
             return unclaimed;
         }
-        call.slot.reservations(|reservations| reservations.take(number, account))
+        call.slot.reservations(|reservations| reservations.take(number, &account))
     }
 
     fn refused(self: Box<Self>, why: Refusal) {
@@ -49,8 +50,8 @@ impl Waiter for Attempt {
 }
 
 impl Waiter for Talking {
-    fn granted(self: Box<Self>, account: &Name, reservation: Reservation) -> Option<Reservation> {
-        let unclaimed = self.call.slot.add_reservation(self.attempt, account, reservation);
+    fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
+        let unclaimed = self.call.slot.add_reservation(self.attempt, &self.account, reservation);
         self.notify();
         unclaimed
     }
@@ -117,6 +118,7 @@ impl CallEffects {
                     call: me.clone(),
                     purpose: purpose.clone(),
                     number,
+                    account: wants.account.clone(),
                     fallback: wants.fallback.clone(),
                 })
             };
@@ -159,7 +161,7 @@ impl CallEffects {
                 // Report enough for the next period; with nothing, the call would end immediately.
                 Reserved::Uncounted => {
                     let account = wants.account.clone();
-                    return Performed::Answer(Input::Reserved { attempt, account, total: wants.most });
+                    return Performed::Answer(Input::Reserved { attempt, account, total: wants.amount.most });
                 }
                 Reserved::Refused(why) => count_unless_bundle(&wants.account, why),
                 Reserved::Later => return Performed::Done,
@@ -188,8 +190,8 @@ impl CallEffects {
             let costs =
                 deal.payers().any(is_limited).then(|| ledger::costs(view.tables(), deal, row.duration_ms, row.started));
             for (payer, cost) in costs.into_iter().flatten().filter(|(payer, _)| is_limited(payer)) {
-                let reservation = slot.reservations(|reservations| reservations.take(row.attempt, payer));
-                self.credit.release(payer, reservation.unwrap_or_default(), cost);
+                let reservation = slot.reservations(|reservations| reservations.take_book(row.attempt, payer));
+                self.credit.release(payer, reservation, cost);
                 if let Some(account) = view.account(payer) {
                     self.charge_bundles(slot, row, account);
                 }
@@ -231,9 +233,12 @@ impl CallEffects {
 
     /// Recreates the credit reservations of a call taken over from another node. `failed` is that node if it has failed.
     pub(crate) fn adopt_reservations(&self, slot: &CallSlot, call: &Call, failed: Option<u64>) {
-        for (attempt, account, amount) in call.reservations() {
-            let inherited = failed.map(|node| (node, call.spent(attempt, &account)));
-            let reservation = self.credit.adopt(&account, amount, inherited);
+        let all = call.reservations();
+        for (attempt, account, amount) in all.iter().cloned() {
+            let of_leg = all.iter().filter(|(other, ..)| *other == attempt).map(|(_, name, _)| &**name);
+            let limits = Limits::of(&account, of_leg);
+            let inherited = failed.map(|node| (node, limits.funds(call.spent(attempt, &account))));
+            let reservation = self.credit.adopt(&account, limits.funds(amount), inherited);
             self.note_reservation(slot, attempt, &account, reservation);
         }
     }
@@ -252,5 +257,5 @@ fn reserved(slot: &CallSlot, attempt: u32, account: &Name) -> Input {
 fn missing(slot: &CallSlot, attempt: u32, wants: &RequiredCredit) -> Want {
     let total = slot.reservations(|reservations| reservations.total(attempt, &wants.account));
     let rest = |amount: Money| (amount - total).max(Money::ZERO);
-    Want { least: rest(wants.least), most: rest(wants.most) }
+    Want { least: rest(wants.amount.least), most: rest(wants.amount.most), ..wants.amount }
 }

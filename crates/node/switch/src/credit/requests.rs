@@ -1,6 +1,6 @@
 //! The task that submits this node's credit requests to the ledger, reads the results and runs the accounts' timers.
 
-use super::{Credit, Wallet};
+use super::{Credit, INHERITED_BUNDLED, Wallet};
 use crate::error::Error;
 use ledger::credit::{CreditRequest, Entry};
 use primitives::clock::Instant;
@@ -15,7 +15,7 @@ const LOOK: Duration = Duration::from_secs(5);
 
 /// The most accounts whose credit requests share one Raft log entry, which must fit in one inter-node message. The rest
 /// go in the next entry.
-const TOGETHER: usize = 4_096;
+const TOGETHER: usize = 2_048;
 
 /// The credit requests currently being proposed to the ledger, and the pending result.
 struct Entering {
@@ -102,19 +102,25 @@ impl Credit {
 
     /// Submits the pending credit requests to the ledger, if there are any.
     fn enter(&self) -> Option<Entering> {
-        let requests: Vec<(Arc<Wallet>, CreditRequest)> = {
+        let mut requests: Vec<(Arc<Wallet>, CreditRequest)> = {
             let mut waiting = self.requests.lock();
             let some = waiting.len().min(TOGETHER);
             waiting.drain(..some).collect()
         };
-        let entry = |(wallet, request): &(Arc<Wallet>, CreditRequest)| Entry::Lend {
-            account: wallet.name.clone(),
-            request: request.clone(),
-        };
-        let entries: Vec<Entry> = requests.iter().map(entry).collect();
-        if entries.is_empty() {
+        if requests.is_empty() {
             return None;
         }
+        if !self.all_support(INHERITED_BUNDLED) {
+            // An older member would ignore the field, and so compute another ledger.
+            for (wallet, request) in &mut requests {
+                request.inherited_bundled.clear();
+                wallet.state.lock().member.forget_inherited_bundled();
+            }
+        }
+        let entries: Vec<Entry> = {
+            let ledger = self.tables.ledger();
+            requests.iter().flat_map(|(wallet, request)| ledger.credit_entries(&wallet.name, request.clone())).collect()
+        };
         let tables = self.tables.clone();
         Some(Entering { requests, ended: supervise::spawn(async move { tables.money(entries).await }) })
     }

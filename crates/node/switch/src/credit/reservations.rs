@@ -1,7 +1,7 @@
 //! The credit reservations of one call's legs. They are kept in its slot to survive a panic; a reservation not listed
 //! here is never released.
 
-use ledger::credit::{Money, Reservation};
+use ledger::credit::{Money, Reservation, book_of};
 use schema::Name;
 
 /// A call's credit reservations, by leg and account.
@@ -35,13 +35,20 @@ impl Reservations {
 
     /// The total credit that a leg has reserved from an account.
     pub(super) fn total(&self, attempt: u32, account: &str) -> Money {
-        self.0.iter().find(|leg| leg.is(attempt, account)).map_or(Money::ZERO, |leg| leg.reservation.amount)
+        let leg = self.0.iter().find(|leg| leg.is(attempt, account));
+        leg.map_or(Money::ZERO, |leg| leg.reservation.amount.max(leg.reservation.daily))
     }
 
     /// Removes and returns a leg's credit reservation from an account.
     pub(super) fn take(&mut self, attempt: u32, account: &str) -> Option<Reservation> {
         let at = self.0.iter().position(|leg| leg.is(attempt, account))?;
         Some(self.0.swap_remove(at).reservation)
+    }
+
+    /// Removes and returns all that a leg has reserved from an account's balance and daily limit.
+    pub(super) fn take_book(&mut self, attempt: u32, account: &str) -> Reservation {
+        let legs = self.0.extract_if(.., |leg| leg.attempt == attempt && book_of(&leg.account) == account);
+        legs.fold(Reservation::default(), |sum, leg| sum.with(leg.reservation))
     }
 
     /// Exempts a leg from [`Self::take_closed`].
@@ -72,11 +79,11 @@ impl Reservations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::credit::{Day, Member, Run, Terms};
+    use ledger::credit::{Day, Funds, Member, Run, Terms};
     use primitives::clock::Instant;
 
     fn reservation(amount: i64) -> Reservation {
-        Member::new(Run::default(), Terms::default(), false).adopt(Instant::ORIGIN, Day(1), Money(amount))
+        Member::new(Run::default(), Terms::default(), false).adopt(Instant::ORIGIN, Day(1), Funds::both(Money(amount)))
     }
 
     #[test]

@@ -29,8 +29,9 @@ impl Callee {
     fn new_meters(&self, env: &Env<'_>, caller: Option<&Caller>) -> Meters {
         let is_inbound = self.payer.is_none() && self.destination.direction() == CallDirection::Inbound;
         let only = caller.filter(|caller| is_inbound && caller.is_callback()).map(|caller| caller.source.account());
-        let meters = self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started)).map(Meter::new);
-        meters.filter(|meter| only.as_ref().is_none_or(|account| account == meter.account())).collect()
+        let prices = self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started));
+        let prices = prices.filter(|price| only.as_ref().is_none_or(|account| account == price.account()));
+        prices.flat_map(Price::with_daily).map(Meter::new).collect()
     }
 
     /// Requests the next reservation from each account for which it is due.
@@ -137,7 +138,7 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
     let is_limited = sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| Terms::may_hold(payer));
     let mut deal = is_limited.then(|| env.view.binding_deal(&sale)).flatten();
     // The charges that continue from a menu are covered by the menu's reservation until this attempt is answered.
-    if let Some((deal, onward)) = deal.as_mut().zip(core.onward.as_deref().filter(|onward| onward.is_under_way())) {
+    if let Some((deal, onward)) = deal.as_mut().zip(core.transfer.as_ref().and_then(|it| core.program(it.by))) {
         let charged = &onward.answered.payer;
         if plan.bill_to.as_ref().is_some_and(|new| is_charged(charged, new.role, &new.account, &new.number)) {
             deal.sold = None;
@@ -147,5 +148,5 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
     }
     let prices = deal.iter().flat_map(|deal| Price::all(env, deal, at));
     let prices = prices.filter(|price| !caller.is_callback_to(plan) || *price.account() == account);
-    prices.map(|price| price.first_reservation()).collect()
+    prices.flat_map(Price::with_daily).map(|price| price.first_reservation()).collect()
 }

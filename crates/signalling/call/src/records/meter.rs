@@ -3,7 +3,7 @@
 use crate::context::Env;
 use crate::effect::Reservation;
 use ledger::bundle_book::{BundleBook, units};
-use ledger::credit::{Money, Terms};
+use ledger::credit::{Limits, Money, Terms, Want, daily_name};
 use primitives::clock::{Instant, Wall};
 use rating::{Deal, Tariff};
 use rust_decimal::Decimal;
@@ -37,6 +37,7 @@ pub(crate) struct Price {
     tariffs: SmallVec<[(Tariff, Decimal); 1]>,
     /// The book of the bundle that covers the account's only tariff.
     bundle: Option<Name>,
+    limits: Limits,
 }
 
 impl Price {
@@ -53,8 +54,16 @@ impl Price {
                 [(only, _)] => BundleBook::of(payer, only, at).map(BundleBook::name),
                 _ => None,
             };
-            Some(Self { account: account.clone(), tariffs, bundle })
+            let limits = bundle.as_ref().and(payer.daily_spend_limit).map_or(Limits::Both, |_| Limits::Balance);
+            Some(Self { account: account.clone(), tariffs, bundle, limits })
         })
+    }
+
+    /// Adds the full price for the daily limit, if this one is only for the bundle and the balance.
+    pub(crate) fn with_daily(self) -> impl Iterator<Item = Self> {
+        let daily = || Self { account: daily_name(&self.account), bundle: None, limits: Limits::Daily, ..self.clone() };
+        let daily = (self.limits == Limits::Balance).then(daily);
+        std::iter::once(self).chain(daily)
     }
 
     fn sum(&self, amount: impl Fn(&Tariff) -> Decimal) -> Money {
@@ -89,13 +98,14 @@ impl Price {
     fn wants(&self, seconds: u64, included: Money) -> Reservation {
         let least = self.cost(self.next_second(seconds)) - included;
         let most = (self.cost(seconds + STRETCH) - included).max(least);
-        Reservation { account: self.account.clone(), least, most, fallback: None }
+        Reservation { account: self.account.clone(), amount: Want { least, most, limits: self.limits }, fallback: None }
     }
 
     /// Like [`Self::wants`] for the bundle, which has covered the first `included` seconds.
     fn wants_of_bundle(&self, seconds: u64, included: u64) -> Option<Reservation> {
         let (account, least) = (self.bundle.clone()?, self.billed(self.next_second(included)));
-        Some(Reservation { account, least, most: self.billed(seconds + STRETCH).max(least), fallback: None })
+        let amount = Want { least, most: self.billed(seconds + STRETCH).max(least), limits: Limits::Both };
+        Some(Reservation { account, amount, fallback: None })
     }
 
     pub(crate) const fn account(&self) -> &Name {
@@ -110,22 +120,6 @@ impl Price {
             None => money,
         }
     }
-}
-
-/// The most seconds whose `cost` is within `budget`; `None` for unlimited. The cost must not fall with the duration.
-fn lasts(budget: Money, cost: impl Fn(u64) -> Money) -> Option<u64> {
-    if cost(LONGEST) <= budget {
-        return None;
-    }
-    let (mut paid, mut unpaid) = (0, STRETCH + 1);
-    while cost(unpaid) <= budget {
-        (paid, unpaid) = (unpaid, unpaid * 2);
-    }
-    while unpaid - paid > 1 {
-        let between = paid + (unpaid - paid) / 2;
-        if cost(between) <= budget { paid = between } else { unpaid = between }
-    }
-    Some(paid)
 }
 
 /// A leg's credit reservations, as one `Meter` per account under credit control. Boxed so that it takes only one
@@ -223,15 +217,16 @@ impl Meter {
         if self.bundled == Money::ZERO {
             return 0;
         }
-        lasts(self.bundled, |seconds| self.price.billed(seconds)).unwrap_or(LONGEST)
+        self.bundled.lasts(STRETCH, LONGEST, |seconds| self.price.billed(seconds)).unwrap_or(LONGEST)
     }
 
     /// The seconds of talk time that the bundle and `money` cover; `None` for unlimited.
     fn paid(&self, money: Money) -> Option<u64> {
         match self.included() {
-            0 => lasts(money, |seconds| self.price.cost(seconds)),
+            0 => money.lasts(STRETCH, LONGEST, |seconds| self.price.cost(seconds)),
             included if money == Money::ZERO => Some(included),
-            included => lasts(money + self.price.charge(included), |seconds| self.price.cost(seconds))
+            included => (money + self.price.charge(included))
+                .lasts(STRETCH, LONGEST, |seconds| self.price.cost(seconds))
                 .map(|paid| paid.max(included)),
         }
     }
@@ -253,6 +248,10 @@ impl Meter {
     /// Continues from a checkpoint. `stored` returns a book's reservation and [`Self::talked`].
     pub(crate) fn resume(&mut self, now: Instant, answered: Instant, stored: impl Fn(&str) -> (Money, u64)) {
         (self.reserved, self.talked) = stored(self.account());
+        if self.price.limits == Limits::Daily && self.reserved == Money::ZERO {
+            // An older release reserved nothing, and a refusal must not end the leg at its answer.
+            self.reserved = self.price.cost(now.since(answered).as_secs());
+        }
         self.bundled = self.price.bundle.as_deref().map_or(Money::ZERO, |book| stored(book).0);
         self.schedule(now, answered);
     }
@@ -306,7 +305,7 @@ impl Meter {
         self.ask_at = Some(now + TIMEOUT);
         let (paid, included) = (self.paid(self.reserved).unwrap_or(talked).max(talked), self.included());
         let of_bundle = self.price.wants_of_bundle(paid, included).filter(|_| self.bundled >= self.asked_of_bundle);
-        self.asked_of_bundle = of_bundle.as_ref().map_or(Money::ZERO, |wants| wants.most);
+        self.asked_of_bundle = of_bundle.as_ref().map_or(Money::ZERO, |wants| wants.amount.most);
         of_bundle.unwrap_or_else(|| self.price.wants(paid, self.price.charge(included)))
     }
 }

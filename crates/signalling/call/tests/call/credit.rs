@@ -120,11 +120,17 @@ fn a_call_that_another_node_takes_over_goes_on_for_the_money_that_is_left() {
 
 /// How many seconds a call lasts on this credit and bundle, with a takeover in between; 0 if it is rejected.
 fn lasts(rate_keys: &str, credit: i64, bundle_seconds: u64) -> u64 {
-    let billing = format!("{PREPAID}\nbundle = [{{ name = 'uk', minutes = 9, prefixes = ['44'] }}]");
+    lasts_within(None, rate_keys, credit, bundle_seconds)
+}
+
+fn lasts_within(daily: Option<Money>, rate_keys: &str, credit: i64, bundle_seconds: u64) -> u64 {
+    let limit = daily.map(|daily| format!("daily_spend_limit = '{daily}'")).unwrap_or_default();
+    let billing = format!("{PREPAID}\n{limit}\nbundle = [{{ name = 'uk', minutes = 9, prefixes = ['44'] }}]");
     let tables = TABLES.replace("BILLING", &billing).replace("\"44\",", &format!("\"44\", {rate_keys}"));
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
     world.node.view = view(&tables);
     (world.node.policy.credit, world.node.policy.bundle_seconds) = (Some(Money(credit)), bundle_seconds);
+    world.node.policy.daily_credit = daily;
     world.call("447700900123");
     world.run_for(SECOND * 20);
     if is_up(&world) {
@@ -140,6 +146,13 @@ fn lasts(rate_keys: &str, credit: i64, bundle_seconds: u64) -> u64 {
 fn call_uses_its_bundle_without_money_and_then_the_money() {
     assert_eq!([lasts("", 0, 150), lasts("", 500_000, 150), lasts("", 500_000, 0), lasts("", 0, 0)], [150, 200, 50, 0]);
     assert_eq!(lasts("initial = 60, next = 60, connect_fee = '1',", 0, 150), 120);
+}
+
+#[test]
+fn call_within_a_bundle_ends_at_the_daily_limit() {
+    let lasts = |daily, credit| lasts_within(Some(Money(daily)), "", credit, 150);
+    assert_eq!([lasts(1, 0), lasts(900_000, 0), lasts(9_000_000, 0)], [0, 90, 150]);
+    assert_eq!([lasts(1_700_000, 500_000), lasts(9_000_000, 500_000)], [170, 200]);
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub struct Policy {
     pub credit: Option<Money>,
     /// The billed seconds that are left of any bundle.
     pub bundle_seconds: u64,
+    /// What the daily limit leaves for a call that a bundle may cover.
+    pub daily_credit: Option<Money>,
     /// The only account to which `credit` applies; if absent, it applies to all.
     pub credit_account: Option<&'static str>,
     /// No media port is free.

@@ -1,8 +1,9 @@
 //! The exchange with the ledger: sends one credit request at a time, and handles ledger updates.
 
-use super::{Effect, Member, Refusal, Ticket};
+use super::{Effect, Member, Ticket};
 use crate::credit::money::Money;
 use crate::credit::request::{CreditRequest, Funds, Standing};
+use crate::credit::terms::Limits;
 use crate::credit::{PAUSE, TIMEOUT};
 use primitives::clock::Instant;
 
@@ -42,14 +43,12 @@ impl Member {
                 self.short.get_or_insert(now);
             }
         }
-        let lacks = self.waiting.front().map_or(Money(1), |first| first.want.least - self.keeps().unwrap_or_default());
-        self.may_get_more = self.short.is_none() && !self.waiting.is_empty() || standing.free >= lacks.max(Money(1));
+        let first = self.waiting.front().map(|first| first.want);
+        let lacks = first.map_or(Money(1), |want| want.least - self.spare(want.limits).unwrap_or_default());
+        let mut free = first.unwrap_or_default().limits.select(standing.free.balance, standing.free.today);
+        self.may_get_more =
+            self.short.is_none() && !self.waiting.is_empty() || free.all(|free| free >= lacks.max(Money(1)));
         if self.short.is_some() && standing.is_followed && !self.may_get_more {
-            while let Some(first) = self.waiting.pop_front() {
-                self.effects.push_back(Effect::Denied(first.ticket, Refusal::Empty));
-                // The next call may need less.
-                self.serve();
-            }
             self.find_empty(now);
         }
         self.settle(now);
@@ -76,9 +75,9 @@ impl Member {
 
     /// Whether spare credit must be returned: another node needs it, or the account's limits no longer cover it.
     fn must_return_spare(&self) -> bool {
-        let has_spare = self.terms.credit.is_some() && self.allowance.balance > self.uses.balance
-            || self.terms.daily.is_some() && self.allowance.today > self.uses.today;
-        self.recall[0] < self.recall[1] || self.is_over_limit() && has_spare
+        let has_spare = |limits| self.spare(limits).is_some_and(|spare| spare > Money::ZERO);
+        self.recall[0] < self.recall[1]
+            || [Limits::Balance, Limits::Daily].into_iter().any(|limits| self.is_over(limits) && has_spare(limits))
     }
 
     /// Whether half of the spare credit is used and more may be available.
@@ -99,8 +98,9 @@ impl Member {
             // know yet is still reported.
             (self.allowance, keeps) = (self.allowance.with(self.uses, Ord::min), Funds::default());
         } else {
-            let needs = self.waiting.iter().map(|waiter| waiter.want.least).sum();
-            lacks = Funds::both(needs).with(keeps, |needs, keeps| (needs - keeps).max(Money::ZERO));
+            let needs = self.waiting.iter().map(|waiter| waiter.want.limits.funds(waiter.want.least));
+            let needs = needs.fold(Funds::default(), |sum, need| sum.with(need, |sum, need| sum + need));
+            lacks = needs.with(keeps, |needs, keeps| (needs - keeps).max(Money::ZERO));
         }
         let waits = !self.waiting.is_empty() && !follows;
         let recalls = waits && self.recalled_at.is_none_or(|at| now.since(at) >= PAUSE);
@@ -118,6 +118,7 @@ impl Member {
         self.sequence += 1;
         let through = self.waiting.back().filter(|_| waits).map(|waiter| waiter.ticket);
         self.open = Some(Open { since: now, through });
+        let bundled = self.inherited.iter().map(|(node, spent)| (*node, spent.today - spent.balance));
         self.effects.push_back(Effect::Enter(CreditRequest {
             run: self.run,
             sequence: self.sequence,
@@ -128,7 +129,8 @@ impl Member {
             stocks,
             recalls,
             recall: self.recall[0],
-            inherited: self.inherited.iter().map(|(node, spent)| (*node, *spent)).collect(),
+            inherited: self.inherited.iter().map(|(node, spent)| (*node, spent.balance)).collect(),
+            inherited_bundled: bundled.filter(|(_, amount)| *amount != Money::ZERO).collect(),
         }));
     }
 }

@@ -3,12 +3,12 @@
 use super::*;
 use crate::cluster::Cluster;
 use crate::credit::{Reserved, Waiter};
-use ledger::credit::{Funds, Money, Refusal, Reservation, Want};
+use ledger::credit::{Funds, Limits, Money, Refusal, Reservation, Want};
 use parking_lot::Mutex;
 use placement::Member;
 use ractor::Actor;
 use raft_store::{Alone, Apply, Options, Tables};
-use schema::{Document, Name};
+use schema::Document;
 
 const ACME: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"10\"\n";
 const OTHER: &str = "[[account]]\nname = \"other\"\ncurrency = \"EUR\"\n";
@@ -50,7 +50,7 @@ impl Fixture {
 struct TestWaiter(Arc<Mutex<Option<bool>>>);
 
 impl Waiter for TestWaiter {
-    fn granted(self: Box<Self>, _: &Name, _: Reservation) -> Option<Reservation> {
+    fn granted(self: Box<Self>, _: Reservation) -> Option<Reservation> {
         *self.0.lock() = Some(true);
         None
     }
@@ -63,7 +63,7 @@ impl Waiter for TestWaiter {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_account_that_is_deleted_while_its_money_is_asked_for_ends_the_question() {
     let (fixture, heard) = (Fixture::open().await, Arc::new(Mutex::new(None)));
-    let want = Want { least: Money(10), most: Money(20) };
+    let want = Want { least: Money(10), most: Money(20), limits: Limits::Both };
     let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::clone(&heard))));
     assert!(matches!(asked, Reserved::Later), "the node has nothing yet");
     fixture.apply(OTHER).await;
@@ -101,9 +101,22 @@ async fn many_credit_requests_are_entered_one_part_after_the_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_is_held_to_money_while_a_member_runs_a_release_without_books() {
     let fixture = Fixture::speaking(5).await;
-    let want = Want { least: Money(10_000_001), most: Money(20_000_000) };
+    let want = Want { least: Money(10_000_001), most: Money(20_000_000), limits: Limits::Both };
     let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::default())));
     assert!(matches!(asked, Reserved::Uncounted), "more than it has");
-    assert_eq!(fixture.credit.adopt("acme", Money(5), None), Reservation::default(), "nor one that such a node had");
+    assert_eq!(
+        fixture.credit.adopt("acme", Funds::both(Money(5)), None),
+        Reservation::default(),
+        "nor one that such a node had"
+    );
     assert!(fixture.credit.enter().is_none() && fixture.credit.tick().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inherited_use_of_a_daily_limit_is_reported_only_if_all_members_apply_it() {
+    for (protocol, reported) in [(15, &[][..]), (16, &[(2, Money(5))])] {
+        let (fixture, spent) = (Fixture::speaking(protocol).await, Limits::Daily.funds(Money(5)));
+        fixture.credit.adopt("daily:acme", spent, Some((2, spent)));
+        assert_eq!(fixture.credit.enter().expect("a request").requests[0].1.inherited_bundled, reported);
+    }
 }
