@@ -7,6 +7,7 @@ use tests::cdr::millionths;
 use tests::cluster::{ALPHA, CARRIER_PORT, Member, row};
 use tests::node::finals;
 use tests::process::{report, sleep_until, wait_until};
+use tests::wall_clock::{HOUR, WallClock};
 use tests::{Agent, Cluster, Lab, Tool};
 
 /// The PBX of the prepaid account.
@@ -275,4 +276,80 @@ fn bundle_works_without_money_and_a_takeover_does_not_count_spent_credit_twice()
     wait_until("the call is taken over", WAIT, || moved("fra-1") + moved("ams-1") > 0.0);
     wait_until("the rest pays for one more call", WAIT, || dial(&fra, "4421123456").is_ok());
     assert_eq!(dial(&ams, "4421123456"), Err(402));
+}
+
+/// The prepaid account with further keys. Each call costs 1.00, however long a test takes.
+fn flat(lab: &Lab, balance: &str, keys: &str) -> String {
+    thrifty(lab, balance, 10)
+        .replace("[[trunk]]", "initial = 600\n[[trunk]]")
+        .replace("sell_deck", &format!("{keys}\nsell_deck"))
+}
+
+#[test]
+fn daily_limit_holds_for_calls_within_a_bundle_also_after_a_takeover() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let limited = |limit: &str| {
+        let bundle = "bundle = [{ name = 'uk', minutes = 900, prefixes = ['44'] }]";
+        flat(&lab, "0", &format!("daily_spend_limit = '{limit}'\n{bundle}\n{}", zone_far_from_midnight()))
+    };
+    cluster.wait_revision(cluster.apply("fra-1", &limited("2.50")), WAIT);
+    let (pbx, _carrier) = (Agent::bind(&lab, THRIFTY, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let [fra, lon, ams] = ["fra-1", "lon-1", "ams-1"].map(|name| cluster.member(name).sip());
+    let dial = |node: &str| pbx.dial(node, "4420123456", WAIT).map(drop);
+    assert_eq!([&fra, &lon, &ams].map(|node| dial(node)), [Ok(()), Ok(()), Err(402)]);
+    cluster.wait_revision(cluster.apply("fra-1", &limited("3.50")), WAIT);
+    wait_until("the calls have copies", WAIT, || all(&cluster, "tandem_checkpoints_kept", "") >= active(&cluster));
+    cluster.kill("lon-1");
+    let moved = |name: &str| cluster.member(name).metric("tandem_takeover_calls_total", "");
+    wait_until("the call is taken over", WAIT, || moved("fra-1") + moved("ams-1") > 0.0);
+    wait_until("the limit allows a third call", WAIT, || dial(&fra).is_ok());
+    assert_eq!(dial(&ams), Err(402));
+}
+
+/// The `timezone` key for an account whose day does not end during a test.
+fn zone_far_from_midnight() -> &'static str {
+    static IS_LATE: std::sync::LazyLock<bool> =
+        std::sync::LazyLock::new(|| jiff::Timestamp::now().as_second() / HOUR % 24 == 23);
+    if *IS_LATE { "timezone = 'Asia/Tokyo'" } else { "" }
+}
+
+#[test]
+fn wrong_clock_neither_begins_a_day_nor_dates_a_charge() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
+    WallClock::of(&mut cluster, &lab, "lon-1").set(72 * HOUR);
+    cluster.serve();
+    let tables = flat(&lab, "9", &format!("daily_spend_limit = '1.50'\n{}", zone_far_from_midnight()));
+    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT);
+    let (pbx, _carrier) = (Agent::bind(&lab, THRIFTY, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let nodes = ["fra-1", "lon-1"].map(|name| cluster.member(name));
+    assert_eq!(nodes.map(|node| pbx.dial(&node.sip(), "4420123456", WAIT).map(drop)), [Ok(()), Err(402)]);
+    for node in nodes {
+        node.json(&["accounts", "charge", "thrifty", "1", "Setup", "--ref", node.name()]);
+    }
+    let entries = nodes[1].json(&["accounts", "entries", "thrifty"])["entries"].take();
+    assert!(entries[0]["date"].is_string() && entries[0]["date"] == entries[1]["date"], "{entries}");
+}
+
+#[test]
+fn prepaid_customer_cannot_spend_the_tax() {
+    let lab = Lab::shared();
+    let cluster = Cluster::serving(&lab);
+    let nodes = ["fra-1", "lon-1", "ams-1"].map(|name| cluster.member(name));
+    let configure = |more: &str, reserve: Option<&str>| {
+        let customer = flat(&lab, "3", &format!("invoice = {{ name = 'T', seller = 'us', tax_percent = '20'{more} }}"));
+        cluster.apply("fra-1", &(customer + "[[account]]\nname = 'us'\ncurrency = 'EUR'\ninvoice = { name = 'Us' }"));
+        let shows = |node: &Member| {
+            row(&node.json(&["accounts"]), "thrifty").is_some_and(|it| it["tax_reserve"].as_str() == reserve)
+        };
+        wait_until("each node shows the reserve", WAIT, || nodes.into_iter().all(shows));
+    };
+    configure("", Some("0.50"));
+    assert!(nodes[0].cli(&["accounts"]).1.contains("TAX RESERVE"));
+    let (pbx, _carrier) = (Agent::bind(&lab, THRIFTY, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let dial = |node: &Member| pbx.dial(&node.sip(), "4420123456", WAIT).map(drop);
+    assert_eq!(nodes.map(dial), [Ok(()), Ok(()), Err(402)]);
+    configure(", may_spend_tax = true", None);
+    wait_until("the whole balance pays for calls", WAIT, || dial(nodes[2]).is_ok());
 }

@@ -106,6 +106,27 @@ impl Billing<'_> {
         Ok(closed.map_or(Closing::Empty, |(invoice, _)| Closing::Closed(self.history.current(invoice).clone().into())))
     }
 
+    /// The previous balance, payments, credit notes and the amount that is not itemised, in whole minor units. Their
+    /// running sum is rounded, so that they still add up to the rounded closing balance.
+    fn summary(&self, parts: [Money; 4], total: Money) -> AccountSummary {
+        let unit = 10_i64.pow(rating::PLACES - ledger::places(self.account.currency));
+        let (mut exact, mut rounded) = (Money::ZERO, Money::ZERO);
+        let [previous_balance, payments, credit_notes, not_itemised] = parts.map(|part| {
+            let before = rounded;
+            exact += part;
+            // Always half up, so that a whole amount stays as it is when the sum changes its sign.
+            rounded = Money(exact.0.saturating_add(unit / 2).div_euclid(unit).saturating_mul(unit));
+            self.shown(rounded - before)
+        });
+        AccountSummary {
+            previous_balance,
+            payments,
+            credit_notes,
+            not_itemised,
+            closing_balance: self.shown(rounded - total),
+        }
+    }
+
     fn draft(&self, sums: &CallSums, token: &str) -> Result<Option<Closing>, Error> {
         let (parties, Scope { currency, period, span, split }) = (self.parties()?, sums.scope.clone());
         let newest = self.history.invoices().next_back().map(|(_, billed)| billed);
@@ -125,20 +146,27 @@ impl Billing<'_> {
         let previous = newest.filter(|_| !is_backfill);
         let opening = previous.map_or_else(|| self.balance_at(period.first), |billed| Ok(billed.closing_balance))?;
         let closing_balance = self.balance_at(period.end())? + ledger::total(&posted);
-        let summary = Some(AccountSummary {
-            previous_balance: self.shown(opening),
-            payments: self.shown(taken.payments),
-            credit_notes: self.shown(taken.credit_notes),
-            not_itemised: self.shown(closing_balance - (opening + taken.payments + taken.credit_notes - sheet.total())),
-            closing_balance: self.shown(closing_balance),
-        });
+        let not_itemised = closing_balance - (opening + taken.payments + taken.credit_notes - sheet.total());
+        let summary = Some(self.summary([opening, taken.payments, taken.credit_notes, not_itemised], sheet.total()));
         let mut invoice = Invoice { summary, ..self.write_invoice(period, &sheet)? };
         if self.store.first_loss(span.clone()).is_some() {
             let note = invoice.customer.note.take().map(|note| note + " ").unwrap_or_default();
             invoice.customer.note = Some(note + "Some calls of this period may be missing, and may be invoiced later.");
         }
         let (calls, late, entries) = (sums.total(), late.periods, taken.entries);
-        let billed = Some(Billed { period, span, calls, late, entries, closing_balance, split, classes });
+        let previous_balance = Some(opening);
+        let billed = Some(Billed {
+            period,
+            span,
+            calls,
+            late,
+            entries,
+            closing_balance,
+            previous_balance,
+            not_itemised,
+            split,
+            classes,
+        });
         let (billed, backfilled) = if is_backfill { (None, billed) } else { (billed, None) };
         let mut body =
             Body { invoice: Some(invoice.clone()), billed, backfilled, token: token.to_owned(), ..Body::default() };

@@ -58,6 +58,9 @@ pub(crate) struct Correction {
     pub(crate) day: Day,
     /// The number of the whole day's charges that could be rated.
     pub(crate) rated: u64,
+    /// The number of those that could not, in rows with an erased number. 0 before data format 11.
+    #[serde(default)]
+    pub(crate) erased: u64,
     /// `None` before data format 10.
     #[serde(default)]
     pub(crate) supply: Option<Supply>,
@@ -76,6 +79,12 @@ pub(crate) struct Billed {
     /// The amounts of ledger entries, or their changes since an earlier invoice.
     pub(crate) entries: Vec<(EntryKey, Money)>,
     pub(crate) closing_balance: Money,
+    /// `None` before data format 11, when invoices showed it exactly.
+    #[serde(default)]
+    pub(crate) previous_balance: Option<Money>,
+    /// The change of the balance that no stored CDR explains.
+    #[serde(default)]
+    pub(crate) not_itemised: Money,
     #[serde(default)]
     pub(crate) split: Split,
     /// `calls` and `late` by class.
@@ -141,6 +150,11 @@ impl History {
     /// The document that has closed a day.
     pub(crate) fn covering(&self, day: Day) -> Option<(&Invoice, &Billed)> {
         self.invoices().find(|(_, billed)| billed.period.contains(day))
+    }
+
+    /// Whether the invoice of a day is cancelled and not reissued.
+    pub(crate) fn is_waived(&self, day: Day) -> bool {
+        self.covering(day).is_some_and(|(invoice, _)| self.cancellation(self.current(invoice)).is_some())
     }
 
     pub(crate) fn cancellation(&self, invoice: &Invoice) -> Option<&Invoice> {

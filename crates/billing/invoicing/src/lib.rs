@@ -29,6 +29,7 @@ mod snapshot;
 mod statement;
 mod survey;
 mod tax;
+mod tax_reserve;
 
 pub use amend::{Amended, Amendment};
 pub use call_sums::CallSums;
@@ -47,6 +48,7 @@ pub use review::{Uninvoiced, UninvoicedCause};
 pub use snapshot::Billing;
 pub use statement::Statement;
 pub use survey::{SharedTotals, survey};
+pub use tax_reserve::reserving_seller;
 
 #[cfg(test)]
 mod tests;

@@ -66,7 +66,8 @@ pub struct RerateResult {
     /// What is left to post: `rerated` minus `charged`, `in_bundles` and `already_posted`.
     #[schemars(extend("format" = "decimal"))]
     pub difference: String,
-    /// The days that `difference` leaves out, because fewer of their calls can be rated than at an earlier re-rating.
+    /// The days that `difference` leaves out, because their invoice is cancelled and not reissued, or because calls
+    /// of an earlier re-rating can no longer be rated.
     pub skipped_days: Vec<String>,
     /// `adjustment` or `credit_note`; absent if there is nothing to post.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -169,9 +170,12 @@ impl Billing<'_> {
             let due = days.entry(earlier.day).or_default();
             due.amount -= earlier.amount;
             posted += earlier.amount;
-            // CDRs that have expired or been masked since must keep their correction.
-            skipped.extend((due.rated < earlier.rated).then_some(earlier.day));
+            // CDRs that have expired, or been masked or erased since, must keep their correction.
+            skipped.extend((due.rated < earlier.rated || due.erased > earlier.erased).then_some(earlier.day));
         }
+        // The customer owes nothing for these days, so there is nothing to correct until they are invoiced again.
+        let changed = days.iter().filter(|(_, due)| due.amount != Money::ZERO).map(|(day, _)| *day);
+        skipped.extend(changed.filter(|day| self.history.is_waived(*day)));
         days.retain(|day, due| due.amount != Money::ZERO && !skipped.contains(day));
         let difference: Money = days.values().map(|due| due.amount).sum();
         let rerated =
@@ -248,8 +252,11 @@ impl Billing<'_> {
                         bundle: charge.bundle().map(Name::from),
                     },
                     None if charge.role.pays_outbound() && uncertain_days.contains(&day) => Rerated::default(),
+                    None if continuing.is_erased(row) => Rerated::default(),
                     None => self.rerate_legacy((row, &charge), usage.amount, deck, earlier.as_ref()),
                 };
+                sums.rated.entry(day).or_default().erased +=
+                    u64::from(rerated.amount.is_none() && row.has_erased_party());
                 let split = closed.iter().find(|it| it.period.contains(day)).map_or(&open, |it| &it.split);
                 sums.add(day, split.supply(&charge), &charge, usage.amount, rerated);
             }

@@ -3,14 +3,14 @@
 use crate::call_sums::CallSums;
 use crate::close::Closing;
 use crate::error::Error;
+use crate::history::Body;
 use crate::invoice::Invoice;
 use crate::period::Period;
 use crate::settlement::previous_balance;
-use crate::sheet::stored;
 use crate::snapshot::Billing;
 use cdr::{Dimension, TotalsQuery};
-use ledger::Item;
 use ledger::credit::{Day, Money};
+use ledger::{Change, Item};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -80,10 +80,12 @@ impl Billing<'_> {
         use UninvoicedCause as Cause;
         let (days, mut found) = (sums.scope.period, Vec::new());
         match closing {
-            Closing::Draft(invoice, _) => {
-                let missing = invoice.summary.as_ref().map_or("0", |summary| summary.not_itemised.as_str());
+            Closing::Draft(_, change) => {
+                let body =
+                    if let Change::Bill { record, .. } = &**change { Body::parse(record)? } else { Body::default() };
+                let missing = body.billed.or(body.backfilled).map_or(Money::ZERO, |billed| billed.not_itemised);
                 let text = "in its balance that no stored CDR explains; check the CDR store".to_owned();
-                found.push((Cause::NotItemised, Money::ZERO - Money::of_charge(stored(missing)?), text));
+                found.push((Cause::NotItemised, Money::ZERO - missing, text));
             }
             Closing::Closed(invoice) => {
                 let next = self.history.invoices().next_back().map_or(period, |(_, billed)| billed.period).end();
@@ -155,8 +157,7 @@ impl Billing<'_> {
 
     /// The charges before the first invoiced day. They come from the balance, and so include calls with expired CDRs.
     fn charges_before(&self, start: Day) -> Result<Option<(Period, Money)>, Error> {
-        let balance =
-            self.history.covering(start).map_or_else(|| self.balance_at(start), |(it, _)| previous_balance(it))?;
+        let balance = self.history.covering(start).map_or_else(|| self.balance_at(start), previous_balance)?;
         let earlier = || self.listed().filter(move |entry| entry.day < start);
         let paid: Money = earlier().filter(|it| matches!(it.item, Item::Payment(_))).map(|it| it.amount).sum();
         let amount = self.book.opening() + paid - balance;

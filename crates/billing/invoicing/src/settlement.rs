@@ -1,7 +1,7 @@
 //! Works out which invoices are paid. The result is not stored, so it always agrees with the ledger.
 
 use crate::error::Error;
-use crate::history::History;
+use crate::history::{Billed, History};
 use crate::invoice::{Invoice, InvoiceStatus, Settlement};
 use crate::sheet::{round, stored};
 use crate::snapshot::stands_for_calls;
@@ -26,7 +26,7 @@ impl History {
                 if self.cancellation(invoice).is_some() { Money::ZERO } else { self.remainder(invoice)?.total() };
             debts.push(Debt { invoice, owed, paid: Money::ZERO });
         }
-        let mut funds = previous_balance(first)?;
+        let mut funds = previous_balance((first, since))?;
         for entry in entries.iter().filter(|entry| entry.day >= since.period.first && !stands_for_calls(entry)) {
             let Item::Payment(payment) = &entry.item else { continue };
             funds += payment.amount;
@@ -102,6 +102,8 @@ fn has_word(text: &str, word: &str) -> bool {
     !word.is_empty() && text.match_indices(word).any(|(at, _)| stands_alone(at))
 }
 
-pub(crate) fn previous_balance(invoice: &Invoice) -> Result<Money, Error> {
-    invoice.summary.as_ref().map_or(Ok(Money::ZERO), |it| stored(&it.previous_balance).map(Money::of_charge))
+/// The exact balance with which an invoice begins.
+pub(crate) fn previous_balance((invoice, billed): (&Invoice, &Billed)) -> Result<Money, Error> {
+    let shown = invoice.summary.as_ref().map_or("0", |it| &it.previous_balance);
+    billed.previous_balance.map_or_else(|| stored(shown).map(Money::of_charge), Ok)
 }

@@ -126,6 +126,20 @@ impl Schedule<'_> {
         Split { changes: changes.into_iter().collect(), by_jurisdiction }
     }
 
+    /// The sum of a class's taxes, in percent.
+    pub(crate) fn percent(&self, class: Class) -> Decimal {
+        self.rates(class).iter().map(|rate| rate.percent).sum()
+    }
+
+    /// The highest [`Self::percent`] that a call of `period` can have.
+    pub(crate) fn highest_on_calls(&self, period: Period, calendar: &Calendar) -> Decimal {
+        let split = self.split(period, calendar);
+        let supplies =
+            [Supply::Calls, Supply::Interstate, Supply::Intrastate, Supply::Indeterminate, Supply::International];
+        let parts = (0..=split.changes.len()).map(|index| split.part(period, index));
+        parts.flat_map(|days| supplies.map(|supply| self.percent(Class { days, supply }))).max().unwrap_or_default()
+    }
+
     /// The taxes on the last day of a class. There is at least one, which may be 0 %.
     pub(crate) fn rates(&self, class: Class) -> Vec<TaxRate> {
         let Invoicing { tax_name, tax_percent, taxes, .. } = self.customer;

@@ -49,6 +49,10 @@ pub struct Account {
     /// The part of the balance reserved for active calls, calls not yet posted and future calls.
     #[schemars(extend("format" = "decimal"))]
     pub reserved: String,
+    /// The part of a prepaid balance that calls cannot spend, because invoices will post it as tax; absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub tax_reserve: Option<String>,
     /// Call charges today, in the account's time zone.
     #[schemars(extend("format" = "decimal"))]
     pub spent_today: String,

@@ -70,9 +70,10 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     let today = Calendar::of(account.timezone.as_deref()).day(now);
     let spent = books.book(&account.name).map_or(Money::ZERO, |book| book.charged_on(today));
     let written = |limit: Option<_>| limit.map(|limit| amount(Money::of_charge(limit), currency));
+    let tax = ledger.tax_reserve(&account.name);
     // A postpaid account without a credit limit never runs out.
     let left = match account.billing {
-        Billing::Prepaid => Some(balance),
+        Billing::Prepaid => Some(balance - tax),
         Billing::Postpaid => account.credit_limit.map(|limit| balance + Money::of_charge(limit)),
     };
     api::Account {
@@ -84,6 +85,7 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
         currency: Some(account.currency.to_string()),
         balance: amount(balance, currency),
         reserved: amount(books.lent(&account.name), currency),
+        tax_reserve: (tax > Money::ZERO).then(|| amount(tax, currency)),
         spent_today: amount(spent, currency),
         running_cost: None,
         lasts_hours: left.and_then(|left| lasts(left, spent, since_midnight(account.timezone.as_deref(), now))),
@@ -109,7 +111,7 @@ fn vendor_balance(account: &Account, ledger: &Ledger, today: Day) -> Option<api:
 /// The amount that an account may still spend under its credit and daily limits, counting posted charges only. `None`
 /// if it has neither limit.
 pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Money> {
-    let (terms, book) = (ledger.books().terms(account), ledger.books().book(&account.name));
+    let (terms, book) = (ledger.terms(account, &account.name), ledger.books().book(&account.name));
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
     let today = Calendar::of(account.timezone.as_deref()).day(now);
     let balance = terms.credit.map(|credit| book.map_or(opening, ledger::credit::Book::balance) + credit);

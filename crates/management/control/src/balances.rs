@@ -62,7 +62,7 @@ fn is_ours(tables: &Handle) -> bool {
 /// An account with a low-balance alert configured or active.
 struct Watched {
     account: Arc<Account>,
-    /// The posted balance.
+    /// The posted balance, less the tax reserve.
     balance: Money,
     /// The sum of the account's payments.
     paid: Money,
@@ -175,7 +175,7 @@ fn watched(tables: &Handle) -> Vec<Watched> {
         let threshold = account.warn_below.map(Money::of_charge);
         let alerted = ledger.warned(&account.name);
         let book = ledger.books().book(&account.name)?;
-        let (balance, paid) = (book.balance(), book.balance() + book.charged());
+        let (balance, paid) = (book.balance() - ledger.tax_reserve(&account.name), book.balance() + book.charged());
         threshold.or(alerted).is_some().then(|| Watched {
             account: Arc::clone(account),
             balance,
@@ -200,7 +200,7 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
     let sample = |account: &Arc<Account>| {
         let (labels, book) = ([("account", &*account.name)], books.book(&account.name));
         let of = |amount: fn(&Book) -> Money| book.map_or(Money::ZERO, amount);
-        let (balance, terms) = (of(Book::balance), books.terms(account));
+        let (balance, terms) = (of(Book::balance), ledger.terms(account, &account.name));
         let left = terms.credit.map(|credit| Sample::new("tandem_account_left", &labels, units(balance + credit)));
         let of_day = terms.daily.map(|daily| {
             let today = Calendar::of(account.timezone.as_deref()).day(now);

@@ -5,6 +5,7 @@ mod closing;
 mod corrections;
 mod listing;
 pub(crate) mod monthly;
+pub(crate) mod tax_reserves;
 
 use crate::ControlPlane;
 use crate::accounts::unknown;
@@ -13,6 +14,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use invoicing::{Billing, History, Invoice, Period, RerateOptions, Statement};
 use ledger::credit::Day;
 use ledger::{BillingRecord, Change, LedgerEntry};
+use primitives::clock::{Now, Wall};
 use raft_store::Handle;
 use schema::{Account, Name};
 use std::sync::Arc;
@@ -29,12 +31,19 @@ pub struct Invoicing {
     tables: Handle,
     store: Option<Arc<dyn cdr::Store>>,
     principal: Principal,
+    /// The cluster's time when the request began.
+    began: Now,
 }
 
 impl Invoicing {
     /// The operations on behalf of `principal`, whose scopes the caller has checked.
     pub fn new(tables: &Handle, control: &dyn ControlPlane, principal: Principal) -> Self {
-        Self { tables: tables.clone(), store: control.cdr_store(), principal }
+        let began = Now { wall: control.time(), mono: supervise::now().mono };
+        Self { tables: tables.clone(), store: control.cdr_store(), principal, began }
+    }
+
+    fn now(&self) -> Wall {
+        Wall(self.began.wall.0 + (supervise::now().mono.as_micros() - self.began.mono.as_micros()) / 1000)
     }
 
     /// An account's statement.
@@ -188,7 +197,7 @@ impl Invoicing {
         account: Arc<Account>,
         job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
     ) -> Result<T, Problem> {
-        let (view, store, now) = (self.tables.view(), self.store()?, api::now());
+        let (view, store, now) = (self.tables.view(), self.store()?, self.now());
         let (records, entries) = self.past(&account.name).await?;
         let book = self.tables.books().book(&account.name).cloned().unwrap_or_default();
         let run = move || {

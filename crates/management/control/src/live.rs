@@ -70,7 +70,7 @@ impl Control {
     ///
     /// # Errors
     /// The event log cannot be opened.
-    pub fn new(
+    fn new(
         node: &Node,
         machine: Arc<Machine>,
         options: cdr_store::Options,
@@ -85,12 +85,6 @@ impl Control {
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
         Ok(Self { peers, parts, local, admission: None, external_store: OnceLock::new(), backup_jobs: OnceLock::new() })
-    }
-
-    /// Lets new hosts join through this node.
-    #[must_use]
-    pub fn with_admission(self, admission: Option<crate::Admission>) -> Self {
-        Self { admission, ..self }
     }
 
     /// Collects pages from all nodes, this node's first.
@@ -418,7 +412,7 @@ impl ControlPlane for Control {
     }
 
     fn erase_cdrs(&self, number: String) -> Answer<'_, u64> {
-        let embedded = self.local.history.is_on().then(|| Arc::new(self.local.history.clone()) as _);
+        let embedded = self.local.history.exists().then(|| Arc::new(self.local.history.clone()) as _);
         let stores: Vec<Arc<dyn cdr::Store>> = embedded.into_iter().chain(self.external_store.get().cloned()).collect();
         Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
     }
@@ -437,6 +431,10 @@ impl ControlPlane for Control {
     fn cdrs_expired_before(&self) -> Wall {
         let expiry = self.local.policy.cutoffs().history;
         if expiry.is_agreed { expiry.rows } else { Wall(0) }
+    }
+
+    fn time(&self) -> Wall {
+        self.parts.cluster.corrected_time(api::now())
     }
 
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {

@@ -194,6 +194,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Wall(0)
     }
 
+    /// This node's time, unless a majority of the clocks contradicts it.
+    fn time(&self) -> Wall {
+        api::now()
+    }
+
     /// The cluster's CDR history, or `None` if it is switched off. Its methods block.
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
         None

@@ -29,16 +29,26 @@ pub(super) struct Earlier {
     attempt: u64,
 }
 
-/// The charges that continue in a later CDR, by call, role and number.
+/// What earlier CDRs of a call have left for later ones.
 #[derive(Default)]
-pub(super) struct Continuing(BTreeMap<[String; 3], Earlier>);
+pub(super) struct Continuing {
+    /// The charges that continue, by call, role and number.
+    charges: BTreeMap<[String; 3], Earlier>,
+    /// The transferred calls that have an erased number.
+    erased: BTreeSet<String>,
+}
 
 impl Continuing {
+    /// Whether a number of the row's call is erased. It may have selected the rate, or linked the legs of a charge.
+    pub(super) fn is_erased(&self, row: &Cdr) -> bool {
+        row.has_erased_party() || self.erased.contains(row.get(Column::CallId))
+    }
+
     /// Returns what precedes a charge, and notes the charge if it continues. Rows must come oldest first.
     pub(super) fn follow(&mut self, row: &Cdr, charge: &Charge) -> Option<Earlier> {
         let is_local = ["menu:", "stream:"].iter().any(|kind| row.get(Column::EgressTrunk).starts_with(kind));
         let continues = row.get(Column::Reason) == "transferred";
-        if !continues && self.0.is_empty() {
+        if !continues && self.charges.is_empty() {
             return None;
         }
         // The sell columns have the caller's number as it was dialled, and `other_charges` has it normalised.
@@ -48,15 +58,16 @@ impl Continuing {
         // After a REFER, a caller in the sell columns is the transferor, whose charge is new.
         let may_be_new = charge.is_main && charge.role == Role::Caller;
         let precedes = |earlier: &&Earlier| earlier.attempt < attempt && (earlier.is_local || !may_be_new);
-        let earlier = self.0.get(&key).filter(precedes).cloned();
+        let earlier = self.charges.get(&key).filter(precedes).cloned();
         if continues {
+            self.erased.extend(row.has_erased_party().then(|| row.get(Column::CallId).to_owned()));
             let earlier = earlier.as_ref();
             let trunk = earlier.map_or_else(|| row.get(Column::IngressTrunk).into(), |earlier| earlier.trunk.clone());
             let started = earlier.map(|earlier| earlier.started).or_else(|| row.time(Column::Started))?;
             let duration_ms = earlier.map_or(0, |earlier| earlier.duration_ms) + row.integer(Column::DurationMs)?;
-            self.0.insert(key, Earlier { trunk, is_local, started, duration_ms, attempt });
+            self.charges.insert(key, Earlier { trunk, is_local, started, duration_ms, attempt });
         } else if earlier.is_some() {
-            self.0.remove(&key);
+            self.charges.remove(&key);
         }
         earlier
     }
@@ -130,7 +141,7 @@ impl Billing<'_> {
         match (Jurisdiction::of_word(origin), &zone) {
             (Some(jurisdiction), _) => recorded.jurisdiction = recorded.jurisdiction.and(Some(jurisdiction)),
             (None, Some(zone)) if !recorded.origins.contains(&zone[0]) => recorded.origins = zone,
-            // The number may have been erased or be in a national format, which must not draw the rate for `invalid`.
+            // The number may be in a national format, which must not draw the rate for `invalid`.
             (None, None) if caller.is_empty() => recorded.origins = &[],
             (None, Some(_) | None) => {}
         }

@@ -174,3 +174,15 @@ fn invoice_and_statement_say_if_their_period_has_lost_cdrs() {
         assert_eq!([invoice.customer.note.is_some(), !statement.complete, warns], [is_affected; 3]);
     }
 }
+
+#[test]
+fn balances_on_an_invoice_are_whole_minor_units_that_add_up() {
+    let mut world = World::new("EUR", "");
+    world.call("01-10T10:00", "1.235", &[]);
+    world.call("02-10T10:00", "1", &[]);
+    world.pay("02-11T10:00", "10");
+    world.now = at("03-02T09:00");
+    let february = world.close("2027-02");
+    assert_eq!(balances(&february), ["-1.23", "0.00", "7.58"]);
+    assert_eq!((february.summary.unwrap().payments.as_str(), world.balance()), ("10.00", money("7.575")));
+}

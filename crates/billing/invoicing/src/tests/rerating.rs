@@ -175,3 +175,46 @@ fn rerating_corrects_only_the_taxes_of_the_calls_that_changed() {
     assert_eq!(world.rerate("2027-01"), "-1.00 credit_note");
     assert_eq!(world.last().tax, "-0.30");
 }
+
+#[test]
+fn days_of_a_cancelled_invoice_are_skipped_until_it_is_reissued() {
+    for (rate, of_february, of_january) in
+        [("0.5", "-0.50 adjustment", "-0.50 credit_note"), ("2", "1.00 adjustment", "1.00 adjustment")]
+    {
+        let mut world = World::new("EUR", "");
+        world.call("01-10T10:00", "1", &[]);
+        world.call("02-01T10:00", "1", &[]);
+        world.close("2027-01");
+        world.amend(&crate::Amendment::Cancel).unwrap();
+        world.set_rates(&format!("{{ prefix = '44', rate = '{rate}' }}"));
+        assert_eq!(world.preview("2027-01").0.skipped_days, ["2027-01-10"]);
+        assert_eq!(world.rerate("2027-01-01..2027-02-01"), of_february);
+        world.amend(&crate::Amendment::Reissue).unwrap();
+        assert_eq!(world.rerate("2027-01"), of_january);
+    }
+}
+
+#[test]
+fn erasing_a_number_changes_no_amount_and_undoes_no_correction() {
+    // In a CDR without terms, the recorded class may be the carrier's.
+    for columns in [(Column::SellDeck, "sell"), (Column::OriginClass, "eea")] {
+        for number in ["+12125550100", "+442079460000"] {
+            let mut world = World::new("EUR", "");
+            world.call("01-10T10:00", "1", &[columns]);
+            world.call("01-11T10:00", "3", &[columns]);
+            world.set_rates("{ prefix = '44', rate = '1' }, { prefix = '44', rate = '0.9', origin = 'eea' }");
+            assert!(world.rerate("2027-01").ends_with("adjustment"));
+            let mut erased = Vec::new();
+            let erase = |row: &Cdr| {
+                erased.push(row.erased(|it| it == number).unwrap());
+                Ok::<_, Error>(())
+            };
+            cdr::scan(&world.store, cdr::Filter::default(), erase).unwrap();
+            world.store.0 = MemoryStore::default();
+            world.store.0.write(&erased).unwrap();
+            assert_eq!(world.rerate("2027-01"), "0.00 nothing");
+            world.call("01-11T11:00", "1", &[]);
+            assert_eq!(world.rerate("2027-01"), "0.00 nothing", "a late call does not stand in for the erased one");
+        }
+    }
+}

@@ -112,3 +112,50 @@ fn invalid_taxes_and_bank_details_are_refused() {
         assert!(errors.contains(expected), "{keys}: {errors}");
     }
 }
+
+impl World {
+    fn reserve_tax(&mut self) -> Money {
+        let reserve = self.with(|billing| billing.tax_reserve(self.ledger.funding("acme"))).unwrap();
+        self.ledger.set_tax_reserve(&"acme".into(), reserve);
+        self.ledger.tax_reserve("acme")
+    }
+}
+
+#[test]
+fn balance_that_is_spent_down_to_the_tax_reserve_pays_the_invoice() {
+    let more = "fee = [{ name = 'line', amount = '10' }]\nbundle = [{ name = 'uk', minutes = 1, prefixes = ['44'] }]";
+    let mut world = World::new("EUR", more);
+    world.pay("01-01T10:00", "119");
+    world.post_fees("01-01T10:00");
+    assert_eq!(world.reserve_tax(), money("19"));
+    world.call("01-10T10:00", "7", &[]);
+    world.call("01-11T10:00", "90", &[]);
+    assert_eq!([world.ledger.tax_reserve("acme"), world.reserve_tax(), world.balance()], [money("19"); 3]);
+    world.close("2027-01");
+    assert_eq!([world.reserve_tax(), world.balance()], [Money::ZERO; 2]);
+    world.pay("02-02T08:00", "11.90");
+    assert_eq!([world.ledger.tax_reserve("acme"), world.reserve_tax()], [money("1.90"); 2]);
+    world.amend(&crate::Amendment::Cancel).unwrap();
+    assert_eq!(world.reserve_tax(), money("20.90"));
+}
+
+#[test]
+fn tax_reserve_has_the_highest_rate_of_calls_and_leaves_out_what_was_invoiced_elsewhere() {
+    for (customer, reserve) in [
+        ("tax = [{ name = 'USF', percent = '15', on = ['interstate'] }, { percent = '5' }]", "20"),
+        (
+            "tax = [{ percent = '20' }, { percent = '5', from = '2027-01-20' }, { percent = '50', from = '2027-03-01' }]",
+            "20",
+        ),
+        ("tax = [{ percent = '20', on = ['fees'] }]", "0"),
+        ("tax = [{ category = 'reverse_charge' }]", "0"),
+        ("tax_percent = '20', first_day = '2027-02-01'", "10"),
+        ("tax_percent = '20', first_day = '2027-03-01'", "0"),
+    ] {
+        let mut world = World::new("EUR", "");
+        world.set_details("country = 'US'", customer);
+        world.pay("01-01T10:00", "120");
+        world.call("01-10T10:00", "60", &[]);
+        assert_eq!(world.reserve_tax(), money(reserve), "{customer}");
+    }
+}

@@ -75,7 +75,7 @@ pub(crate) struct Pay {
     vendor: bool,
 }
 
-const ACCOUNTS: [text_table::Column; 10] = [
+const ACCOUNTS: [text_table::Column; 11] = [
     ("ACCOUNT", "name"),
     ("BILLING", "billing"),
     ("CURRENCY", "currency"),
@@ -86,6 +86,7 @@ const ACCOUNTS: [text_table::Column; 10] = [
     ("LASTS", "lasts"),
     ("CREDIT LIMIT", "credit_limit"),
     ("DAILY LIMIT", "daily_spend_limit"),
+    ("TAX RESERVE", "tax_reserve"),
 ];
 
 const VENDORS: [text_table::Column; 6] = [
@@ -127,7 +128,8 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     let notes = below(&answer);
     let mut shown = rows(answer, "accounts")?;
     shown.iter_mut().for_each(with_span);
-    text_table::print(&ACCOUNTS, &shown, "no account; apply a tables file");
+    let has_no_tax = shown.iter().all(|row| row["tax_reserve"].is_null());
+    text_table::print(&ACCOUNTS[..ACCOUNTS.len() - usize::from(has_no_tax)], &shown, "no account; apply a tables file");
     let plans: Vec<Value> = shown.iter().flat_map(plan_rows).collect();
     if !plans.is_empty() {
         print_line("");

@@ -406,7 +406,7 @@ pub(crate) fn rerate(
         warn_unless_zero(
             row,
             &row["skipped_days"],
-            "is skipped, because CDRs have expired or been masked since its last re-rating",
+            "is skipped, because its invoice is cancelled, or CDRs were lost, masked or erased since its last re-rating",
         );
     }
     if !request.post && accounts.iter().any(|row| row["posts"].is_string()) {

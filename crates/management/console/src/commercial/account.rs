@@ -15,6 +15,8 @@ use maud::{Markup, html};
 pub(super) const NEAR: f64 = 0.8;
 /// A balance that lasts this many hours at today's spending rate counts as [`NEAR`] its limit.
 const NEAR_HOURS: f64 = 48.0;
+/// The warning for a prepaid account that has had neither an opening balance nor a payment.
+pub(super) const UNFUNDED: &str = "No balance: unlimited credit";
 /// The days of the spend chart.
 const DAYS: i64 = 30;
 
@@ -53,6 +55,7 @@ pub(super) fn percent(share: f64) -> f64 {
 /// The spending limit that an account is closest to; `None` if it has none.
 pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decimal::Decimal>) -> Option<Usage> {
     let (balance, mut usages) = (amount::float(&account.balance), Vec::new());
+    let tax = account.tax_reserve.as_deref().unwrap_or("0");
     let mut of_limit = |used: f64, limit: &Option<String>, name: &str| {
         let Some(limit) = limit.as_deref().map(amount::float) else { return };
         let share = share_of(used, limit);
@@ -63,8 +66,10 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
     if account.billing != "prepaid" {
         of_limit(-balance, &account.credit_limit, "credit limit");
     } else if account.unfunded {
-        usages.push(Usage { share: 1.0, text: "No balance: unlimited credit".to_owned() });
-    } else if balance > 0.0 {
+        // No balance limits its calls, so none runs out either.
+        usages.retain(|daily| daily.share >= 1.0);
+        return usages.pop().or_else(|| Some(Usage { share: NEAR, text: UNFUNDED.to_owned() }));
+    } else if balance > amount::float(tax) {
         usages.push(Usage { share: 0.0, text: "In credit".to_owned() });
     } else {
         usages.push(Usage { share: 1.0, text: "Out of credit".to_owned() });
@@ -78,7 +83,7 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
         };
         usages.push(Usage { share, text: format!("Runs out {time}") });
     }
-    if warn_below.is_some_and(|threshold| amount::decimal(&account.balance) < threshold) {
+    if warn_below.is_some_and(|threshold| amount::decimal(&account.balance) - amount::decimal(tax) < threshold) {
         usages.push(Usage { share: NEAR, text: "Low balance".to_owned() });
     }
     usages.into_iter().max_by(|a, b| a.share.total_cmp(&b.share))
@@ -115,8 +120,15 @@ pub(crate) fn stats(cx: &Cx, account: &api::Account) -> Markup {
             @let left = amount::decimal(limit).saturating_add(amount::decimal(&account.balance)).to_string();
             (ui::stat("Credit left", amount::markup(&left, currency), "Live calls are not counted yet", Tone::Neutral))
         }
+        @if let Some(tax) = &account.tax_reserve {
+            (ui::stat("Reserved for tax", amount::markup(tax, currency), "Calls cannot spend it", Tone::Neutral))
+        }
         (ui::stat("Spent today", amount::markup(&account.spent_today, currency), daily, Tone::Neutral))
-        @if let Some(usage) = usage.filter(|usage| usage.share >= NEAR) {
+        // The portal does not invite the customer to use that credit.
+        @if account.unfunded && cx.principal().account.is_none() {
+            (ui::stat("Warning", html! { span.words { (UNFUNDED) } }, "Post a payment, or set the balance to 0", Tone::Warn))
+        }
+        @if let Some(usage) = usage.filter(|usage| usage.share >= NEAR && usage.text != UNFUNDED) {
             @let note = if usage.share >= 1.0 { "Chargeable calls are refused" } else { "Calls stop at the limit" };
             (ui::stat("Warning", html! { span.words { (usage.text) } }, note, usage.tone()))
         }

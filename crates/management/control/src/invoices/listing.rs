@@ -47,7 +47,7 @@ impl Invoicing {
     /// It needs neither the account's row nor the CDR store, because invoices outlive both.
     async fn settlements(&self, account: &str) -> Result<BTreeMap<String, Settlement>, Problem> {
         let (view, (records, entries)) = (self.tables.view(), self.past(account).await?);
-        let today = Calendar::of(view.account(account).and_then(|it| it.timezone.as_deref())).day(api::now());
+        let today = Calendar::of(view.account(account).and_then(|it| it.timezone.as_deref())).day(self.now());
         let settle = move || History::parse(&records)?.settlements(&entries, today);
         supervise::blocking(settle).await.map_err(|error| problem(&error))
     }

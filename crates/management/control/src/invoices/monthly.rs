@@ -84,8 +84,7 @@ impl Progress {
             (end <= now).then_some((name, month, end))
         });
         let due: Vec<(String, Period, Wall)> = due.collect();
-        // An invoice is dated by this node's own clock.
-        let may_issue = crate::clock::agrees(now, api::now()) && !invoicing.tables.ledger().holds_invoices();
+        let may_issue = !invoicing.tables.ledger().holds_invoices();
         let Some(store) = invoicing.store.clone().filter(|_| !due.is_empty() && may_issue) else { return due.len() };
         let complete_until = supervise::blocking(move || store.complete_until()).await.unwrap_or_default();
         self.failed.retain(|_, (at, revision)| {

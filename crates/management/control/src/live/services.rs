@@ -1,15 +1,28 @@
-//! Declares the control plane's services, and starts and stops them in a node's supervision tree.
+//! Starts and stops a node's supervision tree, for the executable and the simulation alike, and declares the control
+//! plane's services in it.
 
 use super::{Control, backup, copies, events, fraud, history, publish, settings, traces};
-use crate::{balances, fees, invoices, mail, schedules, vendors};
+use crate::{
+    Admission, EventStorage, HistoryOptions, Machine, NodeSettings, balances, fees, invoices, mail, schedules, vendors,
+};
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
 use std::sync::Arc;
-use supervise::{Group, Service};
+use supervise::{Group, Service, Tree};
 use switch::Node;
 
 /// The settings of the services that [`switch::Options`] lacks.
 pub struct ServiceOptions<'c> {
+    /// The host's resources and checks.
+    pub machine: Arc<Machine>,
+    /// The storage of the CDR history.
+    pub history: HistoryOptions,
+    /// The storage of the event log.
+    pub events: EventStorage,
+    /// The settings that must agree with those of the other nodes.
+    pub settings: NodeSettings,
+    /// Lets new hosts join through this node.
+    pub admission: Option<Admission>,
     /// The storage of recordings.
     pub recording: &'c recordings::Config,
     /// The external destinations of CDRs.
@@ -32,11 +45,25 @@ pub struct Services {
 }
 
 impl Services {
-    /// Opens the services' storage, and then starts them in the tree of `node`.
+    /// Starts the call path in `tree`, waits until the node is a member of its cluster, and starts the services. Returns
+    /// `None` if `cancel` completes during that wait.
     ///
     /// # Errors
-    /// The settings of recordings or of a sink are invalid, or the CDR log cannot be written. No service runs then.
-    pub async fn start(node: &Node, control: &Arc<Control>, options: ServiceOptions<'_>) -> io::Result<Self> {
+    /// As [`Node::start`]; or a store cannot be opened, or the settings of recordings, backups or a sink are invalid.
+    /// The errors keep their types, by which the caller decides whether another attempt may succeed.
+    pub async fn start_node<E: From<switch::Error> + From<::events::Error> + From<io::Error>>(
+        tree: Tree,
+        call_path: switch::Options,
+        options: ServiceOptions<'_>,
+        cancel: impl Future<Output = ()>,
+    ) -> Result<Option<(Node, Self)>, E> {
+        let node = tokio::select! {
+            biased;
+            started = Node::start_in(tree, call_path) => started?,
+            () = cancel => return Ok(None),
+        };
+        let control = Control::new(&node, options.machine, options.history, options.events, options.settings)?;
+        let control = &Arc::new(Control { admission: options.admission, ..control });
         let recordings = control.open_recordings(options.recording, &node.options().data_dir);
         let recordings = recordings.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?;
         let mut replicating = history::services(control, node.options().file_every).map_err(io::Error::other)?;
@@ -62,18 +89,27 @@ impl Services {
             Service::new("monthly_close", Arc::clone(control), |control| async move {
                 invoices::monthly::run(&control.parts.tables, &**control, &control.local.policy.clock).await;
             }),
+            Service::new("tax_reserves", Arc::clone(control), |control| async move {
+                invoices::tax_reserves::run(&control.parts.tables, &**control).await;
+            }),
             Service::new("mail", parts(), |parts| async move { mail::sender::run(&parts.tables).await }),
             Service::new("vendor_credit", parts(), |parts| async move {
                 vendors::watch(&parts.tables, &parts.trunks.quality.exhausted).await;
             }),
         ];
         local.extend(fraud::services(control));
-        local.extend(sinks(control, &options).map_err(io::Error::other)?);
+        local.extend(sinks(control, options.sinks, options.search_sink).map_err(io::Error::other)?);
         local.extend(settings::services(control));
         local.push(traces::service(Arc::clone(&control.local), options.traces));
 
         let (local, replicating) = (node.tree().start(local).await, node.tree().start(replicating).await);
-        Ok(Self { control: Arc::clone(control), replicating, local })
+        Ok(Some((node, Self { control: Arc::clone(control), replicating, local })))
+    }
+
+    /// The node's control plane.
+    #[must_use]
+    pub const fn control(&self) -> &Arc<Control> {
+        &self.control
     }
 
     /// Stops the services, and awaits `stop_node` between those that need the cluster and the rest.
@@ -86,7 +122,7 @@ impl Services {
 }
 
 /// Opens the CDR sinks, and points searches and reports at the one that `search_sink` names.
-fn sinks(control: &Control, options: &ServiceOptions<'_>) -> Result<Vec<Service>, String> {
+fn sinks(control: &Control, sinks: &[SinkConfig], search_sink: Option<&str>) -> Result<Vec<Service>, String> {
     let (cluster, own) = (Arc::clone(&control.parts.cluster), control.local.name.clone());
     let members = Box::new(move || {
         let cluster = cluster.replicated();
@@ -95,8 +131,8 @@ fn sinks(control: &Control, options: &ServiceOptions<'_>) -> Result<Vec<Service>
         if names.is_empty() { vec![own.clone()] } else { names }
     });
     let node = control.local.name.clone();
-    let searched = options.search_sink.map(|sink| StoreOptions { sink: sink.to_owned(), node, members });
-    let Sinks { services, store } = Sinks::open(&control.parts.cdr, options.sinks, searched)?;
+    let searched = search_sink.map(|sink| StoreOptions { sink: sink.to_owned(), node, members });
+    let Sinks { services, store } = Sinks::open(&control.parts.cdr, sinks, searched, &control.eraser())?;
     if let Some(store) = store {
         control.external_store.get_or_init(|| store);
     }

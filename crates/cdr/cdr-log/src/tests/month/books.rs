@@ -70,7 +70,12 @@ impl Quarter {
 
     fn close(&mut self, month: &str) {
         for (account, ..) in CUSTOMERS {
-            if let Closing::Draft(_, change) = self.billing(account).close(month.parse().unwrap(), "").unwrap() {
+            let (billing, period) = (self.billing(account), month.parse().unwrap());
+            let sums = billing.read_calls(period, None).unwrap();
+            let closing = billing.close_with(period, &sums, "").unwrap();
+            let left = billing.uninvoiced(period, &sums, &closing).unwrap();
+            assert!(left.iter().all(|it| it.cause != invoicing::UninvoicedCause::NotItemised), "{left:?}");
+            if let Closing::Draft(_, change) = closing {
                 self.issue(*change);
             }
         }
@@ -128,6 +133,51 @@ impl Quarter {
         let only = vec![(Dimension::Payer, account), (Dimension::Currency, currency)];
         let request = Request { kind, times, only, by: by.to_vec(), timezone, bundle_credits, ..Request::default() };
         request.run(&self.store, Wall(self.now)).unwrap().rows.iter().map(|row| row.figures.sums.revenue.0).sum()
+    }
+
+    /// The money behind the tax reserve is the balance plus the calls that no invoice has.
+    fn check_tax_reserve(&self, account: &str) {
+        let billing = self.billing(account);
+        let reserve = billing.tax_reserve(ledger::credit::Money::ZERO).unwrap().unwrap();
+        let lines = billing.history.documents().filter(|it| it.summary.is_some()).flat_map(|it| &it.lines);
+        let invoiced: Vec<i64> =
+            lines.filter(|it| !["fee", "one_off"].contains(&&*it.kind)).map(|it| money(&it.amount)).collect();
+        let credits = billing.entries.iter().filter(|it| matches!(it.item, Item::Bundle { .. })).map(|it| it.amount.0);
+        let calls = billing.book.charged().0 - credits.sum::<i64>() - invoiced.iter().sum::<i64>();
+        let error = (reserve.for_calls + reserve.on_fees - billing.book.balance()).0.abs_diff(calls);
+        assert!(error <= 5_000 * invoiced.len() as u64, "more than the rounding of the lines: {reserve:?}, {calls}");
+    }
+
+    /// Re-rating by another deck corrects no month whose invoice is cancelled, and by the same decks none at all.
+    fn check_rerating(&self, account: &str) {
+        let billing = self.billing(account);
+        let settlements = billing.history.settlements(&billing.entries, Day(0)).unwrap();
+        for (month, _) in MONTHS {
+            let options = RerateOptions {
+                period: month.parse().unwrap(),
+                deck: None,
+                reason: String::new(),
+                token: String::new(),
+            };
+            let (result, change) = billing.rerate(&options).unwrap();
+            assert_eq!((result.changed, change), (0, None), "{result:?}");
+            let invoice = billing.history.documents().rfind(|it| !it.is_credit_note() && it.through.starts_with(month));
+            let is_cancelled =
+                invoice.is_some_and(|it| settlements[&it.number].status == invoicing::InvoiceStatus::Cancelled);
+            let (result, change) = billing.rerate(&RerateOptions { deck: Some("cost".into()), ..options }).unwrap();
+            assert!(if is_cancelled { change.is_none() } else { result.skipped_days.is_empty() }, "{result:?}");
+        }
+    }
+
+    fn erase(&mut self, digits: &str) {
+        let mut rows = Vec::new();
+        let erase = |row: &Cdr| {
+            rows.push(row.erased(|number| number.ends_with(digits)).unwrap_or_else(|| row.clone()));
+            Ok::<_, cdr::Error>(())
+        };
+        cdr::scan(&std::mem::take(&mut self.store), cdr::Filter::default(), erase).unwrap();
+        assert!(rows.iter().any(Cdr::has_erased_party));
+        self.store.write(&rows).unwrap();
     }
 
     fn check(&self, account: &str) {
@@ -202,6 +252,7 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
         }
         if random.below(8) == 0 {
             seen.insert(quarter.correct(&mut random));
+            CUSTOMERS.iter().for_each(|(account, ..)| quarter.check_tax_reserve(account));
         }
         // The second node posts weeks late.
         let site = usize::from(random.below(3) == 0);
@@ -226,6 +277,8 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
     for Issued { record, calls, late } in &quarter.issued {
         assert_eq!(quarter.itemised(record, late), *calls, "{:?}", record.number());
     }
+    quarter.erase(random.pick(&["33142685300", "12012340001", "447400123456", "442071230003"]));
+    CUSTOMERS.iter().for_each(|(account, ..)| quarter.check_rerating(account));
 }
 
 #[tokio::test]
