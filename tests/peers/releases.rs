@@ -1,7 +1,8 @@
 //! Data that earlier releases stored opens whole.
 //!
 //! Each archive in `releases/` was written by the commit in its name: a data directory, its `export.toml` and its
-//! `backup.jsonl`, after a payment of 25.00 by `acme` and three calls at 0.06.
+//! `backup.jsonl`, after a payment of 25.00 by `acme` and three calls at 0.06. Since format 10, a bundle
+//! covers a fourth call.
 
 use serde_json::Value;
 use std::path::Path;
@@ -82,6 +83,11 @@ fn data_format_9_opens_whole() {
     opens_whole("c93a90f5");
 }
 
+#[test]
+fn data_format_10_opens_whole() {
+    opens_whole("e2cd7003");
+}
+
 /// Whether `now` has every value of `then`. Objects may have gained fields.
 fn keeps(now: &Value, then: &Value) -> bool {
     match (now, then) {
@@ -94,13 +100,15 @@ fn keeps(now: &Value, then: &Value) -> bool {
 }
 
 #[test]
-fn an_invoice_of_data_format_9_is_unchanged() {
-    let lab = Lab::shared();
-    unpack(&lab, "c93a90f5");
-    let issued = std::fs::read(lab.path("invoice.json")).expect("unpacked");
-    let issued: Value = serde_json::from_slice(&issued).expect("JSON");
-    let shown = Node::start_on_existing_data(&lab).json(&["invoices", "show", "INV-000001"]);
-    assert!(keeps(&shown, &issued), "{shown}\n{issued}");
+fn invoices_of_data_formats_9_and_10_are_unchanged() {
+    for release in ["c93a90f5", "e2cd7003"] {
+        let lab = Lab::shared();
+        unpack(&lab, release);
+        let issued = std::fs::read(lab.path("invoice.json")).expect("unpacked");
+        let issued: Value = serde_json::from_slice(&issued).expect("JSON");
+        let shown = Node::start_on_existing_data(&lab).json(&["invoices", "show", "INV-000001"]);
+        assert!(keeps(&shown, &issued), "{shown}\n{issued}");
+    }
 }
 
 #[test]
