@@ -1,7 +1,4 @@
 //! Inter-node CDR messages and their handlers. Every message expects a response.
-//!
-//! The encoding is a version byte followed by protobuf, or by postcard for an older node. Unknown versions are
-//! rejected.
 
 mod protobuf;
 
@@ -13,12 +10,10 @@ use bytes::Bytes;
 use call::CallId;
 use placement::NodeId;
 use proto::Encoding;
+use proto::legacy::parcel;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-
-/// The first byte of a message in postcard.
-const VERSION: u8 = 1;
 
 /// An inter-node message about CDRs.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
@@ -126,8 +121,7 @@ pub(crate) trait Wire: Serialize + DeserializeOwned {
 
 fn encode(value: impl Wire, encoding: Encoding) -> Bytes {
     match encoding {
-        // Writing plain data to a growing vector cannot fail.
-        Encoding::Legacy => postcard::to_extend(&value, vec![VERSION]).expect("a message can always be written").into(),
+        Encoding::Legacy => parcel::encode(&value),
         Encoding::Protobuf => value.into_protobuf(),
     }
 }
@@ -143,14 +137,10 @@ pub(super) fn readable(message: &Bytes, encoding: Encoding) -> Bytes {
 
 /// Decodes a message; `None` if it is damaged or has another version.
 pub(super) fn decode<T: Wire>(bytes: &[u8]) -> Option<T> {
-    if Encoding::of(bytes) == Encoding::Protobuf {
-        return T::from_protobuf(bytes);
+    match Encoding::of(bytes) {
+        Encoding::Legacy => parcel::decode(bytes),
+        Encoding::Protobuf => T::from_protobuf(bytes),
     }
-    let (version, rest) = bytes.split_first()?;
-    if *version != VERSION {
-        return None;
-    }
-    postcard::from_bytes(rest).ok()
 }
 
 impl Message {

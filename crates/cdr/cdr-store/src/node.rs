@@ -11,11 +11,11 @@ use crate::engine::Memory;
 use crate::error::{Result, failed};
 use crate::files::{Additions, forget_loaded_files, is_storable};
 use crate::privacy::{Erasure, Erasures, Redaction};
-use crate::wire::legacy::{self, LongReplies};
 use crate::wire::{DayCopy, Reply, Request, Rows, Status};
 use cdr::{Cdr, Error, Page, Rejected, Search, Sink, Store, Totals, TotalsQuery};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
+use proto::legacy;
 use proto::{AccessHistoryReply, AccessHistoryRequest, Convert as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -52,7 +52,7 @@ struct Node {
     /// Opened at first use, so that a failure does not stop the node from carrying calls.
     database: Mutex<Option<Arc<Database>>>,
     progress: Mutex<Progress>,
-    long_replies: Mutex<LongReplies>,
+    legacy: legacy::history::Server,
     /// Held while days are rewritten or deleted.
     changing_days: Mutex<()>,
 }
@@ -66,8 +66,10 @@ struct Progress {
     /// The same for this node, at present.
     own_delivered: Wall,
     has_loaded_files: bool,
-    /// A holder's erasures, while this node's database cannot be opened.
+    /// Another node's erasures, while this node has the history switched off or cannot open its database.
     borrowed_erasures: Option<Arc<Erasures>>,
+    /// Whether this node has got another node's erasures since it started.
+    has_compared_erasures: bool,
     census: audit::Census,
     additions: Additions,
     /// Each past day's number of rows at the last check for retention.
@@ -86,8 +88,8 @@ impl History {
         if !options.is_on {
             forget_loaded_files(&options.folder);
         }
-        let (database, progress, long_replies, changing_days) = Default::default();
-        Self(Arc::new(Node { options, cluster, database, progress, long_replies, changing_days }))
+        let (database, progress, legacy, changing_days) = Default::default();
+        Self(Arc::new(Node { options, cluster, database, progress, legacy, changing_days }))
     }
 
     /// Whether this node takes part in the history.
@@ -96,12 +98,19 @@ impl History {
         self.0.options.is_on
     }
 
+    /// Whether this node or another is known to take part in the history.
+    #[must_use]
+    pub fn exists(&self) -> bool {
+        self.is_on() || self.0.progress.lock().has_compared_erasures
+    }
+
     /// The erasures that this node remembers, for a backup.
     ///
     /// # Errors
     /// This node's database cannot be opened.
     pub fn erasures(&self) -> Result<Vec<Erasure>> {
-        Ok(if self.is_on() { self.0.database()?.erasures().iter().collect() } else { Vec::new() })
+        let erasures = if self.is_on() { self.0.database()?.erasures() } else { self.redaction().erasures };
+        Ok(erasures.iter().collect())
     }
 
     /// Applies the erasures of a backup. The other nodes get them in their next round of copying.
@@ -110,7 +119,7 @@ impl History {
     /// This node's database cannot be written.
     pub fn restore_erasures(&self, erasures: &[Erasure]) -> Result<()> {
         if self.is_on() {
-            return self.0.database()?.erase(erasures, self.0.cluster.now(), 0);
+            return self.0.database()?.merge_erasures(erasures);
         }
         erasures.iter().try_for_each(|erasure| self.0.write(&Request::Erase(*erasure), true))
     }
@@ -118,13 +127,26 @@ impl History {
     /// What to remove from copies of CDRs before they are served. It asks no other node.
     #[must_use]
     pub fn redaction(&self) -> Redaction {
-        if !self.is_on() {
-            return Redaction::default();
-        }
         let borrowed = self.0.progress.lock().borrowed_erasures.clone();
+        if !self.is_on() {
+            return Redaction { erasures: borrowed.unwrap_or_default(), ..Redaction::default() };
+        }
         let erasures = borrowed.or_else(|| Some(self.0.database().ok()?.erasures())).unwrap_or_default();
         let expiry = self.0.cluster.expiry();
         Redaction { erasures, first_day: day_of(expiry.rows), first_unmasked_day: day_of(expiry.numbers) }
+    }
+
+    /// Like [`Self::redaction`], but in a node's first seconds it waits for the erasures that the node has missed.
+    #[must_use]
+    pub fn current_redaction(&self) -> Redaction {
+        let is_behind = || {
+            let progress = self.0.progress.lock();
+            !progress.has_compared_erasures && progress.starting_until.is_some_and(|until| Instant::now() < until)
+        };
+        while is_behind() && self.0.stores().iter().any(|member| member.id != self.0.cluster.me()) {
+            _ = supervise::wait_for(POLL, std::future::pending::<()>());
+        }
+        self.redaction()
     }
 
     /// Answers a request from [`Cluster::ask`] on another node.
@@ -136,7 +158,7 @@ impl History {
     /// Answers a request from [`Cluster::ask_legacy`] on another node.
     #[must_use]
     pub fn answer_legacy(&self, request: &str) -> String {
-        legacy::answer(request, &self.0.long_replies, |request| self.reply(request))
+        self.0.legacy.answer(request, |request| self.reply(request))
     }
 
     fn reply(&self, request: Option<Request>) -> Reply {
@@ -295,7 +317,8 @@ impl Node {
             return self.handle(request);
         }
         let reply = if self.cluster.is_legacy(node) {
-            legacy::ask(request, |message| self.cluster.ask_legacy(node, message, timeout))?
+            legacy::history::ask(request, |message| self.cluster.ask_legacy(node, message, timeout))
+                .map_err(Error::Unavailable)?
         } else {
             let reply = self.cluster.ask(node, request.clone().into_wire(), timeout).map_err(Error::Unavailable)?;
             Reply::from_wire(reply).ok_or_else(unexpected)?
@@ -339,7 +362,7 @@ impl Node {
             }
             Request::Erasures => Reply::Erasures(database.erasures().iter().collect()),
             Request::Erase(erasure) => {
-                database.erase(&[*erasure], self.cluster.now(), self.first_day()).map(|()| Reply::Done)?
+                database.erase(*erasure, self.cluster.now(), self.first_day()).map(|()| Reply::Done)?
             }
             Request::Search(search) => {
                 let Page { rows, next } = ready().and_then(|_| database.search(search))?;

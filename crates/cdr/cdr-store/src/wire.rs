@@ -1,7 +1,5 @@
 //! The requests between the nodes' histories, and their messages in `history.proto`.
 
-pub(crate) mod legacy;
-
 use crate::block;
 use crate::error::Result;
 use crate::privacy::Erasure;
@@ -14,8 +12,8 @@ use proto::{AccessHistoryReply, AccessHistoryRequest, CdrPage, Convert, DayCopie
 use serde::{Deserialize, Serialize};
 
 /// Encoded rows.
-#[derive(Clone, Debug)]
-pub(crate) struct Rows(Bytes);
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Rows(#[serde(with = "proto::legacy::query::as_base64")] Bytes);
 
 impl Rows {
     pub(crate) fn new(rows: &[Cdr]) -> Self {

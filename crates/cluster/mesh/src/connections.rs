@@ -9,14 +9,13 @@ use crate::options::Options;
 use crate::proto::mesh_client::MeshClient;
 use crate::proto::{Identity, Neighbour, OLDEST_PROTOCOL, PROTOCOL, RaftRequest};
 use crate::tls::{Certificates as Own, Tls, explain, server_name};
-use ::proto::Encoding;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use placement::{Cluster, NodeId};
 use raft_store::{Answering, RaftCall, Transport, Unreachable};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -79,17 +78,17 @@ pub(crate) struct Connections {
     /// tables and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
     connections: Mutex<BTreeMap<(NodeId, String, Traffic), Connection>>,
-    /// The nodes whose link is up, and has a protocol version with `raft.proto`.
-    protobuf_readers: Mutex<BTreeSet<NodeId>>,
+    /// The protocol versions of the links that are up.
+    protocols: Mutex<BTreeMap<NodeId, u32>>,
     runtime: Option<tokio::runtime::Handle>,
 }
 
 /// Lasts for one session of a link, because the node may come back with an older release.
-pub(crate) struct ProtobufReader<'a>(&'a Connections, NodeId);
+pub(crate) struct KnownProtocol<'a>(&'a Connections, NodeId);
 
-impl Drop for ProtobufReader<'_> {
+impl Drop for KnownProtocol<'_> {
     fn drop(&mut self) {
-        self.0.protobuf_readers.lock().remove(&self.1);
+        self.0.protocols.lock().remove(&self.1);
     }
 }
 
@@ -118,7 +117,7 @@ impl Connections {
             known: ArcSwap::default(),
             moved: Mutex::default(),
             connections: Mutex::default(),
-            protobuf_readers: Mutex::default(),
+            protocols: Mutex::default(),
             runtime: options.runtime.clone(),
         })
     }
@@ -230,10 +229,10 @@ impl Connections {
         self.known.store(Arc::new(members.into_iter().map(|member| (member.node, member)).collect()));
     }
 
-    /// Sends Raft messages to a node in protobuf until the result is dropped.
-    pub(crate) fn protobuf_reader(&self, node: NodeId) -> ProtobufReader<'_> {
-        self.protobuf_readers.lock().insert(node);
-        ProtobufReader(self, node)
+    /// Encodes Raft messages to a node for this protocol version until the result is dropped.
+    pub(crate) fn use_protocol(&self, node: NodeId, protocol: u32) -> KnownProtocol<'_> {
+        self.protocols.lock().insert(node, protocol);
+        KnownProtocol(self, node)
     }
 
     /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
@@ -366,8 +365,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 pub(crate) struct Carrier(pub(crate) Arc<Connections>);
 
 impl Transport for Carrier {
-    fn encoding(&self, to: NodeId) -> Encoding {
-        if self.0.protobuf_readers.lock().contains(&to) { Encoding::Protobuf } else { Encoding::Legacy }
+    fn protocol(&self, to: NodeId) -> u32 {
+        self.0.protocols.lock().get(&to).copied().unwrap_or(0)
     }
 
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {

@@ -10,7 +10,7 @@ const PROTOBUF: u8 = 2;
 /// The encoding of a body. A reply uses that of its request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Encoding {
-    /// The serde form, which nodes of every release read.
+    /// An envelope of [`legacy`](crate::legacy), which nodes of every release read.
     Legacy,
     /// A [`Body`]. Since protocol 14.
     Protobuf,
@@ -53,6 +53,7 @@ macro_rules! bodies {
 
 bodies!(TrunkMessage, RegistrarMessage, AorCopies, CdrLogMessage, ReplicaPosition, RecalledRows, TakeoverClaims);
 bodies!(AppendRequest, AppendReply, VoteRequest, VoteReply, SnapshotRequest, SnapshotReply);
+bodies!(TransferLeaderRequest, TransferLeaderReply, LeaderRequest, LeaderReply);
 bodies!(ForwardedSip, AuthEvents, ReachMessage, TakeoverMessage, CallIds, KnownCalls, CallHoldings);
 bodies!(
     FindDeliveredCall,
@@ -61,5 +62,6 @@ bodies!(
     BusyUsers,
     CountDependentCalls,
     DependentCalls,
+    BridgeMessage,
     EmergencyCallbacks
 );

@@ -3,6 +3,7 @@
 
 mod body;
 mod conversion;
+pub mod legacy;
 mod method;
 #[cfg(test)]
 mod released;

@@ -1,4 +1,4 @@
-//! Requests that only the Raft leader can execute, in their wire format.
+//! Requests that only the Raft leader can execute. Their serde form is what nodes before protocol 16 read.
 
 use crate::Error;
 use crate::Revision;
@@ -111,10 +111,9 @@ impl Ask {
         if let Self::Stage { body, .. } = self { body } else { &[] }
     }
 
-    pub(crate) fn with_body(mut self, bytes: Bytes) -> Self {
-        if let Self::Stage { body, .. } = &mut self {
+    pub(crate) fn set_body(&mut self, bytes: Bytes) {
+        if let Self::Stage { body, .. } = self {
             *body = bytes;
         }
-        self
     }
 }

@@ -6,12 +6,13 @@ use crate::blocking::blocking;
 use crate::command::RequestId;
 use crate::envelope::{self, EncodedRequest, Envelope};
 use crate::outcome::{Answer, Outcome, Reply};
-use crate::raft::{read_frame, write_frame};
+use crate::raft::{read_message, write_message};
 use crate::shared::Shared;
 use crate::{IdempotencyKey, RaftCall, leader};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use placement::NodeId;
+use proto::Encoding;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -35,7 +36,7 @@ struct Question {
     /// The request's slot in this node's queue of proposed changes, held until the request is handed to the leader.
     place: Option<OwnedSemaphorePermit>,
     /// The request's wire form, once encoded.
-    letter: Option<EncodedRequest>,
+    encoded: Option<(Encoding, EncodedRequest)>,
     /// Whether the leader has received the request.
     pending: bool,
 }
@@ -58,7 +59,7 @@ pub(crate) fn ask_as(
         ask.check()?;
         let began = Instant::now();
         let mut deadline = began + TIMEOUT;
-        let mut question = Question { id, ask: Arc::new(ask), place, letter: None, pending: false };
+        let mut question = Question { id, ask: Arc::new(ask), place, encoded: None, pending: false };
         loop {
             let answer = try_once(shared, &mut question).await;
             question.pending = matches!(answer, Err(Error::Pending));
@@ -105,19 +106,21 @@ async fn try_once(shared: &Shared, question: &mut Question) -> Result<Reply, Err
 }
 
 async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut Question) -> Result<Reply, Error> {
-    let letter = match question.letter.take() {
-        Some(letter) => letter,
-        None => write(shared, question.id, &question.ask).await?,
+    // A retry may go to a leader of another release.
+    let encoding = RaftCall::Forward.encoding(shared.core.transport.protocol(leader));
+    let request = match question.encoded.take().filter(|(used, _)| *used == encoding) {
+        Some((_, request)) => request,
+        None => write(shared, question.id, &question.ask, encoding).await?,
     };
-    match question.letter.insert(letter) {
+    match &question.encoded.insert((encoding, request)).1 {
         EncodedRequest::Whole(body) => call(shared, leader, address, body.clone()).await,
         EncodedRequest::Parts(_) if question.pending => {
-            let again = write_frame(&Envelope::Again { id: question.id }, &[])?;
+            let again = write_message(&Envelope::Again { id: question.id }, encoding)?;
             call(shared, leader, address, again).await
         }
         EncodedRequest::Parts(parts) => {
             let mut answer = Err(Error::NoQuorum("nothing was sent".into()));
-            for part in parts.iter() {
+            for part in parts {
                 answer = call(shared, leader, address, part.clone()).await;
                 if answer.is_err() {
                     break;
@@ -130,12 +133,12 @@ async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut 
 
 /// Encodes a request for sending to the Raft leader. This is async because encoding a document of many megabytes must
 /// not delay SIP messages.
-async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>) -> Result<EncodedRequest, Error> {
+async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>, encoding: Encoding) -> Result<EncodedRequest, Error> {
     if !ask.is_revision() {
-        return EncodedRequest::write(id, ask);
+        return EncodedRequest::write(id, ask, encoding);
     }
     let ask = Arc::clone(ask);
-    blocking(&shared.core.replica, move || EncodedRequest::write(id, &ask)).await
+    blocking(&shared.core.replica, move || EncodedRequest::write(id, &ask, encoding)).await
 }
 
 async fn call(shared: &Shared, leader: NodeId, address: &str, body: Bytes) -> Result<Reply, Error> {
@@ -143,7 +146,7 @@ async fn call(shared: &Shared, leader: NodeId, address: &str, body: Bytes) -> Re
     let away = |what| Error::NoQuorum(format!("node {leader}, the last known leader, does not answer: {what}"));
     let answer = tokio::time::timeout(QUESTION, answer).await.map_err(|_| away("in time".to_owned()))?;
     let bytes = answer.map_err(|unreachable| away(unreachable.0))?;
-    let (answer, _): (Result<Reply, Error>, _) = read_frame(bytes).map_err(Error::Fault)?;
+    let answer: Result<Reply, Error> = read_message(bytes).map_err(Error::Fault)?;
     match answer {
         // The leader's disk has failed, not ours, so another node will take over as leader.
         Err(Error::Write(what)) => Err(away(what)),
@@ -155,14 +158,14 @@ async fn call(shared: &Shared, leader: NodeId, address: &str, body: Bytes) -> Re
 pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
     Box::pin(async move {
         let garbled = |what| Error::Message { from, what };
-        let (envelope, rest) = read_frame(body).map_err(garbled)?;
-        let answer = match envelope {
-            Envelope::Whole { id, ask } => leader::serve(shared, id, Arc::new(ask.with_body(rest)), None).await,
+        let encoding = Encoding::of(&body);
+        let answer = match read_message(body).map_err(garbled)? {
+            Envelope::Whole { id, ask } => leader::serve(shared, id, Arc::from(ask), None).await,
             Envelope::Again { id } => match leader::again(shared, id).await {
                 Err(Error::NoQuorum(_)) if shared.parts.is_read(id) => Err(Error::Pending),
                 answer => answer,
             },
-            Envelope::Part { id, number, of } => match shared.parts.take(id, number, of, &rest) {
+            Envelope::Part { id, number, of, data } => match shared.parts.take(id, number, of, &data) {
                 Ok(Some(whole)) => {
                     let reading = tokio::spawn(read_and_serve(Arc::clone(shared), id, whole));
                     match tokio::time::timeout(READING, reading).await {
@@ -175,7 +178,7 @@ pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFutur
                 Err(error) => Err(error),
             },
         };
-        write_frame(&answer.map_err(Error::for_wire), &[])
+        write_message(&answer.map_err(Error::for_wire), encoding)
     })
 }
 

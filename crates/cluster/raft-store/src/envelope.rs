@@ -1,11 +1,18 @@
 //! Framing of requests to the leader. Those too long for one message are split and reassembled there.
 
+mod reply;
+mod request;
+mod stored;
+#[cfg(test)]
+mod tests;
+
 use crate::Error;
 use crate::ask::Ask;
 use crate::command::RequestId;
-use crate::raft::{read_frame, write_frame};
+use crate::raft::{read_message, write_message};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use proto::Encoding;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
@@ -22,7 +29,13 @@ pub(crate) enum Envelope {
     /// A complete request.
     Whole { id: RequestId, ask: Box<Ask> },
     /// One part of a long request.
-    Part { id: RequestId, number: u32, of: u32 },
+    Part {
+        id: RequestId,
+        number: u32,
+        of: u32,
+        #[serde(skip)]
+        data: Bytes,
+    },
     /// Polls the status of an earlier request.
     Again { id: RequestId },
 }
@@ -34,8 +47,8 @@ pub(crate) enum EncodedRequest {
 }
 
 impl EncodedRequest {
-    pub(crate) fn write(id: RequestId, ask: &Ask) -> Result<Self, Error> {
-        let body = write_frame(&Envelope::Whole { id, ask: Box::new(ask.clone()) }, &[ask.body()])?;
+    pub(crate) fn write(id: RequestId, ask: &Ask, encoding: Encoding) -> Result<Self, Error> {
+        let body = write_message(&Envelope::Whole { id, ask: Box::new(ask.clone()) }, encoding)?;
         if body.len() <= PART {
             return Ok(Self::Whole(body));
         }
@@ -46,7 +59,9 @@ impl EncodedRequest {
         }
         let parts = (0..of).zip(body.chunks(PART));
         parts
-            .map(|(number, part)| write_frame(&Envelope::Part { id, number, of }, &[part]))
+            .map(|(number, part)| {
+                write_message(&Envelope::Part { id, number, of, data: body.slice_ref(part) }, encoding)
+            })
             .collect::<Result<_, _>>()
             .map(Self::Parts)
     }
@@ -112,8 +127,8 @@ impl Parts {
 
 /// Parses a reassembled request.
 pub(crate) fn read(whole: Bytes) -> Result<(RequestId, Ask), Error> {
-    match read_frame(whole).map_err(Error::Fault)? {
-        (Envelope::Whole { id, ask }, rest) => Ok((id, ask.with_body(rest))),
-        (Envelope::Part { .. } | Envelope::Again { .. }, _) => Err(Error::Fault("a change made of parts".into())),
+    match read_message(whole).map_err(Error::Fault)? {
+        Envelope::Whole { id, ask } => Ok((id, *ask)),
+        Envelope::Part { .. } | Envelope::Again { .. } => Err(Error::Fault("a change made of parts".into())),
     }
 }

@@ -80,25 +80,3 @@ impl Outcome {
 fn misplaced() -> Error {
     Error::Fault("unexpected response from the leader".into())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_answer_is_written_as_every_release_reads_it() {
-        let encode = |outcome: Outcome| {
-            let reply: Result<Reply, Error> = Ok(Reply { index: 7, outcome });
-            serde_json::to_string(&reply).expect("it can be told")
-        };
-        let applied = Applied { revision: 5, lines: vec!["+ account a".into()] };
-        let expected = r#"{"Ok":{"index":7,"done":{"Revision":{"revision":5,"lines":["+ account a"]}}}}"#;
-        assert_eq!(encode(Outcome::Revision(applied)), expected);
-        assert_eq!(encode(Outcome::Nothing), r#"{"Ok":{"index":7,"done":"Nothing"}}"#);
-        let made = ClusterOutcome::Done { node: 2, incarnation: 3 };
-        assert_eq!(
-            encode(Outcome::Cluster(made)),
-            r#"{"Ok":{"index":7,"done":{"Cluster":{"Done":{"node":2,"incarnation":3}}}}}"#
-        );
-    }
-}

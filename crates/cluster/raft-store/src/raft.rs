@@ -10,9 +10,11 @@ mod network;
 mod times;
 mod writer;
 
-pub(crate) use codec::{read as read_frame, write as write_frame};
 pub(crate) use core::{Core, Running};
 pub(crate) use log::forgetting;
+#[cfg(test)]
+pub(crate) use messages::assert_compatible;
+pub(crate) use messages::{Message, NO_OUTCOME, read as read_message, write as write_message};
 pub use times::NO_VOTE;
 
 use crate::raft_types::{Entry, Id, Members, Types, Vote};

@@ -29,6 +29,15 @@ impl RaftCall {
         self as u8
     }
 
+    /// The newest encoding of this RPC that a node of a protocol version reads.
+    pub(crate) const fn encoding(self, protocol: u32) -> Encoding {
+        let since = match self {
+            Self::Append | Self::Vote | Self::Snapshot => 14,
+            Self::Transfer | Self::Forward => 16,
+        };
+        if protocol >= since { Encoding::Protobuf } else { Encoding::Legacy }
+    }
+
     /// The RPC type for a wire code; `None` if this version does not know it.
     #[must_use]
     pub const fn of_code(code: u8) -> Option<Self> {
@@ -51,10 +60,10 @@ pub trait Transport: Send + Sync + 'static {
     /// Calls the node at `address` (gRPC host and port), with timeout `timeout`.
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering;
 
-    /// The newest encoding that a node is known to read. It must not be taken from the tables, because a downgraded
-    /// node needs Raft to record its version there.
-    fn encoding(&self, _to: NodeId) -> Encoding {
-        Encoding::Legacy
+    /// The protocol version of the link to a node; 0 while it is down. It must not be taken from the tables, because a
+    /// downgraded node needs Raft to record its version there.
+    fn protocol(&self, _to: NodeId) -> u32 {
+        0
     }
 }
 

@@ -33,6 +33,7 @@ use written::Rows;
 
 pub use crate::spelling::nearest;
 pub use announcement::embed_audio;
+pub use portable::Portable;
 pub use preview::{Preview, Wrong};
 pub use suggestions::meant;
 pub use syntax_hints::{SyntaxHint, slips};

@@ -59,7 +59,7 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
     // The failure that ended the previous session may have left the bulk connection stalled.
     core.connections.reset_bulk(link.node);
     link.open(Arc::clone(&session));
-    let _reader = (link.protocol() >= crate::rpc::SINCE).then(|| core.connections.protobuf_reader(link.node));
+    let _protocol = core.connections.use_protocol(link.node, link.protocol());
     tokio::select! {
         ended = read_control(core, link.node, peer, control) => explain(ended),
         ended = read_messages(&session, messages) => explain(ended),

@@ -1,44 +1,11 @@
-//! The wire and log encoding: a version, a JSON header, and raw bodies that need not be parsed twice.
+//! The stored form of log entries.
 
 use super::Entry;
 use crate::Error;
 use crate::command::Command;
 use bytes::Bytes;
 use openraft::EntryPayload;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
-/// Incremented when older versions could not read the format. Adding header fields does not require it. 2 is
-/// taken by messages in protobuf.
-const VERSION: u8 = 1;
-
-/// Encodes a header followed by bodies.
-pub(crate) fn write<T: Serialize>(header: &T, bodies: &[&[u8]]) -> Result<Bytes, Error> {
-    let unwritable = |what: String| Error::Fault(format!("failed to encode a message: {what}"));
-    let mut frame = vec![VERSION, 0, 0, 0, 0];
-    serde_json::to_writer(&mut frame, header).map_err(|error| unwritable(error.to_string()))?;
-    let length = u32::try_from(frame.len() - 5).map_err(|error| unwritable(error.to_string()))?;
-    frame[1..5].copy_from_slice(&length.to_be_bytes());
-    bodies.iter().for_each(|body| frame.extend_from_slice(body));
-    Ok(frame.into())
-}
-
-/// Decodes the header and returns it with the remaining bytes.
-pub(crate) fn read<T: DeserializeOwned>(mut frame: Bytes) -> Result<(T, Bytes), String> {
-    let Some((&[version, a, b, c, d], _)) = frame.split_first_chunk::<5>() else {
-        return Err(format!("it has only {} bytes", frame.len()));
-    };
-    if version != VERSION {
-        return Err(format!("it is written in version {version}, and this node reads {VERSION}"));
-    }
-    let length = u32::from_be_bytes([a, b, c, d]) as usize;
-    let mut rest = frame.split_off(5);
-    if rest.len() < length {
-        return Err(format!("its header should have {length} bytes, but has {}", rest.len()));
-    }
-    let header = rest.split_to(length);
-    serde_json::from_slice(&header).map(|header| (header, rest)).map_err(|error| error.to_string())
-}
+use proto::legacy::frame;
 
 /// The raw bodies of these Raft log entries, in order.
 pub(super) fn bodies(entries: &[Entry]) -> Vec<&[u8]> {
@@ -67,12 +34,13 @@ pub(super) fn fill(entries: &mut [Entry], mut bodies: Bytes) -> Result<(), Strin
 
 /// Encodes one entry for the log.
 pub(super) fn write_entry(entry: &Entry) -> Result<Bytes, Error> {
-    write(entry, &bodies(std::slice::from_ref(entry)))
+    frame::encode(entry, &bodies(std::slice::from_ref(entry)))
+        .map_err(|what| Error::Fault(format!("failed to encode a log entry: {what}")))
 }
 
 /// Decodes an entry encoded by [`write_entry`].
 pub(super) fn read_entry(bytes: &[u8]) -> Result<Entry, String> {
-    let (mut entry, rest) = read::<Entry>(Bytes::copy_from_slice(bytes))?;
+    let (mut entry, rest) = frame::decode::<Entry>(Bytes::copy_from_slice(bytes))?;
     fill(std::slice::from_mut(&mut entry), rest)?;
     Ok(entry)
 }

@@ -4,7 +4,7 @@ use super::log::Log;
 use super::machine::{Data, on_blocking};
 use super::messages::{self, Ballot, Piece, Progress};
 use super::times::NO_VOTE;
-use super::{Entry, Id, Raft, Types, codec};
+use super::{Entry, Id, Raft, Types};
 use crate::Error;
 use crate::RaftCall;
 use crate::replica::spool::{Spool, SpoolFile};
@@ -106,8 +106,8 @@ impl Inbox {
                 messages::write(&self.snapshot(raft, from, piece).await?, encoding)
             }
             RaftCall::Transfer => {
-                let (request, _): (TransferLeaderRequest<Types>, _) = codec::read(body).map_err(garbled)?;
-                codec::write(&answer(raft.handle_transfer_leader(request).await)?, &[])
+                let request: TransferLeaderRequest<Types> = messages::read(body).map_err(garbled)?;
+                messages::write(&answer(raft.handle_transfer_leader(request).await)?, encoding)
             }
             RaftCall::Forward => Err(garbled("it is not a Raft message".into())),
         }

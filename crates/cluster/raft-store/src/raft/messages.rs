@@ -1,12 +1,16 @@
-//! Raft's messages in the protobuf of `raft.proto`, and in JSON for nodes before protocol 14.
+//! Raft's messages and their conversion to and from `raft.proto`.
 
 use super::{Id, Types, Vote, codec};
 use crate::Error;
 use bytes::Bytes;
 use openraft::SnapshotMeta;
 use openraft::alias::SnapshotMetaOf;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
-use proto::{Body, Encoding, RaftLogId, RaftVote, append_reply, snapshot_reply};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use proto::legacy::frame;
+use proto::{Body, Encoding, RaftLogId, RaftVote, append_reply, snapshot_reply, transfer_leader_reply};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -41,8 +45,8 @@ pub(super) enum Progress {
     Done(SnapshotResponse<Types>),
 }
 
-/// A request or a reply.
-pub(super) trait Message: Serialize + DeserializeOwned {
+/// A request or a reply. Its serde form is what older nodes read, and must not change.
+pub(crate) trait Message: Serialize + DeserializeOwned {
     type Wire: Body;
 
     fn to_wire(&self) -> Result<Self::Wire, Error>;
@@ -60,23 +64,24 @@ pub(super) trait Message: Serialize + DeserializeOwned {
     }
 }
 
-pub(super) fn write(message: &impl Message, encoding: Encoding) -> Result<Bytes, Error> {
+pub(crate) fn write(message: &impl Message, encoding: Encoding) -> Result<Bytes, Error> {
     match encoding {
-        Encoding::Legacy => codec::write(message, &message.bodies()),
+        Encoding::Legacy => frame::encode(message, &message.bodies())
+            .map_err(|what| Error::Fault(format!("failed to encode a message: {what}"))),
         Encoding::Protobuf => Ok(message.to_wire()?.to_body()),
     }
 }
 
-pub(super) fn read<T: Message>(body: Bytes) -> Result<T, String> {
+pub(crate) fn read<T: Message>(body: Bytes) -> Result<T, String> {
     if Encoding::of(&body) == Encoding::Protobuf {
         return T::from_wire(T::Wire::from_body(&body).ok_or("it is not valid protobuf")?);
     }
-    let (mut message, bodies) = codec::read::<T>(body)?;
+    let (mut message, bodies) = frame::decode::<T>(body)?;
     message.fill(bodies)?;
     Ok(message)
 }
 
-const NO_OUTCOME: &str = "its outcome is unknown to this release";
+pub(crate) const NO_OUTCOME: &str = "its outcome is unknown to this release";
 
 fn write_vote(vote: Vote) -> RaftVote {
     RaftVote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
@@ -231,6 +236,61 @@ impl Message for Progress {
     }
 }
 
+impl Message for TransferLeaderRequest<Types> {
+    type Wire = proto::TransferLeaderRequest;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        let (vote, last) = (Some(write_vote(*self.from_leader())), self.last_log_id().copied().map(write_id));
+        Ok(proto::TransferLeaderRequest { vote, to: *self.to_node_id(), last })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        Ok(Self::new(read_vote(wire.vote)?, wire.to, wire.last.map(read_id)))
+    }
+}
+
+impl Message for TransferLeaderResponse<Types> {
+    type Wire = proto::TransferLeaderReply;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        let outcome = match *self {
+            Ok(()) => transfer_leader_reply::Outcome::Accepted(proto::RaftAccepted {}),
+            Err(TransferLeaderError::VoteChanged { expected, actual }) => {
+                let (expected, actual) = (Some(write_vote(expected)), Some(write_vote(actual)));
+                transfer_leader_reply::Outcome::VoteChanged(proto::RaftVoteChanged { expected, actual })
+            }
+            Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
+                let (expected, actual) = (expected.map(write_id), actual.map(write_id));
+                transfer_leader_reply::Outcome::LogBehind(proto::RaftLogBehind { expected, actual })
+            }
+        };
+        Ok(proto::TransferLeaderReply { outcome: Some(outcome) })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        Ok(match wire.outcome.ok_or(NO_OUTCOME)? {
+            transfer_leader_reply::Outcome::Accepted(_) => Ok(()),
+            transfer_leader_reply::Outcome::VoteChanged(proto::RaftVoteChanged { expected, actual }) => {
+                Err(TransferLeaderError::VoteChanged { expected: read_vote(expected)?, actual: read_vote(actual)? })
+            }
+            transfer_leader_reply::Outcome::LogBehind(proto::RaftLogBehind { expected, actual }) => {
+                Err(TransferLeaderError::LogNotFlushed { expected: expected.map(read_id), actual: actual.map(read_id) })
+            }
+        })
+    }
+}
+
+/// Asserts that a message of older nodes is still read and written, and loses nothing in protobuf.
+#[cfg(test)]
+pub(crate) fn assert_compatible<T: Message>(json: &str, body: &str) {
+    let length = u32::try_from(json.len()).expect("a short header").to_be_bytes();
+    let released = Bytes::from([&[1], &length[..], json.as_bytes(), body.as_bytes()].concat());
+    let recode = |bytes, encoding| {
+        write(&read::<T>(bytes).unwrap_or_else(|why| panic!("{json}: {why}")), encoding).expect("it can be encoded")
+    };
+    assert_eq!(recode(recode(released.clone(), Encoding::Protobuf), Encoding::Legacy), released);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -241,6 +301,15 @@ mod tests {
         let json = write(&message, Encoding::Legacy).unwrap();
         let protobuf = write(&read::<T>(json.clone()).unwrap(), Encoding::Protobuf).unwrap();
         assert_eq!(write(&read::<T>(protobuf).unwrap(), Encoding::Legacy).unwrap(), json);
+    }
+
+    #[test]
+    fn released_leadership_transfer_is_unchanged() {
+        let vote = r#"{"leader_id":{"term":1,"node_id":2},"committed":true}"#;
+        let last = r#"{"leader_id":{"term":3,"node_id":4},"index":5}"#;
+        let request = format!(r#"{{"from_leader":{vote},"to_node_id":6,"last_log_id":{last}}}"#);
+        assert_compatible::<TransferLeaderRequest<Types>>(&request, "");
+        assert_compatible::<TransferLeaderResponse<Types>>(r#"{"Ok":null}"#, "");
     }
 
     #[test]
@@ -263,6 +332,14 @@ mod tests {
             check(VoteResponse::<Types> { vote, last_log_id, vote_granted: !vote.committed });
             let meta = SnapshotMeta { last_log_id, last_membership: Members::default() };
             check(Piece { vote, meta, number: 8, offset: 9, length: 10, crc: 11, data: "rows".into() });
+            check::<TransferLeaderResponse<Types>>(Err(TransferLeaderError::VoteChanged {
+                expected: vote,
+                actual: Vote::new(8, 9),
+            }));
+            check::<TransferLeaderResponse<Types>>(Err(TransferLeaderError::LogNotFlushed {
+                expected: Some(id(9)),
+                actual: last_log_id,
+            }));
             check(Progress::From(0));
             check(Progress::Done(SnapshotResponse::new(vote)));
         }

@@ -2,7 +2,7 @@
 
 use super::machine::{Data, on_blocking};
 use super::messages::{self, Ballot, Message, Piece, Progress};
-use super::{Id, Types, Vote, codec};
+use super::{Id, Types, Vote};
 use crate::replica::{Received, Replica, Taken, remove};
 use crate::{RaftCall, Transport};
 use bytes::Bytes;
@@ -65,12 +65,9 @@ impl Link {
         known.unwrap_or_else(|| self.address.clone())
     }
 
-    fn encode(&self, message: &impl Message) -> Result<Bytes, Fault> {
-        let encoding = self.network.transport.encoding(self.to);
-        messages::write(message, encoding).map_err(|error| Fault::Garbled(error.to_string()))
-    }
-
-    async fn call<T: Message>(&self, call: RaftCall, body: Bytes, timeout: Duration) -> Result<T, Fault> {
+    async fn call<T: Message>(&self, call: RaftCall, message: impl Message, timeout: Duration) -> Result<T, Fault> {
+        let encoding = call.encoding(self.network.transport.protocol(self.to));
+        let body = messages::write(&message, encoding).map_err(|error| Fault::Garbled(error.to_string()))?;
         messages::read(self.exchange(call, body, timeout).await?).map_err(Fault::Garbled)
     }
 
@@ -93,9 +90,8 @@ impl Link {
             let last = offset + bytes.len() as u64 == taken.length;
             let (length, crc) = (taken.length, taken.crc);
             let piece = Piece { vote, meta: meta.clone(), number, offset, length, crc, data: bytes.into() };
-            let body = self.encode(&piece)?;
             let timeout = if last { INSTALL_TIMEOUT } else { PIECE_TIMEOUT };
-            match self.call(RaftCall::Snapshot, body, timeout).await {
+            match self.call(RaftCall::Snapshot, piece, timeout).await {
                 Ok(Progress::Done(response)) => return Ok(response),
                 Ok(Progress::From(next)) => (offset, failures) = (next.min(taken.length), 0),
                 Err(fault) if failures >= TRIES => return Err(fault),
@@ -156,8 +152,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let body = self.encode(&rpc)?;
-        Ok(self.call(RaftCall::Append, body, option.hard_ttl().max(TIMEOUT)).await?)
+        Ok(self.call(RaftCall::Append, rpc, option.hard_ttl().max(TIMEOUT)).await?)
     }
 
     async fn vote(
@@ -165,8 +160,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let body = self.encode(&Ballot::Vote(rpc))?;
-        Ok(self.call(RaftCall::Vote, body, option.hard_ttl()).await?)
+        Ok(self.call(RaftCall::Vote, Ballot::Vote(rpc), option.hard_ttl()).await?)
     }
 
     async fn pre_vote(
@@ -174,8 +168,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let body = self.encode(&Ballot::PreVote(rpc))?;
-        Ok(self.call(RaftCall::Vote, body, option.hard_ttl()).await?)
+        Ok(self.call(RaftCall::Vote, Ballot::PreVote(rpc), option.hard_ttl()).await?)
     }
 
     async fn full_snapshot(
@@ -207,9 +200,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let body = codec::write(&rpc, &[]).map_err(|error| Fault::Garbled(error.to_string()))?;
-        let reply = self.exchange(RaftCall::Transfer, body, option.hard_ttl()).await?;
-        Ok(codec::read::<TransferLeaderResponse<Types>>(reply).map_err(Fault::Garbled)?.0)
+        Ok(self.call(RaftCall::Transfer, rpc, option.hard_ttl()).await?)
     }
 
     fn backoff(&self) -> Option<Backoff> {

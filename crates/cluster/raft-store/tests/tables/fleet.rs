@@ -45,8 +45,8 @@ const MESSAGE: usize = 4 << 20;
 
 impl Transport for Plug {
     /// Node 2 is of an older release.
-    fn encoding(&self, to: NodeId) -> proto::Encoding {
-        if to == 2 { proto::Encoding::Legacy } else { proto::Encoding::Protobuf }
+    fn protocol(&self, to: NodeId) -> u32 {
+        if to == 2 { 13 } else { PROTOCOL }
     }
 
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {

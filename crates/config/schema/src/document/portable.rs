@@ -9,36 +9,51 @@ use rustc_hash::FxHashMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Cow;
 
-#[derive(Serialize, Deserialize)]
-struct Portable {
-    rows: Vec<(Row, SourceLine)>,
-    marks: Vec<(RowKey, Vec<(String, u32)>)>,
-    kinds: Vec<String>,
-    decks_kept: Vec<Name>,
+/// A [`Document`] as plain data.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Portable {
+    /// The rows, each with the line on which it begins.
+    pub rows: Vec<(Row, SourceLine)>,
+    /// The lines of the rows' fields.
+    pub marks: Vec<(RowKey, Vec<(String, u32)>)>,
+    /// The tables that the files name.
+    pub kinds: Vec<String>,
+    /// The decks that are listed without rates.
+    pub decks_kept: Vec<Name>,
 }
 
 impl Serialize for Document {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Portable::from(self).serialize(serializer)
+    }
+}
+
+impl From<&Document> for Portable {
+    fn from(document: &Document) -> Self {
         let (mut rows, mut marks) = (Vec::new(), Vec::new());
-        for (row, place, lines) in self.rows.places() {
+        for (row, place, lines) in document.rows.places() {
             if !lines.is_empty() {
                 marks.push((row.key(), lines.into_iter().map(|(name, line)| (name.into_owned(), line)).collect()));
             }
             rows.push((row.clone(), place));
         }
-        let portable = Portable {
+        Self {
             rows,
             marks,
-            kinds: self.kinds.iter().map(|kind| kind.as_str().to_owned()).collect(),
-            decks_kept: self.decks_kept.iter().cloned().collect(),
-        };
-        portable.serialize(serializer)
+            kinds: document.kinds.iter().map(|kind| kind.as_str().to_owned()).collect(),
+            decks_kept: document.decks_kept.iter().cloned().collect(),
+        }
     }
 }
 
 impl<'de> Deserialize<'de> for Document {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Portable { rows, marks, kinds, decks_kept } = Portable::deserialize(deserializer)?;
+        Portable::deserialize(deserializer).map(Self::from)
+    }
+}
+
+impl From<Portable> for Document {
+    fn from(Portable { rows, marks, kinds, decks_kept }: Portable) -> Self {
         let mut document = Self {
             // Skip tables that this version does not know; they have no rows here either.
             kinds: kinds.iter().filter_map(|word| Kind::of_word(word)).collect(),
@@ -52,7 +67,7 @@ impl<'de> Deserialize<'de> for Document {
         }
         // The sender has already reported any duplicates.
         document.rows.settle();
-        Ok(document)
+        document
     }
 }
 

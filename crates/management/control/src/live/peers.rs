@@ -1,12 +1,13 @@
 //! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
-use super::question::{Answer, Page, Question, legacy};
+use super::question::{Answer, Page, Question};
 use api::Missing;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use mesh::{Kind, NodeMessage};
 use placement::{Liveness, Member, NodeId};
+use proto::legacy;
 use std::sync::Arc;
 use std::time::Duration;
 use switch::Parts;
@@ -165,9 +166,9 @@ pub(super) async fn exchange(
             Err(why) => Some(Answer::Refused { why }),
         });
     }
-    let body = legacy::encode(question).ok_or(mesh::Error::Unreachable(node))?;
+    let body = legacy::query::encode(question).ok_or(mesh::Error::Unreachable(node))?;
     let reply = mesh.ask(node, NodeMessage { kind: Kind::Query, body }, timeout).await?;
-    Ok(legacy::decode(&reply))
+    Ok(legacy::query::decode(&reply))
 }
 
 /// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the counts

@@ -1,10 +1,11 @@
 //! Answers other nodes' queries in separate tasks, with bounded concurrency.
 
 use super::local::Local;
-use super::question::{Answer, Question, legacy};
+use super::question::{Answer, Question};
 use bytes::Bytes;
 use mesh::{Reply, RpcReply};
 use proto::Method;
+use proto::legacy;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use switch::cluster::QueryHandler;
@@ -46,7 +47,7 @@ impl<R: QueryResponder> Answering<R> {
         let Some(decoding) = acquire(&self.decoding) else { return send(Answer::refused(BUSY)) };
         let (responder, permits) = (Arc::clone(&self.responder), Arc::clone(&self.permits));
         supervise::spawn(async move {
-            let Some(question) = legacy::decode::<Question>(&query) else { return send(unsupported()) };
+            let Some(question) = legacy::query::decode::<Question>(&query) else { return send(unsupported()) };
             // Only the history's JSON requests have no message.
             let method = question.clone().into_message().map_or(Method::AccessHistory, |request| request.method());
             drop(decoding);
@@ -69,7 +70,7 @@ impl<R: QueryResponder> QueryHandler for Answering<R> {
 
     fn handle_legacy(&self, query: Bytes, reply: Reply) {
         self.answer_legacy(query, move |answer| {
-            if let Some(body) = legacy::encode(&answer) {
+            if let Some(body) = legacy::query::encode(&answer) {
                 reply.send(body);
             }
         });
@@ -132,7 +133,7 @@ mod tests {
     fn ask(node: &Answering<StalledDisk>, question: Question, is_legacy: bool) -> BoxFuture<'static, Answer> {
         if is_legacy {
             let (reply, answer) = oneshot::channel();
-            node.answer_legacy(legacy::encode(&question).unwrap(), move |answer| reply.send(answer).unwrap());
+            node.answer_legacy(legacy::query::encode(&question).unwrap(), move |answer| reply.send(answer).unwrap());
             return Box::pin(async move { answer.await.unwrap() });
         }
         let (request, (reply, result)) = (question.into_message().unwrap(), oneshot::channel());

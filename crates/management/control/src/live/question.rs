@@ -1,6 +1,5 @@
 //! The queries that a node answers, for itself and for other nodes. Their rows are those of the API.
 
-pub(super) mod legacy;
 mod rpc;
 #[cfg(test)]
 mod tests;
@@ -169,7 +168,7 @@ pub(super) enum Question {
         /// The object's name.
         name: String,
         /// Its content.
-        #[serde(with = "legacy::as_base64")]
+        #[serde(with = "proto::legacy::query::as_base64")]
         content: Bytes,
     },
     /// Pause or resume a call's recording. Requires protocol [`RECORDINGS`].
@@ -362,7 +361,7 @@ pub(super) enum Answer {
     /// The reply to [`Question::ReadRecording`].
     ReadRecording {
         /// The object's content.
-        #[serde(with = "legacy::as_base64")]
+        #[serde(with = "proto::legacy::query::as_base64")]
         content: Bytes,
     },
     /// The reply to [`Question::StoreRecording`].

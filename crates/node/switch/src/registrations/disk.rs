@@ -9,11 +9,11 @@
 
 use super::contacts::Contacts;
 use super::wire::Copies;
-use crate::cluster::body;
 use crate::error::Error;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Wall;
+use proto::legacy::parcel;
 use rocksdb::ErrorKind::{Aborted, Busy, IOError};
 use rocksdb::{DB, IteratorMode, LogLevel, WriteBatch};
 use rustc_hash::FxHashSet;
@@ -136,7 +136,7 @@ impl Disk {
                     break;
                 }
             };
-            let kept: Option<Kept> = body::decode(&value);
+            let kept: Option<Kept> = parcel::decode(&value);
             let taken = kept.is_some_and(|kept| {
                 let passed = now.wall.0.saturating_sub(kept.written.0);
                 contacts.bring_back(&kept.copies.complete(), passed, kept.edge, now)
@@ -208,7 +208,7 @@ impl Disk {
                 if copies.rows.iter().all(|(_, row)| row.is_none()) {
                     batch.delete(name.as_bytes());
                 } else {
-                    batch.put(name.as_bytes(), body::encode(&Kept { written: now.wall, edge, copies }));
+                    batch.put(name.as_bytes(), parcel::encode(&Kept { written: now.wall, edge, copies }));
                 }
             }
             self.unsynced.lock().get_or_insert_with(Instant::now);

@@ -362,10 +362,10 @@ fn a_node_that_knows_no_stamps_is_understood() {
         let there = Contacts::default();
         there.store(&bound_at(ALICE, uri, now), FIRST, now).expect("room");
         let copies = there.copies([ALICE], now);
-        let before: Before = crate::cluster::body::decode(&copies.clone().encode(proto::Encoding::Legacy))
+        let before: Before = proto::legacy::parcel::decode(&copies.clone().encode(proto::Encoding::Legacy))
             .expect("it reads what it knows");
         assert_eq!(before.rows.len(), 1);
-        let copies = Copies::decode(&crate::cluster::body::encode(&before)).expect("it is read");
+        let copies = Copies::decode(&proto::legacy::parcel::encode(&before)).expect("it is read");
         here.adopt(&copies, now).expect("room");
         assert_eq!(contact_in(&here, now).as_deref(), Some(uri), "each is taken");
     }

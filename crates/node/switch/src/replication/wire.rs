@@ -2,10 +2,13 @@
 
 mod protobuf;
 
+use super::store::{before, millis};
 use crate::cluster::Cluster;
 use ::call::CallId;
 use bytes::Bytes;
 use placement::{Cluster as Replicated, Liveness, NodeId};
+use primitives::clock::Instant;
+use proto::UpdateTimes;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Identifies one incarnation of a node: one period of its membership, until it restarts or is fenced.
@@ -88,6 +91,43 @@ pub(crate) enum Message {
         /// had it.
         calls: Vec<(CallId, u32)>,
     },
+}
+
+/// A message with the times that let its recipient date the updates in it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Timed {
+    pub(crate) message: Message,
+    /// `None` from a node before protocol 16.
+    #[serde(skip)]
+    times: Option<UpdateTimes>,
+}
+
+impl Timed {
+    /// A message whose ages count from `now`.
+    pub(crate) fn new(cluster: &Cluster, now: Instant, message: Message) -> Self {
+        let times = UpdateTimes { incarnation: cluster.incarnation(), sent_us: now.as_micros(), watermark_us: 0 };
+        Self { message, times: Some(times) }
+    }
+
+    /// Adds that the recipient has confirmed the end of every call that ended before `watermark`.
+    pub(super) fn with_watermark(self, watermark: Option<Instant>) -> Self {
+        let watermark_us = watermark.map_or(0, |at| at.as_micros());
+        Self { times: self.times.map(|times| UpdateTimes { watermark_us, ..times }), ..self }
+    }
+
+    /// When node `from` sent the message, by this node's clock.
+    pub(crate) fn sent(&self, cluster: &Cluster, from: NodeId) -> Instant {
+        let transit_ms = cluster.mesh().zip(self.times).map_or(0, |(mesh, times)| {
+            millis(mesh.transit_time(from, times.incarnation, Instant::from_micros(times.sent_us)))
+        });
+        before(supervise::now().mono, transit_ms)
+    }
+
+    /// The watermark by this node's clock, given the result of [`Self::sent`].
+    pub(crate) fn watermark(&self, sent: Instant) -> Option<Instant> {
+        let times = self.times.filter(|times| times.watermark_us > 0)?;
+        sent.as_micros().checked_sub(times.sent_us.saturating_sub(times.watermark_us)).map(Instant::from_micros)
+    }
 }
 
 /// The first inter-node protocol version with [`Message::Locate`].
@@ -191,7 +231,8 @@ fn or_no<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Wire as _, body};
+    use crate::cluster::Wire as _;
+    use proto::legacy::parcel;
 
     #[test]
     fn messages_round_trip_and_garbage_is_rejected() {
@@ -210,11 +251,24 @@ mod tests {
     }
 
     #[test]
+    fn watermark_is_converted_to_the_recipients_clock_and_hidden_from_older_nodes() {
+        let message = Message::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces: Vec::new() };
+        let times = Some(UpdateTimes { incarnation: 5, sent_us: 900, watermark_us: 0 });
+        let (timed, at) = (Timed { message: message.clone(), times }, Instant::from_micros);
+        assert_eq!(timed.watermark(at(5_000)), None);
+        for (encoding, watermark) in [(proto::Encoding::Protobuf, Some(at(4_800))), (proto::Encoding::Legacy, None)] {
+            let encoded = timed.clone().with_watermark(Some(at(700))).encode(encoding);
+            assert_eq!(Timed::decode(&encoded).expect("readable").watermark(at(5_000)), watermark);
+            assert_eq!(Message::decode(&encoded).as_ref(), Some(&message));
+        }
+    }
+
+    #[test]
     fn older_nodes_report_calls_but_no_credit() {
         let calls = |call| vec![CallId { shard: 1, epoch: 2, call }];
         let known = Known { taken: calls(3), undecided: calls(4), owes: true };
-        assert_eq!(body::decode(&body::encode(&known)), Some((calls(3), calls(4))), "they read what they know");
-        let message = body::encode(&(calls(3), calls(4)));
+        assert_eq!(parcel::decode(&parcel::encode(&known)), Some((calls(3), calls(4))), "they read what they know");
+        let message = parcel::encode(&(calls(3), calls(4)));
         assert_eq!(Known::decode(&message), Some(Known { owes: false, ..known }));
     }
 }

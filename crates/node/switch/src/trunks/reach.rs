@@ -193,6 +193,7 @@ async fn any(mut tasks: JoinSet<bool>) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::body;
+    use proto::legacy::parcel;
 
     #[test]
     fn messages_read_back() {
@@ -200,8 +201,8 @@ mod tests {
         let partners = vec![([192, 0, 2, 7], 5060).into()];
         let report = Report { is_lost: true, unreachable: ["north".into()].into(), partners, ..Report::default() };
         for message in [Message::Probe(vec![target]), Message::Report(report), Message::KeepDrained] {
-            body::assert_compatible::<Message>(&[&body::encode(&message)]);
-            assert_eq!(body::decode(&body::encode(&message)), Some(message));
+            body::assert_compatible::<Message>(&[&parcel::encode(&message)]);
+            assert_eq!(parcel::decode(&parcel::encode(&message)), Some(message));
         }
     }
 }

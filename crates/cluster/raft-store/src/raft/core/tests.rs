@@ -1,6 +1,6 @@
 use super::*;
 use crate::command::RequestId;
-use crate::raft::{Entry, codec, forgetting};
+use crate::raft::{Entry, forgetting, messages};
 use crate::store::Engine;
 use crate::{Alone, Answering, Options, Storage, Unreachable};
 use openraft::EntryPayload;
@@ -58,9 +58,9 @@ async fn behind(core: &Core) -> (Running, AppendEntriesRequest<Types>) {
 }
 
 async fn hear(running: &Running, sent: &AppendEntriesRequest<Types>) {
-    let body = codec::write(sent, &codec::bodies(&sent.entries)).expect("it can be written");
+    let body = messages::write(sent, proto::Encoding::Protobuf).expect("it can be written");
     let answer = running.take(LEADER, RaftCall::Append, body).await.expect("it answers");
-    let (answer, _) = codec::read::<AppendEntriesResponse<Types>>(answer).expect("an answer");
+    let answer = messages::read::<AppendEntriesResponse<Types>>(answer).expect("an answer");
     assert!(answer.is_success(), "{answer:?}");
 }
 

@@ -1,13 +1,14 @@
 //! Queries and replies in both of their forms, and paging.
 
 use super::*;
+use proto::legacy;
 use serde_json::{Value, json};
 
 /// Decodes the JSON of protocol 13, and checks that this release writes the same.
 fn released<T: Serialize + serde::de::DeserializeOwned>(mut json: Value) -> T {
     json["version"] = 1.into();
-    let read: T = legacy::decode(json.to_string().as_bytes()).unwrap_or_else(|| panic!("{json}"));
-    assert_eq!(serde_json::from_slice::<Value>(&legacy::encode(&read).unwrap()).unwrap(), json);
+    let read: T = legacy::query::decode(json.to_string().as_bytes()).unwrap_or_else(|| panic!("{json}"));
+    assert_eq!(serde_json::from_slice::<Value>(&legacy::query::encode(&read).unwrap()).unwrap(), json);
     read
 }
 
@@ -83,7 +84,7 @@ fn history_requests_and_refusals_keep_their_json() {
 
 #[test]
 fn unknown_json_fields_are_ignored_and_unknown_queries_are_rejected() {
-    let decode = |text: &str| legacy::decode::<Question>(text.as_bytes());
+    let decode = |text: &str| legacy::query::decode::<Question>(text.as_bytes());
     let call = Question::Call { id: "1.2.3".into(), messages: false };
     assert_eq!(decode(r#"{"version":1,"ask":"call","id":"1.2.3","sorted":true}"#), Some(call));
     for text in [r#"{"version":1,"ask":"weather"}"#, r#"{"version":2,"ask":"node"}"#, "{", ""] {

@@ -1,13 +1,9 @@
-//! The form of the requests for nodes before protocol 14: JSON with the rows in Base64, and long replies in parts.
+//! JSON text, with long replies in parts.
 
-use super::{Reply, Request, Rows};
-use crate::error::{Result, failed};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use cdr::Error;
-use parking_lot::Mutex;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
 
 /// The most bytes of a reply per message. A message must stay below 1 MB, even if JSON escapes every byte.
 const PART_BYTES: usize = 256 << 10;
@@ -22,44 +18,47 @@ enum Paging {
     More(u64),
     /// A part, and the ticket for the next unless it is the last.
     Part(String, Option<u64>),
-}
-
-impl Serialize for Rows {
-    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
-        serializer.serialize_str(&STANDARD.encode(&self.0))
-    }
-}
-
-impl<'de> Deserialize<'de> for Rows {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Self, D::Error> {
-        STANDARD.decode(String::deserialize(deserializer)?).map(|bytes| Self(bytes.into())).map_err(de::Error::custom)
-    }
+    /// The history's own reply for a failure.
+    Unavailable(String),
 }
 
 /// Sends a request, and collects all parts of its reply.
-pub(crate) fn ask(request: &Request, send: impl Fn(String) -> std::result::Result<String, String>) -> Result<Reply> {
-    let (mut reply, mut text) = (send(encode(request)).map_err(Error::Unavailable)?, String::new());
+///
+/// # Errors
+/// The error of `send`, or a description of a malformed reply.
+pub fn ask<R: DeserializeOwned>(
+    request: &impl Serialize,
+    send: impl Fn(String) -> Result<String, String>,
+) -> Result<R, String> {
+    let (mut reply, mut text) = (send(encode(request))?, String::new());
     while let Ok(Paging::Part(part, ticket)) = serde_json::from_str(&reply) {
         text.push_str(&part);
         reply = match ticket {
-            Some(ticket) => send(encode(&Paging::More(ticket))).map_err(Error::Unavailable)?,
+            Some(ticket) => send(encode(&Paging::More(ticket)))?,
             None => std::mem::take(&mut text),
         };
     }
-    serde_json::from_str(&reply).map_err(failed)
+    serde_json::from_str(&reply).map_err(|error| format!("malformed reply from the CDR history: {error}"))
 }
 
-/// Answers a message from [`ask`]. `handle` gets `None` for an unknown request.
-pub(crate) fn answer(
-    message: &str,
-    unsent: &Mutex<LongReplies>,
-    handle: impl FnOnce(Option<Request>) -> Reply,
-) -> String {
-    if let Ok(Paging::More(ticket)) = serde_json::from_str(message) {
-        return unsent.lock().next(ticket);
+/// Answers the messages of [`ask`].
+#[derive(Debug, Default)]
+pub struct Server(Mutex<LongReplies>);
+
+impl Server {
+    /// Answers one message. `handle` gets `None` for an unknown request.
+    pub fn answer<Q: DeserializeOwned, R: Serialize>(
+        &self,
+        message: &str,
+        handle: impl FnOnce(Option<Q>) -> R,
+    ) -> String {
+        let unsent = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Ok(Paging::More(ticket)) = serde_json::from_str(message) {
+            return unsent().next(ticket);
+        }
+        let reply = encode(&handle(serde_json::from_str(message).ok()));
+        unsent().first(reply)
     }
-    let reply = encode(&handle(serde_json::from_str(message).ok()));
-    unsent.lock().first(reply)
 }
 
 fn encode(message: &impl Serialize) -> String {
@@ -67,8 +66,8 @@ fn encode(message: &impl Serialize) -> String {
 }
 
 /// The unsent parts of replies that exceed one message.
-#[derive(Default)]
-pub(crate) struct LongReplies {
+#[derive(Debug, Default)]
+struct LongReplies {
     last_ticket: u64,
     unsent: VecDeque<(u64, String)>,
 }
@@ -83,7 +82,7 @@ impl LongReplies {
         let found = self.unsent.iter().position(|(known, _)| *known == ticket).and_then(|at| self.unsent.remove(at));
         match found {
             Some((_, text)) => self.part(text),
-            None => encode(&Reply::Unavailable("too many long replies at once".to_owned())),
+            None => encode(&Paging::Unavailable("too many long replies at once".to_owned())),
         }
     }
 

@@ -1,6 +1,4 @@
-//! The form of the queries for nodes before protocol 14: tagged, versioned JSON in a message of [`mesh::Kind::Query`].
-//!
-//! The serde attributes of [`Question`](super::Question) and [`Answer`](super::Answer) define the fields.
+//! A JSON object with a `version` field, in a message of kind 6.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -16,26 +14,37 @@ struct Versioned<T> {
 }
 
 /// Encodes a query or a reply; `None` if it has no JSON form.
-pub(crate) fn encode<T: Serialize>(what: &T) -> Option<Bytes> {
+pub fn encode<T: Serialize>(what: &T) -> Option<Bytes> {
     serde_json::to_vec(&Versioned { version: VERSION, what }).ok().map(Bytes::from)
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+/// Decodes a query or a reply; `None` if it is malformed or has a newer version.
+#[must_use]
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let read: Versioned<T> = serde_json::from_slice(bytes).ok()?;
     (read.version <= VERSION).then_some(read.what)
 }
 
-pub(super) mod as_base64 {
+/// Bytes within JSON, for `#[serde(with)]`.
+pub mod as_base64 {
     use base64::Engine as _;
     use base64::prelude::BASE64_STANDARD;
     use bytes::Bytes;
     use serde::{Deserialize as _, Deserializer, Serializer, de};
 
-    pub(crate) fn serialize<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+    /// Writes padded Base64.
+    ///
+    /// # Errors
+    /// Those of the serializer.
+    pub fn serialize<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&BASE64_STANDARD.encode(bytes))
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    /// Reads padded Base64.
+    ///
+    /// # Errors
+    /// The value is not a string in Base64.
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
         BASE64_STANDARD.decode(String::deserialize(deserializer)?).map(Bytes::from).map_err(de::Error::custom)
     }
 }

@@ -1,0 +1,246 @@
+//! Converts the leader's replies to and from `LeaderReply` in `leader.proto`.
+
+use super::stored;
+use crate::outcome::{Outcome, Reply};
+use crate::raft::{Message, NO_OUTCOME};
+use crate::{Applied, EditReply, Error};
+use placement::Stale;
+use proto::cluster_outcome::Result as ClusterResult;
+use proto::leader_error::Reason;
+use proto::leader_reply::Outcome as Wire;
+use proto::ledger_outcome::Result as LedgerResult;
+use proto::{EditRefusal, EditedRow, Empty, ValidationError};
+use schema::SourceLine;
+use schema::resource::{Code, Refusal, Shown};
+use std::path::Path;
+
+/// An enum of another crate that has the same variants as a generated one.
+trait Enumeration: Sized {
+    fn number(&self) -> i32;
+    fn from_number(number: i32) -> Result<Self, String>;
+}
+
+macro_rules! enumerations {
+    ($($type:ty => $wire:ident { $($variant:ident),* })*) => {$(
+        impl Enumeration for $type {
+            fn number(&self) -> i32 {
+                match self {
+                    $(Self::$variant => proto::$wire::$variant as i32,)*
+                }
+            }
+
+            fn from_number(number: i32) -> Result<Self, String> {
+                Ok(match proto::$wire::try_from(number).map_err(|_| NO_OUTCOME)? {
+                    $(proto::$wire::$variant => Self::$variant,)*
+                })
+            }
+        }
+    )*};
+}
+
+enumerations! {
+    access::tokens::Outcome => TokensOutcome { Done, NameTaken, NoAccount, Full }
+    access::logins::Outcome => LoginsOutcome { Done, NameTaken, NoLogin, NoAccount, Stale, Full }
+    fraud::Outcome => FraudOutcome { Done, NotFound, Closed, Full }
+    Code => RefusalCode {
+        Invalid, NotFound, Exists, InUse, OtherAccount, Foreign, Forbidden, Stale, Unconfirmed, KeyReused
+    }
+}
+
+impl Message for Result<Reply, Error> {
+    type Wire = proto::LeaderReply;
+
+    fn to_wire(&self) -> Result<Self::Wire, Error> {
+        let (index, outcome) = match self.clone() {
+            Ok(reply) => (reply.index, write_outcome(reply.outcome)?),
+            Err(error) => (0, Wire::Error(proto::LeaderError { reason: Some(write_error(error)?) })),
+        };
+        Ok(proto::LeaderReply { index, outcome: Some(outcome) })
+    }
+
+    fn from_wire(wire: Self::Wire) -> Result<Self, String> {
+        let outcome = match wire.outcome.ok_or(NO_OUTCOME)? {
+            Wire::Error(error) => return read_error(error.reason.ok_or(NO_OUTCOME)?).map(Err),
+            Wire::Done(_) => Outcome::Nothing,
+            Wire::Revision(proto::AppliedRevision { revision, lines }) => {
+                Outcome::Revision(Applied { revision, lines })
+            }
+            Wire::Edited(proto::EditedRows { revision, rows, lines, losses, is_replayed }) => {
+                let rows = rows.into_iter().map(read_row).collect::<Result<_, _>>()?;
+                Outcome::Edited(Box::new(EditReply { revision, rows, lines, losses, is_replayed }))
+            }
+            Wire::Cluster(outcome) => Outcome::Cluster(read_cluster(outcome.node, outcome.result.ok_or(NO_OUTCOME)?)),
+            Wire::Ledger(outcome) => Outcome::Money(read_ledger(outcome.result.ok_or(NO_OUTCOME)?)?),
+            Wire::Tokens(number) => Outcome::Tokens(Enumeration::from_number(number)?),
+            Wire::Fraud(number) => Outcome::Fraud(Enumeration::from_number(number)?),
+            Wire::Logins(number) => Outcome::Logins(Enumeration::from_number(number)?),
+            Wire::Mail(outcome) if outcome.is_full => Outcome::Mail(mail_queue::Outcome::Full),
+            Wire::Mail(outcome) => Outcome::Mail(mail_queue::Outcome::Done(outcome.ids)),
+        };
+        Ok(Ok(Reply { index: wire.index, outcome }))
+    }
+}
+
+fn write_outcome(outcome: Outcome) -> Result<Wire, Error> {
+    Ok(match outcome {
+        Outcome::Nothing => Wire::Done(Empty {}),
+        Outcome::Revision(Applied { revision, lines }) => Wire::Revision(proto::AppliedRevision { revision, lines }),
+        Outcome::Edited(reply) => {
+            let EditReply { revision, rows, lines, losses, is_replayed } = *reply;
+            let rows = rows.into_iter().map(write_row).collect::<Result<_, _>>()?;
+            Wire::Edited(proto::EditedRows { revision, rows, lines, losses, is_replayed })
+        }
+        Outcome::Cluster(outcome) => Wire::Cluster(write_cluster(outcome)),
+        Outcome::Money(outcome) => Wire::Ledger(proto::LedgerOutcome { result: Some(write_ledger(outcome)?) }),
+        Outcome::Tokens(outcome) => Wire::Tokens(outcome.number()),
+        Outcome::Fraud(outcome) => Wire::Fraud(outcome.number()),
+        Outcome::Logins(outcome) => Wire::Logins(outcome.number()),
+        Outcome::Mail(mail_queue::Outcome::Done(ids)) => Wire::Mail(proto::MailOutcome { ids, is_full: false }),
+        Outcome::Mail(mail_queue::Outcome::Full) => Wire::Mail(proto::MailOutcome { ids: Vec::new(), is_full: true }),
+    })
+}
+
+fn write_row(row: Option<Shown>) -> Result<EditedRow, Error> {
+    let Some(Shown { key, row, etag }) = row else { return Ok(EditedRow::default()) };
+    Ok(EditedRow { key: stored::write(&key)?, row: stored::write(&row)?, etag })
+}
+
+fn read_row(EditedRow { key, row, etag }: EditedRow) -> Result<Option<Shown>, String> {
+    if key.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Shown { key: stored::read(&key)?, row: stored::read(&row)?, etag }))
+}
+
+fn write_cluster(outcome: placement::Outcome) -> proto::ClusterOutcome {
+    let (node, result) = match outcome {
+        placement::Outcome::Done { node, incarnation } => (node, ClusterResult::Done(incarnation)),
+        placement::Outcome::Stale(stale) => match stale {
+            Stale::Founded => (0, ClusterResult::AlreadyFounded(Empty {})),
+            Stale::Unfounded => (0, ClusterResult::NotFounded(Empty {})),
+            Stale::NameTaken(name) => (0, ClusterResult::NameTaken(name)),
+            Stale::Unknown(node) => (node, ClusterResult::UnknownNode(Empty {})),
+            Stale::Incarnation(node) => (node, ClusterResult::Restarted(Empty {})),
+            Stale::Fenced(node) => (node, ClusterResult::Fenced(Empty {})),
+            Stale::Owns(node, shards) => (node, ClusterResult::OwnsShards(shards as u64)),
+            Stale::Full(members) => (0, ClusterResult::Full(members as u64)),
+            Stale::Malformed(what) => (0, ClusterResult::Malformed(what)),
+            Stale::Steps(moves) => (0, ClusterResult::TooManyMoves(moves as u64)),
+            Stale::Moved => (0, ClusterResult::StaleMoves(Empty {})),
+        },
+    };
+    proto::ClusterOutcome { node, result: Some(result) }
+}
+
+fn read_cluster(node: placement::NodeId, result: ClusterResult) -> placement::Outcome {
+    placement::Outcome::Stale(match result {
+        ClusterResult::Done(incarnation) => return placement::Outcome::Done { node, incarnation },
+        ClusterResult::AlreadyFounded(_) => Stale::Founded,
+        ClusterResult::NotFounded(_) => Stale::Unfounded,
+        ClusterResult::NameTaken(name) => Stale::NameTaken(name),
+        ClusterResult::UnknownNode(_) => Stale::Unknown(node),
+        ClusterResult::Restarted(_) => Stale::Incarnation(node),
+        ClusterResult::Fenced(_) => Stale::Fenced(node),
+        ClusterResult::OwnsShards(shards) => Stale::Owns(node, read_count(shards)),
+        ClusterResult::Full(members) => Stale::Full(read_count(members)),
+        ClusterResult::Malformed(what) => Stale::Malformed(what),
+        ClusterResult::TooManyMoves(moves) => Stale::Steps(read_count(moves)),
+        ClusterResult::StaleMoves(_) => Stale::Moved,
+    })
+}
+
+fn read_count(count: u64) -> usize {
+    usize::try_from(count).unwrap_or(usize::MAX)
+}
+
+fn write_ledger(outcome: ledger::Outcome) -> Result<LedgerResult, Error> {
+    Ok(match outcome {
+        ledger::Outcome::Done => LedgerResult::Done(Empty {}),
+        ledger::Outcome::Known(payment) => LedgerResult::Duplicate(stored::write(&payment)?),
+        ledger::Outcome::NoAccount => LedgerResult::NoAccount(Empty {}),
+        ledger::Outcome::Elsewhere(expected) => LedgerResult::OutOfSequence(proto::LedgerPosition { expected }),
+        ledger::Outcome::Stranger => LedgerResult::NotMember(Empty {}),
+    })
+}
+
+fn read_ledger(result: LedgerResult) -> Result<ledger::Outcome, String> {
+    Ok(match result {
+        LedgerResult::Done(_) => ledger::Outcome::Done,
+        LedgerResult::Duplicate(payment) => ledger::Outcome::Known(stored::read(&payment)?),
+        LedgerResult::NoAccount(_) => ledger::Outcome::NoAccount,
+        LedgerResult::OutOfSequence(position) => ledger::Outcome::Elsewhere(position.expected),
+        LedgerResult::NotMember(_) => ledger::Outcome::Stranger,
+    })
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "`Error::for_wire` has replaced the other variants")]
+fn write_error(error: Error) -> Result<Reason, Error> {
+    Ok(match error {
+        Error::Refused(errors) => {
+            let errors = errors.into_iter().map(write_invalid).collect::<Result<_, _>>()?;
+            Reason::Invalid(proto::ValidationErrors { errors })
+        }
+        Error::Edit(refusals) => {
+            Reason::Refused(proto::EditRefusals { refusals: refusals.into_iter().map(write_refusal).collect() })
+        }
+        Error::Moved { expected, found } => Reason::Moved(proto::RevisionMoved { expected, found }),
+        Error::NoRevision { asked, oldest, newest } => Reason::NoRevision(proto::NoRevision { asked, oldest, newest }),
+        Error::Busy => Reason::Busy(Empty {}),
+        Error::Pending => Reason::Pending(Empty {}),
+        Error::NoQuorum(what) => Reason::NoQuorum(what),
+        Error::Write(what) => Reason::Write(what),
+        Error::Membership(what) => Reason::Membership(what),
+        Error::Fault(what) => Reason::Fault(what),
+        other => Reason::Fault(other.to_string()),
+    })
+}
+
+fn read_error(reason: Reason) -> Result<Error, String> {
+    Ok(match reason {
+        Reason::Invalid(list) => Error::Refused(list.errors.into_iter().map(read_invalid).collect::<Result<_, _>>()?),
+        Reason::Refused(list) => Error::Edit(list.refusals.into_iter().map(read_refusal).collect::<Result<_, _>>()?),
+        Reason::Moved(proto::RevisionMoved { expected, found }) => Error::Moved { expected, found },
+        Reason::NoRevision(proto::NoRevision { asked, oldest, newest }) => Error::NoRevision { asked, oldest, newest },
+        Reason::Busy(_) => Error::Busy,
+        Reason::Pending(_) => Error::Pending,
+        Reason::NoQuorum(what) => Error::NoQuorum(what),
+        Reason::Write(what) => Error::Write(what),
+        Reason::Membership(what) => Error::Membership(what),
+        Reason::Fault(what) => Error::Fault(what),
+    })
+}
+
+fn write_invalid(error: schema::Error) -> Result<ValidationError, Error> {
+    let at = |SourceLine { file, line }| ValidationError {
+        file: file.display().to_string(),
+        line,
+        ..ValidationError::default()
+    };
+    Ok(match error {
+        schema::Error::Written { place, what, hint } => ValidationError { what, hint, ..at(place) },
+        schema::Error::Cell { place, column, header, what, hint } => {
+            ValidationError { what, hint, column: Some(column), header, ..at(place) }
+        }
+        schema::Error::Row { key, what, hint } => {
+            ValidationError { what, hint, key: Some(stored::write(&key)?), ..ValidationError::default() }
+        }
+    })
+}
+
+fn read_invalid(error: ValidationError) -> Result<schema::Error, String> {
+    let ValidationError { what, hint, key, file, line, column, header } = error;
+    let place = SourceLine { file: Path::new(&file).into(), line };
+    Ok(match (key, column) {
+        (Some(key), _) => schema::Error::Row { key: stored::read(&key)?, what, hint },
+        (None, Some(column)) => schema::Error::Cell { place, column, header, what, hint },
+        (None, None) => schema::Error::Written { place, what, hint },
+    })
+}
+
+fn write_refusal(Refusal { code, what, hint, row, field, edit }: Refusal) -> EditRefusal {
+    EditRefusal { code: code.number(), what, hint, row, field, edit: edit.map(|position| position as u64) }
+}
+
+fn read_refusal(EditRefusal { code, what, hint, row, field, edit }: EditRefusal) -> Result<Refusal, String> {
+    Ok(Refusal { code: Code::from_number(code)?, what, hint, row, field, edit: edit.map(read_count) })
+}

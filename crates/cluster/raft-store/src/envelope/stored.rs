@@ -1,0 +1,22 @@
+//! The fields of `leader.proto` that hold JSON.
+
+use crate::Error;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub(super) fn write(value: &impl Serialize) -> Result<String, Error> {
+    serde_json::to_string(value).map_err(|error| Error::Fault(format!("failed to encode a message: {error}")))
+}
+
+pub(super) fn read<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+    // The log is read from slices too, so each type's parser is compiled once.
+    serde_json::from_slice(json.as_bytes()).map_err(|error| error.to_string())
+}
+
+pub(super) fn write_all(values: &[impl Serialize]) -> Result<Vec<String>, Error> {
+    values.iter().map(write).collect()
+}
+
+pub(super) fn read_all<T: DeserializeOwned>(values: Vec<String>) -> Result<Vec<T>, String> {
+    values.into_iter().map(|json| read(&json)).collect()
+}
