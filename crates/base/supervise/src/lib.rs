@@ -12,7 +12,6 @@
 
 mod actor_handle;
 mod backlog;
-mod backoff;
 mod now;
 mod service;
 mod spawn;
@@ -24,7 +23,6 @@ mod workers;
 
 pub use actor_handle::ActorHandle;
 pub use backlog::Backlog;
-pub use backoff::Backoff;
 pub use now::{now, see_clocks_through, until_tick};
 pub use service::{Service, Shutdown, Sleeper, State};
 pub use spawn::spawn;

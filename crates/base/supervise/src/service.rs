@@ -2,10 +2,10 @@
 //!
 //! A service's failure never escalates, because no service is worth the calls that a restart of the node would end.
 
-use crate::backoff::Backoff;
 use crate::status::{Activity, Inspect, Status};
 use crate::task::Task;
 use crate::threads;
+use primitives::backoff::Backoff;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::cell::RefCell;
 use std::pin::Pin;

@@ -9,6 +9,7 @@ use crate::outbox::reader::Reader;
 use crate::{Handle, count};
 use cdr::{Cdr, Rejected, Sink};
 use parking_lot::Mutex;
+use primitives::backoff::Backoff;
 use primitives::clock::Wall;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -160,7 +161,7 @@ impl Feeder {
     }
 
     fn run(&mut self, sleeper: &Sleeper) {
-        let (sink, mut retry) = (self.options.name.clone(), supervise::Backoff::new(FIRST_RETRY, LONGEST_RETRY));
+        let (sink, mut retry) = (self.options.name.clone(), Backoff::new(FIRST_RETRY, LONGEST_RETRY));
         loop {
             let pause = match self.deliver() {
                 Ok(has_more) => {

@@ -5,11 +5,12 @@
 //! then. For the same reason `cdr_totals` has one row per fact instead of sums.
 
 use crate::batch::{unavailable, write_isolating};
-use crate::schema::{self, DIMENSIONS, MEASURES, hex, list};
+use crate::schema::{self, DIMENSIONS, MEASURES, list};
 use crate::store::{Database, OnRow};
 use crate::web::{Response, Web};
 use cdr::{Cdr, Column, Error, Fact, Kind, Rejected, Sink};
 use net::certificates::trust::Authorities;
+use primitives::secret::hex;
 use serde_json::Value;
 use std::collections::HashSet;
 use std::io::{BufRead as _, BufReader};

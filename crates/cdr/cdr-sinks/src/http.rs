@@ -61,5 +61,5 @@ impl Sink for Endpoint {
 fn batch_id(rows: &[Cdr]) -> String {
     let ids: Vec<&str> = rows.iter().map(Cdr::id).collect();
     let hash = digest::digest(&digest::SHA256, ids.join("\n").as_bytes());
-    format!("cdr_{}", crate::schema::hex(&hash.as_ref()[..16]))
+    format!("cdr_{}", primitives::secret::hex(&hash.as_ref()[..16]))
 }

@@ -6,13 +6,14 @@ mod error;
 mod tables;
 
 use crate::batch::write_isolating;
-use crate::schema::{self, DIMENSIONS, MEASURES, hex, list};
+use crate::schema::{self, DIMENSIONS, MEASURES, list};
 use crate::store::{Database, OnRow};
 use cdr::{Cdr, Column, Error, Fact, Key, Kind, Measures, Rejected, Sink};
 use connection::Pool;
 use error::failed;
 use futures_util::TryStreamExt as _;
 use net::certificates::trust::Authorities;
+use primitives::secret::hex;
 use std::collections::{BTreeMap, HashSet};
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, SimpleQueryMessage, Transaction};

@@ -4,7 +4,6 @@
 
 use cdr::{Amount, Cdr, Column, Dimension, Filter, Key, Measures};
 use primitives::clock::Wall;
-use std::fmt::Write as _;
 
 /// The span of one row of `cdr_totals` in milliseconds. Every time zone's hours begin on a quarter of an hour.
 pub(crate) const QUARTER: u64 = 15 * 60 * 1_000;
@@ -91,14 +90,6 @@ fn number_key(number: &str) -> i32 {
 /// 31 bits of the CRC-32, so that SQL reads it as a 32-bit integer.
 fn hash(text: &str) -> i32 {
     (crc32fast::hash(text.as_bytes()) >> 1).cast_signed()
-}
-
-/// Bytes in hexadecimal, the form in which all text enters a query.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
 }
 
 /// Joins values with commas.

@@ -1,7 +1,7 @@
 //! The delays between attempts to reach another node.
 
+use primitives::backoff::Backoff;
 use std::time::Duration;
-use supervise::Backoff;
 
 /// Each retry loop adds jitter with a seed of its own. The ceiling is well below the wait before fencing, so that a
 /// healthy node renews its lease in time when the quorum returns.

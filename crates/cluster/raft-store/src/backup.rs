@@ -14,12 +14,12 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ledger::credit::Money;
 use ledger::{BillingRecord, Change, DayCharge, Payment, PlanBackup, Recovery};
+use primitives::secret::hex;
 use routing::View;
 use schema::{Name, Row, Tables};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 /// The newest supported backup format, which has encrypted rows.
 const ENCRYPTED: u32 = 3;
@@ -218,13 +218,6 @@ fn line(what: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(what).expect("rows have no map whose keys are no text");
     line.push(b'\n');
     line
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// The contents of a complete backup.

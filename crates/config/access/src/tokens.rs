@@ -4,6 +4,7 @@
 //! role permits is defined by the API; a role is stored by name, so a release that does not know one grants nothing.
 
 use primitives::clock::Wall;
+use primitives::secret::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -26,10 +27,6 @@ pub fn secret(random: [u8; 32]) -> String {
 #[must_use]
 pub fn hash(secret: &[u8]) -> String {
     hex(&Sha256::digest(secret))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Whether a name is safe in a URL path, a log line and a spreadsheet cell: a letter or digit, followed by letters,

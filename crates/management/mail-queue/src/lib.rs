@@ -4,8 +4,10 @@
 //! recipient, so a rejected address delays no other. Delivery is at least once: a sender that fails between the
 //! server's acceptance and [`Change::Finish`] leaves the mail queued.
 
+use primitives::backoff::Backoff;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The attempts after which a mail has failed. They take about five days, as RFC 5321 §4.5.4.1 recommends.
 pub const MAX_ATTEMPTS: u32 = 130;
@@ -13,8 +15,7 @@ pub const MAX_ATTEMPTS: u32 = 130;
 pub const MAX_UNSENT: usize = 50_000;
 /// How many sent and cancelled mails are kept.
 const KEPT: usize = 10_000;
-const FIRST_RETRY_MS: u64 = 5_000;
-const LONGEST_RETRY_MS: u64 = 3_600_000;
+const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(3600));
 
 /// What a mail contains.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -90,9 +91,9 @@ pub struct Mail {
 
 impl Mail {
     fn is_due(&self, now_ms: u64) -> bool {
-        let delay = self.attempts.checked_sub(1).map_or(0, |retries| FIRST_RETRY_MS << retries.min(16));
+        let delay = if self.attempts == 0 { Duration::ZERO } else { RETRY.delay_after(self.attempts) };
         // An attempt by a node whose clock was far ahead must not hold the mail back.
-        let has_waited = |at: u64| at.abs_diff(now_ms) >= delay.min(LONGEST_RETRY_MS);
+        let has_waited = |at: u64| Duration::from_millis(at.abs_diff(now_ms)) >= delay;
         self.status == Status::Queued && self.attempted_ms.is_none_or(has_waited)
     }
 

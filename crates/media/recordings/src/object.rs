@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use primitives::clock::Wall;
-use std::fmt::{self, Write as _};
+use primitives::secret::hex;
+use std::fmt;
 
 /// One object of a recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub enum Name {
     Start(Wall),
     /// `HEX.account`: this account may listen to the recording.
     Account(String),
+    /// `party.erased`: the number of a party has been erased, so the recording is not served.
+    Erased,
 }
 
 impl Name {
@@ -41,7 +44,7 @@ impl Name {
     pub const fn time(&self) -> Option<Wall> {
         match self {
             Self::Audio(at, _) | Self::AudioFor(at, ..) | Self::Paused(at, _) | Self::Start(at) => Some(*at),
-            Self::Account(_) => None,
+            Self::Account(_) | Self::Erased => None,
         }
     }
 
@@ -60,6 +63,7 @@ impl Name {
             "paused" => span(stem).map(|(at, ms)| Self::Paused(at, ms)),
             "start" => stem.parse().ok().map(|at| Self::Start(Wall(at))),
             "account" => from_hex(stem).map(Self::Account),
+            "erased" if stem == "party" => Some(Self::Erased),
             _ => None,
         }
     }
@@ -72,6 +76,7 @@ impl fmt::Display for Name {
             Self::AudioFor(at, ms, account) => write!(f, "{}-{ms}-{}.ulaw", at.0, hex(account.as_bytes())),
             Self::Paused(at, ms) => write!(f, "{}-{ms}.paused", at.0),
             Self::Start(at) => write!(f, "{}.start", at.0),
+            Self::Erased => f.write_str("party.erased"),
             Self::Account(name) => write!(f, "{}.account", hex(name.as_bytes())),
         }
     }
@@ -81,13 +86,6 @@ impl fmt::Display for Name {
 pub(crate) fn is_call(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_hexdigit())
         && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'.')
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 fn from_hex(text: &str) -> Option<String> {

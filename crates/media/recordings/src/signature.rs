@@ -1,7 +1,7 @@
 //! AWS Signature Version 4, for requests to S3.
 
 use crate::S3Config;
-use crate::object::hex;
+use primitives::secret::hex;
 use ring::{digest, hmac};
 
 /// The parts of a request that are signed.

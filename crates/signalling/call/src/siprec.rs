@@ -20,6 +20,7 @@ use crate::effect::siprec::{Failure, Request};
 use crate::effect::{Effect, Point};
 use crate::input::SiprecReply as Reply;
 use crate::media::NOT_RECORDED;
+use primitives::backoff::Backoff;
 use primitives::clock::Instant;
 use schema::{Name, Trunk};
 use sip::{Flow, Message};
@@ -87,21 +88,12 @@ pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (recorder, reply): (Name,
     });
 }
 
-/// Handles a response to a request with [`crate::core::transactions::Purpose::Siprec`].
-pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, response: &Message) {
-    each_session(core, |session, core| {
-        if session.awaited == Awaited::Response(client) {
-            session.on_response(core, env, client, response);
-        }
-    });
-}
-
-/// Handles such a request that got no response.
-pub(crate) fn on_lost(core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
-    each_session(core, |session, core| {
-        if session.awaited == Awaited::Response(client) {
-            session.on_lost(core, env, client, loss);
-        }
+/// Handles a response to a request with [`crate::core::transactions::Purpose::Siprec`], or the lack of one.
+pub(crate) fn on_result(core: &mut Core, env: &Env<'_>, client: u32, result: Result<&Message, Loss>) {
+    each_session(core, |session, core| match result {
+        _ if session.awaited != Awaited::Response(client) => {}
+        Ok(response) => session.on_response(core, env, client, response),
+        Err(loss) => session.on_lost(core, env, client, loss),
     });
 }
 
@@ -220,7 +212,7 @@ impl Session {
         }
         self.failures = self.failures.saturating_add(1);
         if !was_established || self.failures > 1 {
-            self.due = env.now.mono + Duration::from_secs(2_u64.saturating_pow(self.failures)).min(LONGEST_PAUSE);
+            self.due = env.now.mono + Backoff::new(Duration::from_secs(2), LONGEST_PAUSE).delay_after(self.failures);
             if core.media.is_recorder_required(&self.trunk.name) && !core.has_emergency_service() {
                 core.events.push_back(Event::Hangup { reason: NOT_RECORDED });
             }

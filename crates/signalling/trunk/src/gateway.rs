@@ -9,6 +9,7 @@ mod set;
 pub use set::GatewaySet;
 
 use crate::seed::Seed;
+use primitives::backoff::Backoff;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -231,7 +232,9 @@ impl Gateway {
     fn backoff(&self) -> Duration {
         match self.failures.checked_sub(FAILURES) {
             None => RECHECK.min(self.interval()),
-            Some(doublings) => (self.interval() * (1 << doublings.min(6))).min(MAX_BACKOFF.max(self.interval())),
+            Some(doublings) => {
+                Backoff::new(self.interval(), MAX_BACKOFF.max(self.interval())).delay_after(doublings + 1)
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 //! builds the REGISTER, keeps Call-ID, CSeq and the challenge, and reports the result.
 
 use crate::seed::Seed;
+use primitives::backoff::Backoff;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -227,10 +228,9 @@ impl Registration {
     /// Schedules a retry after a failed registration, with a delay that doubles on each failure. An existing binding at
     /// the registrar remains valid until it expires.
     fn failed(&mut self, now: Instant, retry_after: Option<Duration>) {
-        let doubled = BASE_BACKOFF * (1 << self.failures.min(10));
         self.failures = self.failures.saturating_add(1);
         self.expires = self.wanted;
-        let pause = self.share(doubled.min(MAX_BACKOFF), 50, 100);
+        let pause = self.share(Backoff::new(BASE_BACKOFF, MAX_BACKOFF).delay_after(self.failures), 50, 100);
         self.phase = Phase::Waiting(now + pause.max(retry_after.unwrap_or_default().min(MAX_BACKOFF)));
     }
 

@@ -4,9 +4,11 @@
 
 use crate::RETENTION;
 use crate::cursor::Cursor;
-use crate::event::Message;
+use crate::event::{Event, Message};
+use primitives::backoff::Backoff;
 use primitives::clock::{Instant, Now, Wall};
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The most undelivered events in memory. Later ones wait in the log.
@@ -20,6 +22,12 @@ const LONGEST_RETRY: Duration = Duration::from_secs(60);
 /// After this many failures in a row, the receiver gets one request at a time and at most one per second.
 const FAILING: u32 = 5;
 
+/// What to send. An event becomes a message for each attempt, because a number may have been erased since the last.
+pub(super) enum Payload {
+    Gap(Message),
+    Event { event: Event, shown: String },
+}
+
 /// An undelivered event.
 pub(super) struct Pending {
     /// The event log position before this event. The webhook's stored position must not pass it until the event is
@@ -27,15 +35,15 @@ pub(super) struct Pending {
     before: Cursor,
     subject: String,
     stored: Wall,
-    message: Message,
+    payload: Arc<Payload>,
     attempts: u32,
     /// When to send the event next; `None` while a request is in progress.
     due: Option<Instant>,
 }
 
 impl Pending {
-    pub(super) fn new(before: Cursor, subject: String, stored: Wall, message: Message) -> Self {
-        Self { before, subject, stored, message, attempts: 0, due: Some(Instant::default()) }
+    pub(super) fn new(before: Cursor, subject: String, stored: Wall, payload: Payload) -> Self {
+        Self { before, subject, stored, payload: Arc::new(payload), attempts: 0, due: Some(Instant::default()) }
     }
 }
 
@@ -64,7 +72,7 @@ impl Window {
     }
 
     /// The events to send now, each with its number and the number of the attempt.
-    pub(super) fn start_due(&mut self, now: Instant) -> Vec<(u64, u32, Message)> {
+    pub(super) fn start_due(&mut self, now: Instant) -> Vec<(u64, u32, Arc<Payload>)> {
         let is_failing = self.is_failing();
         let allowed = if is_failing { usize::from(now >= self.last_failure + FIRST_RETRY) } else { CONCURRENT };
         let free = allowed.saturating_sub(self.in_progress);
@@ -79,7 +87,7 @@ impl Window {
         let start = |(_, number)| {
             let pending = self.pending.get_mut(&number)?;
             (pending.due, pending.attempts) = (None, pending.attempts + 1);
-            Some((number, pending.attempts, pending.message.clone()))
+            Some((number, pending.attempts, Arc::clone(&pending.payload)))
         };
         chosen.into_iter().filter_map(start).collect()
     }
@@ -96,7 +104,7 @@ impl Window {
         if age(pending.stored, now.wall) >= RETENTION {
             return true;
         }
-        let delay = supervise::Backoff::new(FIRST_RETRY, LONGEST_RETRY).delay_after(pending.attempts);
+        let delay = Backoff::new(FIRST_RETRY, LONGEST_RETRY).delay_after(pending.attempts);
         // Up to 15 % less, so that events which failed together are not retried together.
         let jitter = delay / 100 * u32::try_from(number % 16).unwrap_or(0);
         pending.due = Some(now.mono + (delay - jitter));
@@ -141,7 +149,12 @@ mod tests {
     fn window(subjects: impl IntoIterator<Item = impl ToString>) -> Window {
         let mut window = Window::default();
         for (before, subject) in (0..).zip(subjects) {
-            window.push(Pending::new(position(before), subject.to_string(), Wall(0), Message::gap(Wall(0))));
+            window.push(Pending::new(
+                position(before),
+                subject.to_string(),
+                Wall(0),
+                Payload::Gap(Message::gap(Wall(0))),
+            ));
         }
         window
     }

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use mesh::Kind;
 use parking_lot::Mutex;
 use placement::{Liveness, Member, NodeId};
+use primitives::backoff::Backoff;
 use primitives::clock::Instant;
 use sip::Flow;
 use siphasher::sip::SipHasher13;
@@ -187,7 +188,7 @@ impl Reclaim {
         self.is_due.store(false, Ordering::Release);
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            let (reclaim, mut backoff) = (&here.takeover.reclaim, supervise::Backoff::new(FIRST_PAUSE, LAST_PAUSE));
+            let (reclaim, mut backoff) = (&here.takeover.reclaim, Backoff::new(FIRST_PAUSE, LAST_PAUSE));
             while supervise::catch_panic("takeover", reclaim.round(&here)).await.unwrap_or(true) {
                 tokio::time::sleep(backoff.next_delay()).await;
             }

@@ -1,6 +1,6 @@
 //! Exponential backoff for retry loops.
 
-use primitives::splitmix;
+use crate::splitmix;
 use std::time::Duration;
 
 /// A delay that doubles with each consecutive failure, up to a ceiling.
