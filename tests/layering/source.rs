@@ -123,6 +123,16 @@ fn pure_crates_use_nothing_impure() {
 }
 
 #[test]
+fn every_http_client_is_configured_by_net() {
+    let words = ["config_builder(", "new_with_defaults(", "ureq::agent(", "ureq::get(", "ureq::post("]
+        .map(|word| (word, "use `net::http::client`, which trusts the private CAs and follows no redirect"));
+    // `local-cluster` only polls the nodes that it has started.
+    let crates = all_crates().into_iter().filter(|name| name != "net" && name != "local-cluster");
+    let found: Vec<String> = crates.flat_map(|name| breaches(&name, &words)).collect();
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
+}
+
+#[test]
 fn no_crate_has_a_queue_without_limit_or_a_global_name() {
     let found: Vec<String> = all_crates()
         .iter()
