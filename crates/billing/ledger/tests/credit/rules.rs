@@ -298,7 +298,7 @@ fn money_that_is_given_back_today_and_was_reserved_yesterday_is_none_of_today() 
     let mut member = Member::new(ME, terms, false);
     let yesterday = member.adopt(T0, TODAY, Funds::both(Money(80)));
     let tomorrow = Day(TODAY.0 + 1);
-    let reservation = member.adopt(T0, tomorrow, Money(30));
+    let reservation = member.adopt(T0, tomorrow, Funds::both(Money(30)));
     member.release(T0, tomorrow, yesterday.with(reservation), Money(20));
     assert_eq!(member.uses(), Funds { balance: Money(20), today: Money::ZERO });
 }
