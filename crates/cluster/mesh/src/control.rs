@@ -409,7 +409,9 @@ impl Control {
         match frame {
             control_reply::Frame::Echo(echo) => {
                 let rtt = now.since(Instant::from_micros(echo.sent_us));
-                self.compare_clocks(node, Reading { wall_ms: echo.wall_ms, steady_us: echo.steady_us, rtt });
+                let reading = Reading { wall_ms: echo.wall_ms, steady_us: echo.steady_us, rtt };
+                self.core.transit.lock().on_echo(now, node, incarnation, reading);
+                self.compare_clocks(node, reading);
                 self.liveness.handle_input(now, LivenessInput::Heard { from: node, incarnation, rtt: Some(rtt) });
             }
             control_reply::Frame::Grant(Grant { sent_us, incarnation, version }) => {

@@ -8,6 +8,7 @@ use crate::proto::Identity;
 use crate::proto::join_reply::Answer;
 use crate::routes::Route;
 use crate::status::Status;
+use crate::transit::Transit;
 use crate::{Error, Options, Receiver};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -38,6 +39,7 @@ pub(crate) struct Core {
     /// The lock is held for the whole join, which serialises joins.
     pub(crate) joined: Mutex<VecDeque<(Bytes, Answer)>>,
     pub(crate) status: Status,
+    pub(crate) transit: parking_lot::Mutex<Transit>,
     pub(crate) phase: watch::Sender<Phase>,
     /// The identity of a node of another cluster that considers this node one of its members, if there is one.
     pub(crate) claim: watch::Sender<Option<Identity>>,
@@ -76,6 +78,7 @@ impl Core {
             inbound: Inbound::default(),
             joined: Mutex::default(),
             status: Status::default(),
+            transit: parking_lot::Mutex::default(),
             phase: watch::channel(Phase::Entering).0,
             claim: watch::channel(None).0,
             events,

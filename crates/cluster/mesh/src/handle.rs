@@ -126,6 +126,13 @@ impl Handle {
         node == self.me() || self.core.status.peers().iter().any(|peer| peer.id == node && peer.is_up())
     }
 
+    /// How long ago a node sent a message, given its incarnation and its [`crate::Options::clock`] at that moment. The
+    /// result may omit the link's usual latency, and is zero without a recent heartbeat of that incarnation.
+    #[must_use]
+    pub fn transit_time(&self, from: NodeId, incarnation: u64, sent: Instant) -> Duration {
+        self.core.transit.lock().since(self.core.now(), from, incarnation, sent)
+    }
+
     /// The other members, as this node sees them.
     #[must_use]
     pub fn peers(&self) -> Vec<Peer> {

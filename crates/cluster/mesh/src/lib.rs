@@ -48,6 +48,7 @@ mod status;
 mod testing;
 pub mod times;
 mod tls;
+mod transit;
 
 pub use departure::NoRescue;
 pub use error::Error;

@@ -35,6 +35,8 @@ use tokio::task::AbortHandle;
 /// The number of passes in which the periodic replication scan covers all calls. Each visit sends the call's standby a
 /// keepalive.
 const LOOKS: usize = 10;
+/// The longest interval between two keepalives of a call: [`LOOKS`] passes of 200 ms, and one for jitter.
+const KEEPALIVE: Duration = Duration::from_millis(2_200);
 
 /// The checkpoint streams to the standby nodes, each with the task that drains it.
 type Streams = BTreeMap<NodeId, (Arc<Stream>, AbortHandle)>;
@@ -151,7 +153,8 @@ impl Replication {
     /// Asks a node to drop a call's checkpoint.
     fn forget_at(&self, here: &Arc<Calls>, id: CallId, node: Option<NodeId>) {
         let Some(node) = node else { return };
-        let (since, ticket) = (supervise::now().mono, self.releases.expect(here, id, node));
+        let since = supervise::now().mono;
+        let ticket = self.releases.expect(here, id, node, since);
         let item = Item { waiter: None, what: Sent::Forget(ticket), since, urgency: Urgency::Gathered };
         self.put(here, node, id, item);
     }
@@ -200,6 +203,11 @@ impl Replication {
         }
         let lost = self.streams.load().values().fold(false, |lost, (stream, _)| stream.has_lost() | lost);
         self.look(here, now, moved || lost);
+        for (node, (stream, _)) in self.streams.load().iter() {
+            if let Some(watermark) = self.releases.watermark(here, *node, now) {
+                stream.put_watermark(watermark, now);
+            }
+        }
         let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
         metrics::gauge!("tandem_calls_unprotected").set(count(self.unprotected.lock().iter().sum()));
         metrics::gauge!("tandem_checkpoints_kept").set(count(self.kept.len()));

@@ -18,7 +18,7 @@ use crate::calls::slot::CallSlot;
 use crate::cluster::Wire as _;
 use crate::credit::settling;
 use crate::replication::store::{Entry, before, millis};
-use crate::replication::wire::{Kept, Known, Located, Message, NodeIncarnation, Piece};
+use crate::replication::wire::{Kept, Known, Located, Message, NodeIncarnation, Piece, Timed};
 use ::call::CallId;
 use ::call::effect::Moved;
 use claim::Claims;
@@ -50,8 +50,8 @@ pub(crate) struct Takeover {
     records: Records,
     drain: Drain,
     pub(crate) reclaim: Reclaim,
-    /// When the last heartbeat of each peer's current and previous incarnation arrived.
-    heard: Mutex<BTreeMap<NodeIncarnation, Instant>>,
+    /// When the last heartbeat of each peer arrived.
+    heard: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl Takeover {
@@ -123,21 +123,27 @@ impl Takeover {
 
     /// Handles a replication or takeover message from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
-        let Some(message) = Message::decode(body) else { return false };
+        let Some(timed) = Timed::decode(body) else { return false };
+        let sent = timed.sent(&here.cluster, from);
+        let watermark = timed.watermark(sent);
         let encoding = proto::Encoding::of(body);
         let is_over = |incarnation: NodeIncarnation| incarnation.is_over(&here.cluster.replicated());
-        let answer = match message {
+        let answer = match timed.message {
             Message::Keep { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
-                Kept { not: here.replication.kept.take(supervise::now().mono, incarnation, pieces) }.encode(encoding)
+                let not = here.replication.kept.take(sent, incarnation, pieces);
+                if let Some(watermark) = watermark {
+                    here.replication.kept.set_watermark(incarnation, watermark);
+                }
+                Kept { not }.encode(encoding)
             }
             Message::Inherit { incarnation, pieces } if is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, false).encode(encoding)
+                self.inherit(here, incarnation, sent, pieces, false).encode(encoding)
             }
             Message::Hand { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, false).encode(encoding)
+                self.inherit(here, incarnation, sent, pieces, false).encode(encoding)
             }
             Message::Substitute { incarnation, pieces } if (incarnation.node == from) != is_over(incarnation) => {
-                self.inherit(here, incarnation, pieces, true).encode(encoding)
+                self.inherit(here, incarnation, sent, pieces, true).encode(encoding)
             }
             Message::Keep { pieces, .. }
             | Message::Inherit { pieces, .. }
@@ -172,11 +178,11 @@ impl Takeover {
         &self,
         here: &Arc<Calls>,
         incarnation: NodeIncarnation,
+        sent: Instant,
         pieces: Vec<Piece>,
         is_substitute: bool,
     ) -> Kept {
-        let now = supervise::now().mono;
-        let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, Entry::read(piece.what, now)?)));
+        let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, Entry::read(piece.what, sent)?)));
         Kept { not: self.claims.inherit(here, incarnation, entries.collect(), is_substitute) }
     }
 
@@ -235,22 +241,22 @@ impl Takeover {
 
     fn note_heartbeats(&self, peers: &[mesh::Peer], replicated: &placement::Cluster, now: Instant) {
         let mut heard = self.heard.lock();
-        heard.retain(|of, _| peers.iter().any(|peer| peer.id == of.node && peer.incarnation <= of.incarnation + 1));
+        heard.retain(|node, _| peers.iter().any(|peer| peer.id == *node));
         for peer in peers.iter().filter(|peer| peer.is_heard()) {
             let of = NodeIncarnation { node: peer.id, incarnation: peer.incarnation };
-            // A fenced node can no longer report the end of a call, so its heartbeats do not show that a call is up.
+            // A fenced node can send no keepalives, so its heartbeats do not show that a call is stale.
             if of.is_over(replicated) {
                 continue;
             }
             let at = before(now, millis(peer.silent + REPORT_AGE));
-            let last = heard.entry(of).or_insert(at);
+            let last = heard.entry(peer.id).or_insert(at);
             *last = at.max(*last);
         }
     }
 
-    /// When the last heartbeat of the selected incarnations arrived, at the earliest.
-    fn last_heard(&self, is_selected: impl Fn(NodeIncarnation) -> bool) -> Instant {
-        self.heard.lock().iter().filter(|(of, _)| is_selected(**of)).map(|(_, at)| *at).max().unwrap_or(Instant::ORIGIN)
+    /// When a node's last heartbeat arrived, at the earliest.
+    fn last_heard(&self, node: NodeId) -> Instant {
+        self.heard.lock().get(&node).copied().unwrap_or(Instant::ORIGIN)
     }
 }
 

@@ -16,6 +16,7 @@ use ::call::CallId;
 use ::call::record::Row;
 use parking_lot::{Mutex, MutexGuard};
 use placement::{Liveness, NodeId};
+use primitives::clock::Instant;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
@@ -45,16 +46,19 @@ struct Unconfirmed {
     holders: SmallVec<[(NodeId, Ticket); 2]>,
     /// Whether the call's final CDR row is waiting for the `holders` to confirm deleting its checkpoint.
     has_row: bool,
+    /// When the first of these deletions was requested.
+    since: Instant,
 }
 
 impl Table {
     /// Records that `node` must confirm deleting the call's checkpoint. Returns `None` if the table is full.
-    fn expect(&mut self, call: CallId, node: NodeId) -> Option<Ticket> {
+    fn expect(&mut self, call: CallId, node: NodeId, now: Instant) -> Option<Ticket> {
         if self.calls.len() >= MAX_UNCONFIRMED && !self.calls.contains_key(&call) {
             return None;
         }
         self.last.0 += 1;
-        let holders = &mut self.calls.entry(call).or_default().holders;
+        let holders =
+            &mut self.calls.entry(call).or_insert_with(|| Unconfirmed { since: now, ..Unconfirmed::default() }).holders;
         holders.retain(|(holder, _)| *holder != node);
         holders.push((node, self.last));
         Some(self.last)
@@ -80,6 +84,11 @@ impl Table {
         free
     }
 
+    fn watermark(&self, node: NodeId, now: Instant) -> Option<Instant> {
+        let unconfirmed = self.calls.values().filter(|it| it.holders.iter().any(|(holder, _)| *holder == node));
+        (self.calls.len() < MAX_UNCONFIRMED).then(|| unconfirmed.map(|it| it.since).fold(now, Instant::min))
+    }
+
     /// Clears the table because this node has rejoined the cluster as `incarnation`. Returns the calls whose final CDR
     /// rows were waiting.
     fn restart(&mut self, incarnation: u64) -> impl Iterator<Item = CallId> + use<> {
@@ -102,11 +111,16 @@ impl Releases {
     }
 
     /// Records that `node` is about to be asked to delete the call's checkpoint.
-    pub(super) fn expect(&self, here: &Calls, call: CallId, node: NodeId) -> Ticket {
-        self.lock(here).expect(call, node).unwrap_or_else(|| {
+    pub(super) fn expect(&self, here: &Calls, call: CallId, node: NodeId, now: Instant) -> Ticket {
+        self.lock(here).expect(call, node, now).unwrap_or_else(|| {
             metrics::counter!("tandem_queue_full_total", "queue" => "releases").increment(1);
             Ticket::default()
         })
+    }
+
+    /// The time before which `node` has confirmed every deletion. `None` if there are too many to track.
+    pub(super) fn watermark(&self, here: &Calls, node: NodeId, now: Instant) -> Option<Instant> {
+        self.lock(here).watermark(node, now)
     }
 
     /// The deletion that `node` has yet to confirm for this call, if any.
@@ -175,13 +189,22 @@ mod tests {
     use super::*;
 
     const CALL: CallId = CallId { shard: 1, epoch: 1, call: 1 };
+    const ENDED: Instant = Instant::from_micros(1_000);
 
     /// A table in which the row of `CALL` waits for these nodes.
     fn waiting_for<const N: usize>(nodes: [NodeId; N]) -> (Table, [Ticket; N]) {
         let mut table = Table::default();
-        let tickets = nodes.map(|node| table.expect(CALL, node).expect("there is room"));
+        let tickets = nodes.map(|node| table.expect(CALL, node, ENDED).expect("there is room"));
         table.calls.get_mut(&CALL).expect("it is there").has_row = true;
         (table, tickets)
+    }
+
+    #[test]
+    fn watermark_stays_at_the_end_of_a_call_until_the_standby_confirms_it() {
+        let ((mut table, [ticket]), now) = (waiting_for([2]), Instant::from_micros(9_000));
+        assert_eq!([2, 3].map(|node| table.watermark(node, now)), [Some(ENDED), Some(now)]);
+        table.confirm(CALL, ticket);
+        assert_eq!(table.watermark(2, now), Some(now));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! In-memory replicas of other nodes' calls: each call's latest checkpoint, and when its node was last known to serve
 //! it.
 
+use super::KEEPALIVE;
 use super::wire::{NodeIncarnation, Piece, UpdateKind};
 use crate::cluster::Cluster;
 use ::call::{CallId, Checkpoint};
@@ -49,6 +50,8 @@ pub(crate) struct Store {
 #[derive(Default)]
 struct Inside {
     incarnations: BTreeMap<NodeIncarnation, FxHashMap<CallId, Entry>>,
+    /// When all stored calls of an incarnation were last known to be up.
+    watermarks: BTreeMap<NodeIncarnation, Instant>,
     calls: usize,
     bytes: usize,
 }
@@ -59,6 +62,7 @@ impl Inside {
         let entry = calls.remove(&call)?;
         if calls.is_empty() {
             self.incarnations.remove(&incarnation);
+            self.watermarks.remove(&incarnation);
         }
         self.calls -= 1;
         self.bytes -= entry.bytes.len();
@@ -83,26 +87,26 @@ impl Inside {
 }
 
 impl Store {
-    /// Applies a batch of checkpoint updates from a node. Returns the calls for which no checkpoint is stored
-    /// afterwards.
-    pub(crate) fn take(&self, now: Instant, incarnation: NodeIncarnation, pieces: Vec<Piece>) -> Vec<CallId> {
+    /// Applies a batch of checkpoint updates that a node sent at `sent`. Returns the calls for which no checkpoint is
+    /// stored afterwards.
+    pub(crate) fn take(&self, sent: Instant, incarnation: NodeIncarnation, pieces: Vec<Piece>) -> Vec<CallId> {
         let mut inside = self.inside.lock();
         let mut not = Vec::new();
         for Piece { call, what } in pieces {
             let kept = match what {
                 UpdateKind::State { .. } | UpdateKind::Second { .. } => {
-                    Entry::read(what, now).is_some_and(|entry| inside.keep(incarnation, call, entry))
+                    Entry::read(what, sent).is_some_and(|entry| inside.keep(incarnation, call, entry))
                 }
                 UpdateKind::Alive => {
                     let entry = inside.incarnations.get_mut(&incarnation).and_then(|calls| calls.get_mut(&call));
                     entry.is_some_and(|entry| {
-                        entry.alive = now;
+                        entry.alive = sent;
                         true
                     })
                 }
                 UpdateKind::Acknowledged { number } => {
                     let entry = inside.incarnations.get_mut(&incarnation).and_then(|calls| calls.get_mut(&call));
-                    entry.is_some_and(|entry| entry.acknowledge(number, now))
+                    entry.is_some_and(|entry| entry.acknowledge(number, sent))
                 }
                 UpdateKind::Forget => {
                     inside.remove(incarnation, call);
@@ -114,6 +118,14 @@ impl Store {
             }
         }
         not
+    }
+
+    /// Records that all stored calls of a node were still up at `watermark`.
+    pub(crate) fn set_watermark(&self, incarnation: NodeIncarnation, watermark: Instant) {
+        let mut inside = self.inside.lock();
+        if inside.incarnations.contains_key(&incarnation) {
+            inside.watermarks.insert(incarnation, watermark);
+        }
     }
 
     /// Removes a call's checkpoint, regardless of which node sent it.
@@ -181,11 +193,16 @@ impl Store {
         self.inside.lock().remove(incarnation, call)
     }
 
-    /// Returns copies of the given calls' replicas without removing them.
+    /// Returns copies of the given calls' replicas, with [`Entry::alive`] advanced to their node's watermark.
     pub(crate) fn some(&self, incarnation: NodeIncarnation, calls: &[CallId]) -> Vec<(CallId, Entry)> {
         let inside = self.inside.lock();
         let Some(kept) = inside.incarnations.get(&incarnation) else { return Vec::new() };
-        calls.iter().filter_map(|call| Some((*call, kept.get(call)?.clone()))).collect()
+        let advanced = |entry: &Entry| {
+            // A call whose keepalives have stopped is no longer replicated to this node.
+            let watermark = inside.watermarks.get(&incarnation).filter(|at| **at <= entry.alive + KEEPALIVE);
+            Entry { alive: watermark.map_or(entry.alive, |at| entry.alive.max(*at)), ..entry.clone() }
+        };
+        calls.iter().filter_map(|call| Some((*call, advanced(kept.get(call)?)))).collect()
     }
 
     /// Whether the call's checkpoint is stored for any node incarnation other than `but`. The call's own node uses this
@@ -210,16 +227,16 @@ impl Store {
 }
 
 impl Entry {
-    /// Builds an entry from one update sent by another node. Returns `None` if the update has no checkpoint.
-    pub(crate) fn read(what: UpdateKind, now: Instant) -> Option<Self> {
+    /// Builds an entry from one update that a node sent at `sent`. Returns `None` if the update has no checkpoint.
+    pub(crate) fn read(what: UpdateKind, sent: Instant) -> Option<Self> {
         match what {
             UpdateKind::State { number, age_ms, silent_ms, bytes } => {
-                let (written, alive) = (before(now, age_ms), before(now, silent_ms));
+                let (written, alive) = (before(sent, age_ms), before(sent, silent_ms));
                 Some(Self { number, written, alive, bytes, acknowledged: false, first: None })
             }
             UpdateKind::Second { first, number, age_ms, bytes } => {
-                let written = before(now, age_ms);
-                Some(Self { number, written, alive: now, bytes, acknowledged: false, first: Some(first) })
+                let written = before(sent, age_ms);
+                Some(Self { number, written, alive: sent, bytes, acknowledged: false, first: Some(first) })
             }
             UpdateKind::Alive | UpdateKind::Forget | UpdateKind::Acknowledged { .. } => None,
         }
@@ -287,6 +304,19 @@ mod tests {
     fn state(call: u64, number: u32, bytes: &'static [u8]) -> Piece {
         let what = UpdateKind::State { number, age_ms: 100, silent_ms: 50, bytes: Bytes::from_static(bytes) };
         Piece { call: id(call), what }
+    }
+
+    #[test]
+    fn call_is_up_until_the_watermark_unless_its_keepalives_have_stopped() {
+        let store = Store::default();
+        for (call, ms) in [(1, 50), (2, 2_050), (3, 3_550)] {
+            store.take(at(ms), INCARNATION, vec![state(call, 1, b"up")]);
+        }
+        let alive = || [1, 2, 3].map(|call| store.some(INCARNATION, &[id(call)])[0].1.alive);
+        store.set_watermark(NodeIncarnation { incarnation: 4, ..INCARNATION }, at(3_000));
+        assert_eq!(alive(), [0, 2_000, 3_500].map(at), "a restarted node does not carry them");
+        store.set_watermark(INCARNATION, at(3_000));
+        assert_eq!(alive(), [0, 3_000, 3_500].map(at));
     }
 
     #[test]

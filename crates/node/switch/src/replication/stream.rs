@@ -4,9 +4,10 @@
 //!
 //! A slow standby costs only the memory of one checkpoint per call, because a newer checkpoint replaces a queued one.
 
+use super::KEEPALIVE;
 use super::releases::Ticket;
 use super::store::millis;
-use super::wire::{Kept, Message, NodeIncarnation, Piece, UpdateKind};
+use super::wire::{Kept, Message, NodeIncarnation, Piece, Timed, UpdateKind};
 use crate::calls::Calls;
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
@@ -82,6 +83,10 @@ struct Waiting {
     soon: VecDeque<(CallId, Instant)>,
     /// When the last batch was sent.
     left: Option<Instant>,
+    /// When the latest update was queued.
+    updated: Instant,
+    /// The watermark for the next batch, and when it is sent even without updates.
+    watermark: Option<(Instant, Instant)>,
 }
 
 /// The queued update for one call.
@@ -183,6 +188,7 @@ impl Stream {
             (Some((Urgency::Gathered, _)), Urgency::Gathered) => {}
             (None, Urgency::Gathered) => waiting.soon.push_back((call, item.since + GATHER)),
         }
+        waiting.updated = waiting.updated.max(item.since);
         waiting.items.insert(call, item);
         let is_sooner = waiting.due().is_some_and(|due| before.is_none_or(|before| due < before));
         drop(waiting);
@@ -190,6 +196,22 @@ impl Stream {
             self.wake.notify_one();
         }
         true
+    }
+
+    /// Queues the time at which all calls that the standby holds were still up. A standby that gets no keepalives holds
+    /// no calls, and is sent nothing.
+    pub(super) fn put_watermark(&self, watermark: Instant, now: Instant) {
+        let mut waiting = self.waiting.lock();
+        if now.since(waiting.updated) <= KEEPALIVE {
+            if waiting.due().is_none() {
+                self.wake.notify_one();
+            }
+            waiting.watermark = Some((watermark, waiting.watermark.map_or(now + GATHER, |(_, due)| due)));
+        }
+    }
+
+    fn take_watermark(&self) -> Option<Instant> {
+        self.waiting.lock().watermark.take().map(|(watermark, _)| watermark)
     }
 
     /// When the next batch is due, or `None` if the queue is empty.
@@ -234,7 +256,10 @@ impl Stream {
 
 impl Waiting {
     fn due(&self) -> Option<Instant> {
-        self.brief_due.into_iter().chain(self.soon.front().map(|(_, due)| *due)).min()
+        [self.brief_due, self.soon.front().map(|(_, due)| *due), self.watermark.map(|(_, due)| due)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
@@ -249,9 +274,10 @@ pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
         let is_free = flights.len() < FLIGHTS;
         let (now, due) = (supervise::now().mono, stream.due());
         if is_free && due.is_some_and(|due| due <= now) {
-            let batch = stream.batch(now);
-            if !batch.is_empty() {
-                launch(&mut flights, carry(Arc::clone(&here), Arc::clone(&stream), batch)).await;
+            let (batch, watermark) = (stream.batch(now), stream.take_watermark());
+            // On a slow link, watermarks must leave room for checkpoints.
+            if !batch.is_empty() || watermark.is_some() && flights.len() < FLIGHTS / 2 {
+                launch(&mut flights, carry(Arc::clone(&here), Arc::clone(&stream), batch, watermark)).await;
             }
             continue;
         }
@@ -278,7 +304,7 @@ async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Se
     }
 }
 
-async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, Item)>) {
+async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, Item)>, watermark: Option<Instant>) {
     let (now, mut pieces) = (supervise::now().mono, Vec::with_capacity(batch.len()));
     batch.retain(|(call, item)| {
         let what = to_wire(item, now);
@@ -286,11 +312,15 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
         pieces.extend(what.map(|what| Piece { call: *call, what }));
         is_sent
     });
-    if batch.is_empty() {
+    if batch.is_empty() && watermark.is_none() {
         return;
     }
     let message = Message::Keep { incarnation: NodeIncarnation::of(&here.cluster), pieces };
+    let message = Timed::new(&here.cluster, now, message).with_watermark(watermark);
     let answer = here.cluster.ask(stream.node, Kind::Checkpoint, message, TIMEOUT).await;
+    if batch.is_empty() {
+        return;
+    }
     let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else {
         return lose(&here, &stream, batch).await;
     };
@@ -394,6 +424,16 @@ mod tests {
 
     fn state(number: u32, bytes: usize) -> Item {
         item(Sent::State { number, written: Instant::ORIGIN, bytes: Some(vec![0; bytes].into()) })
+    }
+
+    #[test]
+    fn watermark_is_sent_between_keepalives_but_not_to_a_standby_without_calls() {
+        let (stream, now) = (Stream::new(2), Instant::ORIGIN + KEEPALIVE);
+        assert!(stream.put(id(1), item(Sent::Alive)) && stream.batch(Instant::ORIGIN).len() == 1);
+        stream.put_watermark(now, now);
+        assert_eq!((stream.due(), stream.take_watermark()), (Some(now + GATHER), Some(now)));
+        stream.put_watermark(now + GATHER, now + GATHER);
+        assert_eq!((stream.due(), stream.take_watermark()), (None, None));
     }
 
     #[test]

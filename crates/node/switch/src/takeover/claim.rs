@@ -13,7 +13,7 @@ use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
 use crate::cluster::Wire as _;
 use crate::replication::store::Entry;
-use crate::replication::wire::{Kept, Known, Message, NodeIncarnation, Piece};
+use crate::replication::wire::{Kept, Known, Message, NodeIncarnation, Piece, Timed};
 use crate::transport::Handling;
 use ::call::effect::Moved;
 use ::call::{Call, CallId};
@@ -47,9 +47,6 @@ const STALE: Duration = Duration::from_secs(15);
 /// A failed node's unanswered call is not routed again if it has had no update for this long, because it may have been
 /// answered or cancelled meanwhile. [`super::overdue`] ends it.
 const STALE_SETUP: Duration = Duration::from_secs(6);
-
-/// The interval of a call's keepalives to its standby.
-const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The result of trying to take over a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -277,7 +274,7 @@ impl Claims {
                 return ClaimOutcome::Never;
             }
         };
-        let silent = here.takeover.last_heard(|of| of.node == incarnation.node).since(entry.alive);
+        let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
         if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
@@ -326,11 +323,9 @@ impl Claims {
         here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (incarnation.node, why));
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &slot, entry);
-        // A node that has restarted, or has stopped sending the call's keepalives, no longer carries the call.
-        let heard = here.takeover.last_heard(|of| of == incarnation);
-        let alive = if heard > entry.alive + KEEPALIVE { entry.alive } else { heard.max(entry.alive) }.min(now.mono);
         // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
-        let alive = here.cluster.reach.unreachable_since(incarnation.node).map_or(alive, |since| since.min(alive));
+        let alive =
+            here.cluster.reach.unreachable_since(incarnation.node).map_or(entry.alive, |since| since.min(entry.alive));
         slot.replica(|replica| replica.came(alive));
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
         let (peers, is_emergency) = (call.peers(), call.is_emergency());
@@ -458,12 +453,13 @@ async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Suc
             count += 1;
         }
         let sent: Vec<CallId> = pieces.iter().map(|piece: &Piece| piece.call).collect();
-        let response = if successor.is_substitute {
+        let message = if successor.is_substitute {
             Message::Substitute { incarnation, pieces }
         } else {
             Message::Inherit { incarnation, pieces }
         };
-        let answer = here.cluster.ask(successor.node, Kind::Checkpoint, response, TIMEOUT).await;
+        let message = Timed::new(&here.cluster, now, message);
+        let answer = here.cluster.ask(successor.node, Kind::Checkpoint, message, TIMEOUT).await;
         let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else { return };
         for call in sent.into_iter().filter(|call| !not.contains(call)) {
             here.replication.kept.remove(incarnation, call);

@@ -10,7 +10,7 @@ use crate::calls::Calls;
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::{CallMessage, Move};
 use crate::cluster::Wire as _;
-use crate::replication::wire::{Kept, Message, NodeIncarnation, Piece, UpdateKind};
+use crate::replication::wire::{Kept, Message, NodeIncarnation, Piece, Timed, UpdateKind};
 use ::call::CallId;
 use bytes::Bytes;
 use mesh::Kind;
@@ -105,6 +105,7 @@ async fn hand(here: &Arc<Calls>, successor: Successor, calls: Vec<(CallId, CallR
     } else {
         Message::Hand { incarnation, pieces }
     };
+    let message = Timed::new(&here.cluster, supervise::now().mono, message);
     let answer = here.cluster.ask(successor.node, Kind::Checkpoint, message, TIMEOUT).await;
     let known = answer.as_deref().and_then(Kept::decode).map(|kept| kept.not);
     for (id, call, _) in calls {

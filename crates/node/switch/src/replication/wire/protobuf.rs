@@ -1,6 +1,6 @@
 //! The messages of replication and takeover as those of `takeover.proto`.
 
-use super::{Holding, Kept, Known, Located, Message, NodeIncarnation, Piece, UpdateKind};
+use super::{Holding, Kept, Known, Located, Message, NodeIncarnation, Piece, Timed, UpdateKind};
 use crate::cluster::Wire;
 use proto::call_update::Content as Update;
 use proto::takeover_message::Content;
@@ -34,7 +34,7 @@ impl Wire for Message {
                 Content::Locate(LocateCalls { sender: incarnation.into_wire(), calls: calls.collect() })
             }
         };
-        proto::TakeoverMessage { content: Some(content) }
+        proto::TakeoverMessage { content: Some(content), times: None }
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
@@ -57,6 +57,18 @@ impl Wire for Message {
                 Self::Locate { incarnation: Convert::from_wire(sender)?, calls: calls.collect::<Option<_>>()? }
             }
         })
+    }
+}
+
+impl Wire for Timed {
+    type Protobuf = proto::TakeoverMessage;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::TakeoverMessage { times: self.times, ..self.message.into_protobuf() }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(Self { times: message.times, message: Message::from_protobuf(message)? })
     }
 }
 
@@ -161,7 +173,7 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Message>(&[
+        assert_compatible::<Timed>(&[
             &[1, 0, 4, 5, 2, 1, 2, 3, 0, 7, 8, 9, 1, 99, 1, 2, 3, 3, 6, 7, 8, 1, 99],
             &[1, 1, 4, 5, 1, 1, 2, 3, 1],
             &[1, 2, 4, 5, 1, 1, 2, 3, 2],
