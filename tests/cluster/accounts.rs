@@ -174,6 +174,7 @@ fn a_node_that_is_lost_with_its_disk_leaves_no_call_without_its_charge() {
         answered.extend(calls);
         !cluster.member(LOST).cdrs().is_empty()
     });
+    cluster.wait_removable(LOST);
     // A call whose end has no copy yet would live on with another node.
     wait_copied(cluster.member(LOST), over);
     cluster.kill(LOST);

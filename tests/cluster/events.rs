@@ -64,6 +64,7 @@ fn stream_and_webhook_lose_nothing_when_their_node_is_lost_with_its_disk() {
     };
     let mut calls: Vec<String> = (0..5).map(|_| whole_call(&victim.sip())).collect();
     wait_copied(victim, calls.len());
+    cluster.wait_removable(&lost);
     // The node dies before it has stored or replicated the events of the last ones.
     let held: Vec<String> = (0..5).map(|_| dial(&victim.sip())).collect();
     cluster.kill(&lost);

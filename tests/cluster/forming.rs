@@ -89,6 +89,7 @@ fn a_fourth_node_joins_and_gets_its_share_and_is_removed_for_good() {
     });
     let (status, output) = first.cli(&["cluster", "remove", "lon-2"]);
     assert_eq!(status, Some(2), "it acts for its shards: {output}");
+    cluster.wait_removable("lon-2");
     fourth.signal("STOP");
     wait_until("its shards are with the others", Duration::from_secs(10), || share("lon-2") == Some(0));
     let (status, output) = first.cli(&["cluster", "remove", "lon-2"]);

@@ -55,6 +55,7 @@ fn history_is_searched_from_any_node_and_copied_again_after_a_holder_is_lost() {
     assert!(outputs[0].contains("+442079460000") && outputs[2].contains(",+442079460000,"), "{outputs:?}");
     assert!(outputs[3].contains("from 1 CDR"), "{outputs:?}");
 
+    cluster.wait_removable(&lost);
     cluster.kill(&lost);
     let survivors: Vec<&Member> = cluster.members().iter().filter(|it| it.name() != lost).collect();
     wait_until("the others still find all calls", SOON, || survivors.iter().all(|it| found(it, &[]) == 3));

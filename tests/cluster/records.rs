@@ -117,6 +117,7 @@ fn lose_the_disk(then: impl FnOnce(&mut Cluster<'_>)) {
     answered.extend(calls);
     over += ended.len();
     wait_until("its first CDRs are in files", WRITTEN, || cluster.member(LOST).cdrs().len() >= over);
+    cluster.wait_removable(LOST);
     // These end after the file was written, and before the next one is.
     let (calls, unwritten) = round(&pbx, &lost);
     answered.extend(calls);
@@ -167,6 +168,7 @@ fn a_node_that_ends_in_order_and_is_removed_leaves_no_record_twice() {
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let (answered, ended) = round(&pbx, &cluster.member(LOST).sip());
     assert_eq!((answered.len(), ended.len()), (ROUND, ROUND / 2));
+    cluster.wait_removable(LOST);
     cluster.stop(LOST);
     let collected = cluster.member(LOST).cdrs();
     remove(&cluster, LOST);

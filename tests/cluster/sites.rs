@@ -241,6 +241,7 @@ fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     wait_until("each call has a copy", WAIT, || {
         cluster.carriers().all(|member| member.metric("tandem_calls_unprotected", "") == 0.0)
     });
+    cluster.wait_removable(&voter);
     cluster.kill(&voter);
     let stays = carrier(&cluster).name().to_owned();
     wait_until("the other has taken over", WAIT, || {

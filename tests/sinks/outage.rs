@@ -119,6 +119,7 @@ fn of_store(member: &Member) -> Amounts {
 fn lose_node(cluster: &mut Cluster<'_>, load: &mut Load, trial: Trial) -> Vec<tests::Cdr> {
     let lost = cluster.member(LOST);
     assert!(holds_within(RECOVERY, || lost.metric("tandem_cdr_sink_lag_rows", "sink=\"postgres\"") > 0.0));
+    cluster.wait_removable(LOST);
     if trial.is_full {
         load.kill(cluster, LOST);
     } else {

@@ -178,6 +178,16 @@ impl<'lab> Cluster<'lab> {
         }
     }
 
+    /// Waits until every running node knows that all stored data of `name` has a copy. A node that fails before it has
+    /// reported that can be removed only by force.
+    #[track_caller]
+    pub fn wait_removable(&self, name: &str) {
+        let is_copied = |node: Value| node["copies_unknown"].is_null() && node["sole_copies"].is_null();
+        wait_until("the node has reported its copies", HANG_TIMEOUT, || {
+            self.members.iter().filter(|it| it.is_started()).all(|it| it.sees(name).is_some_and(is_copied))
+        });
+    }
+
     /// What is still missing for the cluster to be formed; nothing once it is.
     pub fn missing(&self) -> Option<String> {
         let expected: Vec<_> = self.members.iter().map(|member| member.node().into()).collect();

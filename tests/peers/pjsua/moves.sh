@@ -13,7 +13,8 @@ cd "$1"
 ip link add lan type veth peer name wlan
 unshare --net sleep infinity &
 away=$!
-until nsenter --net="/proc/$away/ns/net" ip link show lo >/dev/null 2>&1; do sleep 0.1; done
+# Until unshare has run, the child is still in this shell's namespace.
+while [[ /proc/$away/ns/net -ef /proc/$$/ns/net ]]; do sleep 0.1; done
 ip link set wlan netns "$away"
 ip address add 10.9.0.1/24 dev lan
 ip address add 10.9.0.9/24 dev lan
