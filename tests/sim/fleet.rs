@@ -5,7 +5,9 @@ use crate::clocks::{self, Clock};
 use crate::disks::Disk;
 use crate::event_log::EventLog;
 use crate::ledger::Ledger;
+use crate::receivers;
 use crate::rng::Seed;
+use crate::submissions::Submissions;
 use crate::wire::{Wire, outside};
 use control::{Control, Machine, ServiceOptions, Services};
 use local_cluster::{Node, Topology};
@@ -60,6 +62,7 @@ pub(crate) struct Setup {
     /// The directory for the nodes' files.
     pub(crate) folder: PathBuf,
     pub(crate) ledger: Rc<Ledger>,
+    pub(crate) submissions: Rc<Submissions>,
     pub(crate) event_log: EventLog,
 }
 
@@ -126,8 +129,8 @@ impl NodeSlot {
         clocks::give(&tokio::runtime::Handle::current(), self.clock.get());
         self.setup.event_log.note(format_args!("{} starts, life {incarnation}", self.node.name));
         let seed = self.setup.seed.get().wrapping_mul(10_000).wrapping_add(self.number * 100 + incarnation);
-        let mut node = switch::Node::start(self.options(seed)).await?;
-        let (control, tree) = (self.start_services(&node).await?, node.tree().clone());
+        let (mut node, services) = self.start(self.options(seed)).await?;
+        let (control, tree) = (Arc::clone(services.control()), node.tree().clone());
         let parts = Arc::clone(node.parts());
         let mesh = parts.cluster.mesh().expect("it has one").clone();
         let running = Running {
@@ -140,27 +143,40 @@ impl NodeSlot {
         };
         self.running.replace(Some(running.clone()));
         clients::start(&self.setup.ledger, &running, seed, self.setup.stale_reads);
+        tokio::task::spawn_local(Rc::clone(&self.setup.submissions).run(running));
         let why = node.failed().await;
         Err(format!("{} has given up: {why:?}", self.node.name).into())
     }
 
-    /// Starts the same services as the executable, with the history and the event log in memory.
-    async fn start_services(&self, node: &switch::Node) -> turmoil::Result<Arc<Control>> {
-        let (data_dir, storage) = (&node.options().data_dir, self.disk.storage());
-        let (folder, memory) = (data_dir.join("history"), Some(storage.history));
-        let history = cdr_store::Options { folder, memory, is_on: true };
-        let (machine, events) = (Arc::new(Machine::new(data_dir)), events::Storage::Memory(storage.events));
-        let control = Arc::new(Control::new(node, machine, history, events, control::NodeSettings::default())?);
+    /// Starts the same tree as the executable, with the history and the event log in memory.
+    async fn start(&self, call_path: switch::Options) -> turmoil::Result<(switch::Node, Services)> {
+        let (data_dir, storage) = (&call_path.data_dir, self.disk.storage());
         let traces = switch::trace::disk::Options {
             folder: data_dir.join("traces"),
             bytes: 0,
             kept_for: Duration::ZERO,
             percent: 0,
         };
-        let options =
-            ServiceOptions { recording: &Default::default(), sinks: &[], search_sink: None, backup: None, traces };
-        Services::start(node, &control, options).await?;
-        Ok(control)
+        let backup =
+            backups::Config { directory: Some(data_dir.join("backups")), every_hours: 0, ..Default::default() };
+        let options = ServiceOptions {
+            machine: Arc::new(Machine::new(data_dir)),
+            history: cdr_store::Options {
+                folder: data_dir.join("history"),
+                memory: Some(storage.history),
+                is_on: true,
+            },
+            events: events::Storage::Memory(storage.events),
+            settings: control::NodeSettings { sinks: vec![receivers::SINK.to_owned()], ..Default::default() },
+            admission: None,
+            recording: &recordings::Config { reserve_mb: 0, ..Default::default() },
+            sinks: &[receivers::sink()],
+            search_sink: None,
+            backup: Some(&backup),
+            traces,
+        };
+        let started = Services::start_node(supervise::Tree::default(), call_path, options, std::future::pending());
+        started.await.map(|node| node.expect("it is never cancelled"))
     }
 
     fn options(&self, seed: u64) -> switch::Options {

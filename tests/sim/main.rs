@@ -23,12 +23,15 @@ mod panics;
 mod parties;
 mod partners;
 mod phones;
+mod receivers;
 mod records;
 mod rng;
 mod run;
 mod scenarios;
+mod submissions;
 mod suite;
 mod threads;
+mod tree;
 mod wire;
 
 use mesh::times::Waits;
@@ -81,17 +84,21 @@ fn replay(seed: &str, words: &[String]) -> ExitCode {
     let Ok(until) = value(words, "--until").map(str::parse).transpose() else {
         return exit_with("--until takes a number", 2);
     };
-    let quiet = has("--quiet");
+    let (quiet, prints_tree) = (has("--quiet"), has("--tree"));
     panics::watch();
     let event_log = event_log::EventLog::open(!quiet, !quiet || has("--whole"));
     // The origin of the nodes' clocks: before any of them runs.
     clocks::begin();
     supervise::simulate_threads(&threads::Coroutines);
+    receivers::install();
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed % rng::BEGINNINGS));
     // A thread of its own: what the standard library draws once a thread comes from the seed, and only the run draws.
     let running = std::thread::spawn(move || {
         let _clocks = mad_turmoil::time::SimClocksGuard::init();
         let mut run = run::form(&order, &event_log);
+        if prints_tree {
+            return exit_with(&run.tree(), 0);
+        }
         let mut live = |seed| {
             let verdict = run.live(&Order { seed, ..order.clone() });
             let (failed, digest) = (!verdict.faults.is_empty(), event_log.digest());

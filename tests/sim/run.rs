@@ -116,6 +116,7 @@ pub(crate) fn form(order: &Order, event_log: &EventLog) -> Run<'static> {
         stale_reads: order.stale_reads,
         folder: suite::folder(std::process::id()),
         ledger: Rc::new(Ledger::default()),
+        submissions: Rc::default(),
         event_log: event_log.clone(),
     };
     let mut run = Run::new(topology, setup);
@@ -318,6 +319,7 @@ impl Run<'_> {
         self.note(format_args!("-- {dies} dies for good"));
         self.kill(dies, true);
         self.load.rest();
+        self.setup.submissions.is_on.set(false);
         let survived = self.until("the others have taken its shards over", Self::acts_for_all)
             && self.until("every phone is known where its shard is", Self::knows_phones)
             && self.rests();

@@ -58,6 +58,9 @@ pub(crate) fn run() -> ExitCode {
         trials.push(Trial::test(format!("scenario_{plan}"), move || good(SCENARIO, Some(plan))));
     }
     trials.push(Trial::test("the_same_seed_goes_the_same_way", the_same));
+    trials.push(Trial::test("tree_is_that_of_the_executable", || {
+        ran(&["--seed", "1", "--tree"].map(str::to_owned)).map(|run| crate::tree::assert_same(&run.output))
+    }));
     trials.extend(FLAWS.map(|(flaw, shows, seed)| {
         Trial::test(format!("{}_is_found", flaw.replace('-', "_")), move || is_found(flaw, shows, seed))
     }));

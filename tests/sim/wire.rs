@@ -149,8 +149,8 @@ impl transport::net::Net for Wire {
     }
 }
 
-/// Turmoil binds without waiting.
-fn at_once<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+/// The result of a future that does not wait in the simulation, such as binding a socket or reading a file.
+pub(crate) fn at_once<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => result,
         Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),

@@ -9,7 +9,7 @@ use std::io::{BufRead as _, BufReader};
 use std::time::Duration;
 use tests::cdr::millionths;
 use tests::cluster::{ALPHA, CARRIER_PORT};
-use tests::node::finals;
+use tests::node::{backup_section, finals};
 use tests::process::wait_until;
 use tests::tables::Tables;
 use tests::{Agent, Lab, Node};
@@ -19,6 +19,9 @@ const WAIT: Duration = Duration::from_secs(20);
 const PANICS: usize = supervise::INTENSITY + 1;
 /// Per round of panics, one call stays up and one ends. One more is the premium call.
 const CALLS: usize = 2 * PANICS + 1;
+/// Services that the node's configuration must enable, so that they panic too.
+const EXPECTED: &str = "http reload fraud_meter fees schedules events recordings sink:store traces mail monthly_close \
+    backup inventories copies:history copies:recordings";
 /// The host of a stolen PBX.
 const THIEF: u8 = 142;
 /// An account that needs its opening balance and a fee posted.
@@ -53,7 +56,7 @@ fn balance(node: &Node<'_>, name: &str) -> i64 {
 fn panicking_services_restart_and_lose_no_call_cdr_or_charge() {
     let lab = Lab::shared();
     let sink = Receiver::start(&lab);
-    let config = format!("{}[ladder]\ndisk_percent = 100\n", section(&sink.config()));
+    let config = format!("{}[ladder]\ndisk_percent = 100\n{}", section(&sink.config()), backup_section(&lab));
     let node = Node::start_with(&lab, &tables(&lab, 10_000), &config);
     let [pbx, thief, callee] =
         [(PBX, 5060), (THIEF, 5060), (ALPHA, CARRIER_PORT)].map(|(host, port)| Agent::bind(&lab, host, port));
@@ -62,7 +65,7 @@ fn panicking_services_restart_and_lose_no_call_cdr_or_charge() {
     wait_until("the opening balance", WAIT, || balance(&node, "thrifty") == BALANCE);
     let premium = thief.dial(&node.sip(), "8821300000", WAIT).expect("answered");
     let names: Vec<Value> = actors(&node).0.iter().map(|service| service["name"].clone()).collect();
-    for name in ["http", "reload", "fraud_meter", "fees", "schedules", "events", "recordings", "sink:store", "traces"] {
+    for name in EXPECTED.split_whitespace() {
         assert!(names.contains(&name.into()), "{name} is not in {names:?}");
     }
 
@@ -95,5 +98,7 @@ fn panicking_services_restart_and_lose_no_call_cdr_or_charge() {
     node.wait_metric("tandem_ladders_saved_total", "result=\"written\"", |saved| saved as usize >= CALLS);
     let ended = stream.lines().map_while(Result::ok).filter(|line| line.contains("\"call.ended\""));
     assert_eq!(ended.take(CALLS).count(), CALLS, "the stream stayed open and has every call");
+    node.json(&["backup", "now"]);
+    node.wait_metric("tandem_backup_timestamp_seconds", "", |made| made > 0.0);
     node.stop();
 }

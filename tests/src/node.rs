@@ -335,6 +335,11 @@ pub fn executable() -> &'static Path {
     })
 }
 
+/// The section of `node.toml` for backups on request.
+pub fn backup_section(lab: &Lab) -> String {
+    format!("[backup]\ndirectory = '{}'\nevery_hours = 0\n", lab.path("backups").display())
+}
+
 fn build() -> PathBuf {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     // `--examples` enables the features of dev-dependencies, so the crates that `cargo test` has compiled are reused.

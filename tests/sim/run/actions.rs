@@ -31,6 +31,9 @@ impl Run<'_> {
             FaultAction::LoseDisk(node) => {
                 self.kill(*node, true);
                 self.fleet.seats[*node].disk.replace();
+                // Its CDR files stay, as if they had been collected.
+                let data_dir = self.setup.folder.join(&self.fleet.seats[*node].node.name);
+                let _ = std::fs::remove_dir_all(data_dir.join("recordings"));
             }
             FaultAction::Cut(one, other) => self.network.cut(*one, *other),
             FaultAction::Deafen { from, to } => self.network.deafen(*from, *to),

@@ -1,10 +1,13 @@
 //! Gives the services work during the faults, and checks their results on every node afterwards.
 
-use super::Run;
+use super::{Run, TIMEOUT};
 use crate::fleet::Running;
 use crate::partners::{ACCOUNT, STOLEN};
+use crate::receivers::{self, received};
 use crate::records;
 use crate::threads::Coroutines;
+use crate::tree;
+use crate::wire::at_once;
 use control::ControlPlane as _;
 use events::Event;
 use schema::EventType;
@@ -18,8 +21,10 @@ use tests::Cdr;
 const SCHEDULED: [u8; 4] = [27, 30, 33, 38];
 /// The balance of a scheduled account, in millionths: 100.00 less the fee for the last ten of 30 days.
 const BALANCE: i64 = 90_000_000;
+/// A scan of recordings that has waited 10 s for a failed node is repeated after ten times as long.
+const RESCAN: Duration = Duration::from_secs(130);
 
-/// Schedules that each create an account with an opening balance and a monthly fee.
+/// Schedules that each create an account with an opening balance and a monthly fee, the webhook and the mailer.
 pub(super) fn tables() -> String {
     let schedule = |second| {
         let row = serde_json::json!({
@@ -31,11 +36,19 @@ pub(super) fn tables() -> String {
              changes = [{{ action = 'create', table = 'accounts', row = '{row}' }}]\n"
         )
     };
-    SCHEDULED.map(schedule).concat()
+    SCHEDULED.map(schedule).concat() + &receivers::tables()
 }
 
 impl Run<'_> {
-    /// Starts the fraud and the recording of events. Returns the number of calls so far, which may lack events.
+    /// The [`tree::paths`] of one node.
+    pub(crate) fn tree(&mut self) -> String {
+        let (_, node) = self.fleet.up().next().expect("a running node");
+        let task = node.runtime().spawn(async move { tree::paths("", &node.tree.status().await) });
+        assert!(self.until("the actors have reported", |_| task.is_finished()), "{:?}", self.faults);
+        at_once(async { Ok(task.await?) }).expect("it has finished")
+    }
+
+    /// Starts the fraud, events, mail and recordings. Returns the number of calls so far, which may lack events.
     pub(super) fn engage_services(&mut self) -> u64 {
         let subscribe = |(_, node): (_, Running)| {
             // Events are recorded for an hour after a stream has closed.
@@ -46,6 +59,7 @@ impl Run<'_> {
         let subscribing: Vec<_> = self.fleet.up().map(subscribe).collect();
         self.until("events are recorded", |_| subscribing.iter().all(|task| task.is_finished()));
         self.load.is_stealing.set(true);
+        self.setup.submissions.is_on.set(true);
         self.load.offered.get()
     }
 
@@ -59,7 +73,7 @@ impl Run<'_> {
             })
     }
 
-    /// Compares ledger, events and history with the CDR files.
+    /// Compares ledger, events, history, sink and webhook with the CDR files, and checks the other services.
     pub(super) fn check_services(&mut self, rows: &[Cdr], calls_without_events: u64) {
         for account in [ACCOUNT, STOLEN] {
             let charged = records::charged(rows, account);
@@ -90,18 +104,52 @@ impl Run<'_> {
             (!left.is_empty() || balances != [Some(BALANCE); 4])
                 .then(|| format!("balances {balances:?}, schedules {left:?}"))
         });
+        self.until_none(TIMEOUT, "the sink has every CDR", |_| {
+            rows.iter().find(|row| !received().cdrs.contains(&row.id)).map(|row| format!("not in the sink: {row:?}"))
+        });
+        self.until_none(TIMEOUT, "the webhook has the event of every CDR", |_| {
+            events.iter().find(|(id, _)| !received().events.contains(id)).map(|(_, row)| format!("not posted: {row:?}"))
+        });
+        self.check_submissions();
+    }
+
+    fn check_submissions(&mut self) {
+        let (mails, mut calls) = (self.setup.submissions.mails.take(), self.setup.submissions.recordings.take());
+        if self.faults.is_empty() && (mails.is_empty() || calls.is_empty()) {
+            self.faults.push("no mail or no recording was acknowledged".to_owned());
+        }
+        self.until_none(TIMEOUT, "every mail is sent", |_| {
+            mails.iter().find(|mail| !received().mails.contains(*mail)).map(|mail| format!("{mail} is not sent"))
+        });
+        self.until_none(RESCAN, "every recording is on two nodes", |run| {
+            let holders = |call: &str| run.fleet.up().filter(|(_, node)| has_recording(node, call)).count();
+            calls.retain(|call| holders(call) < 2);
+            calls.first().map(|call| format!("recording {call} is on {} nodes", holders(call)))
+        });
     }
 
     /// Waits until `fault` finds nothing on any node.
     fn on_all_nodes(&mut self, what: &str, fault: impl Fn(&Running) -> Option<String>) -> bool {
+        self.until_none(TIMEOUT, what, |run| {
+            run.fleet.up().find_map(|(seat, node)| Some(format!("{}: {}", seat.node.name, fault(&node)?)))
+        })
+    }
+
+    /// Waits until `fault` finds nothing.
+    fn until_none(&mut self, limit: Duration, what: &str, mut fault: impl FnMut(&Self) -> Option<String>) -> bool {
         let mut last = None;
-        let is_met = self.until(what, |run| {
-            last = run.fleet.up().find_map(|(seat, node)| Some(format!("{}: {}", seat.node.name, fault(&node)?)));
+        let is_met = self.within(limit, what, |run| {
+            last = fault(run);
             last.is_none()
         });
         self.faults.extend(last);
         is_met
     }
+}
+
+fn has_recording(node: &Running, call: &str) -> bool {
+    let store = node.parts.calls.recordings().expect("the store is open");
+    !at_once(store.names_here(call.to_owned())).expect("readable").is_empty()
 }
 
 /// Searches the history through `node` until it has each of `rows` once. Returns what is still wrong.

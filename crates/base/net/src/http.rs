@@ -3,11 +3,24 @@
 use crate::certificates::trust::{Authorities, trusted};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use percent_encoding::percent_decode_str;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use ureq::config::ConfigBuilder;
+use ureq::http::{Request, Response};
+use ureq::middleware::MiddlewareNext;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::typestate::AgentScope;
+use ureq::{Body, SendBody};
+
+/// A simulation's replacement for all HTTP servers.
+pub type Servers = fn(Request<SendBody<'_>>, MiddlewareNext<'_>) -> Result<Response<Body>, ureq::Error>;
+
+static SIMULATED: OnceLock<Servers> = OnceLock::new();
+
+/// Passes the requests of all later clients to `servers`. Only the first call has an effect.
+pub fn simulate(servers: Servers) {
+    let _ = SIMULATED.set(servers);
+}
 
 /// Configures a client for the URLs that begin with `base`. A request may take `timeout`, including its response's body.
 ///
@@ -20,13 +33,17 @@ pub fn client(base: &str, ca: Option<&Authorities>, timeout: Duration) -> Config
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::Specific(Arc::new(roots)))
         .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    ureq::Agent::config_builder()
+    let config = ureq::Agent::config_builder()
         .http_status_as_error(false)
         .timeout_global(Some(timeout))
         .max_redirects(0)
         .proxy(None)
         .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
-        .tls_config(tls.build())
+        .tls_config(tls.build());
+    match SIMULATED.get() {
+        Some(servers) => config.middleware(*servers),
+        None => config,
+    }
 }
 
 /// The Authorization value for a URL with `user:password@` (RFC 7617). The HTTP client would send both still

@@ -12,9 +12,10 @@ use rustls::pki_types::ServerName;
 use schema::{MailTls, Mailer};
 use session::{Session, Stream};
 use std::io;
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::io::DuplexStream;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -26,6 +27,13 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most characters of an error, which is stored with every mail that it delays.
 const MAX_ERROR: usize = 300;
+
+static SIMULATED: OnceLock<fn() -> DuplexStream> = OnceLock::new();
+
+/// Replaces all later TCP connections with those to a simulation's server. Only the first call has an effect.
+pub fn simulate(connect: fn() -> DuplexStream) {
+    let _ = SIMULATED.set(connect);
+}
 
 /// The content of a mail.
 #[derive(Clone, Debug, Default)]
@@ -118,13 +126,11 @@ enum Error {
 /// Opens a session that is ready for a recipient.
 async fn open(mailer: &Mailer, tls: Arc<ClientConfig>) -> Result<Session, Error> {
     let (host, port) = mailer.host_and_port();
-    let tcp = TcpStream::connect((host, port)).await?;
-    tcp.set_nodelay(true)?;
-    let hello = match tcp.local_addr()?.ip() {
+    let (mut session, local) = connect(host, port).await?;
+    let hello = match local {
         IpAddr::V4(address) => format!("EHLO [{address}]"),
         IpAddr::V6(address) => format!("EHLO [IPv6:{address}]"),
     };
-    let mut session = Session::new(Box::new(tcp));
     if mailer.tls == MailTls::Implicit {
         session = encrypt(session, host, &tls).await?;
     }
@@ -140,6 +146,17 @@ async fn open(mailer: &Mailer, tls: Arc<ClientConfig>) -> Result<Session, Error>
     }
     session.command("MAIL FROM", &format!("MAIL FROM:<{}>", mailer.from), 2).await?;
     Ok(session)
+}
+
+/// Returns a new session and its local address.
+async fn connect(host: &str, port: u16) -> io::Result<(Session, IpAddr)> {
+    if let Some(connect) = SIMULATED.get() {
+        return Ok((Session::new(Box::new(connect())), Ipv4Addr::LOCALHOST.into()));
+    }
+    let tcp = TcpStream::connect((host, port)).await?;
+    tcp.set_nodelay(true)?;
+    let local = tcp.local_addr()?.ip();
+    Ok((Session::new(Box::new(tcp)), local))
 }
 
 async fn encrypt(session: Session, host: &str, tls: &Arc<ClientConfig>) -> Result<Session, Error> {

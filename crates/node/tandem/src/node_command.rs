@@ -290,19 +290,13 @@ async fn serve(
     let process = tree.start(process).await;
     #[cfg(debug_assertions)]
     tree.start(vec![panic_injection(&tree)?]).await;
-    let mut node = tokio::select! {
-        started = Node::start_in(tree, options) => started?,
-        () = signals.next() => {
-            tracing::info!("shutdown: signal received before joining the cluster; exiting");
-            return Ok(0);
-        }
+    let starting =
+        Services::start_node::<anyhow::Error>(tree, options, service_options(config, machine), signals.next());
+    let Some((mut node, services)) = starting.await? else {
+        tracing::info!("shutdown: signal received before joining the cluster; exiting");
+        return Ok(0);
     };
-    let events = control::EventStorage::Disk(config.node.data_dir.join("events"));
-    let history = config.records.history_options(&config.node.data_dir);
-    let control = Control::new(&node, machine, history, events, node_settings(config))?;
-    let control = Arc::new(control.with_admission(config.admission()));
-    let services = Services::start(&node, &control, service_options(config)).await?;
-    open_http(opening, config, &control, &node.parts().tables);
+    open_http(opening, config, services.control(), &node.parts().tables);
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
     if let Some(ended) = until_signalled(&mut node, &mut signals, &drain_seconds).await {
@@ -334,8 +328,13 @@ fn node_settings(config: &Config) -> control::NodeSettings {
     }
 }
 
-fn service_options(config: &Config) -> ServiceOptions<'_> {
+fn service_options(config: &Config, machine: Arc<Machine>) -> ServiceOptions<'_> {
     ServiceOptions {
+        machine,
+        history: config.records.history_options(&config.node.data_dir),
+        events: control::EventStorage::Disk(config.node.data_dir.join("events")),
+        settings: node_settings(config),
+        admission: config.admission(),
         recording: &config.recording,
         backup: config.backup.as_ref(),
         sinks: &config.records.sink,

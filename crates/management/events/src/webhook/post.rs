@@ -48,7 +48,7 @@ impl Client {
     ) -> Result<u16, String> {
         let Self { agent, url } = self.clone();
         headers.extend(basic_credentials(&url).map(|credentials| ("authorization", credentials)));
-        let sent = tokio::task::spawn_blocking(move || {
+        supervise::blocking(move || {
             let request = agent.post(&*url).header("content-type", "application/json");
             let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
             let mut response = request.send(body).map_err(|error| error.to_string())?;
@@ -56,8 +56,8 @@ impl Client {
             let _ = std::io::copy(&mut response.body_mut().as_reader().take(RESPONSE_BYTES), &mut std::io::sink());
             drop(slot);
             Ok(response.status().as_u16())
-        });
-        sent.await.map_err(|error| error.to_string())?
+        })
+        .await
     }
 }
 
