@@ -26,12 +26,14 @@ pub(crate) fn plan(
     let mut caller = payer(core, env, by, asked, refer).ok_or(403_u16)?;
     let plan = gate::plan(env, &caller, core.rng.next()).map_err(|refusal| refusal.sip_code())?;
     caller.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
+    // The transferor's account sees this leg's CDR as that of its own call.
+    let caller_in = if caller.hidden { "anonymous".into() } else { caller.caller_in.clone() };
+    let (payer, referred_by) = (Some(Box::new(Payer { caller_in, ..Payer::of(&caller) })), asked.referred_by.clone());
     caller.emergency = plan.emergency;
     if plan.emergency {
         let known_as = SIDES.map(|side| number_of(core, env, side));
         emergency::prepare_transfer(core, env, &plan, &mut caller, by, &known_as);
     }
-    let (payer, referred_by) = (Some(Box::new(Payer::of(&caller))), asked.referred_by.clone());
     let requester = Some(Arc::new(Requester { side: by, caller, payer, origin: None, referred_by }));
     Ok(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
 }
@@ -47,10 +49,10 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     let party = core.party(by.other());
     let notation = party.as_ref().map(|party| numbers::notation(env, party)).unwrap_or_default();
     let presented = Presented { from: &shown, asserted: None, privacy: hidden, notation };
-    let mut identity = trunk::caller::of_origin(env.view, numbers::origin(&source), &presented);
+    let mut identity = trunk::caller::of_origin(env.view, source.origin(), &presented);
     // The transferor's colleagues see the remaining party's number, whatever the transferor may present outside.
     let number = match party.filter(|_| stays.attempt == 0) {
-        Some(party) => trunk::caller::of_origin(env.view, numbers::origin(&party), &presented).from,
+        Some(party) => trunk::caller::of_origin(env.view, party.origin(), &presented).from,
         None => trunk::translate::shown(&shown, &presented.notation),
     };
     identity.extension = number.filter(|number| !hidden && number.starts_with('+')).map(Box::from);

@@ -441,6 +441,21 @@ fn who_hides_its_number_hides_it_from_the_next_party_too() {
 }
 
 #[test]
+fn cdr_of_the_transferor_lacks_a_withheld_number() {
+    for (privacy, expected) in [("id", "anonymous"), ("none", "+447700900123")] {
+        let alice = Script { user: "+447700900123", headers: vec![("Privacy", privacy.into())], ..Script::default() };
+        let mut world = talking([alice, Script::default(), Script::default(), Script::default()]);
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 5);
+        refer(&mut world, BOB, TO_CAROL);
+        world.run_for(SECOND * 3);
+        let (own, transferred) = (&world.node.rows[0], world.node.opened.last().expect("answered"));
+        assert_eq!((&*own.caller_in, &*transferred.caller_in, transferred.attempt), ("+447700900123", expected, 2));
+        end(world, ALICE);
+    }
+}
+
+#[test]
 fn a_crash_during_or_after_a_transfer_ends_every_leg() {
     let slow = || Script { answers: vec![Answer { after: SECOND * 2, code: 200, fork: 0 }], ..Script::default() };
     for after in [5, 60, 500, 2_040, 2_060, 4_000] {

@@ -69,8 +69,13 @@ fn emergency(row: &Columns) -> Event {
         Value::Object(names.map(|name| ((*name).to_owned(), column(row, name).into())).collect())
     };
     let (subject, time) = ((column(row, "call_id"), ""), column(row, "started").to_owned());
+    let mut own = data(&[EMERGENCY, INGRESS]);
+    // The callback number of a transferred call may be the one that its caller withholds from the transferor.
+    if column(row, "caller_in") == "anonymous" && column(row, "attempt") != "1" {
+        own["caller_out"] = "".into();
+    }
     Event::new(EventType::CallEmergency, subject, time, &data(&[EMERGENCY, INGRESS, EGRESS, PLACE]))
-        .visible_to(column(row, "ingress_account"), &data(&[EMERGENCY, INGRESS]))
+        .visible_to(column(row, "ingress_account"), &own)
 }
 
 /// The `cdr.written` event for a CDR row. Each paying account sees the row as in its own CDR export.
@@ -89,4 +94,28 @@ fn written(row: &Columns) -> Event {
 
 fn column<'r>(row: &'r Columns, name: &str) -> &'r str {
     row.get(name).map_or("", String::as_str)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_event_shows_a_withheld_number_to_the_account_that_receives_forwards_or_transfers_the_call() {
+        let secret = "+447700900123";
+        let charge = json!({ "role": "forwarder", "account": "acme", "number": "+331", "amount": "1", "currency": "EUR",
+            "prefix": "33", "destination": "", "rate": "1", "billed_seconds": 60, "terms": { "rated_caller": secret } });
+        let charges = json!([charge, charge]).to_string();
+        for leg in [
+            &[("egress_account", "acme")][..],
+            &[("payer", "acme")],
+            &[("other_charges", &*charges)],
+            &[("payer", "acme"), ("ingress_account", "acme"), ("caller_in", "anonymous"), ("emergency", "call")],
+        ] {
+            let common = [("caller_in", secret), ("caller_out", secret), ("attempt", "2"), ("final", "true")];
+            let row: Columns = common.iter().chain(leg).map(|&(name, value)| (name.into(), value.into())).collect();
+            let views = Value::from_iter(implied(&row, Stage::Written).iter().map(|it| json!(it)["views"].take()));
+            assert!(views.to_string().contains("acme") && !views.to_string().contains(secret), "{views}");
+        }
+    }
 }
