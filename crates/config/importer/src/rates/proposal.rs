@@ -36,6 +36,8 @@ static INTERNAL: Words =
 /// Words in conditions on the traffic as a whole, which no rate can express.
 static TRAFFIC: Words = Words::new("acd asr aloc penalt* completed incomplete");
 
+/// The E.164 codes of global services and networks, which most A-Z sheets list beside the countries.
+const NON_GEOGRAPHIC: [&str; 9] = ["800", "808", "870", "878", "881", "882", "883", "888", "979"];
 /// The field of a column that is not imported, but is checked again in every sheet.
 const UNUSED: &str = "unused";
 
@@ -69,9 +71,11 @@ impl Candidate<'_> {
     }
 
     fn has_prefixes(&self) -> bool {
-        let is_international = |text: &str| {
-            !text.contains('.') && codes(text, "").is_ok_and(|codes| codes.iter().all(|code| code_of(*code).is_some()))
+        let is_assigned = |code: &schema::Prefix| {
+            code_of(*code).is_some() || NON_GEOGRAPHIC.contains(&code.first(3).to_string().as_str())
         };
+        let is_international =
+            |text: &str| !text.contains('.') && codes(text, "").is_ok_and(|codes| codes.iter().all(is_assigned));
         let may_be_npanxx = |text: &str| {
             matches!(
                 text.as_bytes(),
@@ -280,7 +284,11 @@ fn is_increment(text: &str) -> bool {
 /// The increment in a note that states nothing else, such as `Billing is 30/6`.
 pub(super) fn stated_increment(note: &str) -> Option<&str> {
     let increment = note.split([' ', ':', '.']).find(|token| is_increment(token))?;
-    let is_plain = |word: String| BOILERPLATE.has(&word) || Concern::of(&[word]).next() == Some(Concern::Increment);
+    let is_plain = |word: String| {
+        BOILERPLATE.has(&word)
+            || matches!(&*word, "calls" | "billed")
+            || Concern::of(&[word]).next() == Some(Concern::Increment)
+    };
     words(&note.replacen(increment, "", 1)).all(is_plain).then_some(increment)
 }
 

@@ -45,10 +45,13 @@ pub(super) fn options(cx: &Cx) -> (Options, Options) {
     let earlier: Options = cx.values("option").into_iter().filter_map(pair).collect();
     let mut all = earlier.clone();
     for question in 0..QUESTIONS {
-        let Some((choice, answer)) = cx.value(&format!("answer.{question}")).and_then(|it| it.split_once(':')) else {
-            continue;
-        };
-        let typed = cx.value(&format!("input.{question}.{choice}")).unwrap_or_default();
+        let input = |choice: &str| cx.value(&format!("input.{question}.{choice}"));
+        let selected = cx.value(&format!("answer.{question}")).and_then(|it| it.split_once(':'));
+        // Typing beside an answer selects it, unless another is selected.
+        let name = format!("typed.{question}");
+        let filled = cx.values(&name).into_iter().filter_map(|it| it.split_once(':')).find(|it| input(it.0).is_some());
+        let Some((choice, answer)) = selected.or(filled) else { continue };
+        let typed = input(choice).unwrap_or_default();
         pair(&format!("{answer}{typed}")).into_iter().for_each(|answer| add_import_answer(&mut all, answer));
     }
     for (place, header) in (0..).map_while(|place| Some((place, cx.value(&format!("header.{place}"))?))) {
@@ -208,13 +211,14 @@ fn question(place: usize, ImportQuestion { problem, answers }: &ImportQuestion) 
             legend { (ui::sentence(&reworded(&problem.error))) }
             @if let Some(at) = &problem.place { p.muted { (ui::prose(at)) } }
             @for (choice, answer) in answers.iter().enumerate().filter(is_new) {
+                @let value = format!("{choice}:{}={}", answer.option, answer.value);
                 div {
                     label {
-                        input type="radio" name={ "answer." (place) }
-                            value={ (choice) ":" (answer.option) "=" (answer.value) };
+                        input type="radio" name={ "answer." (place) } value=(value);
                         span { (ui::prose(&answer.label())) }
                     }
                     @if let Some(input) = &answer.input {
+                        (ui::hidden(&format!("typed.{place}"), &value))
                         input type="text" name={ "input." (place) "." (choice) } aria-label=(input)
                             placeholder=(input.to_lowercase());
                     }
