@@ -8,6 +8,7 @@ use serde_json::Value;
 
 pub(crate) const TASKS: &[Task] = &[
     ("6 add a customer", add_a_customer),
+    ("6 add a customer without a balance", add_prepaid_customers_without_a_balance),
     ("7 import a rate sheet", import_a_rate_sheet),
     ("8 derive prices", derive_prices),
     ("9 post a payment", post_a_payment),
@@ -76,6 +77,30 @@ fn add_a_customer(demo: &Demo<'_>) {
     browser.expect("Balance 300.00 EUR Prepaid");
 }
 
+fn add_prepaid_customers_without_a_balance(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    browser.open("/customers/new");
+    browser.fill("Account name", "raviga");
+    browser.click("Preview");
+    browser.expect("A postpaid account needs a credit limit");
+    browser.fill("Billing", "prepaid");
+    browser.click("Preview");
+    browser.click("Apply");
+    browser.open("/customers/raviga");
+    browser.expect("Out of credit Chargeable calls are refused");
+
+    let file = demo.lab.path("unfunded.toml");
+    std::fs::write(&file, "[[account]]\nname = 'aviato'\ncurrency = 'EUR'\nbilling = 'prepaid'").expect("written");
+    assert!(demo.cli(&["apply", "-f", &file.to_string_lossy()]).contains("prepaid but has no balance"));
+    assert!(demo.cli(&["accounts"]).contains("with unlimited credit: aviato"));
+    assert_eq!(api(demo, "accounts/aviato")["unfunded"], true);
+    for page in ["/balances", "/customers", "/customers/aviato"] {
+        browser.open(page);
+        browser.expect("No balance: unlimited credit");
+    }
+    browser.expect_no("calls are refused");
+}
+
 fn import_a_rate_sheet(demo: &Demo<'_>) {
     let browser = &demo.browser;
     let sheet = "Destination,Digits to dial,Rate,Restricted\nInternational networks,882,1.60,N\nSpain,34,0.007,N\nIridium,8816,4.20,Y\n";
@@ -132,6 +157,17 @@ fn import_a_rate_sheet(demo: &Demo<'_>) {
     browser.click("Upload");
     browser.click("Continue");
     browser.expect("billed per second, because the sheet gives no increment");
+
+    browser.open("/rates/import?deck=alpha");
+    browser.upload("Rate sheet", "alpha.csv", "Mexico 60/60\nPrefix,Rate\n52,0.01\n");
+    browser.click("Upload");
+    browser.fill("INITIAL/NEXT", "60/60");
+    browser.click("Continue");
+    let kept = browser.read("[...document.querySelectorAll('[type=hidden]')].map((it) => it.value).join()");
+    assert!(
+        kept.split(',').any(|it| matches!(it, "60/60" | "increment=60/60")),
+        "an answer that is only typed counts: {kept}"
+    );
 }
 
 fn derive_prices(demo: &Demo<'_>) {

@@ -165,6 +165,10 @@ pub(super) fn see_nothing_else(demo: &Demo<'_>) {
     browser.open("/invoices/close");
     demo.cli(&["invoices", "close", &browser.read("document.querySelector('[name=period]').value")]);
     demo.sign_in_as("customer", Some("acme"));
+    browser.phone();
+    browser.open("/portal/invoices/INV-000001");
+    browser.check("portal-invoice-phone");
+    browser.wide();
     let seen = crawl(demo);
     for part in [
         "/pcap",

@@ -69,10 +69,12 @@ fn stats(customers: &[Standing<'_>]) -> Markup {
     ui::stats(html! {
         (stat("Out of credit", "Their calls are refused", Tone::Bad, |one| share(one.credit.as_ref()) >= 1.0))
         (stat("Low on credit", "80 % used, or two days left", Tone::Warn, |one| {
-            (NEAR..1.0).contains(&share(one.credit.as_ref()))
+            !one.account.unfunded && (NEAR..1.0).contains(&share(one.credit.as_ref()))
         }))
         (stat("Short of channels", "80 % or more in use", Tone::Warn, |one| share(one.channels.as_ref()) >= NEAR))
-        (stat("No spending limit", "Nothing stops their calls", Tone::Neutral, |one| one.credit.is_none()))
+        (stat("No spending limit", "Nothing stops their calls", Tone::Neutral, |one| {
+            one.credit.is_none() || one.account.unfunded && one.account.daily_spend_limit.is_none()
+        }))
     })
 }
 

@@ -36,7 +36,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
             deck.map_or_else(Cell::none, |deck| Cell::text(deck).link(page_url(&cx, "rates", deck))),
             Cell::count(tables.trunks().find(Term::Account(&row.name)).count() as u64),
             Cell::count(view.users_of_account(&row.name).len() as u64),
-            Cell::text(&balance.billing),
+            Cell::text(if balance.unfunded { account::UNFUNDED } else { &balance.billing }),
             amount::cell(&balance.spent_today, currency(balance)),
             amount::cell(&balance.balance, currency(balance)),
         ])

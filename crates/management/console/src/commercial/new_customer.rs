@@ -47,8 +47,8 @@ pub(super) async fn form(cx: Cx) -> Reply {
         }))
         (ui::fieldset("Limits", html! {
             (Field::select(&cx, "billing", "Billing", billing))
-            (Field::text(&cx, "limit", "Credit limit or opening balance").required().placeholder("100.00")
-                .hint("Calls stop when it is used up."))
+            (Field::text(&cx, "limit", "Credit limit or opening balance").placeholder("100.00")
+                .hint("Calls stop when it is used up. If it is empty, a prepaid account starts at zero."))
             (Field::number(&cx, "channels", "Channels").value("10").hint("Concurrent calls. 0 is unlimited."))
             (Field::text(&cx, "daily_spend_limit", "Daily spend limit")
                 .hint("Optional. It bounds the damage from fraud."))
@@ -81,7 +81,9 @@ fn amount<'c>(cx: &'c Cx, field: &str, label: &str) -> Result<Option<&'c str>, P
 
 fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
     let billing = cx.required("billing")?;
-    cx.required("limit")?;
+    if billing != "prepaid" && cx.value("limit").is_none() {
+        return Err(Problem::new(422, "a postpaid account needs a credit limit").field("limit"));
+    }
     let mut account = json!({
         "name": name,
         "currency": cx.required("currency")?.to_uppercase(),
