@@ -1,11 +1,12 @@
-//! An erased number disappears from everything that a node serves.
+//! An erased number disappears from everything that a node serves or still sends.
 
+use std::sync::atomic::Ordering;
 use tests::audio::G711::Pcma;
 use tests::node::send;
 use tests::process::wait_until;
 use tests::{Lab, Node};
 
-use crate::events::clients::Stream;
+use crate::events::clients::{Receiver, Stream};
 use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
 
 #[test]
@@ -36,4 +37,37 @@ fn erased_number_leaves_files_searches_events_traces_and_recordings() {
     assert_eq!(node.cli(&["cdr", "--erase", &number]).0, Some(0));
     assert_eq!(served(), ([false; 4], 404));
     assert!(get("cdrs").1.contains("erased"), "the row stays, for its amounts");
+
+    let folder = lab.path("data").join(call.replace("calls", "recordings"));
+    wait_until("the recording is marked", WAIT, || folder.join("party.erased").exists());
+    let file = lab.path("storage.toml");
+    std::fs::write(&file, "[[storage]]\nname = 'all'\ndelete_erased_recordings = true").expect("written");
+    let (status, output) = node.cli(&["apply", "--yes", "-f", &file.to_string_lossy()]);
+    assert_eq!(status, Some(0), "{output}");
+    wait_until("the recording is deleted", WAIT, || !folder.exists());
+}
+
+#[test]
+fn erased_number_leaves_queued_webhooks_and_the_backlog_of_a_sink() {
+    let lab = Lab::shared();
+    let receiver = Receiver::start(&lab);
+    receiver.refuses.store(true, Ordering::Relaxed);
+    let sink = receiver.row().replace("[[webhook]]", "[[sink]]\nkind = 'http'");
+    let webhook = receiver.row() + "events = ['call.started', 'cdr.written']";
+    let node = Node::start(&lab, &tables(&lab, "", &[(10, ""), (20, "")]).with(&sink).with(&webhook));
+    let get = |path: &str| send("GET", &format!("{}/{path}", node.url()), "", "").1;
+    wait_until("the sink is open", WAIT, || get("metrics").contains("sink=\"portal\""));
+    let (caller, _callee, number) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma), number_of(20));
+    assert_eq!((caller.call(&node.sip(), &number), caller.hang_up()), (200, 200), "{}", node.log());
+    wait_until("the event is queued", WAIT, || get("api/v1/deliveries").contains("call.started"));
+    wait_until("the CDR is written", WAIT, || get("api/v1/cdrs/search").contains(&number));
+    assert_eq!(node.cli(&["cdr", "--erase", &number]).0, Some(0));
+
+    receiver.refuses.store(false, Ordering::Relaxed);
+    for kind in ["call.started", "cdr.written", "cdr.batch"] {
+        let received = || receiver.events().into_iter().find(|event| event["type"] == kind);
+        wait_until(kind, WAIT, || received().is_some());
+        let text = received().expect("received").to_string();
+        assert!(text.contains("erased") && !text.contains(&number), "{text}");
+    }
 }

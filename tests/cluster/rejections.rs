@@ -87,6 +87,9 @@ fn every_rejected_call_is_counted_and_its_source_is_listed() {
     assert_eq!(listed["rejections"].as_array().expect("a list").iter().map(summary).collect::<Vec<_>>(), expected);
     let (_, table) = node.cli(&["rejections", "--account", "acme"]);
     assert!(table.contains("+442071230000") && !table.contains("unknown_user"), "{table}");
+    wait_until("the history is available", WAIT, || node.cli(&["cdr", "--erase", "+442071230000"]).0 == Some(0));
+    let (_, table) = node.cli(&["rejections", "--account", "acme"]);
+    assert!(table.contains("unknown_source") && !table.contains("+442071230000"), "{table}");
 }
 
 #[test]

@@ -19,14 +19,14 @@ pub(super) type Request = (BTreeMap<String, String>, String);
 
 /// An HTTP server that keeps the requests it accepts.
 #[derive(Clone)]
-pub(super) struct Receiver {
+pub(crate) struct Receiver {
     url: String,
-    pub(super) refuses: Arc<AtomicBool>,
+    pub(crate) refuses: Arc<AtomicBool>,
     accepted: Arc<Mutex<Vec<Request>>>,
 }
 
 impl Receiver {
-    pub(super) fn start(lab: &Lab) -> Self {
+    pub(crate) fn start(lab: &Lab) -> Self {
         let listener = TcpListener::bind((lab.host(PORTAL), 0)).expect("the lab's addresses are free");
         let url = format!("http://{}/events", listener.local_addr().expect("bound"));
         let receiver = Self { url, refuses: Arc::default(), accepted: Arc::default() };
@@ -57,7 +57,7 @@ impl Receiver {
     }
 
     /// The table row that subscribes it.
-    pub(super) fn row(&self) -> String {
+    pub(crate) fn row(&self) -> String {
         format!("[[webhook]]\nname = \"portal\"\nurl = \"{}\"\nsecret = \"{SECRET}\"\n", self.url)
     }
 
@@ -65,7 +65,7 @@ impl Receiver {
         self.accepted.lock().expect("not poisoned").clone()
     }
 
-    pub(super) fn events(&self) -> Vec<Value> {
+    pub(crate) fn events(&self) -> Vec<Value> {
         self.requests().iter().map(|(_, body)| serde_json::from_str(body).expect("JSON")).collect()
     }
 }

@@ -15,5 +15,5 @@ mod store;
 mod web;
 
 pub use config::{Kind, SinkConfig, check};
-pub use running::{Sinks, StoreOptions, feed};
+pub use running::{Eraser, Sinks, StoreOptions, feed};
 pub use store::{Members, SqlStore};

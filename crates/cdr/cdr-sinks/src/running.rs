@@ -4,6 +4,7 @@ use crate::config::{Kind, SinkConfig};
 use crate::store::{Members, SqlStore};
 use cdr::{Cdr, Rejected, Sink};
 use cdr_log::{Feed, FeedOptions};
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::Service;
@@ -15,6 +16,9 @@ const BATCH_ROWS: usize = 5_000;
 const HTTP_BATCH_ROWS: usize = 500;
 /// The interval at which a node tells the searched database how far its CDRs are complete.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Removes erased numbers from a batch. It runs before every attempt to deliver the batch, and may block.
+pub type Eraser = Arc<dyn Fn(&mut Cow<'_, [Cdr]>) + Send + Sync>;
 
 /// The sink that answers searches and totals.
 pub struct StoreOptions {
@@ -43,11 +47,13 @@ impl Sinks {
         log: &cdr_log::Handle,
         sinks: &[SinkConfig],
         mut searched: Option<StoreOptions>,
+        eraser: &Eraser,
     ) -> Result<Self, String> {
         let (mut services, mut store) = (Vec::new(), None);
         for sink in sinks {
             let searched = searched.take_if(|searched| searched.sink == sink.name());
-            let (service, feed) = log.feed(feed_options(sink), sink.open()?).map_err(|error| error.to_string())?;
+            let opened = Box::new(Erasing(sink.open()?, Arc::clone(eraser)));
+            let (service, feed) = log.feed(feed_options(sink), opened).map_err(|error| error.to_string())?;
             services.push(service);
             if let Some(StoreOptions { node, members, .. }) = searched {
                 let store = Arc::clone(store.insert(Arc::new(sink.open_store(members)?)));
@@ -63,9 +69,19 @@ impl Sinks {
 ///
 /// # Errors
 /// The CDR log cannot be written.
-pub fn feed(log: &cdr_log::Handle, sink: &SinkConfig) -> Result<Service, cdr_log::Error> {
+pub fn feed(log: &cdr_log::Handle, sink: &SinkConfig, eraser: Eraser) -> Result<Service, cdr_log::Error> {
     let opened = sink.open().unwrap_or_else(|why| Box::new(Unusable(why)));
-    Ok(log.feed(feed_options(sink), opened)?.0)
+    Ok(log.feed(feed_options(sink), Box::new(Erasing(opened, eraser)))?.0)
+}
+
+struct Erasing(Box<dyn Sink>, Eraser);
+
+impl Sink for Erasing {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, cdr::Error> {
+        let mut rows = Cow::Borrowed(rows);
+        (self.1)(&mut rows);
+        self.0.write(&rows)
+    }
 }
 
 struct Unusable(String);

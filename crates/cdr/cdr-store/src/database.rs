@@ -33,7 +33,7 @@ pub(crate) struct Database {
     writing: Mutex<()>,
     /// The stored state of each day.
     days: RwLock<BTreeMap<u64, State>>,
-    /// The recent erasures, and those among them that the stored rows do not reflect yet.
+    /// All erasures, and those among them that the stored rows do not reflect yet.
     erasures: RwLock<(Arc<Erasures>, Arc<Erasures>)>,
 }
 

@@ -6,7 +6,6 @@ use crate::term::{self, Term};
 use cdr::{Cdr, Column, digits};
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A request to erase a number from the calls that started before a time. It holds only hashes of the number.
@@ -27,6 +26,20 @@ impl Erasure {
         Ok(Self { term, digits: digits.len(), hash: hash(&digits), until })
     }
 
+    /// Erases every number from the calls that started before `until`, and so replaces all erasures up to then. It
+    /// sorts first. Releases before protocol 16 match no number with it.
+    pub(crate) const fn of_all(until: Wall) -> Self {
+        Self { term: Term { bucket: 0, tag: [0; 2] }, digits: 0, hash: 0, until }
+    }
+
+    pub(crate) const fn is_of_all(&self) -> bool {
+        self.digits == 0
+    }
+
+    fn has_number_of(&self, other: &Self) -> bool {
+        (self.term, self.digits, self.hash) == (other.term, other.digits, other.hash)
+    }
+
     /// Whether a search for the erased number would match this one.
     fn matches(&self, number: &str) -> bool {
         let digits = digits(number);
@@ -44,45 +57,64 @@ fn hash(digits: &str) -> u64 {
     u64::from_le_bytes(first)
 }
 
-/// A set of erasures.
+/// A set of erasures, without those that another implies. Nodes that merge their sets in any order get the same one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Erasures(BTreeMap<Term, Vec<Erasure>>);
+pub(crate) struct Erasures {
+    sorted: Vec<Erasure>,
+    /// The time of [`Erasure::of_all`]; 0 without one.
+    horizon: Wall,
+    checksum: u64,
+}
 
 impl FromIterator<Erasure> for Erasures {
     fn from_iter<I: IntoIterator<Item = Erasure>>(erasures: I) -> Self {
-        let mut by_term: BTreeMap<Term, Vec<Erasure>> = BTreeMap::new();
-        for erasure in erasures {
-            by_term.entry(erasure.term).or_default().push(erasure);
-        }
-        Self(by_term)
+        let mut all = Vec::from_iter(erasures);
+        let horizon = all.iter().filter(|it| it.is_of_all()).map(|it| it.until).max().unwrap_or_default();
+        all.retain(|it| it.is_of_all() || it.until > horizon);
+        all.sort();
+        let sorted: Vec<_> = all.chunk_by(Erasure::has_number_of).filter_map(|same| same.last().copied()).collect();
+        let checksum = sorted.iter().fold(horizon.0, |sum, erasure| sum.wrapping_add(erasure.checksum()));
+        Self { sorted, horizon, checksum }
     }
 }
 
 impl Erasures {
     pub(crate) fn iter(&self) -> impl Iterator<Item = Erasure> {
-        self.0.values().flatten().copied()
+        self.sorted.iter().copied()
     }
 
+    fn with_term(&self, term: Term) -> impl Iterator<Item = &Erasure> {
+        self.sorted[self.sorted.partition_point(|it| it.term < term)..].iter().take_while(move |it| it.term == term)
+    }
+
+    /// Whether the set has this erasure, or one that implies it.
     pub(crate) fn contains(&self, erasure: &Erasure) -> bool {
-        self.0.get(&erasure.term).is_some_and(|known| known.contains(erasure))
+        erasure.until <= self.horizon
+            || self.with_term(erasure.term).any(|it| it.has_number_of(erasure) && it.until >= erasure.until)
+    }
+
+    /// The times of the erasures of all other numbers.
+    pub(crate) fn times_except(&self, erasure: &Erasure) -> Vec<Wall> {
+        self.iter().filter(|it| !it.is_of_all() && !it.has_number_of(erasure)).map(|it| it.until).collect()
     }
 
     /// A number that differs between different sets.
-    pub(crate) fn checksum(&self) -> u64 {
-        self.iter().fold(0, |sum, erasure| sum.wrapping_add(erasure.checksum()))
+    pub(crate) const fn checksum(&self) -> u64 {
+        self.checksum
     }
 
     /// The row without the erased parties; `None` if it has none of them.
     pub(crate) fn apply(&self, row: &Cdr) -> Option<Cdr> {
-        if self.0.is_empty() {
+        if self.sorted.is_empty() {
             return None;
         }
-        row.erased(|number| self.covers(number, || row.time(Column::Started).unwrap_or_default()))
+        row.erased(|number| self.covers(number, || row.time(Column::Started).unwrap_or_else(|| row.ended())))
     }
 
     fn covers(&self, number: &str, started: impl Fn() -> Wall) -> bool {
-        let mut erasures = Term::number(number).and_then(|term| self.0.get(&term)).into_iter().flatten();
-        erasures.any(|it| it.matches(number) && started() < it.until)
+        let Some(term) = Term::number(number) else { return false };
+        self.horizon > Wall(0) && started() < self.horizon
+            || self.with_term(term).any(|it| it.matches(number) && started() < it.until)
     }
 }
 
@@ -106,10 +138,22 @@ impl Redaction {
         if day < self.first_unmasked_day { Some(erased.as_ref().unwrap_or(row).masked()) } else { erased }
     }
 
+    /// The row without the erased parties, whatever its age; `None` if it has none of them.
+    #[must_use]
+    pub fn erased(&self, row: &Cdr) -> Option<Cdr> {
+        self.erasures.apply(row)
+    }
+
+    /// A number that changes with every erasure.
+    #[must_use]
+    pub fn checksum(&self) -> u64 {
+        self.erasures.checksum()
+    }
+
     /// Whether any number is erased.
     #[must_use]
     pub fn has_erasures(&self) -> bool {
-        !self.erasures.0.is_empty()
+        !self.erasures.sorted.is_empty()
     }
 
     /// Whether text about a call that `started` then contains an erased number.

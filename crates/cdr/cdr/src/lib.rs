@@ -18,7 +18,7 @@ pub use charge::{Charge, Conversion, Terms};
 pub use column::{COLUMNS, COUNT, Column, Kind};
 pub use error::Error;
 pub use facts::{Fact, Key, Measures};
-pub use privacy::digits_to_erase;
+pub use privacy::{ERASED, digits_to_erase};
 pub use row::Cdr;
 pub use search::{CALL_IDS, Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};
 pub use store::{MemoryStore, Rejected, Sink, Store, scan};

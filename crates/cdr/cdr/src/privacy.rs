@@ -9,7 +9,7 @@ use serde_json::Value;
 /// How many characters at the end of a number are masked.
 const MASKED: usize = 4;
 /// What replaces an erased number.
-const ERASED: &str = "erased";
+pub const ERASED: &str = "erased";
 /// The fewest digits of a number to erase. Shorter ones would match other subscribers.
 const ERASED_DIGITS: usize = 7;
 
@@ -29,7 +29,8 @@ impl Cdr {
     /// Whether a party's number has been erased from the row.
     #[must_use]
     pub fn has_erased_party(&self) -> bool {
-        self.erased(|number| number == ERASED).is_some()
+        // A caller can call itself `erased`, but it cannot leave out the Call-ID.
+        self.get(Column::IngressCallId).is_empty() && self.erased(|number| number == ERASED).is_some()
     }
 
     /// A copy with `x` for the last characters of each number, and without users, names, addresses, SIP Call-IDs and
@@ -104,6 +105,12 @@ fn replace(
 mod tests {
     use super::*;
     use crate::{Fact, Filter};
+
+    #[test]
+    fn caller_named_erased_is_not_an_erased_party() {
+        let row = Cdr::default().with(&[(Column::CallerIn, ERASED), (Column::IngressCallId, "a@pbx")]);
+        assert!(!row.has_erased_party());
+    }
 
     #[test]
     fn number_that_only_a_charge_names_is_found_erased_and_masked() {

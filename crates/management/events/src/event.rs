@@ -43,6 +43,12 @@ impl Event {
         self
     }
 
+    /// The message with the data that a subscriber is [`shown`](Filter::shown), less the numbers erased by now.
+    pub(crate) fn message(&self, shown: &str, redact: impl Fn(&str, &str, &str) -> Option<String>) -> Message {
+        let redacted = redact(&self.data, shown, &self.timestamp);
+        Message::new(self.id.clone(), &self.kind, &self.timestamp, redacted.as_deref().unwrap_or(shown))
+    }
+
     /// The ID that [`Event::new`] gives an event.
     #[must_use]
     pub fn id_of(kind: EventType, subject: &str, occurrence: &str) -> String {
@@ -73,7 +79,16 @@ pub struct Filter {
 impl Filter {
     /// The event as this subscriber receives it; `None` if the filter excludes it. `redact` is
     /// [`Cluster::redacted`](crate::Cluster::redacted).
-    pub(crate) fn message(&self, event: &Event, redact: impl Fn(&str, &str) -> Option<String>) -> Option<Message> {
+    pub(crate) fn message(
+        &self,
+        event: &Event,
+        redact: impl Fn(&str, &str, &str) -> Option<String>,
+    ) -> Option<Message> {
+        Some(event.message(self.shown(event)?, redact))
+    }
+
+    /// The event's data for this subscriber, with any erased numbers; `None` if the filter excludes the event.
+    pub(crate) fn shown<'e>(&self, event: &'e Event) -> Option<&'e str> {
         if !self.types.is_empty() && !self.types.iter().any(|kind| kind.as_str() == event.kind) {
             return None;
         }
@@ -81,8 +96,7 @@ impl Filter {
             Some(account) => event.views.get(account).map(|view| if self.is_operator { &event.data } else { view })?,
             None => &event.data,
         };
-        let redacted = redact(&event.data, data);
-        Some(Message::new(event.id.clone(), &event.kind, &event.timestamp, redacted.as_ref().unwrap_or(data)))
+        Some(data)
     }
 }
 

@@ -92,8 +92,8 @@ pub trait Cluster: Send + Sync + 'static {
     }
 
     /// The JSON data `shown` to a subscriber without erased numbers; `None` if it has none. `all` is the same event's
-    /// data for operators.
-    fn redacted(&self, _all: &str, _shown: &str) -> Option<String> {
+    /// data for operators, and `timestamp` its time in RFC 3339.
+    fn redacted(&self, _all: &str, _shown: &str, _timestamp: &str) -> Option<String> {
         None
     }
 }

@@ -84,7 +84,7 @@ impl Subscription {
                     _ = stopping.changed() => {}
                 }
             }
-            let redact = |all: &str, shown: &str| self.events.cluster.redacted(all, shown);
+            let redact = |all: &str, shown: &str, at: &str| self.events.cluster.redacted(all, shown, at);
             let mut messages = Vec::new();
             for entry in entries {
                 self.cursor.advance(&entry.origin, entry.sequence);

@@ -112,7 +112,7 @@ fn account_gets_only_its_own_view() {
     let event = event("cost").visible_to("acme", &json!("price"));
     let body = |account: &str, is_operator, types| {
         Filter { types, account: Some(account.to_owned()), is_operator }
-            .message(&event, |_, _| None)
+            .message(&event, |_, _, _| None)
             .map(|message| message.body)
     };
     assert!(body("acme", false, vec![]).is_some_and(|body| body.contains("price") && !body.contains("cost")));

@@ -11,7 +11,7 @@ pub(crate) mod post;
 mod window;
 
 use crate::cursor::Cursor;
-use crate::event::{Filter, Message};
+use crate::event::Filter;
 use crate::log::Read;
 use crate::{Error, Events, RETENTION, stream};
 use attempts::Attempt;
@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
-use window::{Pending, Window};
+use window::{Payload, Pending, Window};
 
 /// The most webhook requests in progress on a node. Each occupies a blocking thread.
 const REQUESTS: usize = 128;
@@ -84,9 +84,11 @@ impl Sender {
                 tracing::error!(%error, webhook = &*self.webhook.name, "events: failed to read the event log; retrying");
                 false
             });
-            for (number, attempt, message) in self.window.start_due(supervise::now().mono) {
+            for (number, attempt, payload) in self.window.start_due(supervise::now().mono) {
                 let (client, webhook, slots) = (client.clone(), Arc::clone(&self.webhook), Arc::clone(&self.slots));
-                self.requests.spawn(async move { (number, send(&client, &webhook, &slots, message, attempt).await) });
+                let events = Arc::clone(&self.events);
+                self.requests
+                    .spawn(async move { (number, send(&events, &client, &webhook, &slots, &payload, attempt).await) });
             }
             self.report();
             let mut finished = tokio::select! {
@@ -126,7 +128,8 @@ impl Sender {
                 metrics::counter!("tandem_events_lost_total").increment(1);
                 let positions = until.0.keys().map(|origin| (origin.clone(), self.read.of(origin).unwrap_or(0)));
                 let before = Cursor(positions.collect());
-                self.window.push(Pending::new(before, String::new(), supervise::now().wall, stream::gap(&until)));
+                let gap = Payload::Gap(stream::gap(&until));
+                self.window.push(Pending::new(before, String::new(), supervise::now().wall, gap));
                 self.read.merge(&until);
                 Ok(true)
             }
@@ -134,11 +137,16 @@ impl Sender {
                 let has_more = entries.len() == PAGE;
                 for entry in entries {
                     self.read.advance(&entry.origin, entry.sequence);
-                    let redact = |all: &str, shown: &str| self.events.cluster.redacted(all, shown);
-                    let Some(message) = self.filter.message(&entry.event, redact) else { continue };
+                    let Some(shown) = self.filter.shown(&entry.event).map(str::to_owned) else { continue };
                     let before = Cursor([(entry.origin, entry.sequence - 1)].into());
                     let stored = primitives::clock::Wall(entry.sequence / 1000);
-                    self.window.push(Pending::new(before, entry.event.subject, stored, message));
+                    let subject = entry.event.subject.clone();
+                    self.window.push(Pending::new(
+                        before,
+                        subject,
+                        stored,
+                        Payload::Event { event: entry.event, shown },
+                    ));
                 }
                 Ok(has_more)
             }
@@ -180,8 +188,21 @@ impl Sender {
     }
 }
 
-async fn send(client: &Client, webhook: &Webhook, slots: &Arc<Semaphore>, message: Message, attempt: u32) -> Attempt {
+async fn send(
+    events: &Events,
+    client: &Client,
+    webhook: &Webhook,
+    slots: &Arc<Semaphore>,
+    payload: &Payload,
+    attempt: u32,
+) -> Attempt {
     let slot = Arc::clone(slots).acquire_owned().await.ok();
+    let message = match payload {
+        Payload::Gap(message) => message.clone(),
+        Payload::Event { event, shown } => {
+            event.message(shown, |all, shown, at| events.cluster.redacted(all, shown, at))
+        }
+    };
     let (at, began) = (supervise::now().wall, Instant::now());
     let key = webhook.secret.as_ref().map_or(&[][..], schema::WebhookSecret::key);
     let headers = post::signed_headers(key, &message, at.0 / 1000);

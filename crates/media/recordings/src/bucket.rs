@@ -144,12 +144,16 @@ impl Bucket {
         let cutoff = date(cutoff);
         for marker in self.keys("days/", |marker| *marker < *cutoff)? {
             let Some((_, call)) = marker.split_once('/').filter(|(_, call)| is_call(call)) else { continue };
-            let keys: Vec<_> = self.names(call)?.iter().map(|name| format!("calls/{call}/{name}")).collect();
-            keys.chunks(DELETE_KEYS).try_for_each(|keys| self.delete(keys))?;
+            self.delete_call(call)?;
             // Last, so that an interrupted deletion is repeated.
             self.send("DELETE", &format!("days/{marker}"), "", b"")?;
         }
         Ok(())
+    }
+
+    pub(crate) fn delete_call(&self, call: &str) -> io::Result<()> {
+        let keys: Vec<_> = self.names(call)?.iter().map(|name| format!("calls/{call}/{name}")).collect();
+        keys.chunks(DELETE_KEYS).try_for_each(|keys| self.delete(keys))
     }
 
     fn delete(&self, keys: &[String]) -> io::Result<()> {

@@ -69,13 +69,19 @@ impl Directory {
             let (folder, ended) = (self.root.join(&call), self.names(&call)?.iter().filter_map(Name::time).max());
             let is_abandoned = || fs::metadata(&folder).and_then(|it| it.modified()).is_ok_and(is_old);
             if ended.map_or_else(is_abandoned, |ended| ended < cutoff) {
-                let is_ours = |entry: &DirEntry| {
-                    Name::parse(entry.file_name().to_string_lossy().trim_end_matches(".new")).is_some()
-                };
-                entries(&folder)?.filter(is_ours).try_for_each(|entry| fs::remove_file(entry.path()))?;
-                let _ = fs::remove_dir(folder);
+                self.delete(&call)?;
             }
         }
+        Ok(())
+    }
+
+    /// Deletes a call's objects, including those that are written in part.
+    pub(crate) fn delete(&self, call: &str) -> io::Result<()> {
+        let folder = self.folder(call)?;
+        let is_ours =
+            |entry: &DirEntry| Name::parse(entry.file_name().to_string_lossy().trim_end_matches(".new")).is_some();
+        entries(&folder)?.filter(is_ours).try_for_each(|entry| fs::remove_file(entry.path()))?;
+        let _ = fs::remove_dir(folder);
         Ok(())
     }
 

@@ -241,6 +241,36 @@ impl Store {
         }
     }
 
+    /// Whether this node has neither a bucket nor a recording on its disk. It blocks.
+    pub fn is_unused(&self) -> bool {
+        self.bucket().is_none() && self.directory.calls().is_ok_and(|mut calls| calls.next().is_none())
+    }
+
+    /// Deletes a call's recording from this node's disk and from the bucket. It blocks.
+    ///
+    /// # Errors
+    /// The disk or the bucket fails.
+    pub fn delete(&self, call: &str) -> io::Result<()> {
+        self.directory.delete(call)?;
+        self.bucket().map_or(Ok(()), |bucket| bucket.delete_call(call))
+    }
+
+    /// Adds [`Name::Erased`] to a call's objects on this node's disk and in the bucket, if it has any. It blocks.
+    ///
+    /// # Errors
+    /// The disk or the bucket fails.
+    pub fn mark_erased(&self, call: &str) -> io::Result<()> {
+        let marker = Object { call: call.to_owned(), name: Name::Erased, content: Bytes::new() };
+        let lacks_marker = |names: Vec<Name>| !names.is_empty() && !names.contains(&Name::Erased);
+        if lacks_marker(self.directory.names(call)?) {
+            self.directory.put(&marker)?;
+        }
+        match self.bucket() {
+            Some(bucket) if lacks_marker(bucket.names(call)?) => bucket.put(&marker),
+            Some(_) | None => Ok(()),
+        }
+    }
+
     async fn upload_backlog(self: &Arc<Self>) -> io::Result<()> {
         for call in self.blocking(|store| store.directory.calls().map(Vec::from_iter)).await? {
             let upload = |name: Name| {

@@ -54,7 +54,7 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// Arranges a recording's objects, with the audio of all accounts; `None` if there is no recording.
+    /// Arranges a recording's objects, with the audio of all accounts; `None` if there is no recording to serve.
     #[must_use]
     pub fn new(names: impl IntoIterator<Item = Name>) -> Option<Self> {
         let (mut spans, mut starts, mut accounts) = (Vec::new(), Vec::new(), Vec::new());
@@ -66,6 +66,7 @@ impl Timeline {
                 }
                 Name::Start(at) => starts.push(at.0),
                 Name::Account(account) => accounts.push(account),
+                Name::Erased => return None,
             }
         }
         spans.sort();
@@ -76,7 +77,13 @@ impl Timeline {
             Self { started: Wall(first), duration_ms: 0, gaps: Vec::new(), accounts, audio: Vec::new(), names };
         for (at, ms, name) in spans.into_iter().take_while(|(at, ..)| at - first < LONGEST_MS) {
             let span = at - first..(at - first + u64::from(ms)).min(LONGEST_MS);
-            let reason = if starts.contains(&at) { GapReason::Takeover } else { GapReason::Missing };
+            let was_paused =
+                all.gaps.last().is_some_and(|gap| gap.reason == GapReason::Paused && gap.span.end == all.duration_ms);
+            let reason = match starts.contains(&at) {
+                true if was_paused && matches!(name, Name::Paused(..)) => GapReason::Paused,
+                true => GapReason::Takeover,
+                false => GapReason::Missing,
+            };
             all.extend_with_gap(span.start, reason);
             if let Name::Paused(..) = name {
                 all.extend_with_gap(span.end, GapReason::Paused);

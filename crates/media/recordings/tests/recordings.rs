@@ -87,6 +87,16 @@ async fn parts_of_several_nodes_form_one_file_with_marked_gaps() {
     }
 }
 
+#[test]
+fn pause_that_spans_a_takeover_is_one_pause() {
+    let both = [LEFT, RIGHT];
+    let mut objects = objects(&[&[(0..1000, both, false), (1000..2000, both, true)], &[(5000..6000, both, true)]]);
+    // The failed node has not stored its last object.
+    objects.remove(&Name::Paused(Wall(1020), 980)).expect("the rest of the pause");
+    let timeline = Timeline::new(objects.into_keys()).expect("a recording");
+    assert_eq!(timeline.gaps, [Gap { span: 1000..6000, reason: GapReason::Paused }]);
+}
+
 #[tokio::test]
 async fn paused_audio_is_missing_only_for_the_account_that_paused() {
     let (sender, emitted) = mpsc::channel::<Object>();
@@ -213,6 +223,25 @@ async fn bucket_keeps_recordings_until_they_expire() {
     wait_for(&store, "1.1.11", [0, 5]).await;
     let audio = store.get_from_bucket("1.1.11".into(), Name::Audio(Wall(now.0 - 2 * DAY_MS), 3000)).await;
     assert!(transcoder::from_ulaw(&audio.expect("stored")) == [LEFT, RIGHT].repeat(24_000));
+}
+
+#[tokio::test]
+async fn erased_recording_is_marked_or_deleted_on_disk_and_in_the_bucket() {
+    for (url, place) in [(None, [1, 0]), (Some(Arc::new(Bucket::default()).serve()), [0, 1])] {
+        let (folder, objects) = (tempfile::tempdir().expect("a folder"), |count| place.map(|it: usize| it * count));
+        let store = store(&folder, url, 0);
+        for call in ["1.1.1", "1.1.11"] {
+            record(&store, call, supervise::now().wall.0);
+            wait_for(&store, call, objects(5)).await;
+        }
+        store.mark_erased("1.1.1").expect("marked");
+        wait_for(&store, "1.1.1", objects(6)).await;
+        let names = [store.names_here("1.1.1".into()).await, store.names_in_bucket("1.1.1".into()).await];
+        assert!(Timeline::new(names.into_iter().flat_map(|names| names.expect("listed"))).is_none());
+        store.delete("1.1.1").and_then(|()| store.mark_erased("1.1.1")).expect("deleted");
+        wait_for(&store, "1.1.1", [0, 0]).await;
+        wait_for(&store, "1.1.11", objects(5)).await;
+    }
 }
 
 #[tokio::test]

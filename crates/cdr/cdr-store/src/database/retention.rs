@@ -11,10 +11,10 @@ use cdr::{Cdr, Error};
 use primitives::clock::Wall;
 use std::sync::Arc;
 
-/// How long an erasure is remembered at least, for rows that arrive late and for nodes that are down.
+/// How long an erasure keeps its own entry at least, so that other numbers stay in traces and in the sinks' backlogs.
 const ERASURE_MS: u64 = 90 * DAY_MS;
-/// The most remembered erasures.
-const ERASURES: usize = 20_000;
+/// The most erased numbers with an entry of their own.
+const ERASURES: usize = 100_000;
 
 impl Database {
     /// Deletes a day, unless it has changed from `state`.
@@ -74,24 +74,32 @@ impl Database {
         self.erasures.read().1.iter().count()
     }
 
-    /// Records erasures. Searches and new rows reflect them at once, and [`Self::apply_erasures`] changes the files.
-    /// They are remembered until their calls are older than `first_day`, because the CSV files still have the numbers.
-    pub(crate) fn erase(&self, erasures: &[Erasure], now: Wall, first_day: u64) -> Result<()> {
+    /// Records a new erasure. If there is no room for it, the oldest become one erasure of all numbers up to their time.
+    /// That fails unless their calls are older than `first_day`.
+    pub(crate) fn erase(&self, erasure: Erasure, now: Wall, first_day: u64) -> Result<()> {
+        let mut times = self.erasures().times_except(&erasure);
+        let Some(excess) = times.len().checked_sub(ERASURES) else { return self.merge_erasures(&[erasure]) };
+        let horizon = *times.select_nth_unstable(excess).1;
+        if horizon.0 + ERASURE_MS > now.0 || horizon.0 / DAY_MS + 1 >= first_day {
+            return Err(Error::Invalid(format!(
+                "at most {ERASURES} numbers can be erased within `cdr_keep_days`, or 90 days if that is longer; \
+                 shorten the period, or wait until the oldest erasure has left it"
+            )));
+        }
+        self.merge_erasures(&[Erasure::of_all(horizon), erasure])
+    }
+
+    /// Records erasures that a node has accepted. Searches and new rows reflect them at once, and
+    /// [`Self::apply_erasures`] changes the files. None expires, because CSV files and backups still have the numbers.
+    pub(crate) fn merge_erasures(&self, erasures: &[Erasure]) -> Result<()> {
         let _writing = self.writing.lock();
         let (all, pending) = self.erasures.read().clone();
-        let is_recent = |erasure: &Erasure| erasure.until.0 + ERASURE_MS > now.0;
-        let is_needed = |erasure: &Erasure| is_recent(erasure) || erasure.until.0 / DAY_MS + 1 >= first_day;
-        let new: Vec<Erasure> = erasures.iter().copied().filter(|it| is_needed(it) && !all.contains(it)).collect();
-        if new.is_empty() && all.iter().all(|erasure| is_needed(&erasure)) {
+        let new: Vec<Erasure> = erasures.iter().copied().filter(|it| !all.contains(it)).collect();
+        if new.is_empty() {
             return Ok(());
         }
-        let mut all: Vec<Erasure> = all.iter().filter(is_needed).chain(new.iter().copied()).collect();
-        all.sort_unstable_by_key(|erasure| std::cmp::Reverse((erasure.until, *erasure)));
-        if all.get(ERASURES).is_some_and(is_recent) {
-            return Err(Error::Invalid(format!("at most {ERASURES} numbers can be erased within 90 days")));
-        }
-        all.truncate(ERASURES);
-        self.save_erasures(all, pending.iter().chain(new).collect())
+        let pending = pending.iter().chain(new.iter().copied().filter(|it| !it.is_of_all())).collect();
+        self.save_erasures(all.iter().chain(new).collect(), pending)
     }
 
     fn save_erasures(&self, all: Vec<Erasure>, pending: Vec<Erasure>) -> Result<()> {

@@ -1,7 +1,7 @@
 //! A history's background work: loading CSV files, copying rows between nodes, and retention.
 
 use super::{History, Node, TIMEOUT, unexpected};
-use crate::cluster::{COPIES, Member};
+use crate::cluster::{COPIES, Member, by_priority};
 use crate::database::Database;
 use crate::day::day_of;
 use crate::error::Result;
@@ -44,6 +44,17 @@ impl History {
             ("history_copy", self.job("copy CDRs between nodes", move |history| history.synchronise(fed_until()))),
             ("history_retention", self.job("apply retention", Self::retain)),
         ]
+    }
+
+    /// The only job of a node that has the history switched off, which still serves and sends copies of CDRs.
+    #[must_use]
+    pub fn erasure_job(&self) -> Job {
+        self.0.progress.lock().starting_until = Some(Instant::now() + STARTING);
+        let node = Arc::clone(&self.0);
+        Box::new(move || {
+            node.borrow_erasures();
+            RETRY
+        })
     }
 
     fn job(&self, task: &'static str, work: impl Fn(&Self) -> Result<()> + Send + 'static) -> Job {
@@ -127,9 +138,16 @@ impl Node {
 
     /// Keeps [`History::redaction`] up to date without a database.
     fn borrow_erasures(&self) {
-        self.progress.lock().borrowed_erasures.get_or_insert_default();
-        if let Ok(Reply::Erasures(erasures)) = self.ask_holders(&Request::Erasures, TIMEOUT) {
-            self.progress.lock().borrowed_erasures = Some(Arc::new(erasures.into_iter().collect()));
+        let known = Arc::clone(self.progress.lock().borrowed_erasures.get_or_insert_default());
+        let is_asked = |member: &Member| member.has_history && !member.is_down && member.id != self.cluster.me();
+        for member in by_priority(self.cluster.members()).into_iter().filter(is_asked) {
+            let Ok(Reply::Status(status)) = self.ask(member.id, &Request::Status, STATUS_TIMEOUT) else { continue };
+            if status.erasures != known.checksum() {
+                let Ok(Reply::Erasures(theirs)) = self.ask(member.id, &Request::Erasures, TIMEOUT) else { continue };
+                self.progress.lock().borrowed_erasures = Some(Arc::new(known.iter().chain(theirs).collect()));
+            }
+            self.progress.lock().has_compared_erasures = true;
+            return;
         }
     }
 
@@ -140,9 +158,11 @@ impl Node {
         if status.erasures != database.erasures().checksum()
             && let Reply::Erasures(erasures) = self.ask(member.id, &Request::Erasures, TIMEOUT)?
         {
-            database.erase(&erasures, self.cluster.now(), self.first_day())?;
+            database.merge_erasures(&erasures)?;
         }
-        self.progress.lock().census.expect(status.expected.iter().copied());
+        let mut progress = self.progress.lock();
+        progress.has_compared_erasures = true;
+        progress.census.expect(status.expected.iter().copied());
         Ok(Some(status))
     }
 

@@ -165,6 +165,18 @@ fn erasure_reaches_a_holder_that_was_down() {
 }
 
 #[test]
+fn starting_node_waits_for_erasures_even_with_its_history_switched_off() {
+    let (lab, rows) = (Lab::new(&["fra"], None), rows(1, 1));
+    lab.node(1).erase(rows[0].get(Column::CallerIn)).unwrap();
+    lab.join(2, "ams", false);
+    let (node, job) = (lab.node(2), lab.node(2).erasure_job());
+    assert_eq!(node.redaction().erased(&rows[0]), None);
+    let first_round = std::thread::spawn(job);
+    assert_eq!(node.current_redaction().erased(&rows[0]).unwrap().get(Column::CallerIn), "erased");
+    first_round.join().unwrap();
+}
+
+#[test]
 fn an_empty_new_holder_does_not_answer_in_place_of_the_other() {
     let lab = Lab::new(&["fra"], None);
     lab.node(1).write(&rows(5, 1)).unwrap();

@@ -150,7 +150,7 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
     let (_folder, database, reference) = filled(&rows, 150);
     let (caller, called) = (rows[7].get(Column::CallerIn), rows[357].get(Column::CalledIn));
     let erasures = [caller, called].map(|number| Erasure::new(number, after_hours(50)).unwrap());
-    database.erase(&erasures, after_hours(50), 0).unwrap();
+    database.merge_erasures(&erasures).unwrap();
     assert_eq!(database.search(&number(caller)).unwrap().rows, [], "before the files are rewritten");
     database.apply_erasures().unwrap();
     assert_eq!(database.pending_erasures(), 0);
@@ -177,4 +177,29 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
     let shop = Search { filter: Filter { payer: Some("shop".to_owned()), ..Filter::default() }, ..everything() };
     assert_eq!(database.search(&shop).unwrap().rows.len(), 8, "the rebuilt index is complete");
     assert!(Erasure::new("112", Wall(START)).is_err());
+}
+
+#[test]
+fn full_list_of_erasures_refuses_or_widens_but_never_forgets() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = Database::in_memory(&crate::engine::Memory::default(), folder.path()).unwrap();
+    let number = |index: u64| (440_000_000_000 + index).to_string();
+    let erasure = |index, at| Erasure::new(&number(index), at).unwrap();
+    database.merge_erasures(&Vec::from_iter((0..100_000).map(|index| erasure(index, Wall(START + index))))).unwrap();
+    let is_erased = |index, started| {
+        let redaction = crate::Redaction { erasures: database.erasures(), ..Default::default() };
+        redaction.is_mentioned(&number(index), Wall(started))
+    };
+    let (soon, late) = (after_hours(24 * 89), after_hours(24 * 500));
+    for (now, first_day) in [(late, 0), (soon, crate::day::day_of(soon))] {
+        let refusal = database.erase(erasure(100_000, now), now, first_day).unwrap_err();
+        assert!(refusal.to_string().contains("at most 100000 numbers"), "{refusal}");
+    }
+    database.erase(erasure(100_000, late), late, crate::day::day_of(soon)).unwrap();
+    assert!([0, 1, 100_000, 200_000].into_iter().all(|index| is_erased(index, START - 1)));
+    assert!(is_erased(1, START) && !is_erased(200_000, START));
+
+    let checksum = database.erasures().checksum();
+    database.merge_erasures(&[erasure(0, Wall(START)), erasure(100_000, soon)]).unwrap();
+    assert_eq!(database.erasures().checksum(), checksum, "a node that was down brings back no implied erasure");
 }

@@ -3,7 +3,7 @@
 use super::webhook::{WebhookSecret, secret};
 use super::{Name, words};
 use crate::column::fields::Fields;
-use crate::column::syntax::{NAME, PASSWORD, Syntax, TEXT, keyword, number};
+use crate::column::syntax::{FLAG, NAME, PASSWORD, Syntax, TEXT, keyword, number};
 use crate::column::table::table;
 use crate::column::value::{Read, Value, problem, split_host_port, text};
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,10 @@ table! {
         s3_access_key: Option<Name> = TEXT.optional(),
         /// The secret access key.
         s3_secret_key: Option<Name> = PASSWORD.optional(),
+        /// Deletes the recordings of [erased numbers](../operate/cdr-history.md#other-copies-of-a-number), including
+        /// those erased earlier. Otherwise they are kept until they expire, but not served.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        delete_erased_recordings: bool = FLAG.or(false).since(16),
     }
 }
 

@@ -81,6 +81,10 @@ impl Tables {
                 lines.push(format!("storage: `{key}` irreversibly removes what is older than {days} days"));
             }
         }
+        let [deleted, deletes] = [was, now].map(|row| row.is_some_and(|row| row.delete_erased_recordings));
+        if deletes && !deleted && !self.trunks().is_empty() {
+            lines.push("storage: the recordings of all numbers erased so far are irreversibly deleted".to_owned());
+        }
         let [old, new] = [was, now].map(|row| row.and_then(|row| row.s3_url.as_ref()));
         if let Some(url) = old.filter(|_| old != new) {
             lines.push(format!("storage: the recordings in {url} are no longer served"));

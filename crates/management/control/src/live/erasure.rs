@@ -1,4 +1,5 @@
-//! Keeps erased numbers out of what is served from outside the CDR history: CSV files, events, traces and recordings.
+//! Keeps erased numbers out of what is served or sent from outside the CDR history: CSV files, sinks, events, traces
+//! and recordings.
 
 use super::Control;
 use super::local::blocking;
@@ -7,8 +8,83 @@ use api::Problem;
 use cdr::{Cdr, Column, Filter, NUMBERS};
 use cdr_store::Redaction;
 use primitives::clock::Wall;
+use schema::Withheld;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The pauses between sweeps of the recordings. They grow fourfold, from the first after an erasure to the longest.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(6 * 3_600);
+/// A sweep reads all erased CDRs, so the next one waits at least this multiple of its duration.
+const REST_FACTOR: u32 = 20;
+
+/// Deletes the recordings of erased numbers, or marks them so that they stay hidden after their CDRs expire. It repeats,
+/// because the history indexes an erasure later, calls in progress end later, and a node that returns may copy audio back.
+#[derive(Default)]
+pub(super) struct RecordingSweep {
+    /// The checksum of the erasures and `delete_erased_recordings`, at the last sweep.
+    swept_for: (u64, bool),
+    /// When the last sweep ended, and how long it took.
+    last: Option<(Instant, Duration)>,
+    pause: Duration,
+}
+
+impl RecordingSweep {
+    /// The recordings before `cutoff` have expired.
+    pub(super) async fn run_if_due(&mut self, control: &Control, cutoff: Wall) {
+        let (redaction, tables) = (control.local.history.redaction(), &control.parts.tables);
+        let Some(store) = control.parts.calls.recordings().filter(|_| redaction.has_erasures()) else { return };
+        let deletes = tables.view().tables().storages().values().any(|row| row.delete_erased_recordings);
+        if self.swept_for != (redaction.checksum(), deletes) {
+            (self.swept_for, self.pause) = ((redaction.checksum(), deletes), Duration::ZERO);
+        }
+        let is_resting = self.last.is_some_and(|(ended, took)| ended.elapsed() < self.pause.max(took * REST_FACTOR));
+        // An older node would refuse the copy of a marker.
+        if is_resting || Withheld::from(&tables.cluster()).has("delete_erased_recordings") {
+            return;
+        }
+        let (history, store, began) = (control.local.history.clone(), Arc::clone(store), Instant::now());
+        if let Err(error) = blocking(move || sweep(&history, &store, cutoff, deletes)).await {
+            tracing::warn!(%error, "recording: failed to apply erasures to the recordings; retrying");
+        }
+        self.last = Some((Instant::now(), began.elapsed()));
+        self.pause = (self.pause * 4).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+    }
+}
+
+fn sweep(history: &dyn cdr::Store, store: &recordings::Store, since: Wall, deletes: bool) -> Result<(), cdr::Error> {
+    if store.is_unused() {
+        return Ok(());
+    }
+    cdr::scan(
+        history,
+        Filter { number: Some(cdr::ERASED.to_owned()), since: Some(since), ..Filter::default() },
+        |row| {
+            if row.get(Column::Recording).is_empty() || !row.has_erased_party() {
+                return Ok(());
+            }
+            let call = row.get(Column::CallId);
+            let result = if deletes { store.delete(call) } else { store.mark_erased(call) };
+            result.map_err(|error| cdr::Error::Unavailable(format!("call {call}: {error}")))
+        },
+    )
+}
 
 impl Control {
+    /// Applies erasures to the CDRs that sinks have yet to get.
+    pub(super) fn eraser(&self) -> cdr_sinks::Eraser {
+        let history = self.local.history.clone();
+        Arc::new(move |rows| {
+            let redaction = history.current_redaction();
+            for index in 0..rows.len() {
+                if let Some(erased) = redaction.erased(&rows[index]) {
+                    rows.to_mut()[index] = erased;
+                }
+            }
+        })
+    }
+
     /// Whether an ended call's trace has an erased number. It is then withheld as a whole, because SIP messages
     /// identify a party in too many ways. A live call stays visible, so that it can be ended.
     pub(super) fn is_trace_erased(&self, call: &api::Call) -> bool {
@@ -48,11 +124,17 @@ pub(super) fn file_row(redaction: &Redaction, number: Option<&str>, row: api::Cd
 }
 
 /// Implements [`events::Cluster::redacted`]. The data of call events are CDR columns.
-pub(super) fn event_data(redaction: &Redaction, all: &str, shown: &str) -> Option<String> {
+pub(super) fn event_data(redaction: &Redaction, all: &str, shown: &str, timestamp: &str) -> Option<String> {
     if !redaction.is_mentioned(all, Wall(0)) {
         return None;
     }
-    let (all, shown): (api::Cdr, api::Cdr) = (serde_json::from_str(all).ok()?, serde_json::from_str(shown).ok()?);
+    let (all, mut shown): (api::Cdr, api::Cdr) = (serde_json::from_str(all).ok()?, serde_json::from_str(shown).ok()?);
+    if all.contains_key("contact") {
+        // A phone may register under its number.
+        let at = api::parse_time(timestamp).unwrap_or_default();
+        shown.values_mut().filter(|it| redaction.is_mentioned(it, at)).for_each(|it| cdr::ERASED.clone_into(it));
+        return serde_json::to_string(&shown).ok();
+    }
     let all = Cdr::from_map(&all);
     let is_erased = |number: &str| redaction.is_mentioned(number, all.time(Column::Started).unwrap_or_default());
     let after = all.erased(is_erased)?;

@@ -70,8 +70,8 @@ impl events::Cluster for Members {
         self.policy.clock.for_deletion()
     }
 
-    fn redacted(&self, all: &str, shown: &str) -> Option<String> {
-        super::erasure::event_data(&self.history.redaction(), all, shown)
+    fn redacted(&self, all: &str, shown: &str, timestamp: &str) -> Option<String> {
+        super::erasure::event_data(&self.history.redaction(), all, shown, timestamp)
     }
 
     fn is_isolated(&self) -> bool {

@@ -76,12 +76,14 @@ impl Members {
     }
 }
 
-/// The services that maintain the history and write this node's CDRs to it; none if it is off. Rows are written at least
+/// The services that maintain the history and write this node's CDRs to it, if it is on. Rows are written at least
 /// as often as CSV files are, which is every `file_every`. Fails if the CDR log cannot be written.
 pub(super) fn services(control: &Control, file_every: Duration) -> Result<Vec<Service>, cdr_log::Error> {
     let (history, log) = (&control.local.history, &control.parts.cdr);
     if !history.is_on() {
-        return log.remove_sinks(|name| name == STORE_SINK).map(|()| Vec::new());
+        let erasures =
+            control.parts.cluster.mesh().map(|_| Service::repeating("history_erasures", history.erasure_job()));
+        return log.remove_sinks(|name| name == STORE_SINK).map(|()| Vec::from_iter(erasures));
     }
     let interval = (file_every / 2).min(Duration::from_millis(500));
     let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };

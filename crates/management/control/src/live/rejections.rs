@@ -36,7 +36,14 @@ impl Control {
         let read = |reply| if let Answer::Rejections(page) = reply { Some(page.rows) } else { None };
         let Heard { replies, missing } = self.peers.ask(&Question::Rejections, read).await;
         let all = local(&self.parts).rows.into_iter().chain(replies.into_iter().flat_map(|(_, rows)| rows));
-        api::Rejections { rejections: merge(all), more: false, missing }
+        let (mut rejections, redaction) = (merge(all), self.local.history.redaction());
+        for row in &mut rejections {
+            let last = api::parse_time(&row.last).unwrap_or_default();
+            for name in [&mut row.caller, &mut row.user] {
+                name.take_if(|name| redaction.is_mentioned(name, last));
+            }
+        }
+        api::Rejections { rejections, more: false, missing }
     }
 }
 

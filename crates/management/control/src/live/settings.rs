@@ -1,6 +1,7 @@
 //! The services that apply the storage settings: exchanging them, expiring recordings, and running the tables' sinks.
 
 use super::Control;
+use super::erasure::RecordingSweep;
 use super::question::{Answer, Question};
 use crate::Sample;
 use crate::policy::CHECKS;
@@ -89,7 +90,7 @@ async fn exchange_settings(control: &Control) {
 }
 
 async fn expire_recordings(control: &Control) {
-    let mut done = Wall(0);
+    let (mut done, mut sweep) = (Wall(0), RecordingSweep::default());
     loop {
         sleep(until_tick(TICK)).await;
         let cutoff = control.local.policy.cutoffs().recordings;
@@ -98,6 +99,7 @@ async fn expire_recordings(control: &Control) {
             store.expire(cutoff).await;
             done = cutoff;
         }
+        sweep.run_if_due(control, cutoff).await;
     }
 }
 
@@ -136,7 +138,7 @@ impl TableSinks {
         }
         for row in wanted {
             if !self.running.contains_key(&row.name) {
-                let service = cdr_sinks::feed(log, &sink_config(row))?;
+                let service = cdr_sinks::feed(log, &sink_config(row), self.control.eraser())?;
                 let group = local.tree.start(vec![service]).await;
                 self.running.insert(row.name.clone(), (Arc::clone(row), group));
             }
