@@ -18,6 +18,8 @@ const BOXED: &[&str] = &[
     "CheckpointExtension.siprec",
     "CheckpointExtension.transfer",
     "CheckpointExtension.waiting",
+    "CheckpointExtension.waiting_phone",
+    "CheckpointExtension.services",
     "CheckpointExtension.findings",
     "LegCharges.terms",
 ];

@@ -48,6 +48,11 @@ impl Locals {
         beside.or_else(|| fitting.next())
     }
 
+    /// A flow from this node to `remote`, without a connection, that takes the place of `former`.
+    pub(crate) fn flow_like(&self, former: &Flow, remote: SocketAddr) -> Flow {
+        Flow::new(former.transport, self.pick(former.transport, remote).map_or(former.local, |it| it.bound), remote)
+    }
+
     /// Returns our `host:port` as advertised in Via and Contact to the remote end of `flow`.
     #[must_use]
     pub fn advertised(&self, flow: &Flow) -> Cow<'_, str> {

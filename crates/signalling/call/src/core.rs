@@ -8,10 +8,10 @@ pub(crate) mod encryption;
 pub(crate) mod event;
 pub(crate) mod forwarded;
 pub(crate) mod leg;
-pub(crate) mod onward;
 pub(crate) mod pairing;
 pub(crate) mod peer;
 pub(crate) mod pending;
+pub(crate) mod program;
 pub(crate) mod recovery;
 pub(crate) mod reliability;
 mod request;
@@ -29,9 +29,9 @@ use crate::core::attempt::Route;
 use crate::core::caller::Caller;
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
-use crate::core::leg::Path;
-use crate::core::onward::Onward;
+use crate::core::leg::{Leg, Path};
 use crate::core::pending::{Replacement, Transfer, TransferReinvite, Transferor};
+use crate::core::program::Program;
 use crate::core::reliability::Reliability;
 use crate::core::resources::Resources;
 use crate::core::rng::CallRng;
@@ -74,7 +74,7 @@ thread_local! {
 }
 
 /// The data that a call keeps in every state: its ID, transactions, legs, media and queued effects.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Core {
     pub(crate) id: CallId,
     /// The ID as text, cached because every message that we send contains it.
@@ -116,8 +116,8 @@ pub(crate) struct Core {
     pub(crate) reinvite: Option<TransferReinvite>,
     /// The transfer in progress, or the one that a restored call is about to resume.
     pub(crate) transfer: Option<Box<Transfer>>,
-    /// What is needed to send the call onward, while one party is a menu or a stream.
-    pub(crate) onward: Option<Box<Onward>>,
+    /// The programs of the menus and streams on sides A and B.
+    pub(crate) programs: Option<Box<[Option<Program>; 2]>>,
     /// The session with an external recorder.
     pub(crate) siprec: siprec::Sessions,
     /// The INVITE with Replaces in progress.
@@ -145,42 +145,7 @@ impl Core {
     pub(crate) fn new(id: CallId, seed: u64) -> Self {
         let mut rng = CallRng::new(seed);
         let media = Media::new([rng.next(), rng.next()]);
-        Self {
-            id,
-            name: id.to_string().into(),
-            rng,
-            out: VecDeque::new(),
-            events: VecDeque::new(),
-            last_number: 0,
-            tx: Transactions::default(),
-            resources: Resources::default(),
-            caller: None,
-            invite: None,
-            offer: None,
-            route: None,
-            attempts: 0,
-            paths: SmallVec::new(),
-            media,
-            reliability: None,
-            unfit: None,
-            recorded: Vec::new(),
-            takeovers: 0,
-            staleness: 0,
-            transferor: None,
-            reinvite: None,
-            transfer: None,
-            onward: None,
-            siprec: None,
-            replacement: None,
-            delayed: None,
-            held: None,
-            rests: false,
-            unheard: None,
-            has_run_dry: false,
-            is_ended_by_party: false,
-            must_move_caller: false,
-            has_same_address: false,
-        }
+        Self { id, name: id.to_string().into(), rng, media, ..Self::default() }
     }
 
     /// Allocates the call's next number for a Via branch, a send effect or a transaction ID. Never returns 0.
@@ -221,14 +186,11 @@ impl Core {
 
     /// Generates a local tag for a leg.
     pub(crate) fn tag(&mut self, side: MediaSide) -> Arc<str> {
-        let leg = match side {
-            MediaSide::A => "-a",
-            MediaSide::B => "-b",
-        };
         let mut tag = String::with_capacity(self.name.len() + 18);
         tag.push_str(&self.name);
-        tag.push_str(leg);
+        tag.push_str(["-a", "-b"][side.index()]);
         push_hex(&mut tag, self.rng.next());
+        tag.extend((side == MediaSide::A && self.calls_emergency_service()).then_some(emergency::TAG_SUFFIX));
         tag.into()
     }
 
@@ -337,9 +299,10 @@ impl Core {
         self.forget_invite();
         self.route = None;
         self.held = None;
-        self.onward = None;
+        self.programs = None;
         self.media.set_stream(&mut self.out, None);
-        self.media = Media::new([0, 0]);
+        self.media.leave_bridge(&mut self.out);
+        self.media = Media::default();
     }
 
     /// Frees all state of an ended call except its transactions, which answer retransmissions. At 1,000 CPS there are
@@ -386,13 +349,8 @@ impl Core {
         id
     }
 
-    /// Starts building a response to the request of transaction `server`. Returns `None` once the final response has
-    /// been sent.
-    pub(crate) fn reply(&mut self, server: u32, code: u16, tag: &str) -> Option<Builder> {
-        self.reply_as(server, code, b"", tag)
-    }
-
-    /// Starts building a response with a custom reason phrase. An empty phrase selects the default.
+    /// Starts building a response to the request of transaction `server`; `None` once the final response has been sent.
+    /// An empty reason `phrase` selects the default.
     pub(crate) fn reply_as(&mut self, server: u32, code: u16, phrase: &[u8], tag: &str) -> Option<Builder> {
         let request = self.tx.server(server)?.request.as_ref()?;
         let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty());
@@ -444,7 +402,7 @@ impl Core {
 
     /// Like [`Self::refuse`], with the headers that `fill` adds.
     pub(crate) fn refuse_with(&mut self, env: &Env<'_>, server: u32, code: u16, fill: impl FnOnce(&mut Builder)) {
-        let Some(mut reply) = self.reply(server, code, "") else { return };
+        let Some(mut reply) = self.reply_as(server, code, b"", "") else { return };
         fill(&mut reply);
         self.respond(env, server, code, reply.finish());
     }
@@ -454,6 +412,11 @@ impl Core {
         let open = self.tx.servers.iter().filter(|server| server.is_open());
         let open: SmallVec<[_; 4]> = open.filter_map(|server| Some((server.id, status(self, server)?))).collect();
         open.into_iter().for_each(|(server, code)| self.refuse(env, server, code));
+    }
+
+    /// The call's own leg on `side`.
+    pub(crate) fn leg(&self, side: MediaSide) -> Option<&Leg> {
+        Some(self.paths.first()?.leg(side))
     }
 
     /// The party on one side of an answered call.

@@ -14,4 +14,3 @@ pub(crate) mod local;
 pub(crate) mod ports;
 pub(crate) mod replaces;
 pub(crate) mod session_timers;
-pub(crate) mod streaming;

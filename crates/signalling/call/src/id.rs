@@ -8,7 +8,7 @@ use sip::via::MAGIC_COOKIE;
 use std::fmt;
 
 /// Identifies a call across the cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, Default)]
 pub struct CallId {
     /// The shard that the call belongs to, 0–1023.
     pub shard: u16,
@@ -71,24 +71,6 @@ fn number(text: &[u8]) -> Option<(u64, &[u8])> {
     (digits > 0).then(|| (number, &text[digits..]))
 }
 
-/// A buffer for a call ID as text, large enough for parts of 4, 8 and 16 hexadecimal digits.
-#[derive(Default)]
-struct Text {
-    bytes: [u8; 30],
-    length: usize,
-}
-
-impl Text {
-    fn push(&mut self, byte: u8) {
-        self.bytes[self.length] = byte;
-        self.length += 1;
-    }
-
-    fn push_hex(&mut self, number: u64) {
-        hex(number).for_each(|digit| self.push(digit));
-    }
-}
-
 /// The digits of a number in hexadecimal, without leading zeros.
 pub(crate) fn hex(number: u64) -> impl Iterator<Item = u8> {
     let digits = (64 - number.leading_zeros()).div_ceil(4).max(1);
@@ -97,13 +79,16 @@ pub(crate) fn hex(number: u64) -> impl Iterator<Item = u8> {
 
 impl fmt::Display for CallId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = Text::default();
-        text.push_hex(self.shard.into());
-        text.push(b'.');
-        text.push_hex(self.epoch.into());
-        text.push(b'.');
-        text.push_hex(self.call);
-        f.write_str(std::str::from_utf8(&text.bytes[..text.length]).unwrap_or(""))
+        // Room for parts of 4, 8 and 16 digits, each with a dot.
+        let (mut text, mut length) = ([b'.'; 31], 0);
+        for part in [self.shard.into(), self.epoch.into(), self.call] {
+            for digit in hex(part) {
+                text[length] = digit;
+                length += 1;
+            }
+            length += 1;
+        }
+        f.write_str(std::str::from_utf8(&text[..length - 1]).unwrap_or(""))
     }
 }
 

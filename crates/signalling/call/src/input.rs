@@ -4,7 +4,7 @@ use crate::effect::MediaSide;
 use crate::record::UNREADABLE;
 use ledger::credit::Money;
 use serde::{Deserialize, Serialize};
-use sip::{Flow, Message, Transport};
+use sip::{Builder, Flow, Message, Method, Name, Transport};
 use smallvec::SmallVec;
 use srtp::{Keys, Progress};
 use std::net::{IpAddr, SocketAddr};
@@ -124,6 +124,8 @@ pub enum Input {
         /// `false` resumes.
         is_paused: bool,
     },
+    /// The report of another call ([`crate::Effect::Bridge`]), with its ID.
+    Bridge(Box<(crate::id::CallId, proto::BridgeReport)>),
     /// A part of the recording could not be stored.
     RecordingLost,
     /// A fraud incident ends the call, unless an emergency service is a party to it.
@@ -256,6 +258,13 @@ impl Hop {
     pub fn route_through(proxy: &str, transport: Transport) -> Arc<str> {
         let parameter = if transport == Transport::Udp { ["", ""] } else { [";transport=", transport.param()] };
         ["<sip:", proxy, parameter[0], parameter[1], ";lr>"].concat().into()
+    }
+
+    /// Begins a request to this hop outside a dialog.
+    pub(crate) fn request(&self, method: Method, uri: &str, via: String, max_forwards: u8) -> Builder {
+        let mut builder = Builder::request(method, uri).header(Name::Via, via);
+        self.route.iter().for_each(|route| builder.add(Name::Route, route));
+        builder.header(Name::MaxForwards, max_forwards)
     }
 
     /// The address for which relay ports are chosen. An announcement has none, so it uses the `other` party's.

@@ -2,7 +2,6 @@
 
 use crate::call::Call;
 use crate::effect::Event;
-use crate::identity::numbers;
 use crate::records::answered::{Connected, answered_legs};
 use crate::state::State;
 use ledger::credit::Money;
@@ -21,7 +20,7 @@ impl Call {
     /// placed, forwarded or transferred it, even if their own party has left.
     pub fn accounts(&self) -> impl Iterator<Item = &Name> {
         let caller = self.core.caller.as_ref().filter(|_| !matches!(self.state, State::Clearing(_) | State::Over));
-        self.core.resources.accounts().chain(caller.and_then(|caller| numbers::origin(&caller.source).account()))
+        self.core.resources.accounts().chain(caller.and_then(|caller| caller.source.origin().account()))
     }
 
     /// The credit reserved for each leg: attempt number, paying account or bundle, and amount.
@@ -54,7 +53,7 @@ impl Call {
     /// their CDR rows are closed.
     pub fn chargeable_abandoned(&self) -> impl Iterator<Item = u32> {
         let pending = self.core.tx.clients.iter().filter(|client| client.is_needed());
-        pending.filter_map(|client| client.abandoned.as_ref()?.payer.as_ref().map(|_| client.attempt))
+        pending.filter_map(|client| client.abandoned.as_ref()?.holds_credit.then_some(client.attempt))
     }
 
     /// Whether this is an emergency call.

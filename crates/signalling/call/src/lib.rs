@@ -6,7 +6,7 @@
 //! `state` has the states and their transitions. Their actions are in one directory per phase: `setup` (up to the
 //! answer), `dialog` (requests, ACK and session timers of an answered call), `transfer`, `takeover` (by another node)
 //! and `records` (CDRs). `media`, `identity` and `message` decide how SDP, caller identity and headers are forwarded.
-//! `core` is the state that they all share.
+//! `steps` runs menus, announcements and streams, and `core` is the state that they all share.
 
 mod edge;
 pub mod effect;
@@ -19,6 +19,7 @@ pub mod record;
 pub mod rejection;
 pub mod tail;
 
+mod bridge;
 mod call;
 mod callbacks;
 mod capabilities;
@@ -30,7 +31,6 @@ mod identity;
 mod inspect;
 mod lines;
 mod media;
-mod menu;
 mod message;
 mod receive;
 mod records;
@@ -38,6 +38,7 @@ mod settings;
 mod setup;
 mod siprec;
 mod state;
+mod steps;
 mod stored;
 mod summary;
 mod takeover;

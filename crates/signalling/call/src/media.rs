@@ -4,6 +4,7 @@
 //! or unchanged if the media bypasses the relay.
 
 mod agreement;
+mod bridge;
 mod dropped_codecs;
 mod early;
 mod engine_plan;
@@ -15,20 +16,20 @@ mod keying;
 mod layout;
 mod leg;
 pub(crate) mod local_sdp;
+mod members;
 mod moving;
 mod pause;
 mod playback;
-mod player;
 mod port_needs;
 mod recoding;
 mod recording;
 mod relay_config;
 mod services;
 
+pub(crate) use bridge::{MARGIN, Member, PauseReport};
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
-pub(crate) use pause::PauseReport;
-pub(crate) use player::MARGIN;
+pub(crate) use members::dismissal;
 pub(crate) use port_needs::place;
 pub use recording::RecordingState;
 pub(crate) use recording::{NOT_RECORDED, Recording};
@@ -41,7 +42,8 @@ use crate::media::recoding::History;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{
-    DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following, media_count,
+    Direction, DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following,
+    media_count,
 };
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -85,7 +87,7 @@ impl Offer {
 }
 
 /// The media of a call.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, Default)]
 pub(crate) struct Media {
     /// The relay's addresses for each stream; empty if the media bypasses the relay.
     pub(crate) ports: Ports,
@@ -121,18 +123,7 @@ fn compact(body: &Bytes) -> Bytes {
 
 impl Media {
     pub(crate) fn new(seeds: [u64; 2]) -> Self {
-        Self {
-            ports: SmallVec::new(),
-            legs: seeds.map(LegMedia::new),
-            offer: None,
-            offerer: MediaSide::A,
-            codec: Arc::default(),
-            read: None,
-            early: Vec::new(),
-            resumes: false,
-            security: None,
-            services: None,
-        }
+        Self { legs: seeds.map(LegMedia::new), ..Self::default() }
     }
 
     /// Sets the relay ports.
@@ -330,30 +321,43 @@ impl Media {
 
     /// Writes an offer for the party on `to`, with the codecs that it may be offered.
     pub(crate) fn offer_to(&mut self, to: MediaSide, session: &Session) -> Result<Bytes, Error> {
-        self.write_offer(to, session, &self.legs[to.index()].codecs.clone())
+        self.write_offer(to, session, &self.legs[to.index()].codecs.clone(), false)
     }
 
     /// Rewrites one side's offer for the other side, with the formats that the call's services can convert.
-    fn write_offer(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
-        match self
-            .recoding()
-            .and_then(|services| services.offer(to, session, codecs, &[to, to.other()].map(|side| self.history(side))))
-        {
-            Some(recoded) => self.write_formats(to, &recoded, &recoding::widened(codecs, &recoded)),
-            None => self.write_formats(to, session, codecs),
+    fn write_offer(
+        &mut self,
+        to: MediaSide,
+        session: &Session,
+        codecs: &Codecs,
+        repeats: bool,
+    ) -> Result<Bytes, Error> {
+        let histories = || [to, to.other()].map(|side| self.history(side));
+        match self.recoding().and_then(|services| services.offer(to, session, codecs, &histories())) {
+            Some(recoded) => self.write_formats(to, &recoded, &recoding::widened(codecs, &recoded), repeats),
+            None => self.write_formats(to, session, codecs, repeats),
         }
     }
 
     /// Writes an offer with those of its formats that are in `codecs`, keeping all of the receiver's existing m= lines
     /// (RFC 3264 §8).
-    fn write_formats(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
+    fn write_formats(
+        &mut self,
+        to: MediaSide,
+        session: &Session,
+        codecs: &Codecs,
+        repeats: bool,
+    ) -> Result<Bytes, Error> {
+        // In a bridge a hold concerns only its own leg. It continues if the offer only `repeats` the session.
+        let own_hold = || Some(self.sent(to)?.live_audio()?.1.direction()).filter(|it| repeats && !it.sends());
+        let direction = self.members().first().map(|_| own_hold().unwrap_or(Direction::SendRecv));
         let reordered = self.decodable_first(session);
         let session = reordered.as_ref().unwrap_or(session);
         let with_music = self.with_music(to.other(), session);
         let session = with_music.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;
         let local = &mut self.legs[to.index()].local;
-        let plan = Rewrite { codecs: codecs.as_deref(), ..Rewrite::default() };
+        let plan = Rewrite { codecs: codecs.as_deref(), direction, ..Rewrite::default() };
         let former = local.last().filter(|last| media_count(last) > session.media_count()).cloned();
         match former.map(Session::from_bytes) {
             Some(Ok(former)) => write(local, &self.ports, to, &following(session.clone(), &former), &plan, &keyed),

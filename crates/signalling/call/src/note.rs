@@ -78,7 +78,7 @@ pub enum Note {
     },
 }
 
-/// The source or destination of a call.
+/// The source or destination of a call. Checkpoints store it too, so the order of the variants is fixed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Party {
     /// A trunk, at its gateways.

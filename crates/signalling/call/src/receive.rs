@@ -56,7 +56,7 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
         return None;
     }
     if about.purpose == Purpose::Siprec {
-        siprec::on_response(core, env, id, &message);
+        siprec::on_result(core, env, id, Ok(&message));
         return None;
     }
     linked_pause::on_response(core, env, side, id, code);
@@ -85,7 +85,13 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
         }
         core.send(outline, ack, to, 0);
     } else if client.won.as_deref() != Some(tag) {
+        // A peer that keeps inventing tags must not run up a bill.
+        let is_billed = client.acked.len() < fork::MAX_PATHS && message.contact().is_some();
+        let attempt = Some(client.attempt).filter(|_| is_billed && client.purpose == Purpose::Setup);
+        let abandoned = client.abandoned.clone().filter(|_| is_billed);
         abandoned_invite::end_fork(core, env, id, message);
+        abandoned.iter().for_each(|it| core.record_unusable_answer(env, &it.attempt, false));
+        core.events.extend(attempt.map(|attempt| Event::ForkAnswered { attempt }));
     }
 }
 
@@ -162,7 +168,12 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         return None;
     }
     if path > 0 && core.invite.is_none() && leg.dialog.is_early() {
-        fork::answer_locally(core, env, server, &message);
+        let invite =
+            core.tx.client(core.paths[path].invite).filter(|it| it.purpose == Purpose::Setup && it.is_needed());
+        match invite.filter(|_| message.method() == Method::Update && message.has_sdp()) {
+            Some(_) => core.events.push_back(Event::Request(Incoming { server, side, path, message })),
+            None => fork::answer_locally(core, env, server, &message),
+        }
         return None;
     }
     let before = leg.flow;
@@ -202,7 +213,7 @@ fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> O
     };
     // RFC 3261 §9.2: the To tag is that of the responses to the INVITE.
     let tag = core.caller.as_ref().map_or_else(Arc::default, |caller| caller.tag.clone());
-    if let Some(reply) = core.reply(id, 200, &tag) {
+    if let Some(reply) = core.reply_as(id, 200, b"", &tag) {
         core.respond(env, id, 200, Builder::finish(reply));
     }
     let reasons: Vec<&str> = message.lines(Name::Reason).collect();
@@ -239,7 +250,7 @@ fn lost(core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
     if about.purpose == Purpose::Abandoned {
         core.resources.release_egress(&mut core.out, about.attempt);
     } else if about.purpose == Purpose::Siprec {
-        siprec::on_lost(core, env, about.client, loss);
+        siprec::on_result(core, env, about.client, Err(loss));
     } else {
         core.events.push_back(Event::Lost { about, loss });
     }

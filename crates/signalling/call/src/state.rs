@@ -8,6 +8,7 @@ pub(crate) mod arriving;
 mod calling;
 mod clearing;
 mod connected;
+mod join;
 mod pager_message;
 mod transferring;
 

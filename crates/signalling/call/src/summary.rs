@@ -15,7 +15,7 @@ use schema::E164;
 use std::sync::Arc;
 
 /// The fields that `tandem calls` shows for a call.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
     /// The call's ID.
     pub id: CallId,
@@ -78,21 +78,11 @@ impl Call {
             caller: caller.map_or_else(Arc::default, |caller| caller.caller_in.clone()),
             called: caller.map_or_else(Arc::default, |caller| caller.called_in.clone()),
             ingress_trunk: caller.map_or_else(|| Arc::from(""), |caller| caller.source.trunk_name()),
-            egress_trunk: Arc::from(""),
             ingress_account: caller.map_or_else(Arc::default, |caller| caller.source.account()),
-            egress_account: Arc::default(),
             ingress_user: caller.and_then(|caller| caller.source.user_name()),
-            transferred_to: None,
-            egress_user: None,
-            caller_out: Arc::default(),
-            called_out: Arc::default(),
             started: caller.map(|caller| caller.started),
-            answered: None,
-            seconds: 0,
             codec: core.media.codec().clone(),
             attempts: core.attempts,
-            destination: None,
-            payers: Vec::new(),
             recording: core
                 .media
                 .recording_state()
@@ -100,6 +90,7 @@ impl Call {
             emergency: caller.is_some_and(|caller| {
                 core.is_emergency() || caller.is_callback() || is_well_known_emergency(&caller.called_in)
             }),
+            ..Summary::default()
         };
         if let Some(call) = self.state.answered() {
             let state = if self.state.connected().is_some() { "connected" } else { "answered" };

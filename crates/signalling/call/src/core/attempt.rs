@@ -32,7 +32,7 @@ pub(crate) const LONGEST_EMERGENCY: Duration = Duration::from_secs(24 * 3600);
 
 /// The attempts that routing has planned for a call and that are still to be tried, and the results of those made so
 /// far.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Route {
     pub(crate) attempts: VecDeque<Attempt>,
     /// How many of the last alternatives in the list were deferred because their trunks were unavailable. They run after all
@@ -70,19 +70,7 @@ pub(crate) struct Signature {
 impl Route {
     /// Creates a route list with no attempt started.
     pub(crate) fn new(attempts: impl IntoIterator<Item = Attempt>, since: Instant) -> Self {
-        Self {
-            attempts: attempts.into_iter().collect(),
-            put_off: 0,
-            made: 0,
-            redirects: 0,
-            redirected: Vec::new(),
-            signatures: Vec::new(),
-            refusal: None,
-            since,
-            requester: None,
-            missed: None,
-            looked_up: None,
-        }
+        Self { attempts: attempts.into_iter().collect(), since, ..Self::default() }
     }
 
     /// How many of the next attempts may go before `attempt` if its trunk is unavailable. A member of a ring group keeps
@@ -204,8 +192,8 @@ pub(crate) struct Try {
 #[derive(Clone, Debug)]
 pub(crate) struct Abandoned {
     pub(crate) attempt: Try,
-    /// The account that would pay for that answer, and whose credit stays reserved for it.
-    pub(crate) payer: Option<Arc<str>>,
+    /// An account would pay for that answer, and its credit stays reserved.
+    pub(crate) holds_credit: bool,
 }
 
 /// The `reason` parameter of Diversion (RFC 5806 §4), which checkpoints also store.
@@ -256,11 +244,11 @@ impl Try {
         }
     }
 
-    /// The account that pays for a late answer: the forwarder or transferor. A caller never pays for a call that it saw
-    /// fail, and a DID without an account forwards at the operator's cost.
-    pub(crate) fn late_payer(&self) -> Option<Arc<str>> {
-        let payer = self.bill_to().filter(|_| !self.flags.is_emergency)?;
-        (self.plan.forwarded_by.is_none() || payer.role == Role::Forwarder).then(|| payer.account.clone())
+    /// Whether a forwarder or transferor pays for an answer that the call does not use. A caller never pays for a call
+    /// that it saw fail, and a DID without an account forwards at the operator's cost.
+    pub(crate) fn has_late_payer(&self) -> bool {
+        let payer = self.bill_to().filter(|_| !self.flags.is_emergency);
+        payer.is_some_and(|payer| self.plan.forwarded_by.is_none() || payer.role == Role::Forwarder)
     }
 
     /// The LRN from outside the tables by which the attempt is routed and rated.
@@ -333,11 +321,6 @@ impl Try {
         self.plan.target.trunk().and_then(|trunk| trunk.egress.as_ref())
     }
 
-    /// The name of the current hop's gateway, for health tracking; `None` for a registered contact.
-    pub(crate) fn gateway(&self) -> Option<Arc<str>> {
-        self.hops.front().and_then(|hop| hop.gateway.clone())
-    }
-
     /// Whether a failure causes failover to the next attempt instead of being returned to the caller.
     pub(crate) fn reroutes(&self, failure: Failure) -> bool {
         let usual: &[u16] = &Egress::REROUTE;
@@ -370,32 +353,19 @@ impl Try {
     }
 }
 
-/// Maps a refused channel request to a failure.
-pub(crate) const fn failure_of(refused: Refused) -> Failure {
+/// The failure and the CDR reason for a refused channel request.
+pub(crate) const fn failure_of(refused: Refused) -> (Failure, &'static str) {
     match refused {
-        Refused::Channels | Refused::Rate | Refused::NoLeader => Failure::Capacity,
-        Refused::Credit => Failure::Response { code: 402, q850: Some(21) },
-        Refused::NoBooks | Refused::AccountLimit => Failure::Capacity,
-        Refused::NotRegistered => Failure::Absent,
-        Refused::Unresolvable | Refused::Unanswered | Refused::Gone | Refused::Down | Refused::NoService => {
-            Failure::Transport
-        }
-    }
-}
-
-/// The CDR reason for a refused channel request.
-pub(crate) const fn reason_of(refused: Refused) -> &'static str {
-    match refused {
-        Refused::Channels | Refused::Rate => Failure::Capacity.reject().reason,
-        Refused::NoLeader => "the trunk's limits cannot be asked",
-        Refused::AccountLimit => "account limit reached",
-        Refused::Credit => NO_CREDIT,
-        Refused::NoBooks => "the payer's balance cannot be asked",
-        Refused::NotRegistered => Failure::Absent.reject().reason,
-        Refused::Unresolvable => "the carrier's name does not resolve",
-        Refused::Unanswered => "no name server answers",
-        Refused::Down => Failure::Transport.reject().reason,
-        Refused::NoService => "stream unreachable",
-        Refused::Gone => "trunk or user is gone",
+        Refused::Channels | Refused::Rate => (Failure::Capacity, Failure::Capacity.reject().reason),
+        Refused::NoLeader => (Failure::Capacity, "the trunk's limits cannot be asked"),
+        Refused::AccountLimit => (Failure::Capacity, "account limit reached"),
+        Refused::Credit => (Failure::Response { code: 402, q850: Some(21) }, NO_CREDIT),
+        Refused::NoBooks => (Failure::Capacity, "the payer's balance cannot be asked"),
+        Refused::NotRegistered => (Failure::Absent, Failure::Absent.reject().reason),
+        Refused::Unresolvable => (Failure::Transport, "the carrier's name does not resolve"),
+        Refused::Unanswered => (Failure::Transport, "no name server answers"),
+        Refused::Down => (Failure::Transport, Failure::Transport.reject().reason),
+        Refused::NoService => (Failure::Transport, "stream unreachable"),
+        Refused::Gone => (Failure::Transport, "trunk or user is gone"),
     }
 }

@@ -84,7 +84,7 @@ impl Caller {
             }
         }
         Self {
-            emergency: env.view.emergency(numbers::origin(&source), &called).is_some(),
+            emergency: env.view.emergency(source.origin(), &called).is_some(),
             is_late_offer: !invite.has_sdp(),
             stir: None,
             roams: source.roams(),
@@ -143,7 +143,7 @@ impl Caller {
     /// Whether the call needs an ingress channel. An emergency call does not, nor does a callback
     /// unless its caller is a paying customer.
     pub(crate) fn needs_channel(&self, env: &Env<'_>) -> bool {
-        let pays = || env.view.sell_deck_of(numbers::origin(&self.source)).is_some();
+        let pays = || env.view.sell_deck_of(self.source.origin()).is_some();
         !self.emergency && (!self.is_callback() || pays())
     }
 

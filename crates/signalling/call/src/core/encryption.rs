@@ -50,10 +50,7 @@ impl Unfit {
 
 /// A party's configured SRTP policy. SRTP is never mandatory for an emergency call.
 pub(crate) fn srtp_policy_of(party: &Source, is_emergency: bool) -> Srtp {
-    match party.srtp() {
-        Srtp::Required if is_emergency => Srtp::Optional,
-        srtp_policy @ (Srtp::Off | Srtp::Optional | Srtp::Required) => srtp_policy,
-    }
+    if is_emergency { party.srtp().min(Srtp::Optional) } else { party.srtp() }
 }
 
 /// Whether SDES keys sent over `transport` could be read by an eavesdropper and must be withheld: the transport is

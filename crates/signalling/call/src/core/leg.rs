@@ -47,29 +47,15 @@ impl Leg {
     /// digest, not by address.
     pub(crate) fn new(dialog: Dialog, flow: Flow, roams: bool, message: &Message, locals: &Locals) -> Self {
         let updates = message.lists(Name::Allow, Method::Update.token());
-        let timer_since = Instant::ORIGIN;
-        let (timer, attempt, gone) = (None, 0, false);
-        let mut leg = Self {
-            dialog,
-            flow,
-            previous: None,
-            pinned: roams,
-            timer,
-            timer_since,
-            updates,
-            unanswered: 0,
-            attempt,
-            guest: None,
-            gone,
-        };
+        let mut leg = Self { updates, ..Self::of_dialog((dialog, flow, roams)) };
         leg.aim(&flow, via_of(message), locals);
         leg
     }
 
-    /// Sets the attempt that created the leg.
-    pub(crate) const fn of_attempt(mut self, attempt: u32) -> Self {
-        self.attempt = attempt;
-        self
+    /// The leg of a dialog whose flow, and whether that is pinned, is already known.
+    pub(crate) fn of_dialog((dialog, flow, pinned): (Dialog, Flow, bool)) -> Self {
+        let (previous, timer, timer_since, updates, unanswered, attempt, guest, gone) = Default::default();
+        Self { dialog, flow, previous, pinned, timer, timer_since, updates, unanswered, attempt, guest, gone }
     }
 
     /// The confirmed leg of a party that joins with this INVITE, which is answered with our `tag`.
@@ -144,30 +130,20 @@ impl Leg {
     /// stays in use. `returns` means that the party reconnects by itself.
     pub(crate) fn take_over(&mut self, locals: &Locals, spare: u32, returns: bool) {
         self.dialog.take_over(spare);
-        if self.flow.edge == 0 {
-            self.detach(locals, returns);
-        }
-    }
-
-    /// Resets the flow to a listener of this node, without an existing connection.
-    fn detach(&mut self, locals: &Locals, returns: bool) {
-        if self.flow.is_between_calls() {
+        if self.flow.edge != 0 || self.flow.is_between_calls() {
             return;
         }
         // Keep the lost connection's remote address: it distinguishes the party's old registration from its next one.
         let remote = if returns && self.takes_no_connection() { self.flow.remote } else { self.reachable_at() };
-        let transport = self.flow.transport;
-        let local = locals.pick(transport, remote).map_or(self.flow.local, |local| local.bound);
-        self.flow = Flow::new(transport, local, remote);
+        self.flow = locals.flow_like(&self.flow, remote);
     }
 
     /// A flow directly from this node to the party, bypassing the node that holds the leg's socket. `None` if the party
     /// cannot be reached that way.
     pub(crate) fn direct_flow(&self, locals: &Locals, is_certified: bool) -> Option<Flow> {
-        let (transport, remote) = (self.flow.transport, self.listens_at());
+        let remote = self.listens_at();
         let is_reachable = self.accepts_connections(is_certified) && !Realm::hides(remote.ip(), self.flow.remote.ip());
-        let local = locals.pick(transport, remote).map_or(self.flow.local, |local| local.bound);
-        is_reachable.then(|| Flow::new(transport, local, remote))
+        is_reachable.then(|| locals.flow_like(&self.flow, remote))
     }
 
     /// Whether the transport lets another node open a flow to the party. Over TLS the name in the party's certificate

@@ -6,11 +6,9 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::encryption::{key_maker, link_of, srtp_policy_of};
 use crate::effect::MediaSide;
-use crate::identity::numbers::origin;
 use crate::identity::source::Source;
 use crate::media::{Codecs, LinkSecurity, Media, Recording, Services, codecs_of, is_keyed, is_shaken};
 use schema::{Number, Srtp};
-use sip::sdp::Session;
 use std::sync::Arc;
 
 /// A party that is about to enter the call.
@@ -57,7 +55,7 @@ impl Core {
         // Codec lists do not restrict emergency calls.
         media.allow(if is_emergency { [None, None] } else { codecs_between(by_side(side, parties)) });
 
-        let origins = parties.map(|party| party.map(origin));
+        let origins = parties.map(|party| party.map(Source::origin));
         let recording = Recording::of(origins, new.dids, is_emergency);
         let is_relayed = new.needs_relay || recording.is_some() || !media.bypasses();
         let services = Services::between(env, by_side(side, origins), is_emergency).filter(|_| is_relayed);
@@ -83,15 +81,18 @@ impl Core {
         });
         let shakes = (others_link.shakes || new.link.shakes) && env.settings.fingerprint.is_some();
         let could_pass = [configured, srtp] == [Srtp::Off; 2] && !shakes && env.settings.clear_keys;
+        // The keys of the leg between two of our calls say nothing about a party.
+        let others_sdp =
+            || callers_offer.clone().or_else(|| other.as_ref().and(media.received(side.other())).map(Arc::new));
+        let has_sdes = || is_relayed && others_sdp().is_some_and(|sdp| is_keyed(&sdp) && !is_shaken(&sdp));
+        // Some phones ignore a new key, so a phone gets one of ours, which outlasts its peer.
+        let has_phone = parties.iter().any(|party| matches!(party, Some(Source::User(_))));
         let needs_clear_audio = recording.is_some() || media.needs_clear_audio() || new.needs_own_keys;
-        if could_pass && !needs_clear_audio && in_force.is_none() {
+        if could_pass && !needs_clear_audio && in_force.is_none() && !(has_phone && has_sdes()) {
             return (srtp, recording);
         }
         let mut policies = [others_srtp, if new.source.is_some() { srtp } else { Srtp::Optional }];
-        let has_sdes = |sdp: Arc<Session>| is_keyed(&sdp) && !is_shaken(&sdp);
-        // The keys of the leg between two of our calls say nothing about a party.
-        let others_sdp = || callers_offer.or_else(|| other.as_ref().and(media.received(side.other())).map(Arc::new));
-        if is_relayed && (could_pass || needs_clear_audio) && others_sdp().is_some_and(has_sdes) {
+        if (could_pass || needs_clear_audio) && has_sdes() {
             // The keys cannot pass end to end, so each leg is encrypted separately instead of losing its encryption.
             policies = policies.map(|policy| policy.max(Srtp::Optional));
         }

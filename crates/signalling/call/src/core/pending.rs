@@ -1,9 +1,9 @@
 //! Signalling that is still pending during and after a transfer.
 
 use crate::core::credentials::Credentials;
+use crate::core::event::Incoming;
 use crate::core::leg::Leg;
 use crate::effect::MediaSide;
-use crate::identity::source::Source;
 use crate::media::{Media, Ports, Recording};
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -83,18 +83,27 @@ impl Transfer {
     }
 }
 
-/// An authenticated INVITE with Replaces. It survives a takeover only if another call of ours has sent it.
-#[derive(Clone, Debug, Default)]
+/// An authenticated INVITE with Replaces.
+#[derive(Clone, Debug)]
 pub(crate) struct Replacement {
     pub(crate) server: u32,
-    /// Its sender; `None` for another call of ours.
-    pub(crate) source: Option<Source>,
+    pub(crate) side: MediaSide,
+    /// The leg of its sender, which has no `guest` if that is another call of ours.
+    pub(crate) leg: Leg,
     /// The settings to return to if it fails, once it has been forwarded.
     pub(crate) former: Option<Media>,
     /// The recording to add if it succeeds.
     pub(crate) recording: Option<Recording>,
-    /// The leg that it has replaced.
-    pub(crate) replaced: Option<Leg>,
+    pub(crate) accepted: Option<Accepted>,
+}
+
+/// The 2xx to an INVITE with Replaces, which waits until its sender has joined ([`crate::dialog::local::respond`]).
+#[derive(Clone, Debug)]
+pub(crate) struct Accepted {
+    pub(crate) request: Incoming,
+    pub(crate) passed: Option<Message>,
+    pub(crate) sdp: Option<Bytes>,
+    pub(crate) late: Option<u32>,
 }
 
 /// The implicit subscription of a REFER: the side that receives the NOTIFYs, and the last status sent.

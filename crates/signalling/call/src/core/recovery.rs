@@ -233,17 +233,7 @@ impl Core {
 
 /// How long a request may wait for its party to reconnect. `None` if it must time out as usual, for example because the
 /// other party waits for its result.
-const fn absence(purpose: Purpose) -> Option<Duration> {
-    match purpose {
-        Purpose::FireAndForget => Some(BYE_ABSENCE),
-        Purpose::AfterTakeover(_) | Purpose::Refresh(_) => Some(ABSENCE),
-        Purpose::Setup
-        | Purpose::Abandoned
-        | Purpose::Bridge { .. }
-        | Purpose::Notify
-        | Purpose::Digit
-        | Purpose::Siprec
-        | Purpose::StillWaits
-        | Purpose::AfterTransfer(_) => None,
-    }
+fn absence(purpose: Purpose) -> Option<Duration> {
+    let is_vital = matches!(purpose, Purpose::AfterTakeover(_) | Purpose::Refresh(_));
+    if purpose == Purpose::FireAndForget { Some(BYE_ABSENCE) } else { is_vital.then_some(ABSENCE) }
 }

@@ -1,7 +1,7 @@
 //! The party on whose behalf an answered call dials a new leg.
 
 use crate::core::caller::Caller;
-use crate::core::onward::Origin;
+use crate::core::program::Origin;
 use crate::effect::MediaSide;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

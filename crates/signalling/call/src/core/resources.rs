@@ -105,12 +105,6 @@ impl Resources {
         &self.payers
     }
 
-    /// Adds the payers from a checkpoint to [`Self::restored`].
-    pub(crate) fn restore_payers(&mut self, payers: impl Iterator<Item = LegPayers>) {
-        self.payers.extend(payers);
-        self.prune_payers(|leg| leg.is_answered);
-    }
-
     /// The accounts of the callees and payers, possibly repeated. A local party takes no channel.
     pub(crate) fn accounts(&self) -> impl Iterator<Item = &Name> {
         let targets = self.acquired.iter().map(|held| &held.1).chain(self.acquiring.iter().map(|pending| &pending.1));
@@ -226,9 +220,13 @@ impl Resources {
     pub(crate) fn restored(
         admitted: Option<Arc<Trunk>>,
         acquired: impl Iterator<Item = (u32, Target)>,
+        payers: Vec<LegPayers>,
         anchored: bool,
     ) -> Self {
-        Self { ingress: admitted.map(Target::Trunk), acquired: acquired.collect(), anchored, ..Self::default() }
+        let (ingress, acquired) = (admitted.map(Target::Trunk), acquired.collect());
+        let mut resources = Self { ingress, acquired, payers, anchored, ..Self::default() };
+        resources.prune_payers(|leg| leg.is_answered);
+        resources
     }
 
     /// The ingress trunk whose channel is held, for a checkpoint. Calls of a SIP user are counted per node.

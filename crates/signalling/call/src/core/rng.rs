@@ -6,7 +6,7 @@ use siphasher::sip::SipHasher13;
 /// A call's pseudo-random generator: SipHash keyed with a secret counter. An output does not reveal the state, so a
 /// peer cannot compute the other leg's tag or Call-ID from its own (RFC 3261 §19.3). The state is 64 bits because the
 /// checkpoint format has a fixed field for it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, Default)]
 pub(crate) struct CallRng(u64);
 
 impl CallRng {

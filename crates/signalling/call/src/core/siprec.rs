@@ -1,12 +1,11 @@
 //! The state of a call's session with an external recorder. Its actions are in [`crate::siprec`].
 
 use crate::core::leg::Leg;
+use crate::core::transactions::Answer;
 use crate::input::Hop;
 pub(crate) use crate::stored::{Participant, Participants};
 use primitives::clock::Instant;
 use schema::Trunk;
-use sip::transaction::AnswerRetransmit;
-use sip::{Flow, Outline};
 use srtp::Keys;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -45,17 +44,9 @@ pub(crate) struct Session {
     pub(crate) is_outdated: bool,
     /// The failures since the recorder last answered a probe.
     pub(crate) failures: u32,
-    /// Our 2xx to the recorder's re-INVITE, until its ACK.
+    /// Our 2xx to the recorder's re-INVITE, until its ACK. It is not among the call's own, where a missing ACK would
+    /// end the call.
     pub(crate) answer: Option<Answer>,
-}
-
-/// A 2xx to a re-INVITE. It is not in [`crate::core::transactions::Transactions::answers`], where a missing ACK would
-/// end the call.
-#[derive(Clone, Debug)]
-pub(crate) struct Answer {
-    pub(crate) machine: AnswerRetransmit,
-    pub(crate) outline: Outline,
-    pub(crate) to: Flow,
 }
 
 /// The session ID and the last version in the `o=` line of our SDP.

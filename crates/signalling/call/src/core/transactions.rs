@@ -32,17 +32,28 @@ pub(crate) struct Server {
     pub(crate) to: Flow,
     /// The request, kept until its final response is built.
     pub(crate) request: Option<Arc<Message>>,
-    machine: ServerMachine,
+    machine: Machine<ServerInvite, ServerNonInvite>,
     /// A summary of the last response sent, which accompanies its send effects.
     pub(crate) outline: Outline,
     /// A failure response is still waiting for its ACK.
     unacknowledged: bool,
 }
 
+/// The state machine of an INVITE transaction, or of any other (RFC 3261 §17).
 #[derive(Clone, Debug)]
-enum ServerMachine {
-    Invite(ServerInvite),
-    Other(ServerNonInvite),
+enum Machine<I, O> {
+    Invite(I),
+    Other(O),
+}
+
+/// Calls a method that both kinds of [`Machine`] have.
+macro_rules! either {
+    ($machine:expr, $($call:tt)+) => {
+        match $machine {
+            Machine::Invite(machine) => machine.$($call)+,
+            Machine::Other(machine) => machine.$($call)+,
+        }
+    };
 }
 
 impl Server {
@@ -51,9 +62,9 @@ impl Server {
         let method = request.method();
         let reliable = to.transport.is_reliable();
         let machine = if method == Method::Invite {
-            ServerMachine::Invite(ServerInvite::new(reliable, timers))
+            Machine::Invite(ServerInvite::new(reliable, timers))
         } else {
-            ServerMachine::Other(ServerNonInvite::new(reliable, timers))
+            Machine::Other(ServerNonInvite::new(reliable, timers))
         };
         let key = key_of(&request);
         let outline = Outline::response(method, 100, b"");
@@ -63,11 +74,11 @@ impl Server {
     /// Handles a retransmission of the request, or the ACK of its failure response.
     pub(crate) fn handle_request(&mut self, now: Instant, method: Method) -> Action {
         match &mut self.machine {
-            ServerMachine::Invite(machine) => {
+            Machine::Invite(machine) => {
                 self.unacknowledged &= method != Method::Ack;
                 machine.handle_request(now, method)
             }
-            ServerMachine::Other(machine) => machine.handle_request(),
+            Machine::Other(machine) => machine.handle_request(),
         }
     }
 
@@ -77,10 +88,7 @@ impl Server {
             self.request = None;
         }
         let outline = Outline::response(self.method, code, &bytes);
-        let action = match &mut self.machine {
-            ServerMachine::Invite(machine) => machine.respond(now, code, bytes),
-            ServerMachine::Other(machine) => machine.respond(now, code, bytes),
-        };
+        let action = either!(&mut self.machine, respond(now, code, bytes));
         if matches!(action, Action::Send(_)) {
             self.unacknowledged |= code >= 300 && self.method == Method::Invite;
             self.outline = outline;
@@ -88,11 +96,18 @@ impl Server {
         action
     }
 
+    /// The retransmission of the 2xx that has just been sent, if the request is an INVITE.
+    pub(crate) fn await_ack(&self, env: &Env<'_>, bytes: Bytes, cseq: u32, late: Option<u32>) -> Option<Answer> {
+        let Self { method: Method::Invite, side, outline, to, .. } = *self else { return None };
+        let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
+        Some(Answer { side, outline, to, machine, late })
+    }
+
     /// Whether no final response was sent.
     pub(crate) fn is_open(&self) -> bool {
         match &self.machine {
-            ServerMachine::Invite(machine) => machine.is_proceeding(),
-            ServerMachine::Other(machine) => machine.is_open(),
+            Machine::Invite(machine) => machine.is_proceeding(),
+            Machine::Other(machine) => machine.is_open(),
         }
     }
 
@@ -101,27 +116,10 @@ impl Server {
         self.is_open() || self.unacknowledged
     }
 
-    fn poll_timeout(&self) -> Option<Instant> {
-        match &self.machine {
-            ServerMachine::Invite(machine) => machine.poll_timeout(),
-            ServerMachine::Other(machine) => machine.poll_timeout(),
-        }
-    }
-
     fn handle_timeout(&mut self, now: Instant) -> Action {
-        let action = match &mut self.machine {
-            ServerMachine::Invite(machine) => machine.handle_timeout(now),
-            ServerMachine::Other(machine) => machine.handle_timeout(now),
-        };
+        let action = either!(&mut self.machine, handle_timeout(now));
         self.unacknowledged &= !matches!(action, Action::Timeout | Action::Over);
         action
-    }
-
-    fn is_over(&self) -> bool {
-        match &self.machine {
-            ServerMachine::Invite(machine) => machine.is_over(),
-            ServerMachine::Other(machine) => machine.is_over(),
-        }
     }
 }
 
@@ -241,17 +239,11 @@ pub(crate) struct Client {
     pub(crate) credentials: Option<Box<Credentials>>,
     /// Alternative flows to the recipient, kept until the first response.
     pub(crate) recovery: Option<Box<Recovery>>,
-    /// For an abandoned INVITE to a carrier that charges us: its attempt, kept until the final response so that a late
+    /// For an abandoned INVITE to a carrier that charges us: its attempt, kept unless it fails, so that a late
     /// answer still gets a CDR.
     pub(crate) abandoned: Option<Box<Abandoned>>,
-    machine: ClientMachine,
+    machine: Machine<ClientInvite, ClientNonInvite>,
     answered: bool,
-}
-
-#[derive(Clone, Debug)]
-enum ClientMachine {
-    Invite(ClientInvite),
-    Other(ClientNonInvite),
 }
 
 impl Client {
@@ -260,9 +252,9 @@ impl Client {
         let (now, is_reliable, timers) = (env.now.mono, to.transport.is_reliable(), &env.settings.timers);
         let outline = Outline::request(method, &bytes);
         let (request, machine) = if method == Method::Invite {
-            (Sent::of(bytes.clone()), ClientMachine::Invite(ClientInvite::new(now, bytes, is_reliable, timers)))
+            (Sent::of(bytes.clone()), Machine::Invite(ClientInvite::new(now, bytes, is_reliable, timers)))
         } else {
-            (None, ClientMachine::Other(ClientNonInvite::new(now, bytes, is_reliable, timers)))
+            (None, Machine::Other(ClientNonInvite::new(now, bytes, is_reliable, timers)))
         };
         Self {
             id,
@@ -297,17 +289,14 @@ impl Client {
     /// dialog (RFC 3261 §12.2.1.2), so our failure response must arrive earlier.
     pub(crate) fn hurry(&mut self, timers: &Timers) {
         match &mut self.machine {
-            ClientMachine::Invite(_) => {}
-            ClientMachine::Other(machine) => machine.hurry(timers.t2()),
+            Machine::Invite(_) => {}
+            Machine::Other(machine) => machine.hurry(timers.t2()),
         }
     }
 
     /// Extends the transaction timeout beyond that of RFC 3261 §17.1.
     pub(crate) fn prolong(&mut self, by: Duration) {
-        match &mut self.machine {
-            ClientMachine::Invite(machine) => machine.prolong(by),
-            ClientMachine::Other(machine) => machine.prolong(by),
-        }
+        either!(&mut self.machine, prolong(by))
     }
 
     /// Returns the sent request if it can be repeated with credentials after a digest challenge, without involving the
@@ -324,8 +313,8 @@ impl Client {
     /// The serialised request, while it may still need retransmission.
     pub(crate) fn sent(&self) -> Option<Bytes> {
         match &self.machine {
-            ClientMachine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
-            ClientMachine::Other(machine) => machine.request().cloned(),
+            Machine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
+            Machine::Other(machine) => machine.request().cloned(),
         }
     }
 
@@ -333,8 +322,8 @@ impl Client {
         let code = response.code().unwrap_or(0);
         self.answered |= code >= 200;
         match &mut self.machine {
-            ClientMachine::Invite(machine) => machine.handle_response(now, response),
-            ClientMachine::Other(machine) => machine.handle_response(now, code),
+            Machine::Invite(machine) => machine.handle_response(now, response),
+            Machine::Other(machine) => machine.handle_response(now, code),
         }
     }
 
@@ -346,26 +335,23 @@ impl Client {
     /// Builds the CANCEL, if it may be sent now.
     pub(crate) fn cancel(&mut self, now: Instant) -> Option<Bytes> {
         match &mut self.machine {
-            ClientMachine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
-            ClientMachine::Other(_) => None,
+            Machine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
+            Machine::Other(_) => None,
         }
     }
 
     /// Whether no response has been received.
     pub(crate) fn is_calling(&self) -> bool {
         match &self.machine {
-            ClientMachine::Invite(machine) => machine.is_calling(),
-            ClientMachine::Other(machine) => !machine.is_answered(),
+            Machine::Invite(machine) => machine.is_calling(),
+            Machine::Other(machine) => !machine.is_answered(),
         }
     }
 
     /// Ends the transaction after a transport failure.
     pub(crate) fn abandon(&mut self) {
         (self.answered, self.recovery) = (true, None);
-        match &mut self.machine {
-            ClientMachine::Invite(machine) => machine.abandon(),
-            ClientMachine::Other(machine) => machine.abandon(),
-        }
+        either!(&mut self.machine, abandon())
     }
 
     /// Whether the final response is still outstanding.
@@ -374,25 +360,12 @@ impl Client {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let own = match &self.machine {
-            ClientMachine::Invite(machine) => machine.poll_timeout(),
-            ClientMachine::Other(machine) => machine.poll_timeout(),
-        };
+        let own = either!(&self.machine, poll_timeout());
         own.into_iter().chain(self.recovery.as_ref().map(|recovery| recovery.due)).min()
     }
 
-    fn handle_timeout(&mut self, now: Instant) -> Action {
-        match &mut self.machine {
-            ClientMachine::Invite(machine) => machine.handle_timeout(now),
-            ClientMachine::Other(machine) => machine.handle_timeout(now),
-        }
-    }
-
     pub(crate) fn is_over(&self) -> bool {
-        match &self.machine {
-            ClientMachine::Invite(machine) => machine.is_over(),
-            ClientMachine::Other(machine) => machine.is_over(),
-        }
+        either!(&self.machine, is_over())
     }
 }
 
@@ -431,6 +404,11 @@ impl Transactions {
         self.clients.iter_mut().find(|client| client.id == id).map(|client| &mut **client)
     }
 
+    /// Our 2xx to the party on `side`, while it waits for its ACK.
+    pub(crate) fn unacknowledged(&self, side: MediaSide) -> Option<&Answer> {
+        self.answers.iter().find(|answer| answer.side == side && !answer.machine.is_over()).map(|answer| &**answer)
+    }
+
     /// Saves memory once the INVITE of transaction `client` is answered, by keeping only the parts of it that are
     /// needed if another fork answers too. An INVITE with credentials is kept whole, because each ACK repeats them.
     pub(crate) fn answered(&mut self, client: u32) {
@@ -462,7 +440,7 @@ impl Transactions {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let servers = self.servers.iter().filter_map(|server| server.poll_timeout());
+        let servers = self.servers.iter().filter_map(|server| either!(&server.machine, poll_timeout()));
         let clients = self.clients.iter().filter_map(|client| client.poll_timeout());
         let answers = self.answers.iter().filter_map(|answer| answer.machine.poll_timeout());
         servers.chain(clients).chain(answers).min()
@@ -481,7 +459,8 @@ impl Transactions {
             has_expired(it.handle_timeout(now), it.outline, it.to, 0);
         }
         for it in &mut self.clients {
-            silent.extend(has_expired(it.handle_timeout(now), it.outline, it.to, it.id).then_some(it.id));
+            let action = either!(&mut it.machine, handle_timeout(now));
+            silent.extend(has_expired(action, it.outline, it.to, it.id).then_some(it.id));
         }
         for it in &mut self.answers {
             sides.extend(has_expired(it.machine.handle_timeout(now), it.outline, it.to, 0).then_some(it.side));
@@ -491,7 +470,7 @@ impl Transactions {
 
     /// Removes terminated transactions.
     pub(crate) fn sweep(&mut self) {
-        self.servers.retain(|server| !server.is_over());
+        self.servers.retain(|server| !either!(&server.machine, is_over()));
         self.clients.retain(|client| !client.is_over());
         self.answers.retain(|answer| !answer.machine.is_over());
     }
@@ -499,7 +478,7 @@ impl Transactions {
     /// Drops the non-INVITE client transactions of an ended call, keeping only the transactions that answer
     /// retransmissions.
     pub(crate) fn rest(&mut self) {
-        self.clients.retain(|client| matches!(client.machine, ClientMachine::Invite(_)));
+        self.clients.retain(|client| matches!(client.machine, Machine::Invite(_)));
         self.shrink();
     }
 

@@ -4,7 +4,6 @@
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
-use crate::identity::numbers;
 use crate::note::Note;
 use crate::record::RecordedHeader;
 use bytes::Bytes;
@@ -148,7 +147,7 @@ pub(crate) fn received_invite(core: &mut Core, caller: &Caller, invite: &Message
 /// Adds the ingress number rules that acted to the trace. They are applied where the numbers are read.
 pub(crate) fn note_received_numbers(core: &mut Core, view: &routing::View, caller: &Caller) {
     let Some(leg) = LegRules::of(caller.source.trunk(), 0) else { return };
-    let called = translate::called_by_rule(view, numbers::origin(&caller.source), &caller.called_in);
+    let called = translate::called_by_rule(view, caller.source.origin(), &caller.called_in);
     let shown = leg.rules().and_then(|rules| rules.number(Number::Caller, &caller.caller_in));
     called.into_iter().chain(shown).for_each(|(_, acted)| leg.note(core, acted));
 }

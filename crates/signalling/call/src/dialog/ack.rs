@@ -2,11 +2,10 @@
 
 use crate::context::Env;
 use crate::core::leg::Leg;
-use crate::core::transactions::{Acked, Answer, Server};
+use crate::core::transactions::Acked;
 use crate::core::{Core, trunk_rules};
 use crate::effect::{Effect, MediaSide};
 use bytes::Bytes;
-use sip::transaction::AnswerRetransmit;
 use sip::{Method, Name, Outline, Sent};
 
 /// Acknowledges the 2xx of an INVITE of ours, with the SDP answer to a late offer if there is one.
@@ -49,9 +48,8 @@ pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, code: u16, byt
     let cseq = core.tx.server(server).and_then(|server| server.request.as_ref()?.cseq()).map_or(1, |cseq| cseq.number);
     let (code, bytes) = trunk_rules::sent_response(core, server, code, bytes);
     core.respond_as_is(env, server, code, bytes.clone());
-    let Some(&mut Server { method: Method::Invite, side, outline, to, .. }) = core.tx.server(server) else { return };
-    let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
-    core.tx.answers.push(Box::new(Answer { side, outline, to, machine, late }));
+    let answer = core.tx.server(server).and_then(|sent| sent.await_ack(env, bytes, cseq, late));
+    core.tx.answers.extend(answer.map(Box::new));
 }
 
 /// Whether the caller's ACK is addressed to this node's Contact, which shows that it has read this node's 2xx.

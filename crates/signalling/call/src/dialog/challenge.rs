@@ -7,6 +7,10 @@ use crate::effect::{Effect, Point};
 use bytes::Bytes;
 use sip::{Builder, Message, Name};
 
+/// The headers that are regenerated, rather than copied, in the resent request.
+const RENEWED: [Name; 6] =
+    [Name::Via, Name::CSeq, Name::Authorization, Name::ProxyAuthorization, Name::ContentType, Name::ContentLength];
+
 /// Resends a challenged request with credentials, and returns whether that was possible. The code waiting for the
 /// response does not see the challenge. `sent` is the original request.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, challenge: &Message) -> bool {
@@ -24,7 +28,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
     let (branch, spare) = (core.number(), core.number());
     let mut again = Builder::request_as(method, former.uri());
     again.add(Name::Via, core.via(env, &flow, branch));
-    for field in former.fields().iter().filter(|field| !is_renewed(field.name)) {
+    for field in former.fields().iter().filter(|field| !RENEWED.contains(&field.name)) {
         again.field_ref(&former, field);
     }
     again.add_cseq(seq, method);
@@ -36,19 +40,6 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
     let Some(outline) = core.tx.client(client).map(|client| client.outline) else { return false };
     core.send(outline, bytes, flow, client);
     true
-}
-
-/// Whether a header is regenerated, rather than copied, in the resent request.
-const fn is_renewed(name: Name) -> bool {
-    matches!(
-        name,
-        Name::Via
-            | Name::CSeq
-            | Name::Authorization
-            | Name::ProxyAuthorization
-            | Name::ContentType
-            | Name::ContentLength
-    )
 }
 
 /// The next CSeq number in the request's dialog (RFC 3261 §22.2).

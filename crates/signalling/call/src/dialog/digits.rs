@@ -54,9 +54,6 @@ fn digit_in(request: &Message) -> Option<Digit> {
 
 /// Queues a digit from the media engine for the party on `to`.
 pub(crate) fn queue(core: &mut Core, to: MediaSide, digit: Digit) {
-    if super::streaming::send_digit(core, to, digit) {
-        return;
-    }
     if let Some(services) = core.media.services.as_mut().filter(|services| services.outgoing_digits.len() < MAX_WAITING)
     {
         services.outgoing_digits.push_back((to, digit));

@@ -24,8 +24,8 @@ use sip::{Message, Method, Name};
 pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer_to: Option<String>) {
     let Incoming { server, side, path, ref message } = *incoming;
     let method = message.method();
-    if let Some(unknown) = capabilities::unsupported(message) {
-        return local::refuse_extension(core, env, server, unknown);
+    if local::refuse_unknown(core, env, server, message, &capabilities::TRANSPARENT_OPTIONS) {
+        return;
     }
     let refreshes = matches!(method, Method::Invite | Method::Update);
     if refreshes && let Some(code) = glare(core, side, path, message) {
@@ -102,7 +102,7 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, client: u32, server: u32,
         if withdraw_offer(core, &request) && !matches!(code, 408 | 481 | 487) {
             local::renew(core, env, &request);
         } else if !is_converted {
-            pass(core, env, &request, message, None, None);
+            local::respond(core, env, &request, Some(message), None, None);
         }
         return;
     }
@@ -126,7 +126,7 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, client: u32, server: u32,
         ack::acknowledge(core, env, client, request.path, &held);
     }
     match described {
-        Ok(sdp) => pass(core, env, &request, message, sdp, late),
+        Ok(sdp) => local::respond(core, env, &request, Some(message), sdp, late),
         // An answer may not match the offer, such as audio for a fax, or lack keys. The previous session stays.
         Err(error) => {
             withdraw_offer(core, &request);
@@ -176,21 +176,6 @@ pub(crate) fn pending(core: &mut Core, server: u32) -> Option<Incoming> {
     Some(Incoming { server, side, path: core.paths.iter().position(|path| is_its(path.leg(side)))?, message })
 }
 
-/// Forwards a response with its end-to-end headers and body.
-fn pass(core: &mut Core, env: &Env<'_>, request: &Incoming, message: &Message, sdp: Option<Bytes>, late: Option<u32>) {
-    let code = local::relayed_status(message.method(), message.code().unwrap_or(0));
-    let phrase = if message.code() == Some(code) { message.reason_phrase() } else { b"" };
-    local::respond(core, env, request, (code, phrase), late, |core, mut reply| {
-        core.pass_headers(env, &mut reply, message, request.side);
-        match code {
-            420 => reply.copy_ref(message, &[Name::Unsupported]),
-            422 => reply.copy_ref(message, &[Name::MinSe]),
-            _ => {}
-        }
-        body::finish(reply, message, sdp.as_ref())
-    });
-}
-
 /// Handles a forwarded request that got no response.
 pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
     let Some(request) = pending(core, server) else { return };
@@ -223,7 +208,7 @@ pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, clien
 /// Completes the INVITE `transaction` of a leg: ours with an ACK that carries `sdp`, or that of a pickup with our 200.
 pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, transaction: u32, sdp: &[u8]) {
     match pending(core, transaction) {
-        Some(pickup) => local::accept(core, env, &pickup, &core.media.last(pickup.side).unwrap_or_default(), None),
+        Some(pickup) => local::respond(core, env, &pickup, None, core.media.last(pickup.side), None),
         None => ack::acknowledge(core, env, transaction, 0, sdp),
     }
 }

@@ -40,12 +40,8 @@ pub(crate) fn back_off(core: &mut Core, side: MediaSide) -> Duration {
 }
 
 pub(crate) fn refuse_glare(core: &mut Core, env: &Env<'_>, server: u32, code: u16) {
-    let seconds = core.rng.next() % 10;
-    let Some(mut reply) = core.reply(server, code, "") else { return };
-    if code == 500 {
-        reply.add(Name::RetryAfter, seconds);
-    }
-    core.respond(env, server, code, reply.finish());
+    let wait = Some(core.rng.next() % 10).filter(|_| code == 500);
+    core.refuse_with(env, server, code, |reply| wait.iter().for_each(|seconds| reply.add(Name::RetryAfter, seconds)));
 }
 
 /// Whether a request would reach the other party before that party has acknowledged our 2xx (RFC 5407 §3.1.5). Some

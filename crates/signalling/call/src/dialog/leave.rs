@@ -2,11 +2,9 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
 use crate::dialog::ack;
 use crate::effect::{Effect, MediaSide, Point};
-use crate::media::Recording;
 use sip::Method;
 use smallvec::SmallVec;
 
@@ -16,13 +14,10 @@ impl Core {
         let status = |method| if matches!(method, Method::Invite | Method::Update) { 491 } else { 480 };
         self.refuse_each(env, |_, server| server.request.as_ref()?.to_tag().map(|_| status(server.method)));
         self.cancel_reinvites(env);
-        if self.reinvite.is_none() {
-            self.media.close_offer();
-        }
     }
 
     /// Detaches the transactions of a leg that ended while the call continues, so that they cannot affect its
-    /// replacement.
+    /// replacement, and releases its channel.
     pub(crate) fn forget_leg(&mut self, env: &Env<'_>, side: MediaSide) {
         for client in &mut self.tx.clients {
             if client.side == side && client.purpose.is_within() {
@@ -36,39 +31,33 @@ impl Core {
         for client in late {
             ack::acknowledge(self, env, client, 0, b"");
         }
-    }
-
-    /// Puts a new party's `leg` on `side`, and returns the leg that it replaces. Every way of joining an answered call
-    /// ends here. `recording` is one that the call's media does not have yet.
-    pub(crate) fn join(&mut self, env: &Env<'_>, side: MediaSide, leg: Leg, recording: Option<Recording>) -> Leg {
-        let old = std::mem::replace(self.paths[0].leg_mut(side), leg);
-        self.media.admit(&mut self.out, side, recording);
-        self.forget_leg(env, side);
-        self.give_back(&old);
-        // Checkpoint, so that after a takeover the parties match the CDR rows.
-        self.out.push_back(Effect::Checkpoint(Point::C4));
-        old
-    }
-
-    /// Releases a leg's channel.
-    pub(crate) fn give_back(&mut self, leg: &Leg) {
         // A party that joined through Replaces holds no channel, so nothing is released for it.
-        if leg.attempt == 0 {
-            self.resources.leave(&mut self.out);
-        } else {
-            self.resources.release_egress(&mut self.out, leg.attempt);
+        match self.paths[0].leg(side).attempt {
+            0 => self.resources.leave(&mut self.out),
+            attempt => self.resources.release_egress(&mut self.out, attempt),
         }
+    }
+
+    /// Whether the party on `side` is about to be replaced, so that the call outlasts its BYE.
+    pub(crate) fn is_leaving(&self, side: MediaSide) -> bool {
+        self.transfer.as_ref().is_some_and(|it| it.by == side)
+            || self.replacement.as_ref().is_some_and(|it| it.side == side)
     }
 
     /// Marks a party that is about to be replaced as gone.
     pub(crate) fn depart(&mut self, env: &Env<'_>, side: MediaSide) {
-        self.forget_leg(env, side);
+        if let Some(transfer) = &mut self.transfer {
+            transfer.early = None;
+            self.drop_pending(env);
+            if self.reinvite.is_none() {
+                self.media.close_offer();
+            }
+        }
         let party = self.party(side);
+        self.forget_leg(env, side);
         let leg = self.paths[0].leg_mut(side);
         (leg.gone, leg.guest) = (true, party.map(Box::new));
         leg.timer = None;
-        let leg = leg.clone();
-        self.give_back(&leg);
         self.media.make_way(side);
         self.out.push_back(Effect::Checkpoint(Point::C4));
     }

@@ -25,7 +25,8 @@ fn report_to(core: &Core, side: MediaSide) -> Option<PauseReport> {
 
 /// Whether the linked calls have applied this call's pauses.
 pub(crate) fn is_confirmed(core: &Core) -> bool {
-    SIDES.into_iter().filter_map(|side| report_to(core, side)).all(|report| report == PauseReport::Confirmed)
+    core.media.have_members_paused()
+        && SIDES.into_iter().filter_map(|side| report_to(core, side)).all(|report| report == PauseReport::Confirmed)
 }
 
 /// When [`update`] is due.
@@ -45,9 +46,7 @@ pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
         }
         // A report must not overtake a request (RFC 3261 §12.2.2), or the 2xx that creates the dialog.
         let mut requests = core.tx.clients.iter().filter(|client| client.side == side && client.to.is_between_calls());
-        if requests.any(|client| client.is_needed() && client.is_calling())
-            || core.tx.answers.iter().any(|answer| answer.side == side && !answer.machine.is_over())
-        {
+        if requests.any(|client| client.is_needed() && client.is_calling()) || core.tx.unacknowledged(side).is_some() {
             continue;
         }
         let body =

@@ -1,9 +1,10 @@
 //! In-dialog requests that concern only their own leg. A B2BUA is the endpoint of each of its dialogs, so it answers
 //! them itself: the other phone's response, or lack of one, must not end the call.
 
-use crate::capabilities::TRANSPARENT_OPTIONS;
+use crate::capabilities::{SUPPORTED, TRANSPARENT_OPTIONS};
 use crate::context::Env;
 use crate::core::event::Incoming;
+use crate::core::pending::Accepted;
 use crate::core::transactions::Purpose;
 use crate::core::{Core, Request};
 use crate::dialog::session_timers::agree_session;
@@ -12,22 +13,20 @@ use crate::effect::{Effect, MediaSide, Point};
 use crate::media::local_sdp;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
-use sip::{Builder, Message, Method, Name};
-use std::sync::Arc;
+use sip::{Message, Method, Name};
 
 /// Answers a request locally. Returns `false` if it has to be forwarded.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
     let Incoming { server, side, ref message, .. } = *request;
     match (message.method(), message.has_sdp()) {
         // RFC 3261 §11.2: a check that the dialog still exists.
-        (Method::Options, _) => accept(core, env, request, b"", None),
+        (Method::Options, _) => respond(core, env, request, None, None, None),
         (Method::Update, false) => refresh(core, env, request),
         (Method::Refer, _) if replaces::names_dialog(message) => core.refuse(env, server, 603),
         (Method::Info, _) => return digits::convert(core, env, server, side, message, false),
         (Method::Prack, has_offer) if core.is_prack_per_leg(core.trunk_at(MediaSide::B)) => {
             // An offer in a PRACK cannot be forwarded or rejected, so the session stays as it is (RFC 3262 §5).
-            let sdp = core.media.last(side).filter(|_| has_offer).unwrap_or_default();
-            accept(core, env, request, &sdp, None);
+            respond(core, env, request, None, core.media.last(side).filter(|_| has_offer), None);
         }
         (Method::Invite, false) if message.to_tag().is_some() && core.needs_offer(side.other()) => {
             renew(core, env, request)
@@ -41,7 +40,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool
 /// to the other leg.
 fn refresh(core: &mut Core, env: &Env<'_>, request: &Incoming) {
     let Incoming { side, path, ref message, .. } = *request;
-    accept(core, env, request, b"", None);
+    respond(core, env, request, None, None, None);
     let other = core.paths[path].leg(side.other());
     let names = message.get(Name::PAssertedIdentity).is_some() || message.get_other("Remote-Party-ID").is_some();
     if !names || !other.updates || other.gone {
@@ -59,7 +58,7 @@ pub(crate) fn renew(core: &mut Core, env: &Env<'_>, request: &Incoming) {
         Some(body) => core.media.renew(&mut core.out, request.side, &body),
         None => core.media.last(request.side),
     };
-    accept(core, env, request, &sdp.unwrap_or_default(), None);
+    respond(core, env, request, None, sdp, None);
 }
 
 /// Answers a request for a player or stream of ours. `offer` is its SDP as it was rewritten for that side.
@@ -72,51 +71,58 @@ pub(crate) fn answer_for_player(core: &mut Core, env: &Env<'_>, request: &Incomi
         None => return core.refuse(env, request.server, if method == Method::Info { 200 } else { 403 }),
     };
     match sdp {
-        Ok(sdp) => accept(core, env, request, &sdp, late),
+        Ok(sdp) => respond(core, env, request, None, Some(sdp), late),
         Err(error) => core.refuse_description(env, request.server, error),
     }
 }
 
-/// Answers a request with a 200 of our own.
-pub(crate) fn accept(core: &mut Core, env: &Env<'_>, request: &Incoming, sdp: &[u8], late: Option<u32>) {
-    respond(core, env, request, (200, b""), late, |_, mut reply| {
-        reply.add(Name::Accept, "application/sdp");
-        Core::sign(env, &mut reply, Name::Server);
-        reply.finish_with("application/sdp", sdp)
-    });
-}
-
-/// Sends the final response that `finish` completes. A 2xx to an INVITE or UPDATE negotiates the leg's session timer,
-/// and one to an INVITE with Replaces lets its sender in.
+/// Sends the other party's `passed` response with its end-to-end headers and body, or else a 200 of our own. A 2xx to
+/// an INVITE or UPDATE negotiates the leg's session timer. `late` is as in [`ack::accept`].
 pub(crate) fn respond(
     core: &mut Core,
     env: &Env<'_>,
     request: &Incoming,
-    (code, phrase): (u16, &[u8]),
+    passed: Option<&Message>,
+    sdp: Option<Bytes>,
     late: Option<u32>,
-    finish: impl FnOnce(&Core, Builder) -> Bytes,
-) -> Option<()> {
+) {
     let Incoming { server, side, path, ref message } = *request;
+    let code = passed.map_or(200, |passed| relayed_status(passed.method(), passed.code().unwrap_or(0)));
+    let phrase = passed.filter(|passed| passed.code() == Some(code)).map_or(&b""[..], Message::reason_phrase);
     let is_new = code < 300 && message.to_tag().is_none();
-    let tag = if is_new { replaces::take_place(core, env, request)? } else { Arc::default() };
-    let mut reply = core.reply_as(server, code, phrase, &tag)?;
+    if let Some(pending) = core.replacement.as_mut().filter(|pending| is_new && pending.server == server) {
+        pending.accepted = Some(Accepted { request: request.clone(), passed: passed.cloned(), sdp, late });
+        return;
+    }
+    let tag = if is_new { core.paths[path].leg(side).dialog.local_tag() } else { "" }.to_owned();
+    let Some(mut reply) = core.reply_as(server, code, phrase, &tag) else { return };
     if is_new {
         reply.copy_ref(message, &[Name::RecordRoute]);
+    }
+    match (passed, code) {
+        (None, _) => {
+            reply.add(Name::Accept, "application/sdp");
+            Core::sign(env, &mut reply, Name::Server);
+        }
+        (Some(passed), 422) => reply.copy_ref(passed, &[Name::MinSe]),
+        _ => {}
     }
     let refreshes = code < 300 && matches!(message.method(), Method::Invite | Method::Update);
     if refreshes || message.method() == Method::Options {
         reply.add(Name::Contact, core.contact(env, &core.paths[path].leg(side).flow, side));
         reply.add(Name::Allow, core.allow(side));
-        reply.add(Name::Supported, crate::capabilities::SUPPORTED);
+        reply.add(Name::Supported, SUPPORTED);
     }
     if refreshes {
         agree_session(env, &mut reply, core.paths[path].leg_mut(side), message, None);
-        ack::accept(core, env, server, code, finish(core, reply), late);
+    }
+    let bytes = core.finish_response(env, reply, side, passed, sdp);
+    if refreshes {
+        ack::accept(core, env, server, code, bytes, late);
         core.out.push_back(Effect::Checkpoint(Point::C4));
     } else {
-        core.respond(env, server, code, finish(core, reply));
+        core.respond(env, server, code, bytes);
     }
-    Some(())
 }
 
 /// Returns the status to send to a party whose forwarded request failed with `code` on the other leg. A challenge is
@@ -134,9 +140,16 @@ pub(crate) const fn relayed_status(method: Method, code: u16) -> u16 {
     }
 }
 
-/// Rejects a request that requires unsupported extensions (RFC 3261 §8.2.2.3).
-pub(crate) fn refuse_extension(core: &mut Core, env: &Env<'_>, server: u32, unknown: String) {
-    core.refuse_with(env, server, 420, |reply| reply.add(Name::Unsupported, unknown));
+/// Rejects a request that requires extensions other than ours and the `known` ones (RFC 3261 §8.2.2.3), and returns
+/// whether it does.
+pub(crate) fn refuse_unknown(core: &mut Core, env: &Env<'_>, server: u32, request: &Message, known: &[&str]) -> bool {
+    let is_known =
+        |tag: &str| SUPPORTED.split(", ").chain(known.iter().copied()).any(|own| own.eq_ignore_ascii_case(tag));
+    let unknown: Vec<&str> = request.values(Name::Require).filter(|tag| !is_known(tag)).collect();
+    if !unknown.is_empty() {
+        core.refuse_with(env, server, 420, |reply| reply.add(Name::Unsupported, unknown.join(", ")));
+    }
+    !unknown.is_empty()
 }
 
 /// The required option tags to forward. `100rel` is excluded, because provisional responses to a re-INVITE are not

@@ -4,13 +4,12 @@
 //! user moves the call.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::encryption::link_of;
 use crate::core::event::{Event, Incoming};
 use crate::core::leg::Leg;
 use crate::core::pending::Replacement;
-use crate::core::transactions::{Purpose, Server};
-use crate::dialog::bye::ByeReason;
+use crate::core::transactions::Purpose;
+use crate::core::{Core, response_flow};
 use crate::dialog::glare;
 use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::id::CallId;
@@ -32,55 +31,69 @@ pub(crate) fn is_meant(core: &Core, message: &Message) -> bool {
 
 /// Accepts or rejects an INVITE with Replaces.
 pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
+    screen(core, env, &message, flow).unwrap_or_else(|code| {
+        let server = core.serve(env, MediaSide::A, flow, &message);
+        core.refuse(env, server, code);
+        None
+    })
+}
+
+fn screen(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow) -> Result<Option<Event>, u16> {
     // Without a Contact the new party would be unreachable.
-    let replaces = message.get(Name::Replaces).and_then(Replaces::parse).filter(|_| message.contact().is_some());
-    let rung = replaces.as_ref().and_then(|replaces| ringing(core, replaces));
-    let found = replaces
-        .map(|replaces| rung.as_ref().map_or_else(|| find(core, &replaces, &message, flow), |(side, _)| Ok(*side)));
-    let side = match found.unwrap_or(Err(400)) {
-        Ok(side) => side,
-        Err(code) => return refuse(core, env, &message, flow, code),
-    };
+    let replaces = message.contact().and(message.get(Name::Replaces)).and_then(Replaces::parse).ok_or(400_u16)?;
+    let rung = ringing(core, &replaces);
+    let side = rung.as_ref().map_or_else(|| find(core, &replaces, message, flow), |(side, _)| Ok(*side))?;
     let waits = core.invite.is_some() && rung.is_none();
     let is_busy = if rung.is_some() { is_waiting(core) } else { core.transfer.is_some() };
     if is_busy {
-        return refuse(core, env, &message, flow, 491);
+        return Err(491);
     }
     // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
-    let glare = glare::glare(core, side, 0, &message).or(core.held.as_ref().map(|_| 491));
+    let glare = glare::glare(core, side, 0, message).or(core.held.as_ref().map(|_| 491));
     if let Some(code) = glare.filter(|_| !waits && rung.is_none()) {
-        return if flow.transport.is_reliable() { refuse(core, env, &message, flow, code) } else { None };
+        return if flow.transport.is_reliable() { Err(code) } else { Ok(None) };
     }
-    let mut source = None;
-    if !flow.is_between_calls() {
-        match authentication::identify_source(env, &message, flow) {
-            AuthOutcome::Known(known, _) => source = Some(known),
-            AuthOutcome::Stranger | AuthOutcome::Wrong => return refuse(core, env, &message, flow, 403),
-            AuthOutcome::Refused(code) => return refuse(core, env, &message, flow, code),
-            AuthOutcome::Challenge(value) => {
-                let server = core.serve(env, side, flow, &message);
-                core.refuse_with(env, server, 401, |reply| reply.add(Name::WwwAuthenticate, value));
-                return None;
-            }
+    let source = match (!flow.is_between_calls()).then(|| authentication::identify_source(env, message, flow)) {
+        None => None,
+        Some(AuthOutcome::Known(known, _)) => Some(known),
+        Some(AuthOutcome::Stranger | AuthOutcome::Wrong) => return Err(403),
+        Some(AuthOutcome::Refused(code)) => return Err(code),
+        Some(AuthOutcome::Challenge(value)) => {
+            let server = core.serve(env, side, flow, message);
+            core.refuse_with(env, server, 401, |reply| reply.add(Name::WwwAuthenticate, value));
+            return Ok(None);
         }
-    }
+    };
     if rung.is_some_and(|(_, account)| account.is_empty() || source.as_ref().map(Source::account) != Some(account)) {
-        return refuse(core, env, &message, flow, 403);
+        return Err(403);
     }
     // The call that was waiting has been taken over, and asks again from its new node.
     if let Some(former) = core.replacement.take_if(|_| waits) {
         core.held = None;
         core.refuse(env, former.server, 487);
     }
-    let server = core.serve(env, side, flow, &message);
-    core.replacement = Some(Box::new(Replacement { server, source, ..Replacement::default() }));
-    let event = Event::Request(Incoming { server, side, path: 0, message });
-    core.out.push_back(Effect::Checkpoint(if core.invite.is_some() { Point::C1 } else { Point::C4 }));
+    let request = admit(core, env, (side, source), message.clone(), flow).ok_or(400_u16)?;
     if !waits {
-        return Some(event);
+        return Ok(Some(Event::Request(request)));
     }
-    core.refuse(env, server, 180);
-    core.hold_back(event)
+    core.refuse(env, request.server, 180);
+    Ok(core.hold_back(Event::Request(request)))
+}
+
+/// Begins the replacement of the party on `side` by the authorised `source`; `None` if its INVITE forms no dialog.
+pub(crate) fn admit(
+    core: &mut Core,
+    env: &Env<'_>,
+    (side, source): (MediaSide, Option<Source>),
+    message: Arc<Message>,
+    flow: &Flow,
+) -> Option<Incoming> {
+    let leg = Leg::of_guest(&message, &core.tag(side), response_flow(flow, &message), source, env.locals)?;
+    let server = core.serve(env, side, flow, &message);
+    core.replacement = Some(Box::new(Replacement { server, side, leg, former: None, recording: None, accepted: None }));
+    // After our 100 the sender no longer retransmits, so the standby must have the request first.
+    core.out.push_back(Effect::Checkpoint(if core.invite.is_some() { Point::C1 } else { Point::C0 }));
+    Some(Incoming { server, side, path: 0, message })
 }
 
 /// The side and the called account of the unanswered INVITE that `replaces` names. Only that account may pick it up.
@@ -106,12 +119,6 @@ pub(crate) fn is_waiting(core: &Core) -> bool {
 pub(crate) fn has_caller_left(core: &Core) -> bool {
     let own = core.caller.as_ref().map(|caller| caller.server);
     is_waiting(core) && !core.tx.servers.iter().any(|server| Some(server.id) == own && server.is_open())
-}
-
-fn refuse(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow, code: u16) -> Option<Event> {
-    let server = core.serve(env, MediaSide::A, flow, message);
-    core.refuse(env, server, code);
-    None
 }
 
 /// The party to replace, or the status for rejecting the request (RFC 3891 §3).
@@ -142,21 +149,6 @@ fn find(core: &Core, replaces: &Replaces<'_>, invite: &Message, flow: &Flow) -> 
     }
 }
 
-/// The side whose party the request of transaction `server` would replace; `None` unless it is an INVITE with Replaces.
-pub(crate) fn wants(core: &mut Core, server: u32) -> Option<MediaSide> {
-    core.tx.server(server).filter(|server| is_replacing(server)).map(|server| server.side)
-}
-
-/// Whether an INVITE with Replaces is pending for the party on `side`.
-pub(crate) fn is_under_way(core: &Core, side: MediaSide) -> bool {
-    core.tx.servers.iter().any(|server| server.side == side && server.is_open() && is_replacing(server))
-}
-
-fn is_replacing(server: &Server) -> bool {
-    let request = server.request.as_ref();
-    server.method == Method::Invite && request.is_some_and(|request| request.to_tag().is_none())
-}
-
 /// Applies the settings of the sender of `request`, an INVITE with Replaces that is about to be forwarded. Returns
 /// `false` if the call cannot meet them.
 pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
@@ -165,7 +157,7 @@ pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
     let Some(mut pending) = core.replacement.take_if(|pending| pending.server == server) else { return false };
     pending.former = Some(core.media.clone());
     let offer = request.sdp().and_then(|body| core.media.read(body).ok());
-    let guest = core.guest(side, pending.source.clone(), link_of(env, offer.as_deref(), &flow));
+    let guest = core.guest(side, pending.leg.guest.as_deref().cloned(), link_of(env, offer.as_deref(), &flow));
     let (_, recording) = core.pair(env, &guest, None);
     let requires_srtp = !guest.is_emergency && guest.source.is_some_and(|source| source.srtp() == Srtp::Required);
     let needs_relay = requires_srtp || recording.as_ref().is_some_and(Recording::is_required);
@@ -174,42 +166,9 @@ pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
     !(needs_relay && core.media.bypasses())
 }
 
-/// Ends an INVITE with Replaces for `side`. Returns the replaced leg, or else restores the settings of its party.
-pub(crate) fn finish(core: &mut Core, side: MediaSide) -> Option<Leg> {
-    let Replacement { former, replaced, .. } = *core.replacement.take()?;
-    if let Some(media) = former.filter(|_| replaced.is_none()) {
-        core.media.revert(side, &media);
-    }
-    replaced
-}
-
-/// Replaces the party on `side` with the sender of `request`, an INVITE with Replaces that the other party has
-/// accepted, and ends the old leg. Returns our tag in the new dialog.
-pub(crate) fn take_place(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Option<Arc<str>> {
-    let Incoming { server, side, message: ref request, .. } = *request;
-    // A party that has picked the call up is in its place already.
-    let Some(mut pending) = core.replacement.take() else {
-        return Some(core.paths[0].leg(side).dialog.local_tag().into());
-    };
-    let (tag, flow) = (core.tag(side), core.tx.server(server)?.to);
-    let leg = Leg::of_guest(request, &tag, flow, pending.source.take(), env.locals)?;
-    // Reject the requests still pending between the departing and the remaining party.
-    core.refuse_each(env, |_, other| (other.id != server).then_some(if other.side == side { 481 } else { 480 }));
-    core.bye(env, side, &ByeReason::Unspecified);
-    pending.replaced = Some(core.join(env, side, leg, pending.recording.take()));
-    core.replacement = Some(pending);
-    Some(tag)
-}
-
 /// Whether a REFER names a dialog that the new call is to replace.
 pub(crate) fn names_dialog(message: &Message) -> bool {
     let uri = message.get(Name::ReferTo).and_then(NameAddr::parse);
     message.method() == Method::Refer
-        && uri.and_then(|target| target.parsed_uri()).is_some_and(|uri| replacement(uri.headers).is_some())
-}
-
-/// The Replaces header (RFC 3891) embedded in a Refer-To URI.
-pub(crate) fn replacement(headers: &str) -> Option<&str> {
-    let named = headers.split('&').map(|header| header.split_once('=').unwrap_or((header, "")));
-    named.filter(|(name, _)| name.eq_ignore_ascii_case("Replaces")).map(|(_, value)| value).next()
+        && uri.and_then(|target| target.parsed_uri()).is_some_and(|uri| uri.header_values("Replaces").next().is_some())
 }

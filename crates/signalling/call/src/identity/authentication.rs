@@ -54,7 +54,7 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
     };
     let by_prefix = trunks.iter().filter(fits).filter(|trunk| is_open(trunk)).max_by_key(belongs);
     if let Some(trunk) = of_emergency_call(env, invite, &dialled, &trunks, by_prefix).or(by_prefix) {
-        let by = match trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some()) {
+        let by = match needs_certificate(trunk) {
             true => By::Certificate,
             false if trunks.len() > 1 => By::TechPrefix,
             false => By::Address,
@@ -85,6 +85,10 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
 /// Whether a trunk needs no password.
 fn is_open(trunk: &Trunk) -> bool {
     trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_none())
+}
+
+fn needs_certificate(trunk: &Trunk) -> bool {
+    trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some())
 }
 
 /// The trunk of an emergency call, which needs no tech prefix. Among `trunks` that share an address, the one that owns
@@ -183,7 +187,7 @@ fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [A
 
 /// Whether a trunk shares its certificate with other tenants, so that only [`of_tenant`] may select it.
 fn is_tenant(trunk: &Trunk) -> bool {
-    trunk.tenant.is_some() && trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some())
+    trunk.tenant.is_some() && needs_certificate(trunk)
 }
 
 /// Among the trunks with the sender's certificate, those whose `tenant` begins the host of the Request-URI, or else
@@ -229,9 +233,7 @@ fn by_certificate<'v>(view: &'v View, proven: &[Box<str>]) -> Vec<&'v Arc<Trunk>
     if !exact.is_empty() || !proven.iter().any(|name| name.starts_with("*.")) {
         return exact;
     }
-    let is_named = |trunk: &&Arc<Trunk>| {
-        trunk.ingress.as_ref().is_some_and(|ingress| ingress.certificate.is_some()) && has_certificate(trunk, proven)
-    };
+    let is_named = |trunk: &&Arc<Trunk>| needs_certificate(trunk) && has_certificate(trunk, proven);
     view.trunks().filter(is_named).collect()
 }
 

@@ -3,7 +3,7 @@
 use crate::context::Env;
 use crate::identity::asserted::{asserted_number, wants_privacy};
 use crate::identity::source::Source;
-use routing::{Origin, View};
+use routing::View;
 use schema::{CallerPolicy, Destination, E164, Notation, Registration, Trunk};
 use sip::Message;
 use sip::addr::NameAddr;
@@ -44,7 +44,7 @@ pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String
 
 /// The number notation that a party sends and expects.
 pub(crate) fn notation(env: &Env<'_>, party: &Source) -> Notation {
-    env.view.notation(origin(party))
+    env.view.notation(party.origin())
 }
 
 /// The called number in the switch's normalised form.
@@ -52,7 +52,7 @@ pub(crate) fn notation(env: &Env<'_>, party: &Source) -> Notation {
 /// # Errors
 /// Returns [`Unread`] if the number matches none of the caller's dialling rules.
 pub(crate) fn called(env: &Env<'_>, source: &Source, dialled: &str) -> Result<String, Unread> {
-    translate::called(env.view, origin(source), dialled).map(|read| read.number)
+    translate::called(env.view, source.origin(), dialled).map(|read| read.number)
 }
 
 /// Returns the caller ID received in the INVITE, and the identity to present to the callee under the caller ID policy.
@@ -65,7 +65,7 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
     let is_anonymous = || invite.from().is_some_and(|from| from.display_text().eq_ignore_ascii_case("anonymous"));
     let privacy = wants_privacy(invite) || is_account && is_anonymous();
     let presented = Presented { from: &from, asserted: asserted.as_deref(), privacy, notation };
-    let identity = trunk::caller::of_origin(env.view, origin(source), &presented);
+    let identity = trunk::caller::of_origin(env.view, source.origin(), &presented);
     (asserted.filter(|_| from.is_empty()).unwrap_or(from), identity)
 }
 
@@ -100,12 +100,4 @@ pub(crate) fn is_own(view: &View, source: &Source, number: E164) -> bool {
         Source::User(user) => Destination::User(user.name.clone()),
     };
     view.owns(&source.account(), number) || view.number(number).is_some_and(|did| did.to == here)
-}
-
-/// The source as a routing origin.
-pub(crate) fn origin(source: &Source) -> Origin<'_> {
-    match source {
-        Source::Trunk(trunk) => Origin::Trunk(trunk),
-        Source::User(user) => Origin::User(user),
-    }
 }

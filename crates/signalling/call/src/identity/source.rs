@@ -2,8 +2,8 @@
 
 use crate::note::Party;
 use protection::rejections::Customer;
-use routing::{Target, View};
-use schema::{Egress, Srtp, Transport, Trunk, User};
+use routing::{Origin, Target, View};
+use schema::{CallerPolicy, Egress, Ingress, Srtp, Transport, Trunk, User};
 use std::sync::Arc;
 
 /// The origin of a call.
@@ -16,11 +16,21 @@ pub(crate) enum Source {
 }
 
 impl Source {
+    /// The SIP user or trunk that a checkpoint names.
+    pub(crate) fn named(view: &View, name: &str, is_user: bool) -> Self {
+        view.user(name).filter(|_| is_user).cloned().map_or_else(|| Self::Trunk(trunk_named(view, name)), Self::User)
+    }
+
     /// The trunk or SIP user, as identified in the SIP trace.
     pub(crate) fn party(&self) -> Party {
+        self.user_name().map_or_else(|| Party::Trunk(self.name().clone()), Party::Line)
+    }
+
+    /// The party as a routing origin.
+    pub(crate) fn origin(&self) -> Origin<'_> {
         match self {
-            Self::Trunk(trunk) => Party::Trunk(trunk.name.clone()),
-            Self::User(user) => Party::Line(user.name.clone()),
+            Self::Trunk(trunk) => Origin::Trunk(trunk),
+            Self::User(user) => Origin::User(user),
         }
     }
 
@@ -75,26 +85,17 @@ impl Source {
 
     /// The party in the metrics per customer.
     pub(crate) fn customer(&self) -> Customer {
-        match self {
-            Self::Trunk(trunk) => Customer { account: trunk.account.clone(), trunk: Some(trunk.name.clone()) },
-            Self::User(user) => Customer { account: user.account.clone(), trunk: None },
-        }
+        Customer { account: self.origin().account().cloned(), trunk: self.trunk().map(|trunk| trunk.name.clone()) }
     }
 
     /// Whether the party is authenticated by digest, from any address.
     pub(crate) fn roams(&self) -> bool {
-        match self {
-            Self::Trunk(trunk) => trunk.ingress.as_ref().is_some_and(|ingress| ingress.from.is_empty()),
-            Self::User(_) => true,
-        }
+        self.trunk().is_none_or(|trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.from.is_empty()))
     }
 
     /// Whether the party registers with us, and therefore reconnects by itself after losing its connection.
     pub(crate) fn registers(&self) -> bool {
-        match self {
-            Self::Trunk(trunk) => trunk.registers(),
-            Self::User(_) => true,
-        }
+        self.trunk().is_none_or(|trunk| trunk.registers())
     }
 
     /// Whether the party is a trunk with a known TLS certificate name (configured, or that of a TLS gateway), so that
@@ -116,10 +117,19 @@ impl Source {
 
     /// The name of the party's account; empty if it has none.
     pub(crate) fn account(&self) -> Arc<str> {
-        let account = match self {
-            Self::Trunk(trunk) => trunk.account.clone(),
-            Self::User(user) => user.account.clone(),
-        };
-        account.unwrap_or_else(|| Arc::from(""))
+        self.origin().account().cloned().unwrap_or_default()
     }
+}
+
+/// The trunk with this name or, if it has since been deleted, a placeholder with only the name, which the CDR needs.
+pub(crate) fn trunk_named(view: &View, name: &str) -> Arc<Trunk> {
+    view.trunk(name).cloned().unwrap_or_else(|| {
+        Arc::new(Trunk {
+            session_expires: 0,
+            redirect: schema::Redirect::Pass,
+            refer: schema::Referral::Pass,
+            ingress: Some(Ingress { caller_policy: CallerPolicy::Pass, ..Ingress::default() }),
+            ..Trunk::named(name)
+        })
+    })
 }

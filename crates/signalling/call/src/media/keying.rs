@@ -112,13 +112,6 @@ pub(super) struct DtlsPeer {
 }
 
 impl Keyed {
-    /// The SRTP attributes for media that bypasses the relay. Strips keys that must not be sent over unencrypted
-    /// signalling.
-    fn passing(security: Option<&Security>) -> Self {
-        let hides = security.is_some_and(|security| security.ways.iter().any(|way| way.is_read));
-        Self { hides, ..Self::default() }
-    }
-
     /// Returns an SDP body for forwarding as it is, except that its SDES keys are removed if `hides` is set.
     pub(super) fn pass(&self, body: &Bytes) -> Bytes {
         if self.hides { without_keys(body).into() } else { body.clone() }
@@ -161,16 +154,6 @@ pub(crate) fn is_shaken(offer: &Session) -> bool {
 /// Whether an answer has a certificate fingerprint, as for DTLS-SRTP.
 pub(crate) fn is_certified(answer: &Session) -> bool {
     answer.medias().any(|stream| !stream.is_rejected() && !stream.fingerprints().is_empty())
-}
-
-/// The SRTP attributes for an offer whose media bypasses the relay. Fails if encryption is mandatory and its keys would
-/// be stripped.
-fn pass_offer(security: Option<&Security>, offer: &Session) -> Result<Keyed, Error> {
-    let passing = Keyed::passing(security);
-    let is_required = security.is_some_and(|security| security.srtp_policies.contains(&Srtp::Required));
-    let needs_keys =
-        |stream: Stream<'_>| stream.cryptos().next().is_some() && (is_required || stream.protocol() != Protocol::Rtp);
-    if passing.hides && offer.medias().any(needs_keys) { Err(Error::NoKeys) } else { Ok(passing) }
 }
 
 impl Security {
@@ -240,8 +223,7 @@ impl Security {
     fn key_offer(
         &mut self,
         to: MediaSide,
-        sent: Option<&Session>,
-        received: Option<&Session>,
+        [sent, received]: [Option<&Session>; 2],
         offer: &Session,
         ports: &[[SocketAddr; 2]],
     ) -> Result<Keyed, Error> {
@@ -251,20 +233,14 @@ impl Security {
             return Ok(keyed);
         }
         let stream = |(index, stream): (usize, Stream<'_>)| {
-            let [sent, received] = [sent, received].map(|session| session.and_then(|session| session.media(index)));
-            stream.is_rtp().then(|| self.offer(to, sent, received, &stream))
+            let before = [sent, received].map(|session| session.and_then(|session| session.media(index)));
+            stream.is_rtp().then(|| self.offer(to, before, &stream))
         };
         Ok(Keyed { streams: offer.medias().enumerate().map(stream).collect(), refused, ..Keyed::default() })
     }
 
     /// The SRTP attributes for offering a stream to a party that does not use DTLS-SRTP.
-    fn offer(
-        &mut self,
-        to: MediaSide,
-        sent: Option<Stream<'_>>,
-        received: Option<Stream<'_>>,
-        stream: &Stream<'_>,
-    ) -> Keying {
+    fn offer(&mut self, to: MediaSide, [sent, received]: [Option<Stream<'_>>; 2], stream: &Stream<'_>) -> Keying {
         let in_force = sent.zip(received).and_then(|(sent, received)| Some((sent, agreed(&sent, &received)?)));
         if let Some((sent, [ours, _])) = in_force {
             // Offer only the key in use: some peers treat additional keys as a new session.
@@ -445,27 +421,25 @@ impl Media {
     /// The SRTP attributes of an offer to a party.
     pub(super) fn key_offer(&mut self, to: MediaSide, offer: &Session) -> Result<Keyed, Error> {
         let ([sent, received], is_ours) = (self.in_force(to), self.is_secured());
-        if !is_ours {
-            return pass_offer(self.security.as_deref().filter(|_| self.bypasses()), offer);
+        if let Some(security) = self.security.as_mut().filter(|_| is_ours) {
+            return security.key_offer(to, [sent.as_ref(), received.as_ref()], offer, &self.ports);
         }
-        match &mut self.security {
-            Some(security) => security.key_offer(to, sent.as_ref(), received.as_ref(), offer, &self.ports),
-            None => Ok(Keyed::default()),
-        }
+        // Keys that would be stripped must not be mandatory.
+        let is_required = self.security.as_ref().is_some_and(|it| it.srtp_policies.contains(&Srtp::Required));
+        let needs = |it: Stream<'_>| it.cryptos().next().is_some() && (is_required || it.protocol() != Protocol::Rtp);
+        Some(self.passing()).filter(|passing| !(passing.hides && offer.medias().any(needs))).ok_or(Error::NoKeys)
     }
 
-    /// The SRTP attributes for SDP whose keys pass end to end.
+    /// The SRTP attributes for SDP whose keys pass end to end. Strips keys that unencrypted signalling would expose.
     pub(super) fn passing(&self) -> Keyed {
-        Keyed::passing(self.security.as_deref().filter(|_| self.bypasses()))
+        let is_read = self.security.as_ref().is_some_and(|security| security.ways.iter().any(|way| way.is_read));
+        Keyed { hides: is_read && self.bypasses(), ..Keyed::default() }
     }
 
     /// The SRTP attributes of our answer to `from`'s offer, derived from the other side's `answer`.
     pub(super) fn key_answer(&mut self, from: MediaSide, offer: &Session, answer: &Session) -> Keyed {
         let ([sent, received], is_ours) = (self.in_force(from), self.is_secured());
-        if !is_ours {
-            return self.passing();
-        }
-        let Some(security) = &mut self.security else { return Keyed::default() };
+        let Some(security) = self.security.as_mut().filter(|_| is_ours) else { return self.passing() };
         if let Some(keyed) =
             security.answer_handshake(from, [sent.as_ref(), received.as_ref()], [offer, answer], &self.ports)
         {

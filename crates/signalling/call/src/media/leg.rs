@@ -11,11 +11,17 @@ pub(crate) struct LegMedia {
     /// The last SDP sent to the party.
     pub(super) local: LocalDescription,
     /// The last negotiated SDP received from it.
-    pub(super) remote: Option<Bytes>,
+    pub(crate) remote: Option<Bytes>,
     /// The codecs that it may be offered. A node that takes over reads them from the tables.
     pub(super) codecs: Codecs,
     /// The bits of the codecs that it has offered earlier. A checkpoint stores them in its extension block.
     pub(crate) dropped_codecs: u8,
+}
+
+impl Default for LegMedia {
+    fn default() -> Self {
+        Self::new(0)
+    }
 }
 
 impl LegMedia {

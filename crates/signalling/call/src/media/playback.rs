@@ -1,66 +1,70 @@
 //! What the media engine plays to a party: announcements, ringback, music on hold and the low-balance warning.
 
 use crate::context::Env;
-use crate::effect::{Effect, MediaSide, Point, StreamRequest};
+use crate::effect::{Effect, MediaSide, Point, SIDES, StreamRequest};
+use crate::media::bridge::{Cue, MARGIN};
 use crate::media::leg::LegMedia;
-use crate::media::player::{Cue, MARGIN};
 use crate::media::services::{Profile, Services};
 use crate::media::{Codecs, LinkSecurity, Media};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use prompts::Sound;
 use schema::{Name, Srtp, Trunk};
-use sip::sdp::{Direction, Session, sending};
+use sip::sdp::{Direction, Session, resumed, sending};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 impl Services {
-    /// The announcement or music that an answered call should be playing: its listener, cue and name.
-    fn wanted(&self) -> Option<((MediaSide, Cue), &str)> {
-        let of_side =
-            |from: MediaSide| Some(((from.other(), Cue::Destination), self.profile(from).announcement.as_deref()?));
-        let music =
-            || self.player.held.and_then(|to| Some(((to, Cue::Hold), self.profile(to.other()).hold.as_deref()?)));
-        of_side(MediaSide::A).or_else(|| of_side(MediaSide::B)).or_else(music)
+    /// The cue and the name of what an answered call should be playing to a party. All else waits for the notice.
+    fn wanted(&self, to: MediaSide) -> Option<(Cue, &str)> {
+        if SIDES.into_iter().any(|side| self.bridge.notice(side).is_some()) {
+            return Some((Cue::Notice, self.bridge.notice(to).filter(|_| self.bridge.has_audio)?));
+        }
+        let Profile { announcement, hold, .. } = self.profile(to.other());
+        let music = hold.as_deref().filter(|_| self.bridge.held == Some(to)).map(|name| (Cue::Hold, name));
+        announcement.as_deref().map(|name| (Cue::Destination, name)).or(music)
     }
 }
 
 impl Media {
-    /// Starts and stops playback as the call's state requires. Returns `true` if the call must end, because
-    /// its announcement is over.
+    /// Starts and stops playback as the call's state requires. Returns whether a prompt or a warning has ended.
     pub(crate) fn update_playback(&mut self, out: &mut VecDeque<Effect>, env: &Env<'_>, is_connected: bool) -> bool {
         let Some(services) = self.services.as_deref_mut() else { return false };
-        let now = env.now.mono;
-        let ended = services.player.playing.take_if(|playing| playing.ends().is_some_and(|end| end <= now));
-        if let Some(ended) = ended.as_ref().filter(|ended| ended.cue == Cue::Destination) {
-            let speaker = &mut services.profiles[ended.to.other().index()];
-            if !speaker.is_menu {
-                return true;
+        let (now, mut has_ended) = (env.now.mono, false);
+        for to in SIDES {
+            let (bridge, speaker) = (&mut services.bridge, &mut services.profiles[to.other().index()]);
+            match bridge.playing[to.index()].take_if(|it| it.ends().is_some_and(|end| end <= now)).map(|it| it.cue) {
+                Some(Cue::Destination) => (speaker.announcement, has_ended) = (None, true),
+                Some(Cue::Notice) => {
+                    bridge.recording.iter_mut().for_each(|recording| recording.notified |= 1 << to.index());
+                    out.push_back(Effect::Checkpoint(Point::C4));
+                }
+                other => has_ended |= other.is_some(),
             }
-            speaker.announcement = None;
         }
-        let awaits_notice = services.recording.as_ref().is_some_and(|recording| recording.awaits_notice());
-        let wanted = services.wanted().filter(|_| is_connected && !awaits_notice);
-        let occasion = wanted.map(|(occasion, _)| occasion);
-        let is_new = occasion != services.player.playing.as_ref().map(|playing| (playing.to, playing.cue));
-        // An announcement that was deleted during the call is over at once.
-        let new = wanted
-            .filter(|_| is_new)
-            .map(|(occasion, name)| (occasion, env.view.tables().sound(name).unwrap_or_default()));
-        let player = &mut services.player;
-        player.stop_if(out, |playing| new.is_some() || (is_new && matches!(playing.cue, Cue::Destination | Cue::Hold)));
-        if let Some((occasion, sound)) = new {
-            let started = player.resumed.take().unwrap_or(now + MARGIN);
-            let repeats = occasion.1 == Cue::Hold || services.profiles[occasion.0.other().index()].repeats;
-            player.start(occasion, sound, repeats, started);
-            out.push_back(Effect::Checkpoint(Point::C4));
+        for to in SIDES {
+            let playing = services.bridge.cue(to);
+            match services.wanted(to).filter(|_| is_connected) {
+                None => services.bridge.stop(out, to, &[Cue::Destination, Cue::Hold, Cue::Notice]),
+                // A party that is joining has no audio until its offer is answered.
+                Some((cue, _)) if Some(cue) == playing || (cue == Cue::Notice && self.offer.is_some()) => {}
+                Some((cue, name)) => {
+                    // An announcement that was deleted during the call is over at once.
+                    let sound = env.view.tables().sound(name).unwrap_or_default();
+                    let repeats = cue == Cue::Hold || (cue != Cue::Notice && services.profile(to.other()).repeats);
+                    let started = services.bridge.resumed.take_if(|_| cue != Cue::Notice).unwrap_or(now + MARGIN);
+                    services.bridge.stop(out, to, playing.as_slice());
+                    services.bridge.start((to, cue), sound, repeats, started);
+                    out.push_back(Effect::Checkpoint(Point::C4));
+                }
+            }
         }
-        player.send_if_due(out, now);
-        if ended.is_some() {
+        services.bridge.send_if_due(out, now);
+        if has_ended {
             self.reconfigure_engine(out);
         }
-        false
+        has_ended
     }
 
     /// Has the local party on side `from` play the announcement `prompt` from its start, or fall silent.
@@ -73,9 +77,9 @@ impl Media {
     ) {
         let Some(services) = self.services.as_deref_mut() else { return };
         let speaker = &mut services.profiles[from.index()];
-        (speaker.announcement, speaker.repeats) = (prompt, repeats);
-        services.player.resumed = None;
-        services.player.stop_if(out, |playing| playing.cue == Cue::Destination);
+        (speaker.announcement, speaker.repeats) = (prompt.as_deref().map(String::from), repeats);
+        services.bridge.resumed = None;
+        services.bridge.stop(out, from.other(), &[Cue::Destination]);
     }
 
     /// The party that listens to an announcement, a menu or a stream.
@@ -87,13 +91,13 @@ impl Media {
     /// Records that the listener was still there `at` that time.
     pub(crate) fn note_sign(&mut self, at: Now) {
         if let Some(services) = &mut self.services {
-            services.player.last_sign = services.player.last_sign.filter(|last| last.mono > at.mono).or(Some(at));
+            services.bridge.last_sign = services.bridge.last_sign.filter(|last| last.mono > at.mono).or(Some(at));
         }
     }
 
     /// The latest time given to [`Self::note_sign`].
     pub(crate) fn last_sign(&self) -> Option<Now> {
-        self.services.as_ref()?.player.last_sign
+        self.services.as_ref()?.bridge.last_sign
     }
 
     /// Whether the local party on side `from` has a prompt that is not over.
@@ -103,14 +107,14 @@ impl Media {
 
     /// The side and the attempt number of the leg whose stream is running.
     pub(crate) fn stream(&self) -> Option<(MediaSide, u32)> {
-        self.services.as_ref()?.player.stream
+        self.services.as_ref()?.bridge.stream
     }
 
     /// Sets the leg whose stream should be running, and stops any other. Returns `true` if it must be started now.
     pub(crate) fn set_stream(&mut self, out: &mut VecDeque<Effect>, leg: Option<(MediaSide, u32)>) -> bool {
         let Some(services) = self.services.as_deref_mut() else { return false };
-        let leg = leg.filter(|_| services.player.has_audio);
-        let previous = std::mem::replace(&mut services.player.stream, leg);
+        let leg = leg.filter(|_| services.bridge.has_audio);
+        let previous = std::mem::replace(&mut services.bridge.stream, leg);
         if previous.is_some() && previous != leg {
             out.push_back(Effect::Stream(Box::new(StreamRequest::Stop)));
         }
@@ -119,26 +123,23 @@ impl Media {
 
     /// When [`Self::update_playback`] is due.
     pub(crate) fn playback_timeout(&self) -> Option<Instant> {
-        let player = &self.services.as_ref()?.player;
-        let playing = player.playing.as_ref()?;
-        if player.has_audio && !playing.is_sent { Some(playing.started) } else { playing.ends() }
+        let bridge = &self.services.as_ref()?.bridge;
+        let playing = bridge.playing.iter().flatten();
+        playing.filter_map(|it| if bridge.has_audio && !it.is_sent { Some(it.started) } else { it.ends() }).min()
     }
 
     pub(super) fn reconfigure_engine(&self, out: &mut VecDeque<Effect>) {
-        Self::configure_engine(
-            out,
-            self.services.as_deref().and_then(|services| self.current_audio(services)).as_ref(),
-        );
+        Self::configure_engine(out, self.services.as_deref().and_then(|it| self.current_audio(it)).as_ref());
     }
 
     /// Plays the low-balance warning of the party on `to`, once per call.
     pub(crate) fn warn_of_low_balance(&mut self, out: &mut VecDeque<Effect>, env: &Env<'_>, to: MediaSide) {
         let Some(services) = self.services.as_deref_mut() else { return };
         let sound = services.profile(to).low_balance.as_ref().and_then(|name| env.view.tables().sound(name));
-        let player = &mut services.player;
-        if let Some(sound) = sound.filter(|_| player.has_audio && player.playing.is_none() && !player.has_warned) {
-            player.has_warned = true;
-            player.start((to, Cue::Warning), sound, false, env.now.mono);
+        let bridge = &mut services.bridge;
+        if let Some(sound) = sound.filter(|_| bridge.has_audio && bridge.cue(to).is_none() && !bridge.has_warned) {
+            bridge.has_warned = true;
+            bridge.start((to, Cue::Warning), sound, false, env.now.mono);
             self.reconfigure_engine(out);
             out.push_back(Effect::Checkpoint(Point::C4));
         }
@@ -148,33 +149,37 @@ impl Media {
     pub(crate) fn restore_playback(&mut self) {
         let audio = self.services.as_deref().and_then(|services| self.current_audio(services));
         if let Some(services) = &mut self.services {
-            services.player.follow(&mut VecDeque::new(), audio.is_some(), audio.and_then(|audio| audio.held));
+            services.bridge.follow(&mut VecDeque::new(), audio.as_ref());
         }
     }
 
     /// Pauses playback after a takeover until this node has ports, and rewinds it by the time that was not heard.
     pub(crate) fn pause_playback(&mut self, now: Instant, silent_for: Duration) {
         if let Some(services) = &mut self.services {
-            services.player.has_audio = false;
-            services.player.resumed = services.player.resumed.map(|started| (started + silent_for).min(now));
+            services.bridge.has_audio = false;
+            services.bridge.resumed = services.bridge.resumed.map(|started| (started + silent_for).min(now));
         }
     }
 
     /// An offer or answer that holds the other party in both directions, changed so that it can receive our music.
+    /// In a bridge the other party is not held at all.
     pub(super) fn with_music(&self, from: MediaSide, sdp: &Session) -> Option<Session> {
+        if !self.members().is_empty() {
+            return Some(resumed(sdp.clone()));
+        }
         self.services.as_ref()?.profile(from).hold.as_ref().filter(|_| !self.bypasses())?;
         sdp.live_audio().filter(|(_, audio)| audio.direction() == Direction::Inactive).and_then(|_| sending(sdp).ok())
     }
 
     /// The caller's ringback, unless it already hears early media.
     pub(crate) fn ringback(&self) -> Option<&str> {
-        let services = self.services.as_ref().filter(|services| services.player.playing.is_none())?;
+        let services = self.services.as_ref().filter(|services| services.bridge.cue(MediaSide::A).is_none())?;
         services.profile(MediaSide::A).ringback.as_deref().filter(|_| !self.is_agreed() && !self.bypasses())
     }
 
     /// Whether the caller's offer was answered by an earlier callee but not by this one, and nothing is playing.
     pub(crate) fn has_lost_early_media(&self) -> bool {
-        let is_playing = self.services.as_ref().is_some_and(|services| services.player.playing.is_some());
+        let is_playing = self.services.as_ref().is_some_and(|services| services.bridge.cue(MediaSide::A).is_some());
         self.legs[0].remote.is_some() && !self.is_agreed() && !is_playing && !self.bypasses()
     }
 
@@ -193,21 +198,22 @@ impl Media {
         let services = local.services.insert(Box::new(Services::of([Profile::default(), Profile::local()])));
         if let Some(trunk) = trunk.filter(|trunk| !trunk.licensed_codecs.is_empty()) {
             let caller = &mut services.profiles[MediaSide::A.index()];
-            (caller.codecs, caller.licensed) = (codecs.clone(), trunk.licensed_codecs.clone());
+            caller.codecs = codecs.iter().flat_map(|codecs| codecs.iter().map(ToString::to_string)).collect();
+            caller.licensed.clone_from(&trunk.licensed_codecs);
             services.transcodes = true;
         }
         local.reach(MediaSide::B, Srtp::Off, LinkSecurity::default());
         local.allow([None, codecs.clone()]);
         let forwarded = local.offer_read(MediaSide::A, offer).ok()?;
         let answer = local.answer_locally(&mut effects, MediaSide::B, forwarded).ok()?;
-        local.services.filter(|services| services.player.has_audio)?;
+        local.services.filter(|services| services.bridge.has_audio)?;
         let [LegMedia { local: sent, remote: received, .. }, _] = local.legs;
         (self.legs[0].local, self.legs[0].remote, self.security) = (sent, received, local.security);
         out.extend(effects);
-        let player = &mut self.services.get_or_insert_default().player;
-        player.has_audio = true;
-        player.stop_if(out, |_| true);
-        player.start((MediaSide::A, Cue::Early), sound, repeats, now + MARGIN);
+        let bridge = &mut self.services.get_or_insert_default().bridge;
+        bridge.has_audio = true;
+        bridge.stop(out, MediaSide::A, &[Cue::Early]);
+        bridge.start((MediaSide::A, Cue::Early), sound, repeats, now + MARGIN);
         Some(answer)
     }
 }

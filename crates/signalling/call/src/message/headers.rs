@@ -53,62 +53,48 @@ const OTHERS: [(&str, Treatment); 21] = [
 ];
 
 /// Classifies a header. `text` is its name as received.
+#[allow(clippy::wildcard_enum_match_arm, reason = "headers pass unless they are listed")]
 pub(crate) fn treatment(name: Name, text: &[u8]) -> Treatment {
-    if name == Name::Other {
-        let known = |other: &str| other.len() == text.len() && other.as_bytes().eq_ignore_ascii_case(text);
-        return OTHERS.iter().find(|(other, _)| known(other)).map_or(Treatment::Passes, |(_, treatment)| *treatment);
-    }
-    match () {
-        () if is_ours(name) => Treatment::Ours,
-        () if is_identity(name) => Treatment::Identity,
-        () if matches!(name, Name::Diversion | Name::HistoryInfo) => Treatment::Forwarders,
-        () if name == Name::ReferredBy => Treatment::People,
-        () if name == Name::Subject => Treatment::Personal,
-        () if name == Name::Identity => Treatment::Signature,
-        () => Treatment::Passes,
-    }
-}
-
-/// Whether a header carries the sender's identity or privacy.
-const fn is_identity(name: Name) -> bool {
-    matches!(name, Name::PAssertedIdentity | Name::PPreferredIdentity | Name::RemotePartyId | Name::Privacy)
-}
-
-/// Whether a header belongs to one hop or one dialog, so that we regenerate or drop it instead of forwarding it.
-const fn is_ours(name: Name) -> bool {
-    matches!(
-        name,
+    let known = |other: &str| other.as_bytes().eq_ignore_ascii_case(text);
+    match name {
+        Name::Other => OTHERS.iter().find(|(other, _)| known(other)).map_or(Treatment::Passes, |(_, it)| *it),
+        Name::PAssertedIdentity | Name::PPreferredIdentity | Name::RemotePartyId | Name::Privacy => Treatment::Identity,
+        Name::Diversion | Name::HistoryInfo => Treatment::Forwarders,
+        Name::ReferredBy => Treatment::People,
+        Name::Subject => Treatment::Personal,
+        Name::Identity => Treatment::Signature,
         Name::Via
-            | Name::From
-            | Name::To
-            | Name::CallId
-            | Name::CSeq
-            | Name::Contact
-            | Name::InReplyTo
-            | Name::MaxForwards
-            | Name::Route
-            | Name::RecordRoute
-            | Name::Path
-            | Name::ContentLength
-            | Name::ContentType
-            | Name::Authorization
-            | Name::AuthenticationInfo
-            | Name::ProxyAuthorization
-            | Name::ProxyAuthenticate
-            | Name::ProxyRequire
-            | Name::WwwAuthenticate
-            | Name::Require
-            | Name::Supported
-            | Name::Unsupported
-            | Name::Allow
-            | Name::SessionExpires
-            | Name::MinSe
-            | Name::RAck
-            | Name::Replaces
-            | Name::RSeq
-            | Name::Server
-            | Name::UserAgent
-            | Name::Timestamp
-            | Name::Warning
-    )
+        | Name::From
+        | Name::To
+        | Name::CallId
+        | Name::CSeq
+        | Name::Contact
+        | Name::InReplyTo
+        | Name::MaxForwards
+        | Name::Route
+        | Name::RecordRoute
+        | Name::Path
+        | Name::ContentLength
+        | Name::ContentType
+        | Name::Authorization
+        | Name::AuthenticationInfo
+        | Name::ProxyAuthorization
+        | Name::ProxyAuthenticate
+        | Name::ProxyRequire
+        | Name::WwwAuthenticate
+        | Name::Require
+        | Name::Supported
+        | Name::Unsupported
+        | Name::Allow
+        | Name::SessionExpires
+        | Name::MinSe
+        | Name::RAck
+        | Name::Replaces
+        | Name::RSeq
+        | Name::Server
+        | Name::UserAgent
+        | Name::Timestamp
+        | Name::Warning => Treatment::Ours,
+        _ => Treatment::Passes,
+    }
 }

@@ -8,7 +8,9 @@ use crate::effect::MediaSide;
 use crate::identity::asserted::{AddressRewrite, assert_identity, asserted, at_host, host_of, wants_privacy};
 use crate::identity::numbers;
 use crate::identity::source::Source;
+use crate::message::body;
 use crate::message::headers::{Treatment, treatment};
+use bytes::Bytes;
 use schema::{Notation, Trunk};
 use sip::addr::NameAddr;
 use sip::param::{Params, split_outside_quotes};
@@ -49,13 +51,7 @@ pub(crate) struct TopologyHiding<'a> {
 
 impl<'a> TopologyHiding<'a> {
     /// The rules for forwarding the caller's INVITE to a callee. The caller's identity is written separately.
-    pub(crate) fn of_setup(
-        env: &Env<'a>,
-        caller: &Caller,
-        invite: &Message,
-        host: &str,
-        callee: &Source,
-    ) -> TopologyHiding<'a> {
+    pub(crate) fn of_setup(env: &Env<'a>, caller: &Caller, invite: &Message, host: &str, callee: &Source) -> Self {
         let notations = [&caller.source, callee].map(|party| numbers::notation(env, party));
         let trusted = is_trusted(callee);
         let from = invite.from().and_then(|from| from.parsed_uri()?.number());
@@ -81,7 +77,7 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// The rules for forwarding any other message to the party on side `to`.
-    pub(crate) fn new(core: &Core, env: &Env<'a>, message: &Message, to: MediaSide) -> TopologyHiding<'a> {
+    pub(crate) fn new(core: &Core, env: &Env<'a>, message: &Message, to: MediaSide) -> Self {
         let claims = [
             Name::PAssertedIdentity,
             Name::PPreferredIdentity,
@@ -152,8 +148,7 @@ impl<'a> TopologyHiding<'a> {
                 Treatment::Signature => self.is_signed,
                 Treatment::Ours | Treatment::Identity => false,
                 Treatment::HostedUri if self.is_emergency => true,
-                Treatment::People if self.hidden => false,
-                Treatment::HostedUri if self.hidden => false,
+                Treatment::People | Treatment::HostedUri if self.hidden => false,
                 rewritten @ (Treatment::Forwarders | Treatment::People | Treatment::HostedUri | Treatment::Ringing) => {
                     self.rewrite(builder, name, value, rewritten);
                     false
@@ -198,16 +193,9 @@ impl<'a> TopologyHiding<'a> {
     fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: Treatment) {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
         let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.reveals(value.as_bytes()));
-        let values = values.filter_map(|value| match how {
-            Treatment::HostedUri => place(value, &self.address_rewrite(), false),
-            Treatment::Ringing => place(value, &self.address_rewrite(), true),
-            Treatment::Forwarders
-            | Treatment::People
-            | Treatment::Passes
-            | Treatment::Ours
-            | Treatment::Identity
-            | Treatment::Signature
-            | Treatment::Personal => self.person(value, how),
+        let values = values.filter_map(|value| match matches!(how, Treatment::HostedUri | Treatment::Ringing) {
+            true => place(value, &self.address_rewrite(), how == Treatment::Ringing),
+            false => self.person(value, how),
         });
         let values: Vec<String> = values.collect();
         if !values.is_empty() {
@@ -289,10 +277,7 @@ fn party(core: &Core, side: MediaSide) -> Option<Source> {
 /// domain for both asserting identities and honouring privacy. Here it consists of carriers, and of trunks whose caller
 /// ID is passed unchecked. A party that registers with us is treated as a phone, and is not trusted.
 pub(crate) fn is_trusted(party: &Source) -> bool {
-    match party {
-        Source::User(_) => false,
-        Source::Trunk(trunk) => trunk.is_trusted(),
-    }
+    party.trunk().is_some_and(|trunk| trunk.is_trusted())
 }
 
 /// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from it.
@@ -325,8 +310,21 @@ pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow
 }
 
 impl Core {
-    /// Copies the end-to-end headers for the party on side `to`.
-    pub(crate) fn pass_headers(&self, env: &Env<'_>, builder: &mut Builder, message: &Message, to: MediaSide) {
-        TopologyHiding::new(self, env, message, to).copy_all(builder, message);
+    /// Completes a response to the party on `to` with `sdp`, and with the end-to-end headers and body of a `passed` one.
+    pub(crate) fn finish_response(
+        &self,
+        env: &Env<'_>,
+        mut reply: Builder,
+        to: MediaSide,
+        passed: Option<&Message>,
+        sdp: Option<Bytes>,
+    ) -> Bytes {
+        let Some(passed) = passed else { return reply.finish_with("application/sdp", &sdp.unwrap_or_default()) };
+        TopologyHiding::new(self, env, passed, to).copy_all(&mut reply, passed);
+        if passed.code() == Some(420) {
+            // The extensions that we required came from this party (RFC 3261 §21.4.15).
+            reply.copy_ref(passed, &[Name::Unsupported]);
+        }
+        body::finish(reply, passed, sdp.as_ref())
     }
 }

@@ -41,11 +41,12 @@ impl Connected {
 
     /// Starts the CDR row, the charges and the duration limit of an answered attempt. Unless this is the first answer,
     /// `former` is the call so far.
-    pub(crate) fn join(core: &mut Core, env: &Env<'_>, attempt: &Try, former: Option<&Self>) -> Self {
+    pub(crate) fn open(core: &mut Core, env: &Env<'_>, attempt: &Try, former: Option<&Self>) -> Self {
         let former = former.map(|former| (former, attempt.side()));
         let mut call = Self::new(Callee::of(attempt), env.now.mono, env.now.mono + env.settings.max_call);
         let leaving = former.and_then(|(former, side)| Some((former.callee_of(side)?, former.end_of(side, env))));
-        call.callee.answer(core, env, attempt, leaving.as_ref().map(|(old, then)| (*old, then.now.mono)));
+        call.callee.answer(core, env, attempt, leaving.as_ref().map(|(old, _)| *old));
+        former.iter().for_each(|(former, _)| former.record_wait(core, env));
         if let Some((old, then)) = leaving {
             core.close_row(&then, old, &Ending::new(200, 16, EndedBy::Callee, "transferred"));
             call.callee.begin_to_pay(core, env);
@@ -91,11 +92,8 @@ impl Connected {
             callee.destination.direction() == CallDirection::Inbound
                 && callee.deal.as_ref().is_some_and(|deal| deal.bought.is_none())
         };
-        let left = self
-            .left
-            .filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_charged_on))
-            .map(|(_, at)| at);
-        Env { now: left.or(self.over_since.as_deref().copied()).unwrap_or(env.now), ..*env }
+        let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_charged_on));
+        Env { now: left.map(|(_, at)| at).or(self.over_since.as_deref().copied()).unwrap_or(env.now), ..*env }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Abandoned, Try};
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::core::requester::Payer;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
@@ -96,7 +96,7 @@ impl Callee {
             caller_out: attempt.caller_out.clone(),
             called_out: attempt.called_out.clone(),
             prefix: attempt.plan.prefix.to_string().into(),
-            pdd_ms: pdd.map(|pdd| u64::try_from(pdd.as_millis()).unwrap_or(u64::MAX)),
+            pdd_ms: pdd.map(millis),
             call_id: attempt.call_id.clone(),
             payer: attempt.requester.as_ref().and_then(|requester| requester.payer.clone()),
             user: attempt.callee().user_name(),
@@ -118,30 +118,32 @@ impl Callee {
     }
 
     /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
-    /// that this one replaces, with the time of its end. [`Self::begin_to_pay`] is then left until that leg has released
-    /// its credit.
-    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, replaced: Option<(&Self, Instant)>) {
+    /// that this one replaces. [`Self::begin_to_pay`] is then left until that leg has released its credit.
+    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, replaced: Option<&Self>) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
         match replaced {
-            Some((old, ended)) => self.continue_charges(core, env, old, ended),
+            Some(old) => self.continue_charges(core, env, old),
             None => self.begin_to_pay(core, env),
         }
         core.resources.answered(attempt.number);
         if self.pdd_ms.is_none() {
             let delay = env.now.mono.since(attempt.since);
-            self.pdd_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
+            self.pdd_ms = Some(millis(delay));
             core.out.push_back(Effect::Event(Count::Rang { trunk: attempt.metric(), delay }));
         }
     }
 
     /// Adds the charges of the `old` leg, except its carrier's. Their accounts are still in the same call, so both legs
     /// together cost them what one would have.
-    fn continue_charges(&mut self, core: &Core, env: &Env<'_>, old: &Self, ended: Instant) {
-        let billed_ms = u64::try_from(old.duration(ended).unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+    fn continue_charges(&mut self, core: &Core, env: &Env<'_>, old: &Self) {
+        let billed_ms = millis(old.duration(env.now.mono).unwrap_or_default());
         let others = old.deal.iter().flat_map(|deal| &deal.other_charges).cloned();
-        let continued = others.chain(old.sell_charge(core, env));
+        // An outside party that leaves a bridge has not passed the call on.
+        let is_over = *self.trunk == *schema::Trunk::BRIDGE
+            && old.destination.direction() != crate::record::CallDirection::Inbound;
+        let continued = others.chain(old.sell_charge(core, env).filter(|_| !is_over));
         let mut charges: Vec<_> = continued.map(|old| Charge { tariff: old.tariff.after(billed_ms), ..old }).collect();
         if self.deal.is_none() && charges.is_empty() {
             return;
@@ -169,7 +171,7 @@ impl Callee {
         let originator = self.payer.as_ref().map_or_else(|| caller.source.account(), |payer| payer.account.clone());
         let role = deal.payer_role(&originator);
         let of_leg = core.resources.payers().iter().find(|leg| leg.attempt == self.attempt).map(|leg| &*leg.bill_to);
-        let menu = core.onward.as_deref().filter(|onward| onward.attempt == self.attempt);
+        let menu = core.programs.iter().flat_map(|both| both.iter().flatten()).find(|it| it.attempt == self.attempt);
         let (number, deck) = match of_leg.or(menu.map(|menu| &menu.answered.payer)) {
             Some(party) => (party.number.clone(), party.deck.as_ref()),
             None if role == Role::Caller && self.payer.is_none() => {
@@ -186,7 +188,7 @@ impl Callee {
     }
 
     /// The rates in effect when the call began or, after a transfer, when this attempt began.
-    fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Arc<Deal>> {
+    pub(super) fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Arc<Deal>> {
         let caller = core.caller.as_deref()?;
         let (payer, at) = match &self.payer {
             Some(payer) => (payer.account.clone(), attempt.started.wall),
@@ -213,21 +215,8 @@ impl Callee {
             return None;
         }
         let trunk = env.view.trunk(&self.trunk).map(|trunk| &**trunk);
-        let (payer, at) = (caller.source.account(), caller.started);
-        let is_ours = trunk.is_none();
-        let taker = &self.account;
-        let sale = Sale {
-            payer: &payer,
-            taker,
-            trunk,
-            called,
-            sold_as: called,
-            at,
-            is_ours,
-            bill_to: None,
-            caller: caller.identity.caller_id(),
-            ported: None,
-        };
+        let payer = caller.source.account();
+        let sale = Sale { taker: &self.account, trunk, is_ours: trunk.is_none(), ..sale_of(caller, &payer, called) };
         env.view.binding_deal(&sale).map(Arc::new)
     }
 
@@ -235,6 +224,10 @@ impl Callee {
     pub(crate) fn duration(&self, now: Instant) -> Option<Duration> {
         self.answered_mono.map(|answered| now.since(answered))
     }
+}
+
+pub(super) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Whether two legs' charges are for the same call of one account, which either leg may list as caller or forwarder.
@@ -254,18 +247,14 @@ fn dialled_deal(env: &Env<'_>, caller: &Caller) -> Option<Deal> {
     let deck = caller.source.trunk().and_then(|trunk| trunk.sell_deck()).cloned();
     let bill_to =
         BillTo { account: caller.source.account(), number: called.into(), role: Role::Caller, deck, previous: None };
-    env.view.deal(&Sale {
-        payer: &bill_to.account,
-        taker: "",
-        trunk: None,
-        called,
-        sold_as: called,
-        at: caller.started,
-        is_ours: false,
-        bill_to: Some(&bill_to),
-        caller: caller.identity.caller_id(),
-        ported: caller.ported(),
-    })
+    let sale = sale_of(caller, &bill_to.account, called);
+    env.view.deal(&Sale { bill_to: Some(&bill_to), ported: caller.ported(), ..sale })
+}
+
+/// The sale of a call to `called` that has no route.
+fn sale_of<'a>(caller: &Caller, payer: &'a str, called: &'a str) -> Sale<'a> {
+    let (at, caller, sold_as) = (caller.started, caller.identity.caller_id(), called);
+    Sale { payer, taker: "", trunk: None, called, sold_as, at, is_ours: false, bill_to: None, caller, ported: None }
 }
 
 /// The destination in a CDR row. `account` is the one that placed the leg.
@@ -305,13 +294,11 @@ pub(crate) fn row(
     ending: &Ending,
     is_final: bool,
 ) -> Row {
-    let duration = callee.duration(env.now.mono).unwrap_or_default();
-    let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let duration_ms = millis(callee.duration(env.now.mono).unwrap_or_default());
     // An open row has the time of writing as its end. A closing row adds the duration to the answer time, because
     // another node's clock, or an adjusted one, could put the end before the answer.
     let answered = callee.answered.filter(|_| !ending.reason.is_empty());
-    let own = || Payer::of(caller);
-    let payer = callee.payer.as_deref().cloned().unwrap_or_else(own);
+    let payer = callee.payer.as_deref().cloned().unwrap_or_else(|| Payer::of(caller));
     let destination = destination(env, caller, callee, &payer.account);
     // After a transfer, the ingress columns describe the transferor and not the caller.
     let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_string();
@@ -387,8 +374,9 @@ pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats, unheard: Option<Med
     row.loss_percent = sides.iter().map(|side| loss(side)).fold(0.0, f32::max);
 }
 
-fn attempted(attempt: &Try) -> Effect {
-    Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: Direction::Egress })
+fn uncounted(attempt: &Try) -> Option<Effect> {
+    (!attempt.is_counted)
+        .then(|| Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: Direction::Egress }))
 }
 
 impl Core {
@@ -400,39 +388,10 @@ impl Core {
         self.close_row(env, &callee, ending);
     }
 
-    /// Gives up the charges for late answers, which frees their credit. Returns whether there were any.
-    pub(crate) fn waive_late_answers(&mut self) -> bool {
-        self.tx.clients.iter_mut().filter_map(|client| client.abandoned.as_mut()?.payer.take()).count() > 0
-    }
-
     /// Like [`Self::close_attempt`], and counts the attempt as failed.
     pub(crate) fn fail_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
         self.close_attempt(env, attempt, ending);
         self.count_failed_attempt(attempt, ending.code);
-    }
-
-    /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once, but the
-    /// carrier may bill its first increment, so it gets a row of its own with that cost.
-    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, Abandoned { attempt, payer }: &Abandoned) {
-        let deal = env.view.binding_deal(&attempt.plan.sale(payer.as_deref().unwrap_or(""), attempt.started.wall));
-        let Some(deal) = deal.filter(|deal| deal.bought.is_some()) else { return };
-        let deal = match payer.is_some() {
-            true => Deal { other_charges: Box::default(), ..deal },
-            false => Deal { bought: deal.bought, ..Deal::default() },
-        };
-        self.attempts += 1;
-        let callee = Callee {
-            attempt: self.attempts,
-            answered: Some(env.now.wall),
-            answered_mono: Some(env.now.mono),
-            deal: Some(Arc::new(deal)),
-            ..Callee::of(attempt)
-        };
-        // Use a non-zero duration, so that the first billing increment is charged.
-        let released = Env { now: env.now.after(Duration::from_millis(1)), ..*env };
-        // A node that takes the call over must not reuse the row's number.
-        self.out.push_back(Effect::Checkpoint(Point::C4));
-        self.close_row(&released, &callee, &Ending::new(200, 16, EndedBy::Switch, "answered too late"));
     }
 
     /// Closes a CDR row that is not the call's final one.
@@ -455,17 +414,14 @@ impl Core {
 
     /// Counts an attempt in the metrics, unless it is already counted.
     pub(crate) fn count_attempt(&mut self, attempt: &mut Try) {
-        if !std::mem::replace(&mut attempt.is_counted, true) {
-            self.out.push_back(attempted(attempt));
-        }
+        self.out.extend(uncounted(attempt));
+        attempt.is_counted = true;
     }
 
     /// Counts a failed attempt in the metrics. One that could not even be sent counts too; otherwise an unreachable
     /// carrier would look healthy.
     pub(crate) fn count_failed_attempt(&mut self, attempt: &Try, code: u16) {
-        if !attempt.is_counted {
-            self.out.push_back(attempted(attempt));
-        }
+        self.out.extend(uncounted(attempt));
         self.count_failure(attempt.metric(), Direction::Egress, code);
     }
 

@@ -77,7 +77,7 @@ impl CallerSite {
 
 /// The `default_caller` of the trunks of a party's account, unless they have different ones.
 fn main_number(view: &View, source: &Source) -> Option<E164> {
-    let account = numbers::origin(source).account()?;
+    let account = source.origin().account()?;
     let trunks = view.trunks().filter(|trunk| trunk.account.as_ref() == Some(account));
     let mut defaults = trunks.filter_map(|trunk| trunk.ingress.as_ref()?.default_caller);
     defaults.next().filter(|first| defaults.all(|other| other == *first))
@@ -91,6 +91,7 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, plan: &Plan) {
     let site = CallerSite::of(env.view, &caller.source, presented, caller.number());
     site.apply(core, &mut caller, plan, pidf::is_supplied(&invite));
     core.caller = Some(caller);
+    core.renew_callers_tag();
 }
 
 /// Like [`prepare`], for a transfer by `payer` on side `by`. `known_as` has the numbers of legs A and B. The site is the

@@ -9,7 +9,7 @@ use crate::effect::MediaSide;
 use crate::message::body;
 use crate::setup::blocking;
 use bytes::Bytes;
-use sip::{Builder, Flow, Message, Name};
+use sip::{Builder, Message, Name};
 use std::sync::Arc;
 
 /// Adds a `Reason: Q.850;cause=…` header (RFC 3326).
@@ -50,11 +50,6 @@ pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, co
     }
     let Some((server, tag)) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone())) else { return };
     let Some(mut reply) = core.reply_as(server, code, message.reason_phrase(), &tag) else { return };
-    core.pass_headers(env, &mut reply, message, MediaSide::A);
-    if code == 420 {
-        // The extensions that we required of the callee came from the caller (RFC 3261 §21.4.15).
-        reply.copy_ref(message, &[Name::Unsupported]);
-    }
     if message.get(Name::Reason).is_none() {
         add_cause(&mut reply, q850);
     }
@@ -63,8 +58,7 @@ pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, co
         reply.copy_ref(message, &[Name::Contact]);
     }
     Core::sign(env, &mut reply, Name::Server);
-    let bytes = body::finish(reply, message, None);
-    core.respond(env, server, code, bytes);
+    core.respond(env, server, code, core.finish_response(env, reply, MediaSide::A, Some(message), None));
 }
 
 /// Sends the 200 to the caller and waits for its ACK. With a late offer, `late` is the INVITE on leg B whose own ACK
@@ -79,29 +73,23 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: Option<&Message>, 
     reply.add(Name::Supported, crate::capabilities::SUPPORTED);
     let own = core.caller.as_ref().and_then(|caller| caller.session);
     agree_session(env, &mut reply, core.paths[0].leg_mut(MediaSide::A), &invite, own);
-    let bytes = match message {
-        Some(message) => {
-            core.pass_headers(env, &mut reply, message, MediaSide::A);
-            body::finish(reply, message, sdp.as_ref())
-        }
-        None => reply.finish_with("application/sdp", &sdp.unwrap_or_default()),
-    };
+    let bytes = core.finish_response(env, reply, MediaSide::A, message, sdp);
     core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
     ack::accept(core, env, server, code, bytes, late);
     core.forget_invite();
 }
 
-/// After a takeover, resends the 2xx that the call's previous node sent to the caller, changing only the Contact and
-/// SDP.
-pub(crate) fn answer_again(core: &mut Core, env: &Env<'_>, former: &Message, flow: Flow, sdp: Option<Bytes>) {
-    let code = former.code().unwrap_or(200);
-    let server = core.serve(env, MediaSide::A, &flow, &Arc::new(former.clone()));
+/// After a takeover, resends the 2xx that the call's previous node sent to `side`, changing only the Contact and SDP.
+pub(crate) fn answer_again(core: &mut Core, env: &Env<'_>, side: MediaSide, former: &Message) {
+    let (code, flow) = (former.code().unwrap_or(200), core.paths[0].leg(side).flow);
+    let sdp = former.sdp().and_then(|_| core.media.repeat(side, false));
+    let server = core.serve(env, side, &flow, &Arc::new(former.clone()));
     let mut reply = Builder::status_as(code, former.reason_phrase());
     let ours = [Name::Contact, Name::ContentType, Name::ContentLength];
     for field in former.fields().iter().filter(|field| !ours.contains(&field.name)) {
         reply.field_ref(former, field);
     }
-    reply.add(Name::Contact, core.contact(env, &flow, MediaSide::A));
+    reply.add(Name::Contact, core.contact(env, &flow, side));
     let bytes = body::finish(reply, former, sdp.as_ref());
     ack::accept(core, env, server, code, bytes, None);
 }

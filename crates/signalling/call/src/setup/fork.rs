@@ -9,19 +9,23 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
+use crate::core::caller::Caller;
+use crate::core::event::Incoming;
 use crate::core::leg::{Leg, Path};
 use crate::dialog::glare::refuse_glare;
 use crate::effect::MediaSide;
 use crate::identity::asserted::escaped;
 use crate::input::{LOCAL_FLOW, LOCAL_HOST};
 use crate::media::local_sdp;
+use crate::setup::offer;
 use bytes::Bytes;
 use sip::dialog::Dialog;
+use sip::sdp::Session;
 use sip::session_timer::SessionTimer;
 use sip::{Builder, Message, Method, Name};
 
 /// Most early dialogs of one attempt.
-const MAX_PATHS: usize = 8;
+pub(crate) const MAX_PATHS: usize = 8;
 
 /// An attempt that has been answered. Its party has not been sent our ACK, or our 200, yet.
 pub(crate) struct Answer {
@@ -78,7 +82,7 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
 
 /// Pairs a leg of an attempt with one to the other party, and returns the pair's index.
 fn add_path(core: &mut Core, env: &Env<'_>, attempt: &Try, called: Leg) -> Option<usize> {
-    let (side, called) = (attempt.side(), called.of_attempt(attempt.number));
+    let (side, called) = (attempt.side(), Leg { attempt: attempt.number, ..called });
     let other =
         if core.invite.is_some() { callers_leg(core, env)? } else { core.paths.first()?.leg(side.other()).clone() };
     let legs = if side == MediaSide::B { [other, called] } else { [called, other] };
@@ -110,19 +114,48 @@ fn callers_leg(core: &mut Core, env: &Env<'_>) -> Option<Leg> {
     Some(Leg::new(with_caller(core, &invite, &tag)?, flow, roams, &invite, env.locals))
 }
 
-/// Answers a request in an early dialog that ends at this node. An offer has to wait for the 2xx (RFC 3311 §5.2).
+/// Answers a request in an early dialog that ends at this node. The caller's offer must wait (RFC 3311 §5.2).
 pub(crate) fn answer_locally(core: &mut Core, env: &Env<'_>, server: u32, request: &Message) {
     let is_harmless =
         matches!(request.method(), Method::Update | Method::Options | Method::Info | Method::Prack | Method::Bye);
     if !is_harmless || request.has_sdp() {
         return refuse_glare(core, env, server, 500);
     }
-    let Some(mut reply) = core.reply(server, 200, "") else { return };
+    accept(core, env, server, request, b"");
+}
+
+fn accept(core: &mut Core, env: &Env<'_>, server: u32, request: &Message, sdp: &[u8]) {
+    let Some(mut reply) = core.reply_as(server, 200, b"", "") else { return };
     // The 2xx to a target refresh repeats our Contact, to which the request was sent.
     if request.method() == Method::Update {
         reply.add(Name::Contact, format_args!("<{}>", request.uri()));
     }
-    core.respond(env, server, 200, reply.finish());
+    core.respond(env, server, 200, reply.finish_with("application/sdp", sdp));
+}
+
+/// Answers the offer in an early UPDATE of a group member or transfer target (RFC 3311 §5.2). The other party has no
+/// session with it yet, so the offer replaces its early answer. Fails with the status that rejects the UPDATE.
+pub(super) fn update(core: &mut Core, env: &Env<'_>, attempt: &mut Try, request: &Incoming) -> Result<(), u16> {
+    let standing = offer::standing(core, attempt).ok().flatten();
+    let (standing, early) = standing.zip(core.paths[request.path].early.clone()).ok_or(491_u16)?;
+    let offer = request.message.sdp().and_then(|sdp| Session::from_bytes(sdp).ok());
+    // If keys pass end to end, only the other party could choose among its own.
+    let has_one_key = standing.medias().all(|stream| stream.cryptos().count() <= 1);
+    let media = attempt.media.clone().filter(|media| media.is_secured() || has_one_key);
+    let ((mut media, offer), side) = (media.zip(offer).ok_or(488_u16)?, request.side);
+    // The keys of the early answer stay in force.
+    media.legs[side.index()].remote = Some(early);
+    core.paths[request.path].early = Some(media.cross(side, &offer, standing).map_err(|_| 488_u16)?);
+    media.legs[side.index()].remote.clone_from(&core.paths[request.path].early);
+    accept(core, env, request.server, &request.message, &media.last(side).unwrap_or_default());
+    attempt.media = Some(media);
+    Ok(())
+}
+
+/// The SDP of a response in the dialog `path`, unless an [`update`] has superseded it (RFC 6337 §3.1.1).
+pub(super) fn sdp_of(path: &Path, attempt: &Try, response: &Message) -> Option<Bytes> {
+    let updated = attempt.media.as_ref().and_then(|media| media.legs[attempt.side().index()].remote.clone());
+    updated.filter(|sdp| path.early.as_ref() == Some(sdp)).or_else(|| response.sdp())
 }
 
 /// Creates an early dialog with the caller from its `invite`, with `tag` as our To tag.
@@ -190,9 +223,7 @@ impl Core {
             return;
         }
         let paths = std::mem::take(&mut self.paths);
-        let tag = self.tag(MediaSide::A);
-        if let Some(caller) = &mut self.caller {
-            caller.tag = tag;
+        if let Some(caller) = self.renew_callers_tag() {
             // The caller may identify the call only by the first early dialog that it received.
             let early_tags =
                 paths.iter().filter(|path| path.is_announced).map(|path| path.leg(MediaSide::A).dialog.local_tag());
@@ -213,10 +244,13 @@ impl Core {
         });
         self.paths.retain(|path| !is_gone(path));
         if is_bound {
-            let tag = self.tag(MediaSide::A);
-            if let Some(caller) = &mut self.caller {
-                caller.tag = tag;
-            }
+            self.renew_callers_tag();
         }
+    }
+
+    /// Makes the next response to the caller begin a new early dialog.
+    pub(super) fn renew_callers_tag(&mut self) -> Option<&mut Caller> {
+        self.caller.as_mut()?.tag = self.tag(MediaSide::A);
+        self.caller.as_deref_mut()
     }
 }

@@ -27,7 +27,7 @@ impl Core {
             self.out.push_back(Effect::Watch { attempt, leg: Box::new(leg) });
         }
         // The caller's account got its channel at admission, which an emergency call skips.
-        let own = self.caller.as_ref().and_then(|caller| numbers::origin(&caller.source).account());
+        let own = self.caller.as_ref().and_then(|caller| caller.source.origin().account());
         let others = bill_to.iter().flat_map(|bill_to| bill_to.requesters()).filter(|account| Some(*account) != own);
         let payers = others.chain(own.filter(|_| flags.is_emergency || flags.is_callback)).cloned().collect();
         let is_free = self.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(attempt));
@@ -46,7 +46,7 @@ impl Core {
 /// Routes the call that `caller` dialled or requested by REFER.
 pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
-    let query = Query { caller: shown, ..query(env, numbers::origin(&caller.source), &caller.called, seed) };
+    let query = Query { caller: shown, ..query(env, caller.source.origin(), &caller.called, seed) };
     let route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
     let hints = Hints { ported: caller.ported(), route, is_callback: caller.is_callback() };
     let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
@@ -64,7 +64,7 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
     if parameters.is_empty() {
         return true;
     }
-    if env.view.sell_deck_of(numbers::origin(&caller.source)).is_some() {
+    if env.view.sell_deck_of(caller.source.origin()).is_some() {
         return false;
     }
     let Some(parameters) = unescape(parameters) else { return false };
@@ -81,14 +81,14 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
         // North American carriers send the LRN as ten digits, whatever their format for other numbers.
         let code = if is_american_alone(&written) { "+1" } else { "" };
         let number = trunk::translate::shown(&written, &notation).unwrap_or_else(|| format!("{code}{written}"));
-        env.view.blocks_routing_number(numbers::origin(&caller.source), &number)
+        env.view.blocks_routing_number(caller.source.origin(), &number)
     };
     !parameters.iter().any(|(name, value)| name.eq_ignore_ascii_case("rn") && value.is_some_and(is_blocked))
 }
 
 /// Whether the routing numbers in the INVITEs of `source` are used. By default those of a paying customer are not.
 pub(crate) fn trusts_rn(env: &Env<'_>, source: &Source) -> bool {
-    let by_default = || env.view.sell_deck_of(numbers::origin(source)).is_none();
+    let by_default = || env.view.sell_deck_of(source.origin()).is_none();
     source.trunk().is_some_and(|trunk| trunk.trust_rn.unwrap_or_else(by_default))
 }
 
@@ -119,7 +119,7 @@ pub(crate) fn plan_target(
     number: &str,
 ) -> Result<(String, Plan), Refusal> {
     let called = target(env, sender, number).ok_or(Refusal::UnknownNumber)?;
-    let plan = env.view.plan_from(core.caller_id(), &query(env, numbers::origin(sender), &called, 0))?;
+    let plan = env.view.plan_from(core.caller_id(), &query(env, sender.origin(), &called, 0))?;
     Ok((called, plan))
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn plan_target(
 pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
     env.view.account(&party.account()).is_some_and(|account| {
         let has_fraud_limits = account.fraud.as_ref().is_some_and(|fraud| !fraud.limits.is_empty());
-        has_fraud_limits || env.view.sell_deck_of(numbers::origin(party)).is_some()
+        has_fraud_limits || env.view.sell_deck_of(party.origin()).is_some()
     })
 }
 

@@ -4,7 +4,6 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
-use crate::identity::numbers;
 use crate::inquiry::Reply;
 use crate::note::Note;
 use crate::record::Findings;
@@ -33,7 +32,7 @@ const FAILED: Rejected = Rejected { code: 503, q850: 41, reason: "lookup failed"
 pub(crate) fn next(env: &Env<'_>, caller: &Caller) -> Option<Request> {
     let lookups = env.view.tables().lookups();
     // Providers charge per query, and a suspended account's call is rejected anyway.
-    let is_suspended = || env.view.is_suspended(numbers::origin(&caller.source).account());
+    let is_suspended = || env.view.is_suspended(caller.source.origin().account());
     if lookups.is_empty() || is_suspended() || caller.source.trunk().is_some_and(|trunk| trunk.tested().is_some()) {
         return None;
     }
@@ -41,8 +40,7 @@ pub(crate) fn next(env: &Env<'_>, caller: &Caller) -> Option<Request> {
     let (did, none) = (env.view.number(called), Findings::default());
     let known = caller.findings.as_deref().unwrap_or(&none);
     let account = did.map_or_else(|| Some(caller.source.account()), |did| did.account.clone());
-    let applies =
-        |row: &Lookup| applies(row, called, did.is_some(), numbers::origin(&caller.source).trunk(), account.as_ref());
+    let applies = |row: &Lookup| applies(row, called, did.is_some(), caller.source.origin().trunk(), account.as_ref());
     let is_missing = |result: &LookupResult| match result {
         LookupResult::Lrn => did.is_none() && !known.is_dipped && env.view.lrn(called).is_none(),
         LookupResult::Name => shown.is_some() && !caller.hidden && known.caller_name.is_empty(),
@@ -65,7 +63,7 @@ pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attem
     }
     let (called, none) = (attempt.called.parse::<E164>().ok()?, Findings::default());
     let known = core.route.as_ref()?.findings_of(attempt).unwrap_or(&none);
-    let trunk = env.view.forwarding_trunk(attempt).or(numbers::origin(&caller.source).trunk());
+    let trunk = env.view.forwarding_trunk(attempt).or(caller.source.origin().trunk());
     let payer = attempt.payer(&caller.source.account());
     // A number to which a carrier has redirected the attempt keeps that carrier.
     let lacks_lrn = !known.is_dipped && env.view.lrn(called).is_none() && payer.number == attempt.called;
@@ -116,7 +114,7 @@ pub(crate) fn conclude_for(
     let (Some(route), Some(caller)) = (&mut core.route, attempt.payer().or(core.caller.as_deref())) else {
         return Ok(());
     };
-    let query = gate::query(env, numbers::origin(&caller.source), &attempt.plan.called, core.rng.next());
+    let query = gate::query(env, caller.source.origin(), &attempt.plan.called, core.rng.next());
     let planned =
         verdict.and_then(|_| match ported.map(|ported| env.view.plan_ported(&query, &attempt.plan, ported)) {
             Some(Err(refusal)) if refusal.is_forbidden() => Err(LRN_BLOCKED),

@@ -196,10 +196,11 @@ impl Try {
         !matches!(self.plan.target, Target::Trunk(_))
     }
 
-    /// The maximum ringing time.
+    /// The maximum ringing time. The last route to an emergency service is not given up while its caller is queued.
     fn ring_time(&self, env: &Env<'_>) -> Duration {
-        let own = self.plan.ring_seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
-        own.map_or(env.settings.max_ring, |own| own.min(env.settings.max_ring))
+        let is_queued = self.flags.is_emergency && !self.flags.has_others && self.rang;
+        let most = if is_queued { env.settings.max_call } else { env.settings.max_ring };
+        self.plan.ring_seconds.map_or(most, |seconds| most.min(Duration::from_secs(seconds.into())))
     }
 }
 
@@ -287,7 +288,7 @@ impl OutgoingInvite {
         client: u32,
         message: &Message,
     ) -> AttemptAction {
-        if !self.turn(client) {
+        if self.turn(client).is_none() {
             return AttemptAction::Wait;
         }
         let code = message.code().unwrap_or(0);
@@ -375,11 +376,10 @@ impl OutgoingInvite {
         }
     }
 
-    /// Selects the branch of this INVITE as the current one, and returns whether there is such a branch.
-    fn turn(&mut self, client: u32) -> bool {
-        let found = self.branches.iter().position(|branch| branch.attempt.client == client);
-        self.current = found.unwrap_or(self.current);
-        found.is_some()
+    /// Selects the branch of this INVITE as the current one, and returns its attempt.
+    pub(super) fn turn(&mut self, client: u32) -> Option<&mut Try> {
+        self.current = self.branches.iter().position(|branch| branch.attempt.client == client)?;
+        Some(&mut self.branches[self.current].attempt)
     }
 
     /// Handles the failure of the current hop. Parallel or later hops may still take the call.
@@ -433,7 +433,7 @@ impl OutgoingInvite {
 
     /// Handles an INVITE that got no response.
     pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) -> AttemptAction {
-        if !self.turn(client) {
+        if self.turn(client).is_none() {
             return AttemptAction::Wait;
         }
         if self.branches[self.current].return_to_udp() {
@@ -474,13 +474,10 @@ impl OutgoingInvite {
         }
         if now >= self.ring_until {
             self.give_up(core, env, Some("Q.850;cause=19"));
-            return match self.attempt() {
-                // There is no sign that the callee rang.
-                attempt if !attempt.rang && !attempt.is_registered() => {
-                    AttemptAction::Failed(Failure::Timeout, Failure::Timeout.reject().reason)
-                }
-                _ => AttemptAction::Failed(Failure::Response { code: 480, q850: Some(19) }, "no answer"),
-            };
+            if self.attempt().rang || self.attempt().is_registered() {
+                return AttemptAction::Failed(Failure::Response { code: 480, q850: Some(19) }, "no answer");
+            }
+            return AttemptAction::Failed(Failure::Timeout, Failure::Timeout.reject().reason);
         }
         AttemptAction::Wait
     }
@@ -492,7 +489,7 @@ impl OutgoingInvite {
             leave(core, env, attempt, attempt.client != current, reason);
         }
         if let Some(abandoned) = core.tx.client(current).and_then(|client| client.abandoned.as_mut()) {
-            abandoned.payer = self.attempt().late_payer();
+            abandoned.holds_credit = self.attempt().has_late_payer();
         }
     }
 
@@ -543,7 +540,7 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
             client.attempt = 0;
         }
         if attempt.egress().is_some_and(|egress| egress.buy_deck.is_some()) {
-            client.abandoned = Some(Box::new(Abandoned { attempt: attempt.clone(), payer: None }));
+            client.abandoned = Some(Box::new(Abandoned { attempt: attempt.clone(), holds_credit: false }));
         }
     }
     abandoned_invite::give_up(core, env, attempt.client, reason);
@@ -551,7 +548,8 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
 
 /// Reports a request's outcome for gateway health tracking.
 fn report(core: &mut Core, attempt: &Try, outcome: Outcome) {
-    if let (Some(trunk), Some(gateway)) = (attempt.plan.target.trunk(), attempt.gateway()) {
+    let gateway = attempt.hops.front().and_then(|hop| hop.gateway.clone());
+    if let (Some(trunk), Some(gateway)) = (attempt.plan.target.trunk(), gateway) {
         core.out.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });
     }
 }

@@ -8,7 +8,6 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::effect::Effect;
-use crate::identity::numbers;
 use crate::note::Note;
 use crate::setup::{gate, lookups};
 use lookup::Portability;
@@ -25,7 +24,7 @@ pub(crate) fn read_invite(core: &mut Core, env: &Env<'_>) {
     let Some(uri) = Some(invite.uri()).filter(|uri| uri.contains(';')).and_then(Uri::parse) else { return };
     let Ok(called) = caller.called.parse() else { return };
     let Ok(Portability { is_dipped: true, lrn }) = Portability::of_uri(called, &uri) else { return };
-    let is_blocked = |lrn: E164| env.view.blocks_routing_number(numbers::origin(&caller.source), &lrn.to_string());
+    let is_blocked = |lrn: E164| env.view.blocks_routing_number(caller.source.origin(), &lrn.to_string());
     if gate::trusts_rn(env, &caller.source) && !lrn.is_some_and(is_blocked) {
         let findings = caller.findings.get_or_insert_default();
         findings.set_lrn(lrn);

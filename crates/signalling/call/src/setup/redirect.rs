@@ -13,7 +13,6 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Signature, Try};
-use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::setup::{emergency, gate, portability};
 use routing::{Attempt, Origin, Plan, Refusal, Target};
@@ -46,16 +45,18 @@ pub(crate) enum Followed {
     InCircles,
 }
 
-/// Decides whether a 3xx is followed with new attempts, forwarded to the caller or refused. The targets of a customer's
-/// 3xx are screened even if it is forwarded, as for a forwarded REFER.
+/// Decides whether a 3xx is followed with new attempts, forwarded to the caller or refused. Its targets are screened
+/// even if it is forwarded, as for a forwarded REFER.
 pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
-    let is_passed = attempt.plan.target.trunk().is_some_and(|trunk| trunk.redirect != Redirect::Follow);
-    let is_customer = is_customer(env, &attempt.plan, attempt.flags.is_emergency);
-    let sender = Source::at(&attempt.plan.target);
+    let (sender, is_emergency) = (attempt.callee(), attempt.flags.is_emergency);
+    // The caller would dial the target of an emergency call as an ordinary number.
+    let is_passed = !is_emergency && sender.trunk().is_some_and(|trunk| trunk.redirect != Redirect::Follow);
+    let is_customer = is_customer(env, &attempt.plan, is_emergency);
     // A carrier would place the new call in its own network, without a CDR of ours.
     let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !gate::dials_through_us(&caller.source));
-    let is_metered = is_customer && is_for_carrier && gate::is_metered(env, &sender);
-    let followed = if is_passed && !is_metered { Followed::No } else { insert(core, env, attempt, message) };
+    let is_metered = (is_customer || attempt.plan.plan.is_none()) && is_for_carrier && gate::is_metered(env, &sender);
+    let followed =
+        if is_passed && !(is_metered && is_customer) { Followed::No } else { insert(core, env, attempt, message) };
     if !is_passed && !is_customer {
         match portability::read_redirect(core, env, attempt, message, followed == Followed::Yes) {
             Err(refusal) if refusal.is_forbidden() => return Followed::Refused(FORBIDDEN),
@@ -63,16 +64,21 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
             Ok(()) => {}
         }
     }
-    if followed != Followed::No || !is_customer {
-        return followed;
-    }
+    let originator = attempt.payer().or(core.caller.as_deref()).filter(|_| followed == Followed::No && !is_emergency);
+    let Some(origin) = originator.map(|caller| caller.source.origin()) else { return followed };
     let is_refused = |dialled: String| {
-        let refusal = gate::plan_target(core, env, &sender, &dialled).err();
+        let refusal = match is_customer {
+            true => gate::plan_target(core, env, &sender, &dialled).err(),
+            false => gate::target(env, &sender, &dialled)
+                .and_then(|number| env.view.carrier_redirect(origin, &attempt.plan, &number, env.now.wall).err())
+                .filter(Refusal::is_forbidden),
+        };
         is_metered || refusal.is_some_and(|refusal| refusal.is_forbidden() || (is_passed && is_for_carrier))
     };
     let contacts = message.values(Name::Contact).filter_map(NameAddr::parse);
     let mut targets = contacts.filter_map(|contact| contact.parsed_uri()?.number());
-    if targets.any(is_refused) { Followed::Refused(FORBIDDEN) } else { Followed::No }
+    let failure = if is_customer { FORBIDDEN } else { UNAVAILABLE };
+    if targets.any(is_refused) { Followed::Refused(failure) } else { Followed::No }
 }
 
 /// Inserts the attempts that a 3xx requests before the remaining ones.
@@ -114,7 +120,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
         let next = match is_same_number {
             true => Ok(redirected.clone()),
             false if is_emergency => Ok(redirected.emergency_redirect(&number)),
-            false => env.view.carrier_redirect(numbers::origin(&originator), redirected, &number, env.now.wall),
+            false => env.view.carrier_redirect(originator.origin(), redirected, &number, env.now.wall),
         };
         let Ok(next) = next else {
             refused = Some(UNAVAILABLE);
@@ -153,17 +159,11 @@ fn preferred(message: &Message) -> impl Iterator<Item = NameAddr<'_>> {
 fn ported(mut number: String, uri: &Uri<'_>) -> String {
     let own = uri.user.and_then(|user| user.split_once(';')).map_or("", |(_, params)| params);
     // Some peers put them after the host, contrary to RFC 4694.
-    let beside = uri.params.iter();
-    let all = Params::new(own);
-    for (name, value) in all.iter().chain(beside) {
-        let is_known = ["npdi", "rn", "rn-context", "cic"].iter().any(|known| known.eq_ignore_ascii_case(name));
+    for (name, value) in Params::new(own).iter().chain(uri.params.iter()) {
+        let is_known = gate::is_portability_parameter(name) || name.eq_ignore_ascii_case("cic");
         if is_known && !number.contains(&format!(";{name}")) {
-            number.push(';');
-            number.push_str(name);
-            if let Some(value) = value.filter(|value| !value.is_empty()) {
-                number.push('=');
-                number.push_str(value);
-            }
+            let value = value.unwrap_or("");
+            number.extend([";", name, if value.is_empty() { "" } else { "=" }, value]);
         }
     }
     number
@@ -206,9 +206,7 @@ fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attem
 
 /// The Identity headers for one Contact of a 3xx: those embedded in the Contact, or else the response's own.
 fn identities(message: &Message, uri: &Uri<'_>) -> Vec<Box<str>> {
-    let headers = uri.headers.split('&').filter_map(|header| header.split_once('='));
-    let embedded = headers.filter(|(name, _)| name.eq_ignore_ascii_case("Identity"));
-    let found: Vec<_> = embedded.filter_map(|(_, value)| unescape(value)).map(Into::into).take(MOST).collect();
+    let found: Vec<_> = uri.header_values("Identity").filter_map(unescape).map(Into::into).take(MOST).collect();
     if found.is_empty() { message.lines(Name::Identity).take(MOST).map(Into::into).collect() } else { found }
 }
 

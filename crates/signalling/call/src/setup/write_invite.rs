@@ -12,7 +12,6 @@ use crate::identity::asserted::{
     AddressRewrite, CallerDetails, Carried, assert_identity, at_host, escaped, host_of, name_before, phone_mark,
 };
 use crate::identity::numbers;
-use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
@@ -20,7 +19,7 @@ use crate::note::Note;
 use crate::setup::{emergency, gate, lookups, offer, portability, redirect, shaken};
 use routing::{Missed, Target};
 use rules::Number;
-use schema::{Egress, Identity, Notation, RequestUri};
+use schema::{Egress, Identity, Notation, RequestUri, Trunk};
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::session_timer::Policy;
@@ -99,7 +98,8 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
 
 /// Sends the INVITE for a new leg of an answered call.
 fn originate(core: &mut Core, env: &Env<'_>, by: &Requester, attempt: &mut Try, body: &[u8]) -> Result<(), Failure> {
-    let (name, forwards) = by.origin.as_ref().map_or(("", env.settings.max_forwards), |it| (&it.name, it.forwards));
+    let (name, forwards) =
+        by.origin.as_ref().map_or(("", env.settings.max_forwards), |it| (&it.name, it.forwards as u8));
     let details =
         CallerDetails { from: name, asserted: if by.caller.hidden { "" } else { name }, ..CallerDetails::default() };
     let (from, to) = (numbers::notation(env, &by.caller.source), notation_of(env, attempt));
@@ -130,7 +130,7 @@ pub(crate) fn forward(
         details.parameters.clear();
     }
     portability::add_parameters(&caller, &attempt.plan, &mut details.parameters);
-    let callee = Source::at(&attempt.plan.target);
+    let callee = attempt.callee();
     // A signature contains the caller ID, so omit it if that is withheld from this callee.
     let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);
     details.verstat = shaken::verstat(env, &caller, invite, &callee);
@@ -169,30 +169,23 @@ pub(crate) fn send(
 ) -> Result<(), Failure> {
     let caller = &*emergency::presented(core, caller, attempt);
     let hop = attempt.hops.front().cloned().ok_or(Failure::Transport)?;
-    let flow = flow_to(env, attempt, &hop).ok_or(Failure::Transport)?;
+    let flow = flow_to(env, attempt.plan.target.as_origin().trunk(), &hop).ok_or(Failure::Transport)?;
     let number = core.number();
     // The called number's parameters do not apply if the call is routed to another number.
     let is_same = matches!(attempt.plan.target, Target::Trunk(_)) && *attempt.plan.called == *caller.called;
     let known = if is_same && attempt.ported.is_empty() { &*details.parameters } else { &*attempt.ported };
-    let notation = notation_of(env, attempt);
-    let uri = request_uri(&hop, &attempt.called_out, known, &notation);
-    let mut builder = Builder::request(Method::Invite, &uri);
-    builder.add(Name::Via, core.via(env, &flow, number));
-    if let Some(route) = &hop.route {
-        builder.add(Name::Route, route);
-    }
-    builder.add(Name::MaxForwards, content.forwards);
-    let host = home(env, &flow, attempt.plan.target.trunk().map(|trunk| &**trunk));
-    write_from(&mut builder, caller, attempt, details.from, &host, &notation);
-    write_to(&mut builder, attempt, &host, &hop);
+    let to = Addressing::new(env, caller, attempt, &flow);
+    let uri = request_uri(&hop, &attempt.called_out, known, &to.notation);
+    let mut builder = hop.request(Method::Invite, &uri, core.via(env, &flow, number), content.forwards);
+    write_from(&mut builder, &to, details.from);
+    write_to(&mut builder, attempt, &to.host, &hop);
     builder.add_pieces(Name::CallId, &[&attempt.call_id]);
     builder.add_cseq(attempt.seq, Method::Invite.token());
-    write_identity(&mut builder, caller, attempt, details, &host, &notation);
-    let missed = core.route.as_ref().and_then(|route| route.missed);
-    write_forwarders(&mut builder, env, caller, attempt, missed, &host, &notation);
+    write_identity(&mut builder, &to, details);
+    write_forwarders(&mut builder, env, &to, core.route.as_ref().and_then(|route| route.missed));
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
     write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, caller, attempt));
-    fill(&mut builder, &host);
+    fill(&mut builder, &to.host);
     let plain = (content.content_type, content.body);
     let location = emergency::attach(env, core.caller.as_deref().unwrap_or(caller), attempt, plain);
     location.iter().for_each(|location| location.add_headers(&mut builder));
@@ -214,14 +207,25 @@ pub(crate) fn send(
     Ok(())
 }
 
-/// The flow to a hop: that of its registration, or a new one from a listener that can reach it.
-pub(crate) fn flow_to(env: &Env<'_>, attempt: &Try, hop: &Hop) -> Option<Flow> {
-    if let Some(flow) = hop.flow {
-        return Some(flow);
+/// Whose addresses a request has, and how its recipient wants them written.
+pub(crate) struct Addressing<'a> {
+    caller: &'a Caller,
+    attempt: &'a Try,
+    pub(crate) host: Cow<'a, str>,
+    pub(crate) notation: Notation,
+}
+
+impl<'a> Addressing<'a> {
+    pub(crate) fn new(env: &Env<'a>, caller: &'a Caller, attempt: &'a Try, flow: &Flow) -> Self {
+        let host = home(env, flow, attempt.plan.target.as_origin().trunk());
+        Self { caller, attempt, host, notation: notation_of(env, attempt) }
     }
-    let locals = env.locals.for_trunk(attempt.plan.target.as_origin().trunk());
-    let local = locals.pick(hop.transport, hop.remote)?;
-    Some(Flow::new(hop.transport, local.bound, hop.remote))
+}
+
+/// The flow to a hop: that of its registration, or a new one from a listener that can reach it.
+pub(crate) fn flow_to(env: &Env<'_>, trunk: Option<&Trunk>, hop: &Hop) -> Option<Flow> {
+    let local = || Some(env.locals.for_trunk(trunk).pick(hop.transport, hop.remote)?.bound);
+    hop.flow.or_else(|| Some(Flow::new(hop.transport, local()?, hop.remote)))
 }
 
 /// Builds the Request-URI for a hop. `parameters` are appended to the called number.
@@ -243,14 +247,8 @@ fn with_number(contact: &str, called: &str) -> String {
 
 /// Writes the From header. For a carrier that does not read the caller ID there, the header holds our account name, as
 /// in our REGISTER.
-pub(crate) fn write_from(
-    builder: &mut Builder,
-    caller: &Caller,
-    attempt: &Try,
-    display: &str,
-    host: &str,
-    notation: &Notation,
-) {
+pub(crate) fn write_from(builder: &mut Builder, to: &Addressing<'_>, display: &str) {
+    let Addressing { caller, attempt, host, notation } = to;
     let tag = &attempt.tag;
     let account = attempt.egress().and_then(Egress::credentials);
     if let Some((username, _)) = account.filter(|_| !notation.reads(Identity::From)) {
@@ -284,15 +282,9 @@ fn name_of<'a>(caller: &Caller, display: &'a str, notation: &Notation) -> Cow<'a
 }
 
 /// Writes the asserted identity headers. Withheld numbers go only to peers that honour Privacy (RFC 3325 §5).
-fn write_identity(
-    builder: &mut Builder,
-    caller: &Caller,
-    attempt: &Try,
-    details: &CallerDetails<'_>,
-    host: &str,
-    notation: &Notation,
-) {
-    let trusted = is_trusted(&Source::at(&attempt.plan.target));
+fn write_identity(builder: &mut Builder, to: &Addressing<'_>, details: &CallerDetails<'_>) {
+    let Addressing { caller, attempt, host, notation } = to;
+    let trusted = is_trusted(&attempt.callee());
     let transferred =
         caller.identity.extension.as_deref().filter(|it| it.starts_with('+') && shown_to(caller, attempt) == Some(*it));
     if let Some(number) = transferred.or(caller.identity.asserted.as_deref()).filter(|_| trusted || !caller.hidden) {
@@ -313,15 +305,8 @@ fn write_identity(
 
 /// Writes Diversion (RFC 5806), listing only our own DIDs that forwarded the call. `missed` is the cause of the latest
 /// fallback, which the tables do not show if several causes lead to one destination.
-fn write_forwarders(
-    builder: &mut Builder,
-    env: &Env<'_>,
-    caller: &Caller,
-    attempt: &Try,
-    mut missed: Option<Missed>,
-    host: &str,
-    notation: &Notation,
-) {
+fn write_forwarders(builder: &mut Builder, env: &Env<'_>, to: &Addressing<'_>, mut missed: Option<Missed>) {
+    let Addressing { caller, attempt, host, notation } = to;
     for forwarder in env.view.forwarders(&caller.called, &attempt.plan) {
         let number = forwarder.number.to_string();
         let number = translate::caller(&number, notation);

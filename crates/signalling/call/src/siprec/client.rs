@@ -11,6 +11,7 @@ use crate::dialog::{abandoned_invite, ack};
 use crate::effect::siprec::{Failure, Request};
 use crate::effect::{Effect, MediaSide, Outcome, Point};
 use crate::message::topology_hiding::home;
+use crate::setup::write_invite::flow_to;
 use bytes::Bytes;
 use schema::Egress;
 use sip::{Builder, Flow, Message, Method, Name, recording};
@@ -77,21 +78,15 @@ impl Session {
     /// Begins the INVITE that creates a dialog with the next hop.
     fn initial(&mut self, core: &mut Core, env: &Env<'_>, number: u32) -> Option<(Builder, Flow)> {
         let hop = self.hops.front()?;
-        let local = env.locals.for_trunk(Some(&self.trunk)).pick(hop.transport, hop.remote)?.bound;
-        let flow = Flow::new(hop.transport, local, hop.remote);
+        let flow = flow_to(env, Some(&self.trunk), hop)?;
         let (uri, tag) = (format!("sip:srs@{}", hop.host), core.tag(MediaSide::B));
-        let mut invite = Builder::request(Method::Invite, &uri);
-        invite.add(Name::Via, core.via(env, &flow, number));
-        if let Some(route) = &hop.route {
-            invite.add(Name::Route, route);
-        }
-        invite.add(Name::MaxForwards, env.settings.max_forwards);
+        let mut invite = hop.request(Method::Invite, &uri, core.via(env, &flow, number), env.settings.max_forwards);
         invite.add(Name::From, format_args!("<sip:src@{}>;tag={tag}", home(env, &flow, Some(&self.trunk))));
         invite.add(Name::To, format_args!("<{uri}>"));
         invite.add(Name::CallId, format_args!("{:016x}{:016x}", core.rng.next(), core.rng.next()));
         invite.add_cseq(1, Method::Invite.token());
         Core::sign(env, &mut invite, Name::UserAgent);
-        self.origin = Origin::new(core.rng.next());
+        self.origin = Origin { id: core.rng.next() as u32, version: 0 };
         Some((invite, flow))
     }
 

@@ -3,11 +3,10 @@
 use super::client::ALLOW;
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::siprec::{Answer, Awaited, Session};
+use crate::core::siprec::{Awaited, Session};
 use crate::effect::MediaSide;
 use crate::effect::siprec::Failure;
 use primitives::clock::Instant;
-use sip::transaction::{Action, AnswerRetransmit};
 use sip::{Flow, Message, Method, Name, recording};
 use std::sync::Arc;
 
@@ -26,7 +25,7 @@ impl Session {
         let result = result.map_err(|reject| reject.code).and_then(|()| self.serve(core, env, request));
         let (code, sdp) = result.map_or_else(|code| (code, String::new()), |sdp| (200, sdp));
         let server = core.serve(env, MediaSide::B, flow, request);
-        let Some(mut reply) = core.reply(server, code, "") else { return };
+        let Some(mut reply) = core.reply_as(server, code, b"", "") else { return };
         reply.add(Name::Allow, ALLOW);
         if code == 200 && matches!(method, Method::Invite | Method::Update) {
             reply.add(Name::Contact, self.contact(core, env, flow));
@@ -34,8 +33,7 @@ impl Session {
         let bytes = reply.finish_with("application/sdp", sdp.as_bytes());
         core.respond_as_is(env, server, code, bytes.clone());
         if code == 200 && method == Method::Invite {
-            let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq.number, &env.settings.timers);
-            self.answer = core.tx.server(server).map(|sent| Answer { machine, outline: sent.outline, to: sent.to });
+            self.answer = core.tx.server(server).and_then(|sent| sent.await_ack(env, bytes, cseq.number, None));
         } else if code == 200 && method == Method::Bye {
             self.leg = None;
             self.fail(core, env, Failure::Ended);
@@ -71,11 +69,7 @@ impl Session {
     /// Retransmits our 2xx when due. If its ACK never arrives, the next probe decides whether the session is alive.
     pub(super) fn repeat_answer(&mut self, core: &mut Core, now: Instant) {
         let Some(answer) = &mut self.answer else { return };
-        match answer.machine.handle_timeout(now) {
-            Action::Timeout | Action::Over => self.answer = None,
-            action @ (Action::Send(_) | Action::SendAndDeliver(_) | Action::Deliver | Action::Nothing) => {
-                core.perform(action, answer.outline, answer.to);
-            }
-        }
+        core.perform(answer.machine.handle_timeout(now), answer.outline, answer.to);
+        self.answer.take_if(|answer| answer.machine.is_over());
     }
 }

@@ -32,21 +32,8 @@ impl StoredSiprec {
     }
 
     fn restore(self, env: &Env<'_>) -> Session {
-        let leg = |(dialog, flow, pinned)| Leg {
-            dialog,
-            flow,
-            previous: None,
-            pinned,
-            timer: None,
-            timer_since: env.now.mono,
-            updates: false,
-            unanswered: 0,
-            attempt: 0,
-            guest: None,
-            gone: false,
-        };
         Session {
-            leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(leg),
+            leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(Leg::of_dialog),
             origin: Origin { id: self.sdp_id, version: self.sdp_version },
             ..Session::new(env, &self.recorder, self.participants.unwrap_or_default())
         }

@@ -19,12 +19,6 @@ const CODECS: [Codec; 2] = [Codec::Pcma, Codec::Pcmu];
 const SUITE: Suite = Suite::AesCm128HmacSha1_80;
 const PTIME_MS: u16 = 20;
 
-impl Origin {
-    pub(super) const fn new(seed: u64) -> Self {
-        Self { id: seed as u32, version: 0 }
-    }
-}
-
 /// A stream as the recorder's SDP accepts it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Accepted {

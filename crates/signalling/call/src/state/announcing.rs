@@ -47,26 +47,13 @@ pub(crate) struct Announcing {
 }
 
 impl Announcing {
-    /// Rejects a call that cannot be routed, after an announcement if the caller's account has one.
-    pub(super) fn unrouted(core: &mut Core, env: &Env<'_>, refusal: Refusal) -> State {
-        match sound_for(core, env, refusal.sip_code(), refusal.is_forbidden(), false) {
-            Some(sound) => Self::enter(core, env, Rejection::Unrouted(refusal), sound),
-            None => Rejection::Unrouted(refusal).send(core, env),
+    /// Rejects a call, after an announcement if the caller's account has one.
+    pub(super) fn enter(core: &mut Core, env: &Env<'_>, rejection: Rejection) -> State {
+        let Some(sound) = sound_for(core, env, &rejection) else { return rejection.send(core, env) };
+        if let Rejection::Failed(failed) = &rejection {
+            core.resources.release_egress(&mut core.out, failed.attempt.number);
+            core.forget_paths(env);
         }
-    }
-
-    /// Like [`Self::unrouted`], for a call whose last attempt failed.
-    pub(super) fn failed(core: &mut Core, env: &Env<'_>, failed: Box<Failed>) -> State {
-        let lacks_credit = *failed.ending.reason == *NO_CREDIT;
-        let Some(sound) = sound_for(core, env, failed.failure.reject().code, false, lacks_credit) else {
-            return Clearing::failed(core, env, &failed);
-        };
-        core.resources.release_egress(&mut core.out, failed.attempt.number);
-        core.forget_paths(env);
-        Self::enter(core, env, Rejection::Failed(failed), sound)
-    }
-
-    fn enter(core: &mut Core, env: &Env<'_>, rejection: Rejection, sound: Sound) -> State {
         let (Some(caller), Ok(Some(offer))) = (core.caller.clone(), core.callers_offer()) else {
             return rejection.send(core, env);
         };
@@ -106,15 +93,17 @@ impl Announcing {
     }
 }
 
-/// The announcement of the caller's account for a rejection with this status, if it can be played.
-fn sound_for(core: &Core, env: &Env<'_>, code: u16, is_forbidden: bool, lacks_credit: bool) -> Option<Sound> {
+/// The announcement of the caller's account for a rejection, if it can be played.
+fn sound_for(core: &Core, env: &Env<'_>, rejection: &Rejection) -> Option<Sound> {
     let account = env.view.account(&core.caller.as_ref()?.source.account())?;
     let occasions = account.announcements.as_deref()?;
-    let name = match code {
-        _ if lacks_credit => &occasions.no_credit,
-        _ if is_forbidden => &occasions.not_allowed,
-        404 | 410 | 484 | 604 => &occasions.unknown_number,
-        _ => return None,
+    let is_unknown = |code| matches!(code, 404 | 410 | 484 | 604);
+    let name = match rejection {
+        Rejection::Failed(failed) if *failed.ending.reason == *NO_CREDIT => &occasions.no_credit,
+        Rejection::Failed(failed) if is_unknown(failed.failure.reject().code) => &occasions.unknown_number,
+        Rejection::Unrouted(refusal) if refusal.is_forbidden() => &occasions.not_allowed,
+        Rejection::Unrouted(refusal) if is_unknown(refusal.sip_code()) => &occasions.unknown_number,
+        Rejection::Failed(_) | Rejection::Unrouted(_) => return None,
     };
     let sound = env.view.tables().sound(name.as_ref()?)?;
     (reliability::has_offer(core) && !env.settings.engine_budget.is_spent()).then_some(sound)

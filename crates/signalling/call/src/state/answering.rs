@@ -13,8 +13,8 @@ use crate::rejection::SetupResult;
 use crate::setup::caller_probe::AckCheck;
 use crate::setup::final_response;
 use crate::setup::fork::{self, Answer};
+use crate::state::join::{Party, join};
 use crate::state::{Clearing, State};
-use crate::transfer::onward;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::sdp::Error;
@@ -49,19 +49,12 @@ impl Answering {
             core.bye(env, MediaSide::B, &ByeReason::Ours("SIP;cause=488".into()));
         })?;
         let late = (!offered && sdp.is_some()).then_some(attempt.client);
-        core.route = None;
         let Some(source) = core.caller.as_ref().map(|caller| caller.source.clone()) else { return Ok(State::Over) };
         let (trunk, customer, result) = (source.metric(), source.customer(), SetupResult::Answered);
         core.out.push_back(Effect::Event(Count::Answered { trunk, direction: Direction::Ingress }));
         core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected: None }));
-        let mut call = Box::new(Connected::join(core, env, attempt, None));
-        core.out.push_back(Effect::Checkpoint(Point::C2));
-        onward::begin(core, env, attempt);
-        // Send the ACK only after the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
-        // whereas an acknowledged one waits for a BYE.
-        if late.is_none() {
-            forward::confirm(core, env, attempt.client, b"");
-        }
+        let invite = late.is_none().then_some(attempt.client);
+        let mut call = Box::new(join(core, env, Party { side: MediaSide::B, invite, attempt: Some(attempt) }, None));
         core.tx.answered(attempt.client);
         let has_left = replaces::has_caller_left(core);
         final_response::answer(core, env, answer.message.as_deref(), sdp, late);

@@ -100,11 +100,12 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, server: u32, invite: &Message) -
     if invite.max_forwards() == Some(0) {
         return Some(Clearing::refused(core, env, 483, 25, "too many hops"));
     }
-    if let Some(tags) = capabilities::unsupported(invite) {
-        local::refuse_extension(core, env, server, tags);
+    if local::refuse_unknown(core, env, server, invite, &capabilities::TRANSPARENT_OPTIONS) {
         return Some(Clearing::refused(core, env, 420, 127, "extension not supported"));
     }
-    if let Some(why) = core.caller.as_ref().and_then(|caller| caller::unread(env, caller)) {
+    if let Some(why) = core.caller.as_ref().and_then(|caller| caller::unread(env, caller))
+        && crate::bridge::header(core).is_none()
+    {
         // The reason text shows the PBX's administrator the expected number format.
         core.refuse_with(env, server, 404, |reply| reply.add(Name::Reason, format!("Q.850;cause=28;text=\"{why}\"")));
         return Some(Clearing::refused(core, env, 404, 28, &why.to_string()));

@@ -14,9 +14,11 @@ use crate::records::charging::Ending;
 use crate::setup::caller_probe::CallerProbe;
 use crate::setup::dialling::{Dialling, Progress};
 use crate::setup::{emergency, final_response, fork, gate};
+use crate::state::announcing::Rejection;
 use crate::state::{Announcing, Answering, Clearing, State};
 use crate::transfer::{passing, refer};
 use primitives::clock::Instant;
+use schema::Referral;
 use sip::Method;
 use std::sync::Arc;
 
@@ -38,9 +40,9 @@ impl Calling {
     /// Routes the call and requests the first egress channel. `admitted` is the result for the ingress channel; only an
     /// emergency call continues without one. The caller has been waiting since `since`.
     pub(crate) fn plan(core: &mut Core, env: &Env<'_>, admitted: Result<(), Refused>, since: Instant) -> State {
-        let seed = core.rng.next();
+        let (seed, joined) = (core.rng.next(), crate::bridge::plan(core));
         let Some(caller) = &mut core.caller else { return State::Over };
-        let planned = gate::plan(env, caller, seed);
+        let planned = joined.map_or_else(|| gate::plan(env, caller, seed), Ok);
         if let Err(refused) = admitted
             && !planned.as_ref().is_ok_and(|plan| plan.emergency)
         {
@@ -66,7 +68,7 @@ impl Calling {
                 core.route = Some(Box::new(Route::new(plan.attempts, since)));
                 Self::begin(core, env).unwrap_or_else(|| Clearing::refused(core, env, 404, 3, "no route"))
             }
-            Err(refusal) => Announcing::unrouted(core, env, refusal),
+            Err(refusal) => Announcing::enter(core, env, Rejection::Unrouted(refusal)),
         }
     }
 
@@ -168,7 +170,7 @@ impl Calling {
     fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: Progress) -> State {
         match progress {
             Progress::Pending | Progress::Rings(_) => State::Calling(self),
-            Progress::Failed(failed) => Announcing::failed(core, env, failed),
+            Progress::Failed(failed) => Announcing::enter(core, env, Rejection::Failed(failed)),
             Progress::Answered(mut answer) => Answering::enter(core, env, &mut answer).unwrap_or_else(|error| {
                 let progress = self.dialling.reject(core, env, answer, error);
                 self.follow(core, env, progress)
@@ -183,9 +185,9 @@ impl Calling {
             fork::answer_locally(core, env, server, message);
         } else if message.method() != Method::Refer {
             forward::request(core, env, request, None);
-        } else if let Some(code) = refer::early_refusal(core, side) {
-            core.refuse(env, server, code);
-        } else if !passing::pass(core, env, request) {
+        } else if refer::policy(core, side) == Referral::Refuse {
+            core.refuse(env, server, 603);
+        } else if refer::policy(core, side) == Referral::Follow || !passing::pass(core, env, request) {
             // We would have to perform the transfer ourselves, which requires an answered call.
             core.refuse(env, server, 491);
         }

@@ -88,8 +88,7 @@ impl Clearing {
         ending: &Ending,
         why: ByeReason,
     ) -> State {
-        let unacknowledged =
-            core.tx.answers.iter().any(|answer| answer.side == MediaSide::A && !answer.machine.is_over());
+        let unacknowledged = core.tx.unacknowledged(MediaSide::A).is_some();
         core.is_ended_by_party = from.is_some();
         core.cancel_reinvites(env);
         core.reinvite = None;
@@ -113,6 +112,7 @@ impl Clearing {
                 core.count_end(&call.end_of(side, env), &leg, side, call);
             }
         }
+        call.record_wait(core, env);
         let [other, last] = last_rows(core, env, call, from, ending);
         core.out.extend(other.map(|row| Effect::Record(Record::Close(row))));
         Self::enter(core, env, last, bye_waits)
@@ -188,6 +188,7 @@ impl Clearing {
             | Event::Lost { .. }
             | Event::Cancelled { .. }
             | Event::Replied(..)
+            | Event::ForkAnswered { .. }
             | Event::MediaSilent { .. }
             | Event::Hangup { .. } => {}
         }

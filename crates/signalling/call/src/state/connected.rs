@@ -11,6 +11,7 @@ use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::{Callee, Ending};
 use crate::setup::caller_probe;
+use crate::state::join::{Party, join};
 use crate::state::{Clearing, State, Transferring};
 use crate::transfer::{passing, refer, reinvite, transferor};
 use primitives::clock::Instant;
@@ -43,15 +44,17 @@ impl Connected {
     }
 
     pub(crate) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        match event {
+        let state = match event {
             Event::Request(request) => self.on_request(core, env, &request),
             Event::Response { about, message } => self.on_result(core, env, about, Some(&message)),
             Event::Lost { about, .. } => self.on_result(core, env, about, None),
             Event::Acknowledged { side, late, message } => {
                 if let Some(client) = late {
                     forward::late_answer(core, env, side, client, &message);
-                    core.out.push_back(Effect::Checkpoint(Point::C4));
                 }
+                // A checkpoint has our 2xx to a party that sent Replaces until its ACK.
+                let has_changed = late.is_some() || core.paths[0].leg(side).guest.is_some();
+                core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
                 State::Connected(self)
             }
             Event::Unacknowledged { .. } => self.end(core, env, 102, "no ack"),
@@ -68,6 +71,10 @@ impl Connected {
             }
             Event::MediaSilent { since } => self.ended_at(since).end(core, env, 102, "no media"),
             Event::Hangup { reason } => self.cut_off(core, env, reason),
+            Event::ForkAnswered { attempt } => {
+                self.record_fork(core, env, attempt);
+                State::Connected(self)
+            }
             Event::Timer => self.on_timer(core, env),
             Event::Invite { .. }
             | Event::Admitted(_)
@@ -76,27 +83,21 @@ impl Connected {
             | Event::Anchored(_)
             | Event::Replied(..)
             | Event::MediaFreed(_) => State::Connected(self),
-        }
+        };
+        if let State::Connected(call) = state { call.settle(core, env) } else { state }
     }
 
     /// Handles the response to a request of ours, or the lack of one, which counts as a 408 (RFC 3261 §8.1.3.1).
     fn on_result(self: Box<Self>, core: &mut Core, env: &Env<'_>, about: About, response: Option<&Message>) -> State {
         let code = response.map_or(408, |response| response.code().unwrap_or(0));
-        let is_session = response.is_some_and(|response| matches!(response.method(), Method::Invite | Method::Update));
         match (about.purpose, response) {
-            (Purpose::Bridge { server }, _) => {
-                let replaces = replaces::wants(core, server);
-                match response {
-                    Some(response) => forward::response(core, env, about.client, server, response),
-                    None => forward::lost(core, env, server),
-                }
+            (Purpose::Bridge { server }, None) => forward::lost(core, env, server),
+            (Purpose::Bridge { server }, Some(response)) => {
+                forward::response(core, env, about.client, server, response);
                 // The other leg no longer knows the session, whatever response was forwarded.
-                let is_gone = code == 481 && is_session;
-                return if is_gone {
-                    self.end(core, env, 102, "dialog gone")
-                } else {
-                    self.settle(core, env, replaces)
-                };
+                if code == 481 && matches!(response.method(), Method::Invite | Method::Update) {
+                    return self.end(core, env, 102, "dialog gone");
+                }
             }
             (Purpose::Refresh(side), _) => match (code, response) {
                 (0..200, _) => {}
@@ -136,7 +137,6 @@ impl Connected {
             (Method::Bye, _) => return self.on_bye(core, env, request),
             (Method::Invite, _) if message.to_tag().is_none() && self.left.is_none_or(|(gone, _)| gone == side) => {
                 forward::request(core, env, request, None);
-                return self.settle(core, env, Some(side));
             }
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
             (Method::Refer, policy)
@@ -157,25 +157,20 @@ impl Connected {
 
     fn on_bye(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
         let Incoming { server, side, ref message, .. } = *request;
-        let joins = core.transfer.as_ref().is_some_and(|transfer| transfer.by == side);
-        let goes_on = joins || replaces::is_under_way(core, side);
-        // `release` determines `ended_by` for each row.
-        let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, "bye");
-        if !goes_on {
-            // Record the end before the 200, so that charging stops even if this node fails.
-            Clearing::note_end(core, env, &self, Some(side), &ending);
+        if !core.is_leaving(side) && crate::bridge::stand_in(core, env, side).is_some() {
+            core.transfer.get_or_insert_with(|| crate::core::pending::Transfer::new(side, None, None));
         }
-        core.refuse(env, server, 200);
-        if goes_on {
-            // A party that is being replaced may hang up before that completes.
-            if let Some(transfer) = &mut core.transfer {
-                transfer.early = None;
-                core.drop_pending(env);
-            }
+        if core.is_leaving(side) {
+            core.refuse(env, server, 200);
             core.depart(env, side);
             self.left.get_or_insert((side, env.now));
             return State::Connected(self);
         }
+        // `release` determines `ended_by` for each row.
+        let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, "bye");
+        // Record the end before the 200, so that charging stops even if this node fails.
+        Clearing::note_end(core, env, &self, Some(side), &ending);
+        core.refuse(env, server, 200);
         Clearing::release(core, env, &self, Some(side), &ending, ByeReason::Passed(Arc::clone(message)))
     }
 
@@ -193,22 +188,26 @@ impl Connected {
         })
     }
 
-    /// Completes or abandons the replacement of a party after a forwarded request got a response or timed out.
-    /// `replaces` is the side to replace, if the request was an INVITE with Replaces.
-    fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, replaces: Option<MediaSide>) -> State {
-        let Some(side) = replaces.filter(|side| !replaces::is_under_way(core, *side)) else {
-            return State::Connected(self);
-        };
-        if let Some(old) = replaces::finish(core, side) {
-            core.count_end(&self.end_of(side, env), &old, side, &self);
-            self.left = None;
+    /// Joins the sender of an INVITE with Replaces once the other party has accepted it. If the request has failed, the
+    /// party that was to be replaced gets its media settings back.
+    fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+        let Some(pending) = &core.replacement else { return State::Connected(self) };
+        if pending.accepted.is_some() {
+            let (party, leg) =
+                (Party { side: pending.side, invite: Some(pending.server), attempt: None }, pending.leg.clone());
+            *self = join(core, env, party, Some((&self, leg)));
+        } else if replaces::pending_invite(core).is_none() {
+            pending.former.iter().for_each(|former| core.media.revert(pending.side, former));
+            core.replacement = None;
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+            return self.unless_left(core, env);
         }
-        self.unless_left(core, env)
+        State::Connected(self)
     }
 
     /// Handles a failed attempt to replace a party: ends the call if that party has already hung up.
     pub(super) fn unless_left(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
-        match self.left {
+        match self.left.filter(|(side, _)| !core.is_leaving(*side)) {
             Some((side, _)) => {
                 let ending = Ending::new(200, 16, EndedBy::Switch, "bye");
                 Clearing::release(core, env, &self, Some(side), &ending, ByeReason::Unspecified)

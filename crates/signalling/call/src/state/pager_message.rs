@@ -10,16 +10,15 @@ use crate::core::event::Event;
 use crate::core::transactions::{Client, Purpose};
 use crate::dialog::local;
 use crate::effect::MediaSide;
-use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
-use crate::message::topology_hiding::{TopologyHiding, home};
+use crate::message::topology_hiding::TopologyHiding;
 use crate::setup::gate;
-use crate::setup::write_invite::{flow_to, request_uri, write_from, write_numbers, write_to};
+use crate::setup::write_invite::{Addressing, flow_to, request_uri, write_from, write_numbers, write_to};
 use crate::state::{Clearing, State};
 use primitives::clock::Instant;
 use routing::Target;
-use sip::{Builder, Flow, Message, Method, Name};
+use sip::{Flow, Message, Method, Name};
 use std::sync::Arc;
 
 /// A MESSAGE being forwarded.
@@ -40,18 +39,19 @@ impl PagerMessage {
         let server = core.serve(env, MediaSide::A, flow, message);
         let tag = core.tag(MediaSide::A);
         let sender = Box::new(Caller::of_invite(env, source, server, message, flow, tag));
-        if let Some(unknown) = capabilities::unsupported(message) {
-            local::refuse_extension(core, env, server, unknown);
+        if local::refuse_unknown(core, env, server, message, &capabilities::TRANSPARENT_OPTIONS) {
             return Clearing::silent(core, env);
         }
         if message.max_forwards() == Some(0) {
             return answer(core, env, &sender, 483);
         }
-        let attempts = match plan(core, env, &sender) {
-            Ok(attempts) => attempts,
-            Err(code) => return answer(core, env, &sender, code),
+        let plan = match gate::plan(env, &sender, core.rng.next()) {
+            Ok(plan) => plan,
+            Err(refusal) => return answer(core, env, &sender, refusal.sip_code()),
         };
-        core.route = Some(Box::new(attempts));
+        // Messages go to SIP users and registered PBXs, not to carriers.
+        let attempts = plan.attempts.into_iter().filter(|attempt| !matches!(attempt.target, Target::Trunk(_)));
+        core.route = Some(Box::new(Route::new(attempts, env.now.mono)));
         let Some(mut attempt) = core.begin_attempt(env) else { return answer(core, env, &sender, 404) };
         core.reserve(env, &attempt);
         write_numbers(env, &sender, &mut attempt);
@@ -62,7 +62,7 @@ impl PagerMessage {
 
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         if let Event::EgressAcquired { result, .. } = &event {
-            self.refused = result.as_ref().err().map(|refused| failure_of(*refused).reject().code);
+            self.refused = result.as_ref().err().map(|refused| failure_of(*refused).0.reject().code);
             for hop in result.iter().flat_map(|hops| hops.iter()) {
                 self.send(core, env, hop);
             }
@@ -83,24 +83,17 @@ impl PagerMessage {
     }
 
     fn send(&self, core: &mut Core, env: &Env<'_>, hop: &Hop) -> Option<()> {
-        let flow = flow_to(env, &self.attempt, hop)?;
-        let number = core.number();
-        let callee = Source::at(&self.attempt.plan.target);
-        let notation = numbers::notation(env, &callee);
-        let host = home(env, &flow, callee.trunk().map(|trunk| &**trunk));
-        let mut builder = Builder::request(Method::Message, &request_uri(hop, &self.attempt.called_out, "", &notation));
-        builder.add(Name::Via, core.via(env, &flow, number));
-        if let Some(route) = &hop.route {
-            builder.add(Name::Route, route);
-        }
+        let (callee, number) = (self.attempt.callee(), core.number());
+        let flow = flow_to(env, callee.origin().trunk(), hop)?;
+        let to = Addressing::new(env, &self.sender, &self.attempt, &flow);
+        let uri = request_uri(hop, &self.attempt.called_out, "", &to.notation);
         let forwards = self.message.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
-        builder.add(Name::MaxForwards, forwards);
-        let display = self.message.from().map_or("", |from| from.display);
-        write_from(&mut builder, &self.sender, &self.attempt, display, &host, &notation);
-        write_to(&mut builder, &self.attempt, &host, hop);
+        let mut builder = hop.request(Method::Message, &uri, core.via(env, &flow, number), forwards);
+        write_from(&mut builder, &to, self.message.from().map_or("", |from| from.display));
+        write_to(&mut builder, &self.attempt, &to.host, hop);
         builder.add(Name::CallId, format_args!("{:016x}{number:x}", core.rng.next()));
         builder.add_cseq(1, Method::Message.token());
-        TopologyHiding::of_setup(env, &self.sender, &self.message, &host, &callee).copy(&mut builder, &self.message);
+        TopologyHiding::of_setup(env, &self.sender, &self.message, &to.host, &callee).copy(&mut builder, &self.message);
         Core::sign(env, &mut builder, Name::UserAgent);
         let kind = self.message.get(Name::ContentType).unwrap_or("text/plain");
         let bytes = builder.finish_with(kind, &self.message.body());
@@ -109,14 +102,6 @@ impl PagerMessage {
         core.begin(client, bytes);
         Some(())
     }
-}
-
-/// Routes a message to a SIP user or registered PBX. Messages are not sent to carriers.
-fn plan(core: &mut Core, env: &Env<'_>, sender: &Caller) -> Result<Route, u16> {
-    let plan = gate::plan(env, sender, core.rng.next()).map_err(|refusal| refusal.sip_code())?;
-    let is_there = |target: &Target| !matches!(target, Target::Trunk(_));
-    let attempts = plan.attempts.into_iter().filter(|attempt| is_there(&attempt.target));
-    Ok(Route::new(attempts, env.now.mono))
 }
 
 /// Sends the final response to the sender of the MESSAGE. After that, only retransmissions are answered.

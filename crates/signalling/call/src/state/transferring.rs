@@ -6,17 +6,17 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::event::{Event, Incoming};
 use crate::core::leg::Leg;
-use crate::core::pending::{Subscription, Transfer, TransferReinvite, Transferor};
-use crate::dialog::bye::ByeReason;
-use crate::dialog::{abandoned_invite, forward};
+use crate::core::pending::{Subscription, Transfer, TransferReinvite};
+use crate::dialog::{abandoned_invite, local};
 use crate::media::Media;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
 use crate::setup::dialling::{Dialling, Progress};
-use crate::setup::fork::Answer;
 use crate::state::State;
+use crate::state::join::{Party, join};
+use crate::steps::{self, Dialled, Outcome, Step};
 use crate::transfer::attended::{self, Link};
-use crate::transfer::refer::{self, Refused};
+use crate::transfer::refer;
 use crate::transfer::{blind, onward, progress, reinvite};
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -41,14 +41,13 @@ enum NewParty {
 impl NewParty {
     /// Begins the new leg of the call's transfer. Fails with the status to report.
     fn call(core: &mut Core, env: &Env<'_>, call: &Connected) -> Result<Self, u16> {
-        let (by, refer) = core.transfer.as_ref().map(|it| (it.by, it.refer.clone())).ok_or(500_u16)?;
+        let by = core.transfer.as_ref().ok_or(500_u16)?.by;
         core.media.received(by.other()).ok_or(488_u16)?;
-        let route = match refer.as_deref().and_then(|refer| Some((refer::read(refer).ok()?, refer))) {
-            Some((asked, _)) if asked.replaces.is_some() => {
-                return attended::link(core, env, by, &asked).map(Self::Linked);
-            }
-            Some((asked, refer)) => blind::plan(core, env, by, &asked, refer)?,
-            None => onward::plan(core, env, call).ok_or(404_u16)?,
+        let route = match steps::current(core, env, by) {
+            Some(Step::Join(refer)) => return attended::link(core, env, by, &refer::read(&refer)?).map(Self::Linked),
+            Some(Step::Dial(Dialled::Referred(refer))) => blind::plan(core, env, by, &refer::read(&refer)?, &refer)?,
+            Some(Step::Dial(Dialled::Destination(to))) => onward::plan(core, env, call, by, &to).ok_or(404_u16)?,
+            _ => crate::bridge::stand_in(core, env, by).ok_or(500_u16)?,
         };
         core.route = Some(Box::new(route));
         Dialling::begin(core, env).map(Box::new).map(Self::Dialled).ok_or(404)
@@ -58,10 +57,13 @@ impl NewParty {
 impl Transferring {
     /// Handles a REFER that we follow ourselves: sends 202 and the first NOTIFY, or a rejection.
     pub(super) fn refer(call: Box<Connected>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
+        if local::refuse_unknown(core, env, request.server, &request.message, &["norefersub"]) {
+            return State::Connected(call);
+        }
         match accept(core, env, &call, request) {
             Ok(target) => State::Transferring(Box::new(Self { call, target })),
-            Err(refused) => {
-                refer::refuse(core, env, request.server, refused);
+            Err(code) => {
+                core.refuse(env, request.server, code);
                 State::Connected(call)
             }
         }
@@ -105,10 +107,13 @@ impl Transferring {
                         self.follow(core, env, Progress::Rings(180))
                     }
                     0..200 => State::Transferring(Box::new(self)),
-                    200..300 if join_link(core, env, &mut self.call, link, message).is_ok() => {
-                        State::Connected(self.call)
+                    200..300 => {
+                        let party = Party { side: link.side, invite: Some(link.client), attempt: None };
+                        let (leg, answer) = (attended::new_leg(core, env, link.client, message), message.sdp());
+                        connect(core, env, &self.call, party, (leg, Some(link.media.clone()), answer), Some(message))
+                            .unwrap_or_else(|_| fail(self.call, core, env, 488))
                     }
-                    code => fail(self.call, core, env, if code < 300 { 488 } else { code }),
+                    code => fail(self.call, core, env, code),
                 }
             }
             (NewParty::Linked(link), Event::Lost { about, .. }) if about.client == link.client => {
@@ -158,10 +163,14 @@ impl Transferring {
                 progress::play(core, env, self.attempts().next());
             }
             (Progress::Answered(mut answer), NewParty::Dialled(dialling)) => {
-                let Err(error) = join(core, env, &mut self.call, &mut answer) else {
-                    return State::Connected(self.call);
+                let (path, side) = (core.paths.swap_remove(answer.path), answer.attempt.side());
+                let new =
+                    (Some(path.leg(side).clone()), answer.attempt.media.take(), answer.sdp.clone().or(path.early));
+                let party = Party { side, invite: Some(answer.attempt.client), attempt: Some(&answer.attempt) };
+                let progress = match connect(core, env, &self.call, party, new, answer.message.as_deref()) {
+                    Ok(state) => return state,
+                    Err(error) => dialling.reject(core, env, answer, error),
                 };
-                let progress = dialling.reject(core, env, answer, error);
                 return self.follow(core, env, progress);
             }
             (Progress::Failed(failed), _) => {
@@ -176,16 +185,16 @@ impl Transferring {
     }
 }
 
-fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) -> Result<NewParty, Refused> {
+fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) -> Result<NewParty, u16> {
     let Incoming { server, side, ref message, .. } = *request;
     let asked = refer::read(message)?;
     if refer::is_busy(core) || core.transfer.is_some() {
-        return Err(Refused::Code(491));
+        return Err(491);
     }
     let id = message.cseq().map_or(0, |cseq| cseq.number);
     let subscription = asked.subscribes.then_some(Subscription { side, id, notified: 0 });
     core.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));
-    let target = NewParty::call(core, env, call).inspect_err(|_| core.transfer = None).map_err(Refused::Code)?;
+    let target = NewParty::call(core, env, call).inspect_err(|_| core.transfer = None)?;
     refer::accept(core, env, server, side, &asked);
     progress::report(core, env, 100);
     Ok(target)
@@ -196,80 +205,48 @@ fn fail(call: Box<Connected>, core: &mut Core, env: &Env<'_>, code: u16) -> Stat
     core.route = None;
     core.free_spare_ports();
     progress::report(core, env, code);
-    if let Some(transfer) = core.transfer.take().filter(|_| call.left.is_none()) {
+    // If others have joined, the bridge replaces a transferor that has left.
+    let has_company = call.left.is_some() && !core.media.members().is_empty();
+    if let Some(transfer) = core.transfer.as_mut().filter(|it| has_company && it.refer.is_some()) {
+        (transfer.refer, transfer.subscription, transfer.early) = (None, None, None);
+    } else if let Some(transfer) = core.transfer.take().filter(|_| call.left.is_none()) {
         if transfer.refer.is_none() {
-            onward::on_failure(core, env);
+            steps::finish(core, env, transfer.by, Outcome::Failed("onward leg failed"));
         }
         progress::restore_relay(core, env, *transfer);
     }
     call.unless_left(core, env)
 }
 
-/// Joins a dialled party. On error the call is unchanged, and the new leg gets ACK and BYE.
-fn join(core: &mut Core, env: &Env<'_>, call: &mut Connected, answer: &mut Answer) -> Result<(), Error> {
-    let (media, attempt) = (answer.attempt.media.take(), &*answer.attempt);
-    let (side, stays) = (attempt.side(), attempt.side().other());
+/// Applies the SDP answer of the new party to the media that was offered to it, joins its leg and re-invites the
+/// remaining party. On error the call is unchanged, and the new leg is ended.
+fn connect(
+    core: &mut Core,
+    env: &Env<'_>,
+    call: &Connected,
+    party: Party<'_>,
+    (leg, media, sdp): (Option<Leg>, Option<Box<Media>>, Option<Bytes>),
+    response: Option<&Message>,
+) -> Result<State, Error> {
+    let (side, stays, invite) = (party.side, party.side.other(), party.invite.unwrap_or_default());
     let sent_sdp = core.media.last(stays).filter(|_| core.paths[0].leg(side).is_local() && core.reinvite.is_none());
     let former_codec = sent_sdp.as_ref().and_then(|_| core.media.codec_of(stays));
-    let path = core.paths.swap_remove(answer.path);
     core.paths.truncate(1);
-    let party = Some(path.leg(side).clone()).zip(media.zip(answer.sdp.clone().or(path.early)));
-    take_place(core, env, call, (attempt.client, answer.message.as_deref()), party)?;
-    *call = Connected::join(core, env, attempt, Some(call));
-    // The CDR comes first, because a callee without an ACK hangs up by itself if this node fails.
-    forward::confirm(core, env, attempt.client, b"");
-    onward::begin(core, env, attempt);
+    let new = leg.zip(media.zip(sdp)).ok_or(Error::NoOffer);
+    let adopted = new.and_then(|(leg, (media, sdp))| core.media.adopt(&mut core.out, *media, &sdp).map(|()| leg));
+    let leg = adopted.inspect_err(|_| match response {
+        Some(response) => abandoned_invite::end_fork(core, env, invite, response),
+        None => core.refuse(env, invite, 488),
+    })?;
+    let call = join(core, env, party, Some((call, leg)));
     let keeps_audio = |core: &Core| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio(stays, sdp));
     let may_be_rejected = keeps_audio(core);
     // Some phones accept a change from G.722 but then lose their audio, and transcoding it is cheap.
     let is_transcoded = !may_be_rejected
         && former_codec == Some(Codec::G722)
         && core.media.keep_codec(&mut core.out, env, stays, Codec::G722).is_some();
-    let reinvite = core.reinvite.filter(|_| !(is_transcoded && keeps_audio(core)));
-    core.reinvite = reinvite.map(|reinvite| TransferReinvite { may_be_rejected, former_codec, ..reinvite });
+    let reinvite = TransferReinvite { may_be_rejected, former_codec, ..TransferReinvite::new(stays, env.now.mono) };
+    core.reinvite = (!(is_transcoded && keeps_audio(core))).then_some(reinvite);
     reinvite::on_timer(core, env);
-    Ok(())
-}
-
-/// Like [`join`], for the transferor's other call. Both calls keep their CDR rows.
-fn join_link(core: &mut Core, env: &Env<'_>, call: &mut Connected, link: &Link, answer: &Message) -> Result<(), Error> {
-    let party = attended::new_leg(core, env, link.client, answer).zip(Some(link.media.clone()).zip(answer.sdp()));
-    take_place(core, env, call, (link.client, Some(answer)), party)?;
-    forward::confirm(core, env, link.client, b"");
-    call.left = None;
-    reinvite::on_timer(core, env);
-    Ok(())
-}
-
-/// Replaces the transferor with a `party`: its leg, its media and its SDP answer. The transferor is notified, unless it
-/// suppressed the subscription, and its dialog is ended. The remaining party is then due a re-INVITE.
-fn take_place(
-    core: &mut Core,
-    env: &Env<'_>,
-    call: &Connected,
-    (transaction, response): (u32, Option<&Message>),
-    party: Option<(Leg, (Box<Media>, Bytes))>,
-) -> Result<(), Error> {
-    let adopted = party
-        .ok_or(Error::NoOffer)
-        .and_then(|(leg, (media, sdp))| core.media.adopt(&mut core.out, *media, &sdp).map(|()| leg));
-    let leg = adopted.inspect_err(|_| match response {
-        Some(response) => abandoned_invite::end_fork(core, env, transaction, response),
-        None => core.refuse(env, transaction, 488),
-    })?;
-    let Transfer { by: side, subscription, .. } = *core.transfer.take().ok_or(Error::NoOffer)?;
-    core.route = None;
-    core.drop_pending(env);
-    match subscription {
-        Some(subscription) => progress::notify(core, env, subscription, 200),
-        None => core.bye(env, side, &ByeReason::Unspecified),
-    }
-    let credentials = core.credentials_for(core.paths[0].leg(side));
-    let old = core.join(env, side, leg, None);
-    core.count_end(&call.end_of(side, env), &old, side, call);
-    if subscription.is_some() && !old.gone {
-        core.transferor = Some(Box::new(Transferor { side, leg: old, credentials }));
-    }
-    core.reinvite = Some(TransferReinvite::new(side.other(), env.now.mono));
-    Ok(())
+    Ok(State::Connected(Box::new(call)))
 }

@@ -5,26 +5,27 @@ use crate::core::attempt::{Route, Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::transactions::Purpose;
-use crate::effect::MediaSide;
+use crate::effect::{MediaSide, SIDES};
 use crate::error::Error;
 use crate::input::Hop;
+use crate::note::Party;
 use crate::record::{DealTerms, StoredCharge};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::Meter;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
-use crate::stored::{StoredTransfer, WaitingCall};
+use crate::stored::{StoredOnward, StoredTransfer, WaitingCall};
 use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{
-    AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
-    TransferPart, TryPart, VERSION,
+    AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TransferPart,
+    TryPart, VERSION,
 };
 use crate::takeover::moving::Moving;
 use ledger::credit::Money;
 use postcard::ser_flavors::Flavor;
 use primitives::clock::Now;
-use routing::{Attempt, Target};
+use routing::Attempt;
 use std::cell::RefCell;
 
 /// A snapshot of a call, not yet serialised, because most are superseded before they are read.
@@ -95,10 +96,6 @@ impl Flavor for Writer<'_> {
 /// Creates the checkpoint of a call, including one that is still `moving` to this node. `None` if the call has no state
 /// to replicate yet, or is clearing.
 pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Option<Checkpoint> {
-    snapshot(core, state, moving, now).map(Checkpoint)
-}
-
-fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Option<Snapshot> {
     let caller = core.caller.as_deref()?;
     let progress = match state {
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
@@ -111,12 +108,14 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             Progress::Established(Box::new(held(core, state.connected()?, answer, now)?))
         }
     };
-    let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Established(_)));
+    let media = if let Progress::Established(held) = &progress { Some(&held.media) } else { None };
+    let security = media.and_then(|media| media.security.clone());
+    let services = media.unwrap_or(&core.media).services.as_ref().map(|it| Box::new(it.stored(now.mono)));
     let callees = state.answered().into_iter().flat_map(Connected::callees);
     let setup = if let Progress::Setup(setup) = &progress { Some(setup) } else { None };
-    let (attempt_payers, attempt_members) = setup.map(|setup| (setup.payers(), setup.members())).unwrap_or_default();
+    let (attempt_payers, attempt_members) = setup.map(|setup| setup.details()).unwrap_or_default();
     let (callee, other) = state.answered().map_or((None, None), |call| (Some(&call.callee), call.other.as_deref()));
-    Some(Snapshot {
+    Some(Checkpoint(Snapshot {
         version: VERSION,
         id: core.id,
         rng: core.rng.clone(),
@@ -133,14 +132,14 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         reserved: reserved(callees.clone()),
         extension: Extension {
             recorded: core.recorded.clone(),
-            services: core.media.services.as_ref().map(|services| services.stored(now.mono)),
+            services,
             dropped_codecs: u16::from_le_bytes(core.media.legs.each_ref().map(|leg| leg.dropped_codecs)).into(),
             attempt_payers,
             leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,
             missed: core.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
             is_group_ringing: matches!(state, State::Calling(state) if !state.dialling.group.is_empty()),
-            onward: core.onward.as_ref().map(|onward| Box::new(onward.stored())),
+            onward: StoredOnward::of(core),
             leg_charges: (0..).zip(callees).filter_map(leg_charges).collect(),
             destination: callee.map(|callee| callee.destination),
             other_destination: other.map(|other| other.destination),
@@ -149,12 +148,13 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
             signed: callee.and_then(|callee| callee.signed.clone()),
             other_signed: other.and_then(|other| other.signed.clone()),
             transfer: state.connected().and_then(|call| StoredTransfer::of(core, call, now)),
-            waiting: WaitingCall::of(core),
-            guests: StoredGuest::of(core),
+            waiting: WaitingCall::of(core, false),
+            waiting_phone: WaitingCall::of(core, true),
+            guests: SIDES.iter().filter_map(|side| StoredGuest::of(core, *side, core.leg(*side)?)).collect(),
             findings: caller.findings.clone(),
             siprec: StoredSiprec::of_call(core),
         },
-    })
+    }))
 }
 
 fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
@@ -217,56 +217,43 @@ fn invites(core: &Core) -> Vec<Out> {
 /// The unacknowledged 2xx to checkpoint during a takeover: the one that the call's previous node sent to the caller,
 /// whether or not this node has resent it yet. Outside a takeover, see [`answer_out`].
 fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
-    let repeated = answer_out(core).and_then(|answer| {
-        let (invite, late) = moving.owed?;
-        Some(AnswerPart { invite, late, ..answer })
-    });
-    repeated.or_else(|| moving.answer.as_deref().cloned())
+    let (invite, late) = moving.owed?;
+    let bytes = answer_out(core).map(|answer| answer.bytes).or_else(|| moving.answers[0].clone())?;
+    Some(AnswerPart { bytes, invite, late })
 }
 
 /// The 2xx sent to the caller, while it waits for its ACK.
 fn answer_out(core: &Core) -> Option<AnswerPart> {
-    let answer = core.tx.answers.iter().find(|answer| answer.side == MediaSide::A && !answer.machine.is_over())?;
+    let answer = core.tx.unacknowledged(MediaSide::A)?;
     let callee = core.tx.clients.iter().find(|client| client.purpose == Purpose::Setup && client.won.is_some());
     let invite = callee.and_then(|client| Some(client.request.as_ref()?.number())).unwrap_or(1);
     Some(AnswerPart { bytes: answer.machine.response()?.clone(), invite, late: answer.late.is_some() })
 }
 
-fn target_part(target: &Target) -> TargetPart {
-    match target {
-        Target::Trunk(trunk) => TargetPart::Trunk(trunk.name.clone()),
-        Target::Registered(trunk) => TargetPart::Registered(trunk.name.clone()),
-        Target::User(user) => TargetPart::User(user.name.clone()),
-    }
-}
-
 fn leg_part(leg: &Leg, now: Now) -> LegPart {
-    LegPart {
-        dialog: leg.dialog.clone(),
-        flow: leg.flow,
-        pinned: leg.pinned,
-        updates: leg.updates,
-        attempt: leg.attempt,
-        gone: leg.gone,
-        timer: leg.timer.map(|timer| (timer.seconds(), timer.we_refresh(), now.mono.since(leg.timer_since))),
-    }
+    let Leg { flow, pinned, updates, attempt, gone, .. } = *leg;
+    let timer = leg.timer.map(|timer| (timer.seconds(), timer.we_refresh(), now.mono.since(leg.timer_since)));
+    LegPart { dialog: leg.dialog.clone(), flow, pinned, updates, attempt, gone, timer }
 }
 
 fn held(core: &Core, call: &Connected, answer: Option<AnswerPart>, now: Now) -> Option<Established> {
     let path = core.paths.first()?;
     let talked = |callee: Option<&Callee>| callee.and_then(|callee| callee.duration(now.mono)).unwrap_or_default();
     let timeless = |callee: &Callee| Callee { answered_mono: None, ..callee.clone() };
+    // A takeover moves the present parties, with their own settings, before it repeats a Replaces.
+    let mut media = core.media.clone();
+    core.replacement.iter().for_each(|it| it.former.iter().for_each(|former| media.revert(it.side, former)));
     Some(Established {
         legs: [leg_part(path.leg(MediaSide::A), now), leg_part(path.leg(MediaSide::B), now)],
         attempt: path.attempt,
-        media: core.media.clone(),
+        media,
         anchored: core.resources.is_anchored(),
         callee: timeless(&call.callee),
         side: call.side,
         other: call.other.as_deref().map(|other| Box::new(timeless(other))),
         talked: [talked(Some(&call.callee)), talked(call.other.as_deref()), now.mono.since(call.answered)],
         left: call.until.since(now.mono),
-        targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
+        targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
         transferor: core.transferor.as_ref().map(|transferor| (transferor.side, leg_part(&transferor.leg, now))),
         reinvite: core.reinvite.map(|reinvite| reinvite.side),
         transfer: core.transfer.as_ref().map(|transfer| TransferPart { subscription: transfer.subscription }),
@@ -286,7 +273,7 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
     Some(Setup {
         invite: core.invite.as_ref()?.bytes().clone(),
         anchored: core.resources.is_anchored(),
-        targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, target_part(to))).collect(),
+        targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
         attempt: attempt.map(|attempt| try_part(attempt, rest, now)),
         route: core.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
         early_tags: former.chain(paths).collect(),
@@ -314,7 +301,7 @@ fn try_part<'a>(attempt: &'a Try, rest: impl Iterator<Item = &'a Hop>, now: Now)
 
 fn attempt_part(attempt: &Attempt) -> AttemptPart {
     AttemptPart {
-        target: target_part(&attempt.target),
+        target: Party::at(&attempt.target),
         called: attempt.called.clone(),
         plan: attempt.plan.clone(),
         prefix: attempt.prefix,

@@ -1,17 +1,29 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
-mod onward;
-mod transfer;
-
+use crate::context::Env;
 use crate::core::Core;
+use crate::core::leg::Leg;
+use crate::core::pending::Transfer;
+use crate::core::program::Program;
 use crate::core::resources::LegPayers;
+use crate::dialog::replaces;
+use crate::effect::{MediaSide, SIDES};
+use crate::identity::source::Source;
+use crate::records::answered::Connected;
 pub(crate) use crate::stored::{
     AttemptMember, AttemptPayer, CheckpointExtension as Extension, LegCharges, ReservedCredit, StoredGuest,
     StoredLegPayers,
 };
+use crate::stored::{StoredOnward, StoredTransfer, WaitingCall};
+use crate::takeover::ago;
+use bytes::Bytes;
+use primitives::clock::Now;
 use rating::Role;
-use routing::BillTo;
+use routing::{Answered, BillTo};
+use schema::E164;
+use sip::Message;
 use std::sync::Arc;
+use std::time::Duration;
 
 impl AttemptPayer {
     /// The stored form of one payer of the attempt with this index.
@@ -39,13 +51,42 @@ impl AttemptPayer {
 }
 
 impl StoredGuest {
-    pub(crate) fn of(core: &Core) -> Vec<Self> {
-        let legs = core.paths.iter().flat_map(|path| &path.legs).zip([false, true]);
-        let guests = legs.filter_map(|(leg, is_leg_b)| {
-            let guest = leg.guest.as_deref()?;
-            Some(Self { is_leg_b, name: guest.name().to_string(), is_user: guest.trunk().is_none() })
-        });
-        guests.collect()
+    /// The party of a `leg` on `side`, if no attempt identifies it.
+    pub(crate) fn of(core: &Core, side: MediaSide, leg: &Leg) -> Option<Self> {
+        let (name, is_user) = leg.guest.as_ref().map(|guest| (guest.name().to_string(), guest.trunk().is_none()))?;
+        let answer = core.tx.unacknowledged(side).and_then(|answer| Some(answer.machine.response()?.to_vec()));
+        Some(Self { is_leg_b: side == MediaSide::B, name, is_user, answer })
+    }
+}
+
+impl StoredOnward {
+    /// The programs of a call, that of side B first.
+    pub(crate) fn of(core: &Core) -> Option<Box<Self>> {
+        let programs = SIDES.into_iter().filter_map(|side| Some((side, core.program(side)?)));
+        programs.fold(None, |other, (side, program)| {
+            Some(Box::new(Self {
+                is_side_a: side == MediaSide::A,
+                attempt: program.attempt,
+                origin: Some(program.origin.clone()),
+                did: program.answered.number.digits().word(),
+                payers: program.answered.payer.chain().map(|payer| AttemptPayer::of(0, payer)).collect(),
+                next: program.next.as_ref().map(ToString::to_string),
+                menu: program.menu.clone(),
+                other,
+            }))
+        })
+    }
+
+    /// The reverse of [`Self::of`]. It stops at a program that is incomplete, or whose party has been replaced.
+    pub(crate) fn restore(self, core: &mut Core, env: &Env<'_>) -> Option<()> {
+        let (side, origin) = (SIDES[usize::from(!self.is_side_a)], self.origin?);
+        let attempt = core.paths.first().map(|path| path.leg(side).attempt).filter(|it| *it == self.attempt)?;
+        let payer = Arc::unwrap_or_clone(AttemptPayer::chain(&self.payers, 0)?);
+        let answered = Answered { number: E164::of_word(self.did)?, payer };
+        let source = Source::named(env.view, &origin.source, origin.is_user);
+        let next = self.next.and_then(|next| next.parse().ok());
+        core.set_program(side, Some(Program { attempt, source, origin, answered, next, menu: self.menu, until: None }));
+        self.other?.restore(core, env)
     }
 }
 
@@ -58,5 +99,34 @@ impl StoredLegPayers {
     pub(crate) fn restore(&self) -> Option<LegPayers> {
         let bill_to = AttemptPayer::chain(&self.payers, 0)?;
         Some(LegPayers { attempt: self.attempt, bill_to, is_answered: self.is_answered })
+    }
+}
+
+/// A node that takes over resumes the transfer. An older node fails it instead.
+impl StoredTransfer {
+    pub(crate) fn of(core: &Core, call: &Connected, now: Now) -> Option<Box<Self>> {
+        let Transfer { by, ref refer, rings, .. } = **core.transfer.as_ref()?;
+        let refer = refer.as_ref()?.bytes().to_vec();
+        let left_ms = call.left.map(|(_, at)| now.mono.since(at.mono).as_millis() as u64);
+        Some(Box::new(Self { refer, is_by_b: by == MediaSide::B, left_ms, rings }))
+    }
+
+    /// The reverse of [`Self::of`], for a checkpoint that was `written` then.
+    pub(crate) fn restore(self, call: &mut Connected, written: Now) -> Option<Box<Transfer>> {
+        let (by, refer) = (SIDES[usize::from(self.is_by_b)], Message::parse(Bytes::from(self.refer)).ok()?);
+        call.left = self.left_ms.map(|ms| (by, ago(written, Duration::from_millis(ms))));
+        Some(Box::new(Transfer { rings: self.rings, ..*Transfer::new(by, Some(Arc::new(refer)), None) }))
+    }
+}
+
+impl WaitingCall {
+    /// The pending INVITE with Replaces, if it `is_phone`'s or else another call's. A pickup is not stored, because the
+    /// INVITE that it names ends with this node.
+    pub(crate) fn of(core: &Core, is_phone: bool) -> Option<Box<Self>> {
+        let pending = core.replacement.as_ref().filter(|it| it.leg.guest.is_some() == is_phone)?;
+        let server = core.tx.servers.iter().find(|server| server.id == pending.server && core.transfer.is_none())?;
+        let (invite, flow) = (server.request.as_ref()?.bytes().to_vec(), postcard::to_allocvec(&server.to).ok()?);
+        let sender = StoredGuest::of(core, pending.side, &pending.leg);
+        Some(Box::new(Self { invite, has_caller_left: replaces::has_caller_left(core), sender, flow }))
     }
 }

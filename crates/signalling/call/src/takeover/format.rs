@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Hop;
 use crate::media::{Media, Security};
+use crate::note::Party;
 use crate::record::DealTerms;
 use crate::records::charging::Callee;
 use crate::tail::{Tail, write_block};
@@ -144,7 +145,7 @@ pub(crate) struct Established {
     /// The time left until the call reaches its maximum duration.
     pub(crate) left: Duration,
     /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
-    pub(crate) targets: Vec<(u32, TargetPart)>,
+    pub(crate) targets: Vec<(u32, Party)>,
     /// The transferor's leg, if it has not been ended yet.
     pub(crate) transferor: Option<(MediaSide, LegPart)>,
     /// The side that still needs a re-INVITE with its new peer's SDP.
@@ -182,13 +183,6 @@ pub(crate) struct LegPart {
     pub(crate) timer: Option<(u32, bool, Duration)>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum TargetPart {
-    Trunk(Arc<str>),
-    Registered(Arc<str>),
-    User(Arc<str>),
-}
-
 /// The state of an unanswered call, as stored in a checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Setup {
@@ -196,7 +190,7 @@ pub(crate) struct Setup {
     pub(crate) invite: Bytes,
     pub(crate) anchored: bool,
     /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
-    pub(crate) targets: Vec<(u32, TargetPart)>,
+    pub(crate) targets: Vec<(u32, Party)>,
     /// The current attempt; `None` while waiting for the ingress channel.
     pub(crate) attempt: Option<TryPart>,
     pub(crate) route: RoutePart,
@@ -217,29 +211,20 @@ impl Setup {
         }
     }
 
-    /// Lists the paying accounts of the forwarded and redirected attempts, for the checkpoint's extension block.
-    pub(crate) fn payers(&self) -> Vec<AttemptPayer> {
-        let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
-        let mut payers = Vec::new();
-        for (index, attempt) in (0..).zip(attempts) {
-            payers.extend(
-                attempt.bill_to.iter().flat_map(|latest| latest.chain()).map(|payer| AttemptPayer::of(index, payer)),
-            );
+    /// Lists the paying accounts of the forwarded and redirected attempts, and the attempts that are for members of
+    /// ring groups, for the checkpoint's extension block.
+    pub(crate) fn details(&self) -> (Vec<AttemptPayer>, Vec<AttemptMember>) {
+        let (mut payers, mut members) = (Vec::new(), Vec::new());
+        for (index, attempt) in (0..).zip(self.attempt.iter().map(|it| &it.plan).chain(&self.route.attempts)) {
+            payers.extend(attempt.bill_to.iter().flat_map(|it| it.chain()).map(|payer| AttemptPayer::of(index, payer)));
+            if let Some(&Member { ref group, index: position, ring }) = attempt.member.as_deref() {
+                members.push(AttemptMember { index, group: group.to_string(), position, ring: ring.to_string() });
+            }
         }
-        payers
+        (payers, members)
     }
 
-    /// Lists the attempts that are for members of ring groups, for the checkpoint's extension block.
-    pub(crate) fn members(&self) -> Vec<AttemptMember> {
-        let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
-        let stored = |(index, attempt): (u32, &AttemptPart)| {
-            let Member { group, index: position, ring } = attempt.member.as_deref()?;
-            Some(AttemptMember { index, group: group.to_string(), position: *position, ring: ring.to_string() })
-        };
-        (0..).zip(attempts).filter_map(stored).collect()
-    }
-
-    /// The reverse of [`Self::payers`] and [`Self::members`].
+    /// The reverse of [`Self::details`].
     pub(crate) fn complete(&mut self, Extension { attempt_payers, attempt_members: members, .. }: &Extension) {
         let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
         for (index, attempt) in (0..).zip(attempts) {
@@ -279,7 +264,7 @@ pub(crate) struct TryPart {
 /// A planned attempt, with its target by name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AttemptPart {
-    pub(crate) target: TargetPart,
+    pub(crate) target: Party,
     pub(crate) called: Arc<str>,
     pub(crate) plan: Option<Arc<str>>,
     pub(crate) prefix: Prefix,

@@ -12,12 +12,11 @@ use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::setup::final_response;
 use crate::state::{Clearing, State};
-use crate::takeover::format::AnswerPart;
 use crate::takeover::reinvite::{NotMoved, Stage, TakeoverReinvite};
 use crate::takeover::undo::{Restored, Undone};
 use crate::transfer::{refer, transferor};
 use bytes::Bytes;
-use primitives::clock::{Instant, Now, Wall};
+use primitives::clock::{Instant, Now};
 use schema::Referral;
 use sip::{Message, Method};
 use std::time::Duration;
@@ -29,17 +28,15 @@ const GRACE: Duration = Duration::from_millis(500);
 pub(super) const ENDED_WHILE_DOWN: &str = "ended_while_down";
 
 /// The progress of moving both legs to this node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Moving {
     /// The deadline for the port allocation, which precedes any re-INVITE.
     ports_until: Option<Instant>,
     /// When the call's previous node was last known to relay the media.
     heard: Now,
     legs: [TakeoverReinvite; 2],
-    /// The 200 that the call's previous node sent, which the caller may not have received.
-    pub(super) answer: Option<Box<AnswerPart>>,
-    /// Set if the 200 to the caller was unacknowledged at the checkpoint, so that we may still owe the callee an ACK.
-    /// Holds the CSeq of the INVITE to the callee, and whether that ACK must wait for the caller's SDP answer.
+    /// As in [`Undone`]. Each 2xx is kept until this node has resent it.
+    pub(super) answers: [Option<Bytes>; 2],
     pub(super) owed: Option<(u32, bool)>,
 }
 
@@ -49,14 +46,19 @@ impl Moving {
         core: &mut Core,
         env: &Env<'_>,
         call: &Connected,
-        mut undone: Option<Box<Undone>>,
+        undone: Option<Box<Undone>>,
         heard: Now,
     ) -> Option<Box<Self>> {
         // The rows on the previous node may never be closed.
         call.open_rows(core, env);
         core.out.push_back(Effect::Checkpoint(Point::C4));
-        let answer = undone.as_mut().and_then(|undone| undone.answer.take());
-        let owed = answer.as_ref().map(|answer| (answer.invite, answer.late));
+        let (answers, owed) = undone.as_ref().map(|undone| (undone.answers.clone(), undone.owed)).unwrap_or_default();
+        let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, env.now.mono));
+        // The other party may have accepted a forwarded Replaces, and would hang up without an ACK.
+        if let Some(sender) = undone.as_ref().and_then(|undone| undone.waiting.as_ref()?.sender.as_ref()) {
+            let stays = SIDES[usize::from(sender.is_leg_b)].other();
+            legs[stays.index()].owed = Some((core.leg(stays)?.dialog.local_seq(), Bytes::new()));
+        }
         let is_late = owed.is_some_and(|(_, late)| late);
         let spare = core.spare();
         let ports = core.media.take_over(is_late, spare);
@@ -81,7 +83,6 @@ impl Moving {
         if call.is_lost(core) {
             return None;
         }
-        let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, env.now.mono));
         if let Some((invite, late)) = owed {
             let callee = &mut legs[MediaSide::B.index()];
             callee.owed = Some((invite, Bytes::new()));
@@ -89,7 +90,7 @@ impl Moving {
                 callee.stage = Stage::Waiting;
             }
         }
-        let mut moving = Self { ports_until: None, heard, legs, answer: answer.map(Box::new), owed };
+        let mut moving = Self { ports_until: None, heard, legs, answers, owed };
         if ports.is_empty() {
             moving.answer_again(core, env);
             core.events.push_back(Event::Timer);
@@ -106,10 +107,9 @@ impl Moving {
     pub(crate) fn of_caller(core: &mut Core, env: &Env<'_>) -> Box<Self> {
         core.media.renumber(MediaSide::A, core.spare_of_all());
         core.events.push_back(Event::Timer);
-        let legs = [TakeoverReinvite::new(MediaSide::A, env.now.mono), TakeoverReinvite::done(MediaSide::B)];
+        let legs = [TakeoverReinvite::new(MediaSide::A, env.now.mono), TakeoverReinvite::default()];
         // If the caller does not move, the call ends at its answer time, because no audio has flowed.
-        let heard = Now { mono: Instant::ORIGIN, wall: Wall(0) };
-        Box::new(Self { ports_until: None, heard, legs, answer: None, owed: None })
+        Box::new(Self { heard: Now::default(), legs, ..Self::default() })
     }
 
     /// Whether both legs have moved to this node.
@@ -118,10 +118,7 @@ impl Moving {
     }
 
     pub(crate) fn poll_timeout(&self, call: &Connected) -> Instant {
-        let own = match self.ports_until {
-            Some(until) => Some(until),
-            None => self.legs.iter().filter_map(TakeoverReinvite::poll_timeout).min(),
-        };
+        let own = self.ports_until.or_else(|| self.legs.iter().filter_map(TakeoverReinvite::poll_timeout).min());
         own.map_or(call.until, |own| own.min(call.until))
     }
 
@@ -137,7 +134,7 @@ impl Moving {
                     self.answer_again(core, env);
                     self.on_timer(core, env, call)
                 }
-                None => self.end(core, env, call, 47, "no media port free"),
+                None => call.ended_at(self.heard).end(core, env, 47, "no media port free"),
             },
             Event::Response { about, message } if let Some(side) = self.side_of(about.client) => {
                 let result = self.legs[side.index()].on_response(core, env, &message);
@@ -147,7 +144,7 @@ impl Moving {
                 let result = self.legs[side.index()].on_lost(core, env, loss);
                 self.follow(core, env, call, result.map_err(|why| (side, why)))
             }
-            Event::Acknowledged { side: MediaSide::A, message, .. } => {
+            Event::Acknowledged { side: MediaSide::A, message, .. } if core.paths[0].legs[0].guest.is_none() => {
                 let has_read = ack::is_for_this_node(core, env, &message);
                 self.legs[MediaSide::A.index()].acknowledged(core, env.now.mono, has_read);
                 if let (Some((_, true)), Some(body)) = (self.owed, message.sdp()) {
@@ -157,21 +154,24 @@ impl Moving {
                 core.out.push_back(Effect::Checkpoint(Point::C4));
                 self.on_timer(core, env, call)
             }
+            // An INVITE with Replaces waits until the parties have moved.
+            Event::Request(request) if request.message.to_tag().is_none() => {
+                core.held = Some(Box::new(Event::Request(request)));
+                State::Connected(call)
+            }
             Event::Request(request) => self.on_request(core, env, call, request),
             Event::Timer => self.on_timer(core, env, call),
             other => call.on_event(core, env, other),
         }
     }
 
-    /// Resends from this node the 200 that the call's previous node sent to the caller. A caller that missed the
-    /// original moves to this node with this 200; otherwise it is re-invited.
+    /// Resends from this node each 200 that the call's previous node sent. A caller that missed the original moves to
+    /// this node with this 200; any other party is re-invited.
     fn answer_again(&mut self, core: &mut Core, env: &Env<'_>) {
-        let Some(former) = self.answer.take().and_then(|answer| Message::parse(answer.bytes).ok()) else { return };
-        if let Some(leg) = core.paths.first().map(|path| path.leg(MediaSide::A)) {
-            let flow = leg.flow;
-            let sdp = former.sdp().and_then(|_| core.media.repeat(MediaSide::A, false));
-            final_response::answer_again(core, env, &former, flow, sdp);
-            self.legs[MediaSide::A.index()] = TakeoverReinvite::new(MediaSide::A, env.now.mono + GRACE);
+        for (side, answer) in SIDES.into_iter().zip(std::mem::take(&mut self.answers)) {
+            let Some(former) = answer.and_then(|bytes| Message::parse(bytes).ok()) else { continue };
+            final_response::answer_again(core, env, side, &former);
+            self.legs[side.index()] = TakeoverReinvite::new(side, env.now.mono + GRACE);
         }
     }
 
@@ -196,7 +196,7 @@ impl Moving {
         let method = message.method();
         let offers = method == Method::Invite || (method != Method::Ack && message.has_sdp());
         let is_joined = core.paths.get(path).is_some_and(|path| path.leg(side).flow.is_between_calls());
-        if method == Method::Invite && is_joined && self.ports_until.is_none() && message.to_tag().is_some() {
+        if method == Method::Invite && is_joined && self.ports_until.is_none() {
             // The other call is being taken over too. Answer locally, or each would wait for the other.
             local::renew(core, env, &request);
             return State::Connected(call);
@@ -207,7 +207,7 @@ impl Moving {
             core.refuse(env, server, 491);
             return State::Connected(call);
         }
-        if method == Method::Bye && core.transfer.as_ref().is_some_and(|transfer| transfer.by == side) {
+        if method == Method::Bye && core.is_leaving(side) {
             self.legs[side.index()].stage = Stage::Done;
             return call.on_event(core, env, Event::Request(request));
         }
@@ -225,12 +225,10 @@ impl Moving {
         if env.now.mono >= call.until {
             return call.end(core, env, 16, "duration limit");
         }
-        if let Some(until) = self.ports_until {
-            return if env.now.mono >= until {
-                self.end(core, env, call, 47, "relay did not answer")
-            } else {
-                State::Connected(call)
-            };
+        match self.ports_until {
+            Some(until) if env.now.mono < until => return State::Connected(call),
+            Some(_) => return call.ended_at(self.heard).end(core, env, 47, "relay did not answer"),
+            None => {}
         }
         let mut advance = |side: MediaSide| self.legs[side.index()].on_timer(core, env).map_err(|why| (side, why));
         let result = advance(MediaSide::A).and_then(|()| advance(MediaSide::B));
@@ -242,7 +240,7 @@ impl Moving {
         &mut self,
         core: &mut Core,
         env: &Env<'_>,
-        call: Box<Connected>,
+        mut call: Box<Connected>,
         result: Result<(), (MediaSide, NotMoved)>,
     ) -> State {
         let Err((side, why)) = result else {
@@ -253,6 +251,11 @@ impl Moving {
             legs.filter(|(_, reinvite)| reinvite.is_done()).for_each(|(leg, _)| leg.previous = None);
             return State::Connected(call);
         };
+        if why == NotMoved::Gone && core.is_leaving(side) {
+            core.depart(env, side);
+            (call.left, self.legs[side.index()].stage) = (Some((side, self.heard)), Stage::Done);
+            return State::Connected(call);
+        }
         let (outcome, ending) = match why {
             NotMoved::Gone => ("gone", Ending::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN)),
             NotMoved::Silent => ("silent", Ending::new(200, 102, EndedBy::Switch, ENDED_WHILE_DOWN)),
@@ -262,10 +265,5 @@ impl Moving {
         core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
         let from = (why == NotMoved::Gone).then_some(side);
         Clearing::release(core, env, &call.ended_at(self.heard), from, &ending, ByeReason::cause(41))
-    }
-
-    /// Ends a call that cannot continue on this node.
-    fn end(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, q850: u16, reason: &str) -> State {
-        call.ended_at(self.heard).end(core, env, q850, reason)
     }
 }

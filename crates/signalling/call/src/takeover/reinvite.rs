@@ -31,8 +31,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 /// The time without a response after which a party is assumed to have had no audio since the takeover.
 const MISSING: Duration = Duration::from_secs(5);
 
-/// The state of the re-INVITE that moves one leg to the node that has taken the call over.
-#[derive(Clone, Debug)]
+/// The state of the re-INVITE that moves one leg to the node that has taken the call over. By default none is needed.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TakeoverReinvite {
     side: MediaSide,
     pub(super) stage: Stage,
@@ -49,7 +49,7 @@ pub(crate) struct TakeoverReinvite {
     pub(super) owed: Option<(u32, Bytes)>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Stage {
     /// The re-INVITE must wait until the other party has answered this party's SDP offer.
     Waiting,
@@ -58,6 +58,7 @@ pub(super) enum Stage {
     /// The re-INVITE is outstanding and times out at `until`.
     Out { client: u32, until: Instant, heard: bool },
     /// The leg has moved to this node.
+    #[default]
     Done,
 }
 
@@ -73,22 +74,8 @@ pub(crate) enum NotMoved {
 }
 
 impl TakeoverReinvite {
-    pub(crate) const fn new(side: MediaSide, at: Instant) -> Self {
-        Self {
-            side,
-            stage: Stage::Due(at),
-            began: at,
-            tries: 0,
-            unreachable: 0,
-            interval: None,
-            broad: false,
-            owed: None,
-        }
-    }
-
-    /// The state for a leg that already uses this node.
-    pub(crate) fn done(side: MediaSide) -> Self {
-        Self { stage: Stage::Done, ..Self::new(side, Instant::ORIGIN) }
+    pub(crate) fn new(side: MediaSide, at: Instant) -> Self {
+        Self { side, stage: Stage::Due(at), began: at, ..Self::default() }
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -141,8 +128,7 @@ impl TakeoverReinvite {
     }
 
     fn send(&mut self, core: &mut Core, env: &Env<'_>) {
-        let is_absent =
-            core.paths.first().is_none_or(|path| path.leg(self.side).gone || path.leg(self.side).is_local());
+        let is_absent = core.leg(self.side).is_none_or(|leg| leg.gone || leg.is_local());
         let Some(body) = core.media.repeat(self.side, !self.broad).filter(|_| !is_absent) else {
             // There is no remote party, or it was never sent SDP.
             self.stage = Stage::Done;
@@ -248,9 +234,7 @@ impl TakeoverReinvite {
     }
 
     fn count(&self, core: &mut Core, outcome: Moved) {
-        if let Some(path) = core.paths.first() {
-            let remote = path.leg(self.side).flow.remote;
-            core.out.push_back(Effect::Event(Count::Moved { remote, outcome }));
-        }
+        let remote = core.leg(self.side).map(|leg| leg.flow.remote);
+        core.out.extend(remote.map(|remote| Effect::Event(Count::Moved { remote, outcome })));
     }
 }

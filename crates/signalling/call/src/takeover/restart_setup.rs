@@ -15,13 +15,12 @@ use crate::state::{Admitting, Calling, State};
 use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
 use crate::takeover::moving::ENDED_WHILE_DOWN;
 use crate::takeover::restore::{restore_leg, restore_target};
-use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress};
+use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress, way_back};
 use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
 use routing::{Attempt, AttemptDetails, BillTo, CallerId, Missed};
 use schema::Ported;
-use sip::{Builder, Flow, Message, Method, Transport};
-use std::net::SocketAddr;
+use sip::{Builder, Method, Transport};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +33,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     adopt_caller(core, env, &setup);
     if !undone.is_overdue {
         if let Some(waiting) = &more.waiting {
-            waiting.resume(core, env);
+            waiting.resume(core, env, Restored::Elsewhere);
         }
         repeat_provisional(core, env, &setup);
     }
@@ -96,19 +95,6 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     }));
     emergency::present_callback(caller);
     lookups::allow_name(caller);
-}
-
-/// The flow for responses to the caller's INVITE after a takeover. If its connection is gone, a new one is opened to
-/// its source address, at the port in its Via (RFC 3261 §18.2.2).
-fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
-    let mut flow = moved(flow, env.locals);
-    if flow.transport.is_reliable()
-        && flow.edge == 0
-        && let Some(via) = invite.top_via()
-    {
-        flow.remote = SocketAddr::new(flow.remote.ip(), via.port.unwrap_or(flow.transport.default_port()));
-    }
-    flow
 }
 
 /// Repeats the last provisional response from this node. A caller that requires reliable provisional responses gets

@@ -4,43 +4,34 @@ use crate::context::{Env, past};
 use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::core::leg::{Leg, Path};
-use crate::core::onward::Onward;
 use crate::core::pairing::codecs_between;
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::numbers;
-use crate::identity::source::Source;
+use crate::identity::source::{Source, trunk_named};
 use crate::input::LOCAL_FLOW;
 use crate::media::{Media, Services};
+use crate::note::Party;
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::state::{Admitting, State};
 use crate::takeover::ago;
-use crate::takeover::extension::{LegCharges, StoredGuest, StoredLegPayers};
-use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
+use crate::takeover::extension::{Extension, LegCharges, StoredGuest, StoredLegPayers};
+use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot};
 use crate::takeover::undo::Undone;
 use ledger::credit::Money;
 use primitives::clock::Instant;
 use rating::Deal;
 use routing::Target;
-use schema::{CallerPolicy, Ingress, Trunk};
 use sip::Message;
 use sip::session_timer::SessionTimer;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The parts of a restored call.
-pub(crate) struct Parts {
-    pub(crate) core: Core,
-    pub(crate) state: State,
-    /// The operations that were in progress at the checkpoint and must be rolled back.
-    pub(crate) undone: Option<Box<Undone>>,
-}
-
-/// Restores a call from a checkpoint that is `age` old.
-pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts {
+/// Restores a call from a checkpoint that is `age` old, with the operations that it must roll back.
+pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (Core, State, Option<Box<Undone>>) {
     let mut core = Core::new(snapshot.id, 0);
     core.rng = snapshot.rng;
     core.last_number = snapshot.last_number;
@@ -54,12 +45,17 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> P
     caller.stir = snapshot.extension.received_stir.take();
     caller.findings = snapshot.extension.findings.take();
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
+    let (targets, anchored) = match &snapshot.progress {
+        Progress::Setup(setup) => (&setup.targets, setup.anchored),
+        Progress::Established(held) => (&held.targets, held.anchored),
+    };
+    let targets = targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
+    let payers = snapshot.extension.leg_payers.iter().filter_map(StoredLegPayers::restore).collect();
+    core.resources = Resources::restored(admitted, targets, payers, anchored);
     let mut undone = Undone { invites: snapshot.invites, ..Undone::default() };
     let state = match snapshot.progress {
         Progress::Setup(mut setup) => {
             setup.grow_older(age);
-            let targets = setup.targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
-            core.resources = Resources::restored(admitted, targets, setup.anchored);
             core.media = Media::new([core.rng.next(), core.rng.next()]);
             if let Ok(invite) = Message::parse(setup.invite.clone()) {
                 let invite = Arc::new(invite.from_source(caller.flow.remote));
@@ -74,22 +70,21 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> P
         }
         Progress::Established(mut held) => {
             undone.transfer = held.transfer.take();
-            (undone.answer, undone.waiting) = (held.answer.take(), snapshot.extension.waiting);
-            held.callee.user = snapshot.extension.callee_user.as_deref().map(Arc::from);
-            held.callee.destination = snapshot.extension.destination.unwrap_or_default();
-            held.callee.signed = snapshot.extension.signed;
-            if let Some(other) = &mut held.other {
-                other.destination = snapshot.extension.other_destination.unwrap_or_default();
-                other.signed = snapshot.extension.other_signed;
-            }
+            restore_rows(&mut held, &mut snapshot.extension);
+            (undone.answers[0], undone.owed) = held.answer.take().map(|it| (it.bytes, (it.invite, it.late))).unzip();
+            undone.waiting = snapshot.extension.waiting.or(snapshot.extension.waiting_phone);
             restore_deals(&mut held, snapshot.deals, &caller, env);
-            let mut call = restore_held(&mut core, env, *held, age, admitted);
+            let mut call = restore_held(&mut core, env, *held, age);
             let legs = &snapshot.extension.leg_charges;
             call.resume_paying(env, &caller, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
-            restore_guests(&mut core, env, snapshot.extension.guests);
+            for StoredGuest { is_leg_b, name, is_user, answer } in snapshot.extension.guests {
+                let at = usize::from(is_leg_b);
+                core.paths[0].legs[at].guest = Some(Box::new(Source::named(env.view, &name, is_user)));
+                undone.answers[at] = answer.map(Into::into);
+            }
             core.media.security = snapshot.security;
             let services = snapshot.extension.services;
-            core.media.set_services(services.map(|stored| Services::restored(&stored, env.now.mono, age)));
+            core.media.set_services(services.map(|stored| Services::restored(*stored, core.id, env.now.mono, age)));
             [core.media.legs[0].dropped_codecs, core.media.legs[1].dropped_codecs] =
                 (snapshot.extension.dropped_codecs as u16).to_le_bytes();
             core.media.restore_playback();
@@ -101,14 +96,13 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> P
             State::Connected(Box::new(call))
         }
     };
-    core.resources.restore_payers(snapshot.extension.leg_payers.iter().filter_map(StoredLegPayers::restore));
-    let find = |name: &Arc<str>, is_user| restore_source(env, name, is_user);
-    core.onward = snapshot.extension.onward.take().and_then(|stored| Onward::restored(*stored, find)).map(Box::new);
+    snapshot.extension.onward.and_then(|stored| stored.restore(&mut core, env));
     core.caller = Some(Box::new(caller));
     let parties = SIDES.map(|side| core.party(side).filter(|_| !core.is_emergency()));
     core.media.allow(codecs_between(parties.each_ref().map(Option::as_ref)));
-    let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());
-    Parts { core, state, undone }
+    // This also gives a program its first turn, in which it sets its timer.
+    let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty() || core.programs.is_some());
+    (core, state, undone)
 }
 
 /// Looks up the credit that the leg with index `leg` had reserved from `account` at the checkpoint. A leg that is not
@@ -125,6 +119,17 @@ fn reserved(of_payers: &[Money], legs: &[LegCharges], leg: usize, account: &str)
     reserved.unwrap_or_default()
 }
 
+/// Adds the fields of the open CDR rows that are in the extension block.
+fn restore_rows(held: &mut Established, extension: &mut Extension) {
+    held.callee.user = extension.callee_user.as_deref().map(Arc::from);
+    held.callee.destination = extension.destination.unwrap_or_default();
+    held.callee.signed = extension.signed.take();
+    if let Some(other) = &mut held.other {
+        other.destination = extension.other_destination.unwrap_or_default();
+        other.signed = extension.other_signed.take();
+    }
+}
+
 /// Restores the rates that applied when the call began.
 fn restore_deals(held: &mut Established, deals: Vec<Option<Arc<Deal>>>, caller: &Caller, env: &Env<'_>) {
     if deals.is_empty() {
@@ -136,16 +141,8 @@ fn restore_deals(held: &mut Established, deals: Vec<Option<Arc<Deal>>>, caller: 
     callees.zip(deals).for_each(|(callee, deal)| callee.deal = deal);
 }
 
-fn restore_held(
-    core: &mut Core,
-    env: &Env<'_>,
-    held: Established,
-    age: Duration,
-    admitted: Option<Arc<Trunk>>,
-) -> Connected {
+fn restore_held(core: &mut Core, env: &Env<'_>, held: Established, age: Duration) -> Connected {
     let now = env.now.mono;
-    let targets = held.targets.into_iter().map(|(attempt, target)| (attempt, restore_target(&target, env)));
-    core.resources = Resources::restored(admitted, targets, held.anchored);
     let legs = held.legs.map(|part| restore_leg(part, age, now));
     let path = Path { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true, rseq: 0 };
     core.paths = SmallVec::from_iter([Box::new(path)]);
@@ -164,24 +161,9 @@ fn restore_held(
     call
 }
 
-fn restore_guests(core: &mut Core, env: &Env<'_>, guests: Vec<StoredGuest>) {
-    for StoredGuest { is_leg_b, name, is_user } in guests {
-        core.paths[0].legs[usize::from(is_leg_b)].guest = Some(Box::new(restore_source(env, &name.into(), is_user)));
-    }
-}
-
-/// The SIP user or trunk with this name.
-fn restore_source(env: &Env<'_>, name: &Arc<str>, is_user: bool) -> Source {
-    match env.view.user(name).filter(|_| is_user) {
-        Some(user) => Source::User(user.clone()),
-        None => Source::Trunk(trunk_named(env, name)),
-    }
-}
-
 fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
-    let source = restore_source(env, &part.name, part.is_user);
     Caller {
-        source,
+        source: Source::named(env.view, &part.name, part.is_user),
         server: 0,
         flow: part.flow,
         roams: part.pinned,
@@ -206,44 +188,18 @@ fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
 }
 
 pub(crate) fn restore_leg(part: LegPart, age: Duration, now: Instant) -> Leg {
-    let since = part.timer.map_or(now, |(_, _, ran)| past(now, ran + age));
-    let timer = part.timer.map(|(seconds, we_refresh, _)| SessionTimer::new(since, seconds, we_refresh));
-    Leg {
-        dialog: part.dialog,
-        flow: part.flow,
-        previous: None,
-        pinned: part.pinned,
-        // An older node may run a timer towards a local party.
-        timer: timer.filter(|_| part.flow != LOCAL_FLOW),
-        timer_since: since,
-        updates: part.updates,
-        unanswered: 0,
-        attempt: part.attempt,
-        guest: None,
-        gone: part.gone,
-    }
+    let LegPart { dialog, flow, pinned, updates, attempt, gone, timer } = part;
+    let timer_since = timer.map_or(now, |(_, _, ran)| past(now, ran + age));
+    // An older node may run a timer towards a local party.
+    let timer = timer.filter(|_| flow != LOCAL_FLOW);
+    let timer = timer.map(|(seconds, we_refresh, _)| SessionTimer::new(timer_since, seconds, we_refresh));
+    Leg { timer, timer_since, updates, attempt, gone, ..Leg::of_dialog((dialog, flow, pinned)) }
 }
 
-pub(crate) fn restore_target(part: &TargetPart, env: &Env<'_>) -> Target {
+pub(crate) fn restore_target(part: &Party, env: &Env<'_>) -> Target {
     match part {
-        TargetPart::Trunk(name) => Target::Trunk(trunk_named(env, name)),
-        TargetPart::Registered(name) => Target::Registered(trunk_named(env, name)),
-        TargetPart::User(name) => match env.view.user(name) {
-            Some(user) => Target::User(user.clone()),
-            None => Target::Registered(trunk_named(env, name)),
-        },
+        Party::Trunk(name) => Target::Trunk(trunk_named(env.view, name)),
+        Party::Line(name) if let Some(user) = env.view.user(name) => Target::User(user.clone()),
+        Party::Registered(name) | Party::Line(name) => Target::Registered(trunk_named(env.view, name)),
     }
-}
-
-/// The trunk with this name or, if it has since been deleted, a placeholder with only the name, which the CDR needs.
-fn trunk_named(env: &Env<'_>, name: &Arc<str>) -> Arc<Trunk> {
-    env.view.trunk(name).cloned().unwrap_or_else(|| {
-        Arc::new(Trunk {
-            session_expires: 0,
-            redirect: schema::Redirect::Pass,
-            refer: schema::Referral::Pass,
-            ingress: Some(Ingress { caller_policy: CallerPolicy::Pass, ..Ingress::default() }),
-            ..Trunk::named(name)
-        })
-    })
 }

@@ -3,13 +3,21 @@
 use crate::context::{Env, Locals};
 use crate::core::Core;
 use crate::core::attempt::Signature;
+use crate::core::event::Event;
 use crate::core::transactions::{Cancelling, Client, Purpose};
-use crate::dialog::abandoned_invite;
+use crate::dialog::{abandoned_invite, replaces};
+use crate::effect::SIDES;
+use crate::identity::source::Source;
+use crate::setup::final_response;
+use crate::stored::WaitingCall;
 use crate::takeover::extension::Extension;
-use crate::takeover::format::{AnswerPart, Out, Setup, TransferPart};
+use crate::takeover::format::{Out, Setup, TransferPart};
 use crate::transfer::progress;
+use bytes::Bytes;
 use sip::{Builder, Flow, Message, Method};
 use smallvec::SmallVec;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// The operations that were in progress at the checkpoint, which a restored call must roll back or restart.
 #[derive(Clone, Debug, Default)]
@@ -19,12 +27,15 @@ pub(crate) struct Undone {
     pub(crate) transfer: Option<TransferPart>,
     /// The state of call setup, if the call was not answered yet.
     pub(crate) setup: Option<Box<(Setup, Vec<Signature>, Extension)>>,
-    /// A 2xx to the caller that waits for its ACK.
-    pub(crate) answer: Option<AnswerPart>,
+    /// Our 2xx to each side, if it waits for its ACK.
+    pub(crate) answers: [Option<Bytes>; 2],
+    /// Set if the 200 to the caller was unacknowledged at the checkpoint, so that we may still owe the callee an ACK.
+    /// Holds the CSeq of the INVITE to the callee, and whether that ACK must wait for the caller's SDP answer.
+    pub(crate) owed: Option<(u32, bool)>,
     /// The setup is too old to restart.
     pub(crate) is_overdue: bool,
-    /// Another call that was about to replace a party of this answered one.
-    pub(crate) waiting: Option<Box<crate::stored::WaitingCall>>,
+    /// Another call or a phone that was about to replace a party of this answered one.
+    pub(crate) waiting: Option<Box<WaitingCall>>,
 }
 
 impl Undone {
@@ -32,7 +43,7 @@ impl Undone {
     /// another.
     pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: Restored) {
         // A transfer that is dialled again needs the channels of its cancelled INVITEs.
-        let is_resumed = core.transfer.is_some() || core.onward.is_some();
+        let is_resumed = core.transfer.is_some() || core.programs.is_some();
         release_spare_egress(
             core,
             if is_resumed { &[] } else { &self.invites },
@@ -42,7 +53,7 @@ impl Undone {
         for out in self.invites.into_iter().filter(|out| !(is_resumed && out.flow.is_between_calls())) {
             recall(core, env, out, place);
         }
-        self.waiting.iter().for_each(|waiting| waiting.resume(core, env));
+        self.waiting.and_then(|waiting| waiting.resume(core, env, place));
         let Some(TransferPart { subscription }) = self.transfer else { return };
         core.free_spare_ports();
         match &mut core.transfer {
@@ -52,7 +63,8 @@ impl Undone {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.invites.is_empty() && matches!(self, Self { transfer: None, setup: None, answer: None, waiting: None, .. })
+        self.invites.is_empty()
+            && matches!(self, Self { transfer: None, setup: None, answers: [None, None], waiting: None, .. })
     }
 }
 
@@ -107,9 +119,38 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) 
 /// Returns a flow to the same remote address from a listener of this node. A flow through another node's socket, or
 /// between two calls, is returned unchanged.
 pub(crate) fn moved(flow: Flow, locals: &Locals) -> Flow {
-    if flow.edge != 0 || flow.is_between_calls() {
-        return flow;
+    if flow.edge != 0 || flow.is_between_calls() { flow } else { locals.flow_like(&flow, flow.remote) }
+}
+
+/// The flow for responses to an INVITE after a takeover. If its connection is gone, a new one is opened to
+/// its source address, at the port in its Via (RFC 3261 §18.2.2).
+pub(crate) fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
+    let mut flow = moved(flow, env.locals);
+    if flow.transport.is_reliable()
+        && flow.edge == 0
+        && let Some(via) = invite.top_via()
+    {
+        flow.remote = SocketAddr::new(flow.remote.ip(), via.port.unwrap_or(flow.transport.default_port()));
     }
-    let local = locals.pick(flow.transport, flow.remote).map_or(flow.local, |local| local.bound);
-    Flow::new(flow.transport, local, flow.remote)
+    flow
+}
+
+impl WaitingCall {
+    /// Lets that call or phone wait on this node, until the callee has answered or the parties have moved here.
+    pub(crate) fn resume(&self, core: &mut Core, env: &Env<'_>, place: Restored) -> Option<()> {
+        let invite = Message::parse(Bytes::from(self.invite.clone())).ok()?;
+        core.media.close_offer();
+        let request = if let Some(sender) = &self.sender {
+            let heard: Flow = postcard::from_bytes(&self.flow).ok()?;
+            let flow = if place == Restored::Here { heard } else { way_back(env, heard, &invite) };
+            let (side, source) =
+                (SIDES[usize::from(sender.is_leg_b)], Source::named(env.view, &sender.name, sender.is_user));
+            let invite = Arc::new(invite.from_source(heard.remote));
+            replaces::admit(core, env, (side, Some(source)), invite, &flow).map(Event::Request)
+        } else {
+            replaces::receive(core, env, Arc::new(invite), &Flow::between_calls())
+        };
+        core.held = request.map(Box::new).or(core.held.take());
+        self.has_caller_left.then(|| final_response::refuse(core, env, 487, 16))
+    }
 }

@@ -27,6 +27,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);
 /// Our unanswered INVITE with Replaces to the transferor's other call.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
+    pub(crate) side: MediaSide,
     pub(crate) client: u32,
     /// The call's media with the offer in that INVITE.
     pub(crate) media: Box<Media>,
@@ -44,7 +45,7 @@ pub(crate) fn link(core: &mut Core, env: &Env<'_>, by: MediaSide, asked: &Asked)
     core.pair(env, &core.guest(by, None, LinkSecurity::default()), Some(&mut media));
     let standing = media.waiting(by.other()).ok_or(488_u16)?;
     let offer = media.offer_to(by, &standing).map_err(|error| error.status())?;
-    Ok(Link { client: invite(core, env, by, other, asked, &offer), media, until: env.now.mono + TIMEOUT })
+    Ok(Link { side: by, client: invite(core, env, by, other, asked, &offer), media, until: env.now.mono + TIMEOUT })
 }
 
 /// Sends the INVITE with Replaces. From and To have each party's number as the other party knows it.
@@ -78,7 +79,7 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
 
 /// Creates the leg to the other call of an attended transfer. We refresh its session, to detect the loss of that call.
 pub(crate) fn new_leg(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Option<Leg> {
-    let mut leg = core.called_leg(env, client, message)?.of_attempt(GUEST);
+    let mut leg = Leg { attempt: GUEST, ..core.called_leg(env, client, message)? };
     let seconds = env.settings.session_expires.max(env.settings.min_se);
     leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, seconds, true)));
     Some(leg)

@@ -7,63 +7,63 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
-use crate::core::onward::{Onward, Origin};
+use crate::core::program::{Origin, Program};
 use crate::core::requester::Requester;
+use crate::effect::MediaSide;
 use crate::identity::asserted::CallerDetails;
-use crate::identity::numbers;
-use crate::menu;
 use crate::records::answered::Connected;
 use crate::setup::{gate, lookups};
+use schema::{Destination, Name};
 use sip::Message;
 use std::sync::Arc;
+use trunk::Identity;
+use trunk::caller::Names;
 
-/// The party that has called the local party of `attempt`, or an earlier one that sent the call here.
-fn origin_of(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Origin> {
-    if let Some(origin) = attempt.requester.as_ref().and_then(|requester| requester.origin.clone()) {
-        return Some(origin);
-    }
+/// The program of the menu or stream that has answered `attempt`; `None` unless a DID led there.
+pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Program> {
     let (caller, invite) = (core.caller.as_deref()?, core.invite.as_deref());
     let party = attempt.payer().unwrap_or(caller);
     let received = invite.map_or("", |invite| CallerDetails::of(invite).from);
     let forwards = invite.and_then(Message::max_forwards).map(|forwards| forwards.saturating_sub(1));
-    Some(Origin {
-        source: party.source.clone(),
-        identity: party.identity.clone(),
+    // An earlier program that sent the call here has the same origin.
+    let origin = attempt.requester.as_ref().and_then(|requester| requester.origin.clone()).unwrap_or_else(|| Origin {
+        source: party.source.name().to_string(),
+        is_user: party.source.trunk().is_none(),
+        from: party.identity.from.clone(),
+        asserted: party.identity.asserted.clone(),
+        extension: party.identity.extension.as_deref().map(str::to_owned),
+        privacy: party.identity.privacy,
+        shows_all_names: (party.identity.names != Names::None).then_some(party.identity.names == Names::All),
         is_hidden: party.hidden,
         is_late_offer: caller.is_late_offer || core.paths[0].leg(attempt.side().other()).attempt != 0,
         name: lookups::display_name(party).as_deref().unwrap_or(received).into(),
-        forwards: forwards.unwrap_or(env.settings.max_forwards),
+        forwards: forwards.unwrap_or(env.settings.max_forwards).into(),
         menus: 0,
-    })
+    });
+    let (source, answered) = (party.source.clone(), attempt.plan.answered(&party.source.account())?);
+    Some(Program { attempt: attempt.number, source, origin, answered, next: None, menu: None, until: None })
 }
 
-/// Starts the steps of the menu or stream that has answered `attempt`, if it is one.
-pub(crate) fn begin(core: &mut Core, env: &Env<'_>, attempt: &Try) {
-    let (target, side) = (&attempt.plan.target, attempt.side());
-    core.onward.take_if(|former| former.side == side || target.is_local_party());
-    // An announcement ends the call.
-    if !target.is_local_party() || target.announcement().is_some() {
-        return;
-    }
-    let Some(origin) = origin_of(core, env, attempt) else { return };
-    let Some(answered) = attempt.plan.answered(&origin.source.account()) else { return };
-    let mut onward = Box::new(Onward { side, attempt: attempt.number, origin, answered, next: None, menu: None });
-    if let Some(name) = target.menu() {
-        menu::enter(core, env, &mut onward, name);
-    }
-    core.onward = Some(onward);
+/// What the caller hears while the destination rings: the ringback of the DID's account, or the built-in one.
+pub(crate) fn ringback(env: &Env<'_>, program: &Program) -> Name {
+    let did = env.view.number(program.answered.number);
+    let owner = did.and_then(|did| env.view.account(did.account.as_ref().or(env.view.tables().owner_of(&did.to))?));
+    owner.and_then(|owner| owner.announcements.as_ref()?.ringback.clone()).unwrap_or_else(|| "ringback".into())
 }
 
 /// Routes the leg to the chosen destination; `None` if it cannot be called.
-pub(crate) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<Route> {
+pub(crate) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected, by: MediaSide, to: &Destination) -> Option<Route> {
     let seed = core.rng.next();
-    let Onward { side, origin, answered, next, .. } = core.onward.as_deref()?;
+    let Program { source, origin, answered, .. } = core.program(by)?;
+    let Origin { from, asserted, extension, privacy, shows_all_names, .. } = origin.clone();
+    let names = shows_all_names.map_or(Names::None, |all| if all { Names::All } else { Names::WithoutNumbers });
+    let identity = Identity { from, asserted, privacy, names, extension: extension.map(Box::from) };
     let did = answered.number.to_string();
-    let query = gate::query(env, numbers::origin(&origin.source), &did, seed);
-    let plan = env.view.plan_onward(origin.identity.caller_id(), &query, answered, next.as_ref()?).ok()?;
+    let query = gate::query(env, source.origin(), &did, seed);
+    let plan = env.view.plan_onward(identity.caller_id(), &query, answered, to).ok()?;
     let caller = Caller {
-        source: origin.source.clone(),
-        identity: origin.identity.clone(),
+        source: source.clone(),
+        identity,
         hidden: origin.is_hidden,
         // The fallbacks of the attempts are found from the first DID on the way to them.
         called: plan.number.map_or(did, |first| first.number.to_string()).into(),
@@ -72,15 +72,7 @@ pub(crate) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<R
         findings: None,
         ..Caller::clone(core.caller.as_ref()?)
     };
-    let (payer, origin) = (call.callee_of(*side)?.payer.clone(), Some(origin.clone()));
-    let requester = Some(Arc::new(Requester { side: *side, caller, payer, origin, referred_by: None }));
+    let (payer, origin) = (call.callee_of(by)?.payer.clone(), Some(origin.clone()));
+    let requester = Some(Arc::new(Requester { side: by, caller, payer, origin, referred_by: None }));
     Some(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
-}
-
-/// Handles a destination that cannot be called or has not answered.
-pub(crate) fn on_failure(core: &mut Core, env: &Env<'_>) {
-    let Some(mut onward) = core.onward.take() else { return };
-    onward.next = None;
-    menu::fall_back(core, env, &mut onward, "onward leg failed");
-    core.onward = Some(onward);
 }

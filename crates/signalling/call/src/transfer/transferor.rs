@@ -11,12 +11,7 @@ use sip::{Message, Method};
 
 /// Returns whether `message` is a BYE from the detached transferor, and if so drops the transferor's leg.
 pub(crate) fn takes(core: &mut Core, message: &Message) -> bool {
-    let takes = message.method() == Method::Bye
-        && core.transferor.as_ref().is_some_and(|transferor| transferor.leg.dialog.matches(message));
-    if takes {
-        core.transferor = None;
-    }
-    takes
+    core.transferor.take_if(|it| message.method() == Method::Bye && it.leg.dialog.matches(message)).is_some()
 }
 
 /// When the transferor's leg must be ended: immediately, if it still exists and no NOTIFY is pending.

@@ -112,6 +112,33 @@ fn party_that_joins_with_replaces_is_recorded_only_if_it_gets_in() {
 }
 
 #[test]
+fn replaces_completes_whichever_effect_the_node_fails_at() {
+    for (old, stays, has_offer) in [(BOB, ALICE, true), (ALICE, BOB, true), (BOB, ALICE, false)] {
+        for (fuse, hangs_up) in (0..30).flat_map(|fuse| [(fuse, false), (fuse, true)]) {
+            let mut world = with_bob([""; 4], Script { sdp: has_offer, ..Script::default() });
+            let dialog = world.agents[old].replaces().replace("%3B", ";").replace("%3D", "=").replace("%40", "@");
+            world.agents[CAROL].script.headers = vec![("Replaces", dialog)];
+            // Before its first effect, the checkpoint, the node has not accepted the request.
+            world.node.fuse = Some(1 + fuse);
+            world.act(CAROL, |carol, now| carol.call(now, "442071230000"));
+            world.run_for(Duration::from_millis(1));
+            if hangs_up {
+                world.act(old, Agent::hang_up);
+            }
+            world.run_for(SECOND);
+            world.fail_over(SECOND);
+            world.run_for(SECOND * 60);
+            let talking = [stays, CAROL, old].map(|agent| world.agents[agent].is_talking());
+            assert_eq!(talking, [true, true, false], "{old} {has_offer} {fuse} {hangs_up}\n{}", world.trace());
+            world.act(CAROL, Agent::hang_up);
+            world.run_for(SECOND * 120);
+            assert!(!world.agents[stays].is_talking(), "{fuse}\n{}", world.trace());
+            world.assert_balanced_for(fuse as u64);
+        }
+    }
+}
+
+#[test]
 fn replaces_is_rejected_if_the_senders_requirements_cannot_be_met() {
     let required = "record = true\nrecord_required = true";
     for (others, own) in [("", "srtp = 'required'"), ("media = 'bypass'", required)] {
@@ -353,4 +380,63 @@ fn keys_of_a_pickup_reach_a_caller_without_an_offer() {
     let mut last = world.node.media_updates.iter().rev().take(2);
     assert!(relays(&world, CAROL) && last.all(|update| update.protection == Protection::Passed), "{}", world.trace());
     end(world);
+}
+
+/// The SDES keys in the last SDP that an agent has received.
+fn keys_of(agent: &Agent) -> Vec<String> {
+    let sdp = String::from_utf8_lossy(agent.seen.sdp.as_ref().expect("SDP"));
+    sdp.lines().filter_map(|line| Some(line[line.find("inline:")?..].to_owned())).collect()
+}
+
+#[test]
+fn offer_in_an_early_update_replaces_the_early_answer_of_a_member_or_transfer_target() {
+    for (to, srtp) in
+        ["to = 'group:all'", "to = 'trunk:t2'"].into_iter().flat_map(|to| [(to, ""), (to, "srtp = 'required'")])
+    {
+        let carol = Script {
+            rings: vec![Ring { sdp: true, reliable: true, ..Ring::plain(100, 183) }],
+            answers: vec![Answer { after: SECOND * 5, code: 200, fork: 0 }],
+            negotiates: true,
+            requires_sdes: !srtp.is_empty(),
+            ..Script::default()
+        };
+        let mut world = calling(to, ["", "", srtp, ""], [Script::default(), Script::default(), carol]);
+        transfer(&mut world);
+        let key = keys_of(&world.agents[CAROL]).into_iter().next();
+        world.act(CAROL, |carol, now| {
+            carol.script.port = 4444;
+            let offer = carol.describe("sendrecv");
+            carol.request(now, "UPDATE", "application/sdp", &offer);
+            // Its 2xx repeats the SDP of its 183.
+            carol.script.port = 4000;
+        });
+        world.run_for(SECOND * 6);
+        assert_eq!(world.agents[CAROL].seen.replies, [(Method::Update, 200)], "{}", world.trace());
+        let relayed = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::B).expect("relayed");
+        assert_eq!(relayed.remote, "192.0.2.3:4444".parse().ok(), "{to} {srtp}");
+        let ours = if let Protection::Keys { ours, .. } = &relayed.protection { Some(ours.to_sdes()) } else { None };
+        assert_eq!((&ours, keys_of(&world.agents[CAROL]).pop()), (&key, key.clone()));
+        end(world);
+    }
+}
+
+#[test]
+fn phone_keeps_its_sdes_key_when_its_peer_is_replaced() {
+    let keyed = Script { negotiates: true, requires_sdes: true, ..Script::default() };
+    let phone = Script { user: "alice", password: Some(("alice", "p")), ..keyed.clone() };
+    let mut world = World::new(5, Faults::default(), phone, vec![keyed; 2]);
+    world.node.view = view(
+        "account = [{ name = 'acme', currency = 'EUR', plan = 'all' }]
+         user = [{ name = 'alice', account = 'acme', password = 'p', plan = 'all' }]
+         plan = [{ name = 'all', route = [{ prefix = '44', trunks = ['bob'] }, { prefix = '49', trunks = ['carol'] }] }]
+         [[trunk]]\nname = 'carol'\negress.gateways = ['192.0.2.3:5060']
+         [[trunk]]\nname = 'bob'\nrefer = 'follow'\negress.gateways = ['192.0.2.2:5060']
+         ingress = { from = ['192.0.2.2'], plan = 'all' }",
+    );
+    world.call("+442071230000");
+    world.run_for(SECOND * 2);
+    let keys = keys_of(&world.agents[ALICE]);
+    transfer(&mut world);
+    assert!(relays(&world, CAROL) && keys.len() == 1, "{}", world.trace());
+    assert_eq!(keys_of(&world.agents[ALICE]), keys);
 }

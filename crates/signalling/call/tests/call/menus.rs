@@ -382,6 +382,43 @@ fn caller_can_be_transferred_to_a_menu() {
 }
 
 #[test]
+fn menus_on_both_sides_keep_their_positions_through_a_takeover() {
+    let mut world = in_menu([answers(300), rings(), answers(300), rings()]);
+    world.node.view = view(
+        &TABLES
+            .replace("DID", "to = 'menu:main'")
+            .replace("account = \"caller\",", "account = 'caller', refer = 'follow',"),
+    );
+    let press_on_a = |world: &mut World, code| {
+        let input = Input::MediaDigit { to: MediaSide::A, digit: Digit { code, duration_ms: 80 } };
+        world.node.input(world.now, &mut world.net, 0, input);
+    };
+    press(&mut world, "45");
+    world.act(CALLER, |agent, now| agent.refer(now, "<sip:+442071230009@192.0.2.100>"));
+    world.run_for(SECOND);
+    press_on_a(&mut world, 1);
+    world.fail_over(SECOND);
+    // Neither digit is an option by itself.
+    press(&mut world, "5");
+    press_on_a(&mut world, 2);
+    world.run_for(SECOND * 2);
+    assert!(world.agents[ONE].is_talking() && world.agents[ALPHA].is_talking(), "{}", world.trace());
+    world.act(ONE, testkit::Agent::hang_up);
+    settle(&mut world);
+}
+
+#[test]
+fn menu_option_plays_an_announcement_and_the_call_ends() {
+    let did = "to = 'menu:m'\n[[menu]]\nname = 'm'\nprompt = 'no-credit'\n\
+               options = [{ digits = '1', to = 'announcement:not-allowed' }]";
+    let mut world = calling(did, [rings(), rings(), rings(), rings()]);
+    press(&mut world, "1");
+    settle(&mut world);
+    assert_eq!(prompts(&world), ["no-credit", "not-allowed"]);
+    assert_eq!(rows(&world)[1], ("announcement:not-allowed", 200, "announcement ended"));
+}
+
+#[test]
 fn loop_through_a_did_is_bounded() {
     let mut world = calling("to = 'menu:endless'", [rings(), rings(), rings(), rings()]);
     settle(&mut world);

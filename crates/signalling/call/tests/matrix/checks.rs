@@ -1,7 +1,7 @@
 //! Runs one case, and observes what its parties receive and its accounts pay.
 
 use super::media::{Relay, Rtp, is_encrypted};
-use super::scene::{CALLER, MOBILE, PARTIES, PBX, RECORDER, SECOND_LINE, Scene, TARGET};
+use super::scene::{CALLER, COLLEAGUE, MOBILE, PARTIES, PBX, RECORDER, SECOND_LINE, Scene, TARGET};
 use super::setup::{Check, Results, Setup, Takeover};
 use call::Effect;
 use call::record::Row;
@@ -17,6 +17,7 @@ const TOLERANCE_SECONDS: u64 = 3;
 pub(super) fn run(setup: &Setup, scene: &mut Scene) -> Results {
     let mut results = Results::new();
     let outcome = converse(setup, scene, &mut results);
+    scene.world.act(COLLEAGUE, Agent::hang_up);
     // After a complete call, the switch must release the other parties.
     let leaving = if outcome == "connected" { 1 } else { PARTIES };
     (0..leaving).for_each(|party| scene.world.act(party, Agent::hang_up));
@@ -46,6 +47,10 @@ fn converse(setup: &Setup, scene: &mut Scene, results: &mut Results) -> &'static
     };
     for (step, left) in setup.joining.iter().zip((0..setup.joining.len()).rev()) {
         step(scene);
+        if let (Some(Takeover::Joining { after_ms }), 0) = (setup.takeover, left) {
+            scene.world.run_for(Duration::from_millis(after_ms));
+            scene.take_over();
+        }
         scene.wait(1);
         reach(scene, Takeover::StepsLeft(left));
     }
@@ -86,7 +91,8 @@ fn observe(scene: &Scene, rtp: Rtp) -> Results {
         (Check::Audio, format!("{}, {}", forward.audio, back.audio)),
         (Check::Encryption, encryption.join(", ")),
         (Check::Recording, relay.recording().into()),
-        (Check::Siprec, agents[RECORDER..].iter().filter(|it| it.is_talking()).count().to_string()),
+        (Check::Siprec, agents[RECORDER..COLLEAGUE].iter().filter(|it| it.is_talking()).count().to_string()),
+        (Check::Colleague, if agents[COLLEAGUE].is_talking() { "joined" } else { "absent" }.into()),
         (Check::Location, if has_location { "sent" } else { "none" }.into()),
         (Check::FraudCount, Vec::from_iter(BTreeSet::from_iter(watched)).join(", ")),
     ]);

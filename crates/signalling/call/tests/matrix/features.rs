@@ -1,9 +1,9 @@
 //! The features that the matrix combines, one per line.
 
 use super::media::Rtp;
-use super::scene::{CALLER, FIRST_CARRIER, RECORDER, TARGET, change_codec, hold_and_resume, pause_recording};
+use super::scene::{CALLER, FIRST_CARRIER, RECORDER, TARGET, barge_in, change_codec, hold_and_resume, pause_recording};
 use super::setup::Check::{
-    Audio, Digits, Encryption, FraudCount, Location, Outcome, Price, Recording, Ringback, Siprec,
+    Audio, Colleague, Digits, Encryption, FraudCount, Location, Outcome, Price, Recording, Ringback, Siprec,
 };
 use super::setup::Table::{Acme, AcmeIngress, AcmeTrunks, BothAccounts, CallerTrunk, Did, Root, Screen, TargetTrunk};
 use super::setup::{Setup, Table, Takeover};
@@ -27,6 +27,7 @@ const SERVICES: &[Feature] = &[
     ("transcoding", |it| it.key(TargetTrunk, "transcode = true").party(CALLER, pcma_only).party(TARGET, pcmu_only)),
     ("DTMF in INFO", |it| it.key(TargetTrunk, "dtmf = 'info'").expect(Digits, "INFO 112")),
     ("ringback", |it| it.key(BothAccounts, "announcements.ringback = 'ringback'").expect(Ringback, "audible")),
+    ("third party", |it| it.then(barge_in).expect(Colleague, "joined")),
     ("hold music", |it| on_hold(it).key(BothAccounts, "announcements.hold = 'ringback'")),
 ];
 
@@ -61,12 +62,15 @@ const LIMITS: &[Feature] = &[
     ("carrier full", |it| refused(it).with(|it| it.policy.full.push("target"))),
     ("account full", account_full),
     ("carrier forbids", |it| first_carrier(refused(it), 403)),
+    ("transfers refused", transfers_refused),
     ("fraud limit", |it| it.key(Acme, "fraud.limits = [{ group = 'all', calls = 9 }]").expect(FraudCount, "acme")),
 ];
 
 pub(super) const TAKEOVERS: &[Feature] = &[
     ("takeover two steps early", |it| takeover(it, Takeover::StepsLeft(2))),
     ("takeover before last step", |it| takeover(it, Takeover::StepsLeft(1))),
+    ("takeover after the request to join", |it| takeover(it, Takeover::Joining { after_ms: 1 })),
+    ("takeover before the ACK of the join", |it| takeover(it, Takeover::Joining { after_ms: 3 })),
     ("takeover after last step", |it| takeover(it, Takeover::StepsLeft(0))),
     ("takeover when joined", |it| takeover(it, Takeover::Joined)),
     ("takeover when talking", |it| takeover(it, Takeover::Talking)),
@@ -112,6 +116,10 @@ fn first_carrier(setup: Setup, code: u16) -> Setup {
 
 fn refused(setup: Setup) -> Setup {
     setup.expect(Outcome, "not called")
+}
+
+fn transfers_refused(setup: Setup) -> Setup {
+    setup.with(|it| it.refuses_refer = true)
 }
 
 fn account_full(setup: Setup) -> Setup {

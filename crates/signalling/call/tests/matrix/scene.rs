@@ -20,7 +20,9 @@ pub(super) const FIRST_CARRIER: usize = 4;
 pub(super) const RIVAL: usize = 5;
 pub(super) const RECORDER: usize = 6;
 pub(super) const OTHER_RECORDER: usize = 7;
-pub(super) const PARTIES: usize = 8;
+/// A colleague of the caller, who enters the call with a Join header.
+pub(super) const COLLEAGUE: usize = 8;
+pub(super) const PARTIES: usize = 9;
 
 pub(super) const DID: &str = "+442071230000";
 pub(super) const MOBILE: &str = "+447700900123";
@@ -99,7 +101,7 @@ impl Scene {
     }
 
     fn replace_pbx(&mut self, parameters: &str) {
-        let dialog = self.world.agents[PBX].replaces().replace("%3B", ";").replace("%3D", "=").replace("%40", "@");
+        let dialog = self.world.agents[PBX].dialog_id();
         self.world.agents[TARGET].script.headers.push(("Replaces", dialog + parameters));
         self.world.act(TARGET, |agent, now| agent.call(now, DID));
     }
@@ -156,8 +158,23 @@ pub(super) fn replace(scene: &mut Scene) {
     scene.replace_pbx("");
 }
 
+/// Like [`replace`], but the PBX hangs up without waiting for its BYE.
+pub(super) fn replace_and_leave(scene: &mut Scene) {
+    replace(scene);
+    scene.world.act(PBX, Agent::hang_up);
+}
+
 pub(super) fn pick_up(scene: &mut Scene) {
     scene.replace_pbx(";early-only");
+}
+
+pub(super) fn barge_in(scene: &mut Scene) {
+    let agents = &mut scene.world.agents;
+    agents[COLLEAGUE].script = agents[CALLER].script.clone();
+    let dialog = agents[CALLER].dialog_id();
+    agents[COLLEAGUE].script.headers.push(("Join", dialog));
+    scene.world.act(COLLEAGUE, |agent, now| agent.call(now, DID));
+    scene.wait(1);
 }
 
 pub(super) fn hold_and_resume(scene: &mut Scene) {

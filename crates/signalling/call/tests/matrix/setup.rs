@@ -25,6 +25,8 @@ pub(super) enum Check {
     /// The number of recorders that are in a session.
     Siprec,
     Location,
+    /// Whether the caller's colleague is in the call.
+    Colleague,
     /// What acme pays for the target's leg.
     Price,
     /// Whether bravo pays for as long as its caller is in the call.
@@ -57,6 +59,10 @@ pub(super) enum Table {
 pub(super) enum Takeover {
     /// While this many steps of the way remain.
     StepsLeft(usize),
+    /// Within the last step, in which each message takes a millisecond.
+    Joining {
+        after_ms: u64,
+    },
     Joined,
     /// After the features' own steps, such as a hold.
     Talking,
@@ -80,6 +86,8 @@ pub(super) struct Setup {
     pub(super) target_calls: bool,
     /// A feature has no meaning in this way of joining.
     pub(super) is_excluded: bool,
+    /// The PBX may transfer only to an emergency number.
+    pub(super) refuses_refer: bool,
     pub(super) has_first_carrier: bool,
     pub(super) has_deck_on_trunk: bool,
     /// Sell rates besides that of the DID.
@@ -159,7 +167,10 @@ impl Setup {
     pub(super) fn is_possible(&self) -> bool {
         let lacks_step = matches!(self.takeover, Some(Takeover::StepsLeft(left)) if left >= self.joining.len());
         let lacks_leg_to_limit = self.target_calls && self.expected[&Check::Outcome] != "connected";
-        !self.is_excluded && !lacks_step && !lacks_leg_to_limit && (self.is_dialled || !self.is_emergency)
+        !self.is_excluded
+            && !lacks_step
+            && !lacks_leg_to_limit
+            && if self.is_emergency { self.is_dialled } else { !self.refuses_refer }
     }
 
     pub(super) fn scene(&self, view: routing::View) -> Scene {
@@ -182,6 +193,7 @@ impl Setup {
         let of_acme = format!("account = 'acme'\n{trunks}[trunk.ingress]\nplan = 'all'\n{ingress}{trunk_deck}");
         let owner: &str = if self.is_direct { &of_acme } else { "account = 'bravo'\n[trunk.ingress]\nplan = 'all'" };
         let carriers = if self.has_first_carrier { "['first', 'target']" } else { "['target']" };
+        let refer = if self.refuses_refer { "refuse" } else { "follow" };
         let gateway = |host: u8| format!("egress.gateways = ['192.0.2.{host}:5060']");
         let carrier = |host: u8| gateway(host) + "\negress.buy_deck = 'buy'";
         let location = "location = { country = 'GB', city = 'Bath', street = 'High Street', house_number = '1' }";
@@ -193,9 +205,9 @@ impl Setup {
             root + SHARED_TABLES,
             format!("[[account]]\nname = 'acme'\ncurrency = 'EUR'\nplan = 'all'\n{accounts}{acme}{account_deck}"),
             format!("[[account]]\nname = 'bravo'\ncurrency = 'EUR'\n{accounts}{deck}"),
-            format!("[[trunk]]\nname = 'caller'\n{caller}{owner}\nfrom = ['192.0.2.1']"),
+            format!("[[trunk]]\nname = 'caller'\n{caller}{owner}\nfrom = ['192.0.2.1', '192.0.2.9']"),
             format!("[[trunk]]\nname = 'target'\n{target}{}", carrier(2)),
-            format!("[[trunk]]\nname = 'pbx'\nrefer = 'follow'\n{}\n{of_acme}", gateway(3)),
+            format!("[[trunk]]\nname = 'pbx'\nrefer = '{refer}'\n{}\n{of_acme}", gateway(3)),
             "from = ['192.0.2.3', '192.0.2.4']".to_owned(),
             format!("[[trunk]]\nname = 'first'\n{}", carrier(5)),
             format!("[[trunk]]\nname = 'rival'\n{}", carrier(6)),

@@ -1,9 +1,9 @@
 //! The ways in which the target joins the caller.
 
 use super::features::Feature;
-use super::scene::{CALLER, DID, MOBILE, PBX, RIVAL};
 use super::scene::{
-    consult, dial_did, dial_target, join_lines, join_lines_and_leave, lose_stream, pick_up, press, refer, replace,
+    CALLER, DID, MOBILE, PBX, RIVAL, consult, dial_did, dial_target, join_lines, join_lines_and_leave, lose_stream,
+    pick_up, press, refer, replace, replace_and_leave,
 };
 use super::setup::{Check, Setup, Table};
 use testkit::Script;
@@ -27,6 +27,7 @@ pub(super) const WAYS: &[Feature] = &[
     ("attended transfer", |it| dialled(did(it, TO_PBX)).step(consult::<5>).step(join_lines).ignore(Check::Ringback)),
     ("transfer while ringing", |it| dialled(did(it, TO_PBX)).step(consult::<0>).step(join_lines_and_leave)),
     ("Replaces", |it| target_calls(did(it, TO_PBX)).step(replace)),
+    ("Replaces, old phone leaves", |it| target_calls(did(it, TO_PBX)).step(replace_and_leave)),
     ("pickup", |it| target_calls(did(it, TO_PBX)).step(pick_up).party(PBX, rings)),
     ("pickup after menu", |it| target_calls(did(it, TO_MENU)).step(press::<3>).step(pick_up).party(PBX, rings)),
 ];

@@ -1,7 +1,7 @@
 //! The stages of one attempt: its lookups, its egress channel, its relay ports and its INVITE.
 
 use crate::context::Env;
-use crate::core::attempt::{Try, failure_of, reason_of};
+use crate::core::attempt::{Try, failure_of};
 use crate::core::encryption::Unfit;
 use crate::core::event::{Event, Incoming};
 use crate::core::{Core, trunk_rules};
@@ -17,7 +17,7 @@ use crate::setup::{blocking, lookups, offer, pickup, provisional, write_invite};
 use lookup::Request;
 use primitives::clock::Instant;
 use sip::header::Replaces;
-use sip::{Message, Name};
+use sip::{Message, Method, Name};
 use trunk::Failure;
 
 /// Resource unavailable.
@@ -154,6 +154,13 @@ impl Stage {
                 .get(Name::Replaces)
                 .and_then(Replaces::parse)
                 .is_some_and(|it| *it.to_tag == *outgoing.attempt().tag),
+            (Event::Request(Incoming { message, .. }), Self::Trying(outgoing))
+                if outgoing.attempt().media.is_some() =>
+            {
+                message.method() == Method::Update
+                    && message.has_sdp()
+                    && message.to_tag() == Some(&outgoing.attempt().tag)
+            }
             _ => false,
         }
     }
@@ -179,7 +186,8 @@ impl Stage {
                     return Turn::Pending(Self::begin(*attempt, core, env));
                 }
                 let failover = if matches!(refused, Refused::Down) { Failover::Deferred } else { Failover::ByCause };
-                abort(core, *attempt, failure_of(refused), reason_of(refused), failover)
+                let (failure, reason) = failure_of(refused);
+                abort(core, *attempt, failure, reason, failover)
             }
             (Self::Acquiring { attempt, .. }, _) => {
                 abort(core, *attempt, Failure::Transport, "trunk did not answer", Failover::ByCause)
@@ -196,6 +204,14 @@ impl Stage {
             }
             (Self::Anchoring { attempt, .. }, _) => {
                 abort(core, *attempt, NO_PORTS, "no media port free", Failover::Never)
+            }
+            (Self::Trying(mut outgoing), Event::Request(request)) if request.message.method() == Method::Update => {
+                let attempt = outgoing.turn(core.paths[request.path].invite).ok_or(481);
+                let Err(code) = attempt.and_then(|attempt| fork::update(core, env, attempt, &request)) else {
+                    return Turn::Rings(Self::Trying(outgoing), 183);
+                };
+                core.refuse(env, request.server, code);
+                Turn::Pending(Self::Trying(outgoing))
             }
             (Self::Trying(outgoing), Event::Request(request)) => {
                 let Some(answer) = pickup::answer(core, env, outgoing.attempt(), &request) else {
@@ -295,10 +311,12 @@ fn follow(
         AttemptAction::Answered => {
             let attempt = Box::new(outgoing.into_attempt());
             let Some(path) = message.as_ref().and_then(|message| fork::confirm(core, env, &attempt, message)) else {
+                core.record_unusable_answer(env, &attempt, true);
                 let failure = Failure::Response { code: 502, q850: Some(111) };
                 return abort(core, *attempt, failure, "answer forms no dialog", Failover::ByCause);
             };
-            Turn::Answered(Answer { attempt, path, sdp: message.as_ref().and_then(|message| message.sdp()), message })
+            let sdp = message.as_ref().and_then(|message| fork::sdp_of(&core.paths[path], &attempt, message));
+            Turn::Answered(Answer { attempt, path, sdp, message })
         }
         AttemptAction::Again => {
             core.out.push_back(Effect::Checkpoint(Point::C0));

@@ -1,0 +1,70 @@
+//! The one way into a call for a party that was dialled, was transferred to, picked the call up or sent Replaces.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Try;
+use crate::core::leg::Leg;
+use crate::core::pending::Transferor;
+use crate::dialog::bye::ByeReason;
+use crate::dialog::{forward, local};
+use crate::effect::{Effect, MediaSide, Point};
+use crate::records::answered::Connected;
+use crate::steps;
+use crate::transfer::progress;
+
+/// A party whose SDP the call's media has accepted.
+pub(super) struct Party<'a> {
+    pub(super) side: MediaSide,
+    /// The transaction of the INVITE to or from it; `None` while that must wait for the caller's SDP answer.
+    pub(super) invite: Option<u32>,
+    /// The attempt that it has answered. Without one it continues the CDR rows of the party that it replaces.
+    pub(super) attempt: Option<&'a Try>,
+}
+
+/// Puts `party` into the call, and returns the call's new CDR state. Unless this is the first answer, `into` is the
+/// call so far, with the leg that replaces one of its own.
+pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Option<(&Connected, Leg)>) -> Connected {
+    let Party { side, invite, attempt } = party;
+    let replacement = core.replacement.take_if(|pending| Some(pending.server) == invite);
+    let (recording, accepted) = replacement.map_or((None, None), |pending| (pending.recording, pending.accepted));
+    let (former, leg) = into.unzip();
+    // Our 2xx cannot be taken back, so it waits for the standby.
+    let sends_answer = leg.as_ref().is_none_or(|leg| leg.guest.is_some());
+    if let Some((former, leg)) = former.zip(leg) {
+        replace(core, env, former, side, leg);
+        core.media.admit(&mut core.out, side, recording);
+        // Checkpoint, so that after a takeover the parties match the CDR rows.
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+    }
+    let call = attempt.map(|attempt| Connected::open(core, env, attempt, former)).or_else(|| former.cloned());
+    core.out.extend(sends_answer.then_some(Effect::Checkpoint(Point::C2)));
+    core.route = None;
+    match attempt.filter(|attempt| attempt.plan.target.is_local_party()) {
+        Some(attempt) => steps::start(core, env, attempt),
+        None => core.set_program(side, None),
+    }
+    // The ACK follows the CDR and the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
+    // whereas an acknowledged one waits for a BYE.
+    match accepted {
+        Some(it) => local::respond(core, env, &it.request, it.passed.as_ref(), it.sdp, it.late),
+        None => invite.into_iter().for_each(|invite| forward::confirm(core, env, invite, b"")),
+    }
+    Connected { left: None, ..call.expect("a call begins with an attempt") }
+}
+
+/// Ends the leg on `side` in favour of `leg`. A transferor is notified first, unless it suppressed the subscription.
+fn replace(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide, leg: Leg) {
+    core.drop_pending(env);
+    let subscription = core.transfer.take_if(|it| it.by == side).and_then(|transfer| transfer.subscription);
+    match subscription {
+        Some(subscription) => progress::notify(core, env, subscription, 200),
+        None => core.bye(env, side, &ByeReason::Unspecified),
+    }
+    let credentials = core.credentials_for(core.paths[0].leg(side));
+    core.forget_leg(env, side);
+    let old = std::mem::replace(core.paths[0].leg_mut(side), leg);
+    core.count_end(&call.end_of(side, env), &old, side, call);
+    if subscription.is_some() && !old.gone {
+        core.transferor = Some(Box::new(Transferor { side, leg: old, credentials }));
+    }
+}

@@ -1,0 +1,198 @@
+//! The steps from which menus, announcements, streams and transfers are composed, and their runner.
+//!
+//! Each side of an answered call is at no more than one [`Step`]. [`current`] derives it from checkpointed state and
+//! the tables, so a node that takes over continues with the same step. [`run`] executes it, and [`finish`] passes its
+//! [`Outcome`] to the side's program, which moves to the next one.
+
+mod menu;
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Try;
+use crate::core::event::Event;
+use crate::core::pending::Transfer;
+use crate::core::program::Program;
+use crate::dialog::{digits, replaces};
+use crate::effect::{Effect, MediaSide, Point, StreamRequest, StreamStart};
+use crate::input::StreamEnd;
+use crate::media::NOT_RECORDED;
+use crate::records::answered::Connected;
+use crate::transfer::onward;
+use primitives::clock::Instant;
+use schema::{Destination, Name};
+use sip::Message;
+use std::sync::Arc;
+use std::time::Duration;
+use transcoder::Digit;
+
+/// One thing that the switch does for the party on the other side.
+pub(crate) enum Step {
+    /// Plays an announcement to its end.
+    Play(Name),
+    /// Plays a prompt, which a digit interrupts.
+    Collect(Name),
+    /// Stays silent for this long, or until a digit.
+    Wait(Duration),
+    /// Exchanges audio and digits with a WebSocket service.
+    Stream(Name),
+    /// Records the call and plays the notice. It runs beside the steps of both sides until the call ends.
+    Record,
+    /// Calls a party, which takes this side when it answers.
+    Dial(Dialled),
+    /// Gives this side to the party of the other call that this REFER names.
+    Join(Arc<Message>),
+}
+
+/// The target of [`Step::Dial`].
+pub(crate) enum Dialled {
+    /// A trunk, user, number, ring group or further local party, at the cost of the DID that led to the program.
+    Destination(Destination),
+    /// The target of this REFER, at the cost of its sender.
+    Referred(Arc<Message>),
+}
+
+/// How a step has ended. A successful dial or join has no outcome, because it ends the program.
+pub(crate) enum Outcome {
+    Done,
+    Digit(char),
+    /// The call is to go to this destination instead.
+    Diverted(Destination),
+    /// With the CDR reason, in case the program has no fallback.
+    Failed(&'static str),
+}
+
+/// The step that `side` is at; `None` for a party that only talks.
+pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Step> {
+    let refer = core.transfer.as_ref().filter(|it| it.by == side).and_then(|it| it.refer.clone());
+    Some(match (refer, core.program(side)) {
+        (Some(refer), _) if replaces::names_dialog(&refer) => Step::Join(refer),
+        (Some(refer), _) => Step::Dial(Dialled::Referred(refer)),
+        (_, Some(Program { next: Some(to), .. })) => Step::Dial(Dialled::Destination(to.clone())),
+        (_, Some(Program { menu: Some(position), .. })) => menu::step(env, position)?,
+        _ if let Some(name) = core.trunk_at(side)?.stream() => Step::Stream(name.into()),
+        _ => Step::Play(core.trunk_at(side)?.announcement()?.into()),
+    })
+}
+
+/// Starts the steps of the local party that has answered `attempt`.
+pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try) {
+    let target = &attempt.plan.target;
+    let mut program = target.menu().or(target.stream()).and_then(|_| onward::program(core, env, attempt));
+    let entered = program.as_mut().zip(target.menu()).map_or(Ok(()), |(program, name)| menu::enter(program, name));
+    core.set_program(attempt.side(), program);
+    begin(core, env, attempt.side(), entered);
+}
+
+/// Ends the step of `side`, and begins the next one.
+pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: Outcome) {
+    let mut program = core.program_mut(side);
+    program.iter_mut().for_each(|program| (program.next, program.until) = (None, None));
+    let moved = match (program, outcome) {
+        (Some(program), Outcome::Diverted(to)) => {
+            program.next = Some(to);
+            Ok(())
+        }
+        (Some(program), outcome) if program.menu.is_some() => menu::next(env, program, outcome),
+        (_, Outcome::Failed(reason)) => Err(reason),
+        _ => Err("announcement ended"),
+    };
+    core.out.extend(moved.is_ok().then_some(Effect::Checkpoint(Point::C4)));
+    begin(core, env, side, moved);
+}
+
+/// Starts the sound of the step to which a program has `moved`, or ends the call with the program's reason.
+fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, moved: Result<(), &'static str>) {
+    let (prompt, repeats) = match moved.map(|()| current(core, env, side)) {
+        Err(reason) => return core.events.push_back(Event::Hangup { reason }),
+        Ok(Some(Step::Play(name) | Step::Collect(name))) => (Some(name), false),
+        Ok(Some(Step::Dial(_) | Step::Join(_))) => (core.program(side).map(|it| onward::ringback(env, it)), true),
+        Ok(_) => (None, false),
+    };
+    core.media.set_prompt(&mut core.out, side, prompt, repeats);
+}
+
+/// Executes the call's steps, and returns an event if one has ended. `call` is `None` unless the call is established.
+/// Steps that need the listener's attention or a new leg wait until the call `is_ready`.
+pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_ready: bool) -> Option<Event> {
+    core.media.services.as_ref()?;
+    let recording = core.media.has_recording().then_some((MediaSide::A, Step::Record));
+    let sides = [MediaSide::B, MediaSide::A].map(|side| Some((side, call.and(current(core, env, side))?)));
+    let mut is_streaming = false;
+    for (side, step) in recording.into_iter().chain(sides.into_iter().flatten()) {
+        let is_done = match step {
+            Step::Collect(_) | Step::Wait(_) | Step::Dial(_) if !is_ready || core.transfer.is_some() => false,
+            Step::Play(_) | Step::Collect(_) => !core.media.has_prompt(side),
+            Step::Wait(time) => *core.program_mut(side)?.until.get_or_insert(env.now.mono + time) <= env.now.mono,
+            Step::Stream(name) => {
+                // A call has one stream at a time.
+                is_streaming = is_streaming || stream(core, call?, side, name);
+                false
+            }
+            Step::Record => {
+                if core.media.update_recording(&mut core.out, call.is_some()) && !core.has_emergency_service() {
+                    return Some(Event::Hangup { reason: NOT_RECORDED });
+                }
+                false
+            }
+            // The transferring state continues from here.
+            Step::Dial(_) | Step::Join(_) => {
+                core.transfer.get_or_insert_with(|| Transfer::new(side, None, None));
+                false
+            }
+        };
+        if is_done {
+            finish(core, env, side, Outcome::Done);
+            return Some(Event::Timer);
+        }
+    }
+    if !is_streaming {
+        core.media.set_stream(&mut core.out, None);
+    }
+    core.media.update_playback(&mut core.out, env, call.is_some()).then_some(Event::Timer)
+}
+
+/// When the next [`Step::Wait`] ends.
+pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+    core.programs.as_ref()?.iter().flatten().filter_map(|program| program.until).min()
+}
+
+/// Handles a digit from the media engine for the party on `to`.
+pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Digit) {
+    match (current(core, env, to), digit.key()) {
+        (Some(Step::Collect(_) | Step::Wait(_)), Some(key)) => finish(core, env, to, Outcome::Digit(key)),
+        (_, Some(key)) if core.media.stream().is_some_and(|(side, _)| side == to) => {
+            core.out.push_back(Effect::Stream(Box::new(StreamRequest::Digit(key))));
+        }
+        _ => digits::queue(core, to, digit),
+    }
+}
+
+/// Keeps the stream of `side` running. Its parameters follow from the CDR state of its leg, so a node that takes the
+/// call over starts the same stream again. Returns `false` if that leg has none.
+fn stream(core: &mut Core, call: &Connected, side: MediaSide, name: Name) -> bool {
+    let Some(callee) = call.callee_of(side) else { return false };
+    if core.media.set_stream(&mut core.out, Some((side, callee.attempt))) {
+        let is_withheld = core.caller.as_ref().is_none_or(|caller| caller.hidden);
+        core.out.push_back(Effect::Stream(Box::new(StreamRequest::Start(StreamStart {
+            name,
+            attempt: callee.attempt,
+            party: side.other(),
+            account: callee.account.clone(),
+            caller: if is_withheld { "anonymous".into() } else { callee.caller_out.clone() },
+            called: callee.called_out.clone(),
+        }))));
+    }
+    true
+}
+
+/// Handles the end of the stream of `attempt`, unless the call has stopped that stream itself.
+pub(crate) fn on_stream_end(core: &mut Core, env: &Env<'_>, attempt: u32, end: StreamEnd) {
+    let Some((side, _)) = core.media.stream().filter(|(_, running)| *running == attempt) else { return };
+    let outcome = match end {
+        StreamEnd::Finished => Outcome::Failed("stream ended"),
+        StreamEnd::Deleted => Outcome::Failed("stream deleted"),
+        StreamEnd::Unreachable(fallback) if core.program(side).is_some() => Outcome::Diverted(fallback),
+        StreamEnd::Unreachable(_) | StreamEnd::Lost => Outcome::Failed("stream unreachable"),
+    };
+    finish(core, env, side, outcome);
+}
