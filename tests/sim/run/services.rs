@@ -48,16 +48,11 @@ impl Run<'_> {
         at_once(async { Ok(task.await?) }).expect("it has finished")
     }
 
-    /// Starts the fraud, events, mail and recordings. Returns the number of calls so far, which may lack events.
+    /// Starts the fraud, mail and recordings. Returns the number of calls so far, which may lack events.
     pub(super) fn engage_services(&mut self) -> u64 {
-        let subscribe = |(_, node): (_, Running)| {
-            // Events are recorded for an hour after a stream has closed.
-            node.runtime().spawn(async move {
-                drop(node.control.events().subscribe(events::Filter::default(), None).await.expect("subscribes"));
-            })
-        };
-        let subscribing: Vec<_> = self.fleet.up().map(subscribe).collect();
-        self.until("events are recorded", |_| subscribing.iter().all(|task| task.is_finished()));
+        self.until("events are recorded for the webhook", |run| {
+            run.fleet.up().all(|(_, node)| node.control.events().is_recording())
+        });
         self.load.is_stealing.set(true);
         self.setup.submissions.is_on.set(true);
         self.load.offered.get()
