@@ -81,11 +81,11 @@ impl Invoicing {
             let empty = self.compute(name, move |billing| Ok(billing.call_sums(period))).await;
             sums.extend(empty.ok().map(|empty| (name.clone(), empty)));
         }
-        let (tables, principal) = (self.tables.clone(), self.principal.clone());
+        let (tables, principal, began) = (self.tables.clone(), self.principal.clone(), self.began);
         let read = move || {
             let store = SharedTotals::new(store)?;
             let unowned = invoicing::survey(&store, view.tables(), period, &mut sums)?;
-            Ok((Self { tables, store: Some(Arc::new(store)), principal }, sums, unowned))
+            Ok((Self { tables, store: Some(Arc::new(store)), principal, began }, sums, unowned))
         };
         supervise::blocking(read).await.map_err(|error: invoicing::Error| problem(&error))
     }
