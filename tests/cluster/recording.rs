@@ -18,17 +18,17 @@ const NOTICE_HZ: u32 = 2000;
 const OTHER_ACCOUNT: &str = "[[account]]\nname = \"other\"\ncurrency = \"EUR\"";
 
 /// The recording of a call, as one node's API serves it.
-struct Recording(String);
+pub(crate) struct Recording(String);
 
 impl Recording {
     /// That of the only live call.
-    fn of_live_call(node: &str) -> Self {
+    pub(crate) fn of_live_call(node: &str) -> Self {
         let calls: Value = serde_json::from_str(&send("GET", &format!("{node}/api/v1/calls"), "", "").1).expect("JSON");
         Self(format!("{node}/api/v1/calls/{}/recording", calls["calls"][0]["id"].as_str().expect("a call")))
     }
 
     /// The status and body of a GET request with these headers.
-    fn get(&self, path: &str, headers: &[(&str, &str)]) -> (u16, Vec<u8>) {
+    pub(crate) fn get(&self, path: &str, headers: &[(&str, &str)]) -> (u16, Vec<u8>) {
         let request = ureq::get(format!("{}{path}", self.0)).config().http_status_as_error(false).build();
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let mut response = request.call().expect("the node responds");
@@ -44,12 +44,12 @@ impl Recording {
         }
     }
 
-    fn set_paused(&self, is_paused: bool) -> u16 {
+    pub(crate) fn set_paused(&self, is_paused: bool) -> u16 {
         send("PATCH", &self.0, "application/json", &format!("{{\"paused\":{is_paused}}}")).0
     }
 
     /// The reason and the milliseconds of each gap.
-    fn gaps(&self) -> Vec<(String, u64)> {
+    pub(crate) fn gaps(&self) -> Vec<(String, u64)> {
         let described: Value = serde_json::from_slice(&self.get("", &[]).1).expect("JSON");
         let gap = |gap: &Value| Some((gap["reason"].as_str()?.to_owned(), gap["duration_ms"].as_u64()?));
         described["gaps"].as_array().into_iter().flatten().filter_map(gap).collect()
@@ -182,7 +182,8 @@ fn recordings_continue_and_stay_paused_when_their_node_is_killed() {
     // Beyond the silence, only the audio in the dead node's memory is lost.
     let most = silence.as_millis() as u64 + 4000;
     assert!(matches!(&gaps[..], [(reason, ms)] if reason == "takeover" && *ms < most), "{gaps:?}");
-    let ends_paused = || paused.gaps().last().is_some_and(|(reason, _)| reason == "paused");
-    wait_until("the new node's part is stored", WAIT, || paused.gaps().iter().any(|gap| gap.0 == "takeover"));
+    // The node may have failed before it stored the start of the pause, which then follows a takeover gap.
+    let ends_paused = || paused.gaps().last().is_some_and(|(reason, ms)| reason == "paused" && *ms >= 1000);
+    wait_until("the new node's part is stored", WAIT, ends_paused);
     assert!(ends_paused() && !paused.tones()[0].contains(&NOTICE_HZ), "{:?}", paused.gaps());
 }

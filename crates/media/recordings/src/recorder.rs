@@ -23,6 +23,8 @@ pub struct Recorder {
     /// The accounts that may listen, until the first frame.
     accounts: Option<Vec<String>>,
     segment: Option<Segment>,
+    /// The last frame was paused.
+    is_paused: bool,
     emit: Box<dyn FnMut(Object) + Send>,
 }
 
@@ -30,7 +32,7 @@ impl Recorder {
     /// Creates a recorder that passes its objects to `emit`, which must not block.
     #[must_use]
     pub fn new(call: String, accounts: Vec<String>, emit: Box<dyn FnMut(Object) + Send>) -> Self {
-        Self { call, accounts: Some(accounts), segment: None, emit }
+        Self { call, accounts: Some(accounts), segment: None, is_paused: false, emit }
     }
 
     /// Adds a frame. The audio of a paused one is kept only for the accounts that have not paused.
@@ -42,6 +44,7 @@ impl Recorder {
         }
         let Frame { at, is_paused, samples: [a, b], .. } = *frame;
         let pause = is_paused.then(|| frame.unpaused.accounts.clone());
+        let begins_pause = !std::mem::replace(&mut self.is_paused, is_paused) && is_paused;
         if self.segment.as_ref().is_some_and(|open| open.pause != pause || open.at.0 + u64::from(open.ms) != at.0) {
             self.flush();
         }
@@ -51,7 +54,8 @@ impl Recorder {
             let interleaved: Vec<i16> = a.into_iter().zip(b).flat_map(<[i16; 2]>::from).collect();
             segment.samples.extend(transcoder::to_ulaw(&interleaved));
         }
-        if segment.ms >= SEGMENT_MS {
+        // The start of a pause is stored at once, so that it is known even if this node fails.
+        if segment.ms >= SEGMENT_MS || begins_pause {
             self.flush();
         }
     }
