@@ -5,6 +5,7 @@ mod accounts;
 mod addresses;
 mod backups;
 mod bans;
+mod bridges;
 mod calls;
 mod changes;
 mod clocks;

@@ -72,7 +72,19 @@ impl Handset {
 
     /// Sends an INVITE and does not wait. The previous call and its audio are forgotten.
     pub fn dial(&self, node: &str, number: &str) {
-        self.0.with(|endpoint, line| line.dial(endpoint, udp(node), number));
+        self.0.with(|endpoint, line| line.dial(endpoint, udp(node), number, ""));
+    }
+
+    /// Joins the call of another handset (RFC 3911), and returns the code of the final response.
+    #[track_caller]
+    pub fn join(&self, node: &str, other: &Self) -> u16 {
+        let header = other.0.with(|endpoint, line| {
+            let id = line.call.expect("there is a call");
+            let (call_id, tag) = (&endpoint[id].call_id, endpoint[id].remote_tag.as_deref().unwrap_or_default());
+            format!("Join: {call_id};to-tag={tag};from-tag={}\r\n", id.tag())
+        });
+        self.0.with(|endpoint, line| line.dial(endpoint, udp(node), "join", &header));
+        self.final_response()
     }
 
     /// Places a call and returns the code of its final response.

@@ -26,9 +26,11 @@ impl Line {
         self.call.map(|id| endpoint[id].state)
     }
 
-    pub(super) fn dial(&mut self, endpoint: &mut Endpoint, node: Flow, number: &str) {
+    pub(super) fn dial(&mut self, endpoint: &mut Endpoint, node: Flow, number: &str, headers: &str) {
         self.reset(endpoint);
-        self.call = Some(endpoint.call(CALLER, number, node, &self.stream.describe(None)));
+        let from = format!("sip:{CALLER}@{}", self.stream.address().ip());
+        let id = *self.call.insert(endpoint.open(&from, &format!("sip:{number}@{}", node.remote), node));
+        endpoint.request(id, "INVITE", headers, &self.stream.describe(None));
     }
 
     /// Answers the call that rings; `false` if there is none.

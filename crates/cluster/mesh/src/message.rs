@@ -49,6 +49,8 @@ pub enum Kind {
     Auth = 60,
     /// The DIDs that expect a callback from an emergency service. Since protocol 12.
     Callbacks = 210,
+    /// Reports and audio between the calls of a bridge. Since protocol 16.
+    Bridge = 220,
 }
 
 impl Kind {
@@ -75,6 +77,7 @@ impl Kind {
             20 => Self::Reach,
             60 => Self::Auth,
             210 => Self::Callbacks,
+            220 => Self::Bridge,
             _ => return None,
         })
     }

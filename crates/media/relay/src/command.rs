@@ -68,7 +68,7 @@ impl Command {
         match self {
             Self::Release(_) | Self::Adopt(_) | Self::Listen(..) => true,
             Self::Engine(_, command) => {
-                matches!(&**command, EngineCommand::Configure(Some(plan)) if plan.is_paused)
+                matches!(&**command, EngineCommand::Configure(Some(plan)) if plan.is_paused || !plan.links.is_empty())
                     || matches!(**command, EngineCommand::PlayLive { .. })
             }
             Self::Open(_) | Self::Change(..) | Self::Update(..) | Self::Locate(..) | Self::Watch(_) => false,

@@ -12,7 +12,8 @@ use crate::slots::{Endpoint, Endpoints};
 use crate::socket::open_pair;
 use crate::sys::reserve_descriptors;
 use crate::{
-    EngineCommand, Error, ForkTarget, Listener, Options, Port, Purpose, Remote, SessionId, Side, Update, strays,
+    EngineCommand, Error, ForkTarget, LinkSender, Listener, Options, Port, Purpose, Remote, SessionId, Side, Update,
+    strays,
 };
 use dtls::Identity;
 use parking_lot::Mutex;
@@ -66,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) shards: Vec<ShardState>,
     /// The sessions that have streams to an external recorder.
     pub(crate) forks: Mutex<FxHashMap<(SessionId, String), ForkTargets>>,
+    pub(crate) links: std::sync::OnceLock<LinkSender>,
     pub(crate) lease: Lease,
     sequence: AtomicU64,
     exhausted: AtomicU64,
@@ -112,8 +114,18 @@ impl Handle {
         let (pool, forks) = (Mutex::new(pool), Mutex::default());
         let (sequence, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
         let still = options.still.then(NullRelay::default);
-        let shared =
-            Shared { options, interfaces, pool, shards, forks, lease: Lease::default(), sequence, exhausted, still };
+        let shared = Shared {
+            options,
+            interfaces,
+            pool,
+            shards,
+            forks,
+            links: Default::default(),
+            lease: Lease::default(),
+            sequence,
+            exhausted,
+            still,
+        };
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -240,6 +252,11 @@ impl Handle {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
             let _ = shard.queue.push(Command::Engine(id, Box::new(command)));
         }
+    }
+
+    /// Sets the receiver of the audio between the calls of a bridge, unless there is one.
+    pub fn send_links_with(&self, sender: impl FnOnce() -> LinkSender) {
+        self.shared.links.get_or_init(sender);
     }
 
     /// Sets or removes a listener to a session's audio. It receives frames while the session has an engine, and is

@@ -37,7 +37,7 @@ pub use counters::Gauges;
 pub use error::Error;
 pub use event::{Event, Events, Rtcp, SideStats, Stats, Tap};
 pub use handle::{Allocation, Handle, Ports};
-pub use listeners::{Listener, Purpose};
+pub use listeners::{LinkSender, Listener, Purpose};
 pub use media::{
     Component, EngineCommand, ForkTarget, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side,
     Stage, Update,

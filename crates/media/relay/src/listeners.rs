@@ -5,6 +5,9 @@ use transcoder::{FRAME_SAMPLES, Frame};
 /// Receives a call's audio every 20 ms. It runs on an engine worker and must not block.
 pub type Listener = Box<dyn FnMut(&Frame) + Send>;
 
+/// Delivers audio to another call of a bridge. It runs on an engine worker and must not block.
+pub type LinkSender = Box<dyn Fn(transcoder::LinkFrame) + Send + Sync>;
+
 /// What a listener uses the audio for. A session has at most one listener per purpose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Purpose {

@@ -261,6 +261,8 @@ pub enum EngineCommand {
         /// What to play; `None` stops the playback.
         playback: Option<transcoder::Playback>,
     },
+    /// Passes on audio from another call of the bridge.
+    Link(transcoder::LinkFrame),
     /// Plays live audio to a side instead of the other side's audio.
     PlayLive {
         /// The side that hears it.

@@ -8,19 +8,30 @@ use crate::{Keys, Progress, Refused};
 use primitives::clock::Wall;
 use smallvec::SmallVec;
 
+/// The roll-over counters that are searched: three days of packets every 20 ms.
+const SEARCHED_ROUNDS: u8 = 198;
+
 /// Decrypts and authenticates the packets of one direction, rejecting replays.
 pub struct Unprotector {
     transform: Transform,
     streams: Streams,
     /// The sender has reset a roll-over counter, and [`Self::take_reset`] has not reported that yet.
     was_reset: bool,
+    /// The roll-over counter to try for the next packet of an unknown stream: see [`Self::search_rollover`].
+    search: Option<u8>,
 }
 
 impl Unprotector {
     /// Creates a context for these keys. It resumes from `progress`, or starts afresh if that is empty.
     #[must_use]
     pub fn new(keys: &Keys, progress: &Progress, now: Wall) -> Self {
-        Self { transform: Transform::new(keys), streams: progress.streams(now), was_reset: false }
+        Self { transform: Transform::new(keys), streams: progress.streams(now), was_reset: false, search: None }
+    }
+
+    /// Allows for streams that began long before this context. Each packet that fails moves the search for their
+    /// roll-over counter on, so it costs no more than any other forged packet.
+    pub const fn search_rollover(&mut self) {
+        self.search = Some(0);
     }
 
     /// Creates a context for the same sender after a key change. The sender should keep its roll-over counters (RFC
@@ -32,7 +43,12 @@ impl Unprotector {
             is_renewed: true,
             ..Stream::new(former.ssrc)
         };
-        Self { transform: Transform::new(keys), streams: self.streams.iter().map(stream).collect(), was_reset: false }
+        Self {
+            transform: Transform::new(keys),
+            streams: self.streams.iter().map(stream).collect(),
+            was_reset: false,
+            search: self.search,
+        }
     }
 
     /// Unprotects an RTP packet in place and returns its new length.
@@ -44,10 +60,14 @@ impl Unprotector {
         let header = Header::parse(packet).ok_or(Refused::Malformed)?;
         let Some(stream) = self.streams.get(header.ssrc) else {
             let mut stream = Stream::new(header.ssrc);
-            let length = settle(&self.transform, &mut stream, packet, header)?;
+            let length = begin(&self.transform, &mut self.search, &mut stream, packet, header)?;
             self.streams.add(stream);
             return Ok(length);
         };
+        // Its RTCP may have come first.
+        if self.search.is_some() && stream.expected.is_none() && stream.rtp.is_empty() {
+            return begin(&self.transform, &mut self.search, stream, packet, header);
+        }
         if stream.expected.is_some() || stream.is_renewed || stream.rtp.highest() == 0 {
             let before = stream.rtp.highest();
             let length = settle(&self.transform, stream, packet, header)?;
@@ -105,6 +125,22 @@ impl Unprotector {
     pub fn progress(&mut self, now: Wall) -> Progress {
         Progress::of(now, 0, &mut self.streams)
     }
+}
+
+/// Unprotects the first packet of a stream, and advances any `search` for its rollover counter.
+fn begin(
+    transform: &Transform,
+    search: &mut Option<u8>,
+    stream: &mut Stream,
+    packet: &mut [u8],
+    header: Header,
+) -> Result<usize, Refused> {
+    stream.expected = search.map(|round| u64::from(round) * ROUND + u64::from(header.sequence));
+    let opened = settle(transform, stream, packet, header);
+    stream.expected = None;
+    // One try covers three counters.
+    *search = search.map(|round| if opened.is_ok() { 0 } else { (round + 3) % SEARCHED_ROUNDS });
+    opened
 }
 
 /// Unprotects a packet whose rollover counter is uncertain, by trying candidates until one authenticates. A stream's

@@ -298,3 +298,21 @@ proptest! {
         let _ = (protector.seal_rtp(&mut packet.clone(), length), protector.seal_rtcp(&mut packet, length));
     }
 }
+
+#[test]
+fn rollover_counter_of_a_running_stream_is_found_only_on_request() {
+    for searches in [false, true] {
+        let (mut protector, mut unprotector) = pair(Suite::AesCm128HmacSha1_80);
+        if searches {
+            unprotector.search_rollover();
+        }
+        let packets = (0..50_u16).map(|step| step.wrapping_mul(10_000)).chain(40_000..40_010).map(|sequence| {
+            let mut packet = [rtp(sequence), vec![0; TRAILER]].concat();
+            let length = protector.seal_rtp(&mut packet, rtp(sequence).len()).expect("a new index");
+            packet[..length].to_vec()
+        });
+        let opened =
+            Vec::from_iter(packets)[50..].iter_mut().filter_map(|packet| unprotector.open_rtp(packet).ok()).count();
+        assert_eq!(opened, if searches { 8 } else { 0 });
+    }
+}

@@ -1,4 +1,4 @@
-//! The media engine: transcoding, DTMF conversion and playback for the audio stream of one call.
+//! The media engine: transcoding, DTMF conversion, playback and mixing for the audio stream of one call.
 //!
 //! Decrypted packets and the time go in; RTP, RTCP and digits come out. The engine has no sockets, threads or clock.
 //! Unless it only listens, it sends one RTP stream of its own to each party, whatever the source of the audio, so a
@@ -13,6 +13,7 @@ mod conceal;
 mod digits;
 mod fork;
 mod g729;
+mod mixer;
 mod native;
 mod opus;
 mod packetizer;
@@ -32,10 +33,12 @@ pub use clip::{Clip, Playback};
 pub use codec::{Codec, Encoding};
 pub use digits::Digit;
 pub use fork::Fork;
-pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Plan, Unpaused};
+pub use mixer::LinkFrame;
+pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Link, Plan, Unpaused};
 pub use playout::Playout;
 pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
 
+use mixer::Mixer;
 use path::Path;
 use primitives::clock::{Instant, Now};
 use reception::{Order, Reception, is_event};
@@ -86,6 +89,7 @@ pub struct Engine {
     /// A moment on both clocks, from which the wall time in RTCP is derived.
     origin: Now,
     tap: Option<Box<Tap>>,
+    mixer: Option<Box<Mixer>>,
     seed: u64,
     /// A clip was played under a passive plan. The engine's streams then continue, because their sequence numbers may
     /// have overtaken the parties' own.
@@ -97,7 +101,16 @@ impl Engine {
     #[must_use]
     pub fn new(now: Now, seed: u64, plan: Plan) -> Self {
         let paths = [0, 1].map(|to| Path::new(now.mono, primitives::splitmix::mix(seed) ^ to as u64, &plan, to));
-        Self { plan, receptions: Default::default(), paths, origin: now, tap: None, seed, keeps_streams: false }
+        Self {
+            plan,
+            receptions: Default::default(),
+            paths,
+            origin: now,
+            tap: None,
+            mixer: None,
+            seed,
+            keeps_streams: false,
+        }
     }
 
     /// The current plan.
@@ -121,6 +134,25 @@ impl Engine {
             self.paths.iter_mut().enumerate().for_each(|(to, path)| path.set_plan(&plan, to));
         }
         self.plan = plan;
+        self.mixer.iter_mut().for_each(|mixer| mixer.set_plan(&self.plan));
+        if self.mixer.take_if(|_| self.plan.links.is_empty()).is_some() {
+            self.paths.iter_mut().for_each(|path| path.is_mixed = false);
+        }
+    }
+
+    /// Whether the plan has links for which the next [`Self::handle_timeout`] must start the mixer.
+    fn lacks_mixer(&self) -> bool {
+        self.mixer.is_none() && !self.plan.links.is_empty()
+    }
+
+    /// Processes audio from a linked call. A frame of any other call, or of the wrong length, is dropped.
+    pub fn handle_link_frame(&mut self, frame: &LinkFrame) {
+        self.mixer.iter_mut().for_each(|mixer| mixer.handle_frame(frame));
+    }
+
+    /// The next frame for a linked call. Call it after each [`Self::handle_timeout`] until it returns `None`.
+    pub fn poll_link_frame(&mut self) -> Option<LinkFrame> {
+        self.mixer.as_mut()?.outgoing.pop_front()
     }
 
     /// Processes an RTP packet from party `from`.
@@ -135,6 +167,9 @@ impl Engine {
         let order = self.receptions[from].record(now, packet, format);
         if let Some(tap) = self.tap.as_mut().filter(|_| !self.paths[1 - from].is_repeating()) {
             tap.hear(now, from, packet, &self.plan.legs[from]);
+        }
+        if let Some(mixer) = &mut self.mixer {
+            mixer.parties.hear(now, from, packet, &self.plan.legs[from]);
         }
         if self.is_passive() {
             return self.note_relayed(now, from, packet, format, order);
@@ -198,8 +233,15 @@ impl Engine {
     pub fn handle_timeout(&mut self, now: Instant, mut out: impl FnMut(usize, Output<'_>)) {
         let wall = self.origin.after(now.since(self.origin.mono)).wall;
         let is_passive = self.is_passive();
+        if self.lacks_mixer() {
+            self.mixer.insert(Box::new(Mixer::new(Now { mono: now, wall }))).set_plan(&self.plan);
+            self.paths.iter_mut().for_each(|path| path.is_mixed = true);
+        }
+        if let Some(mixer) = &mut self.mixer {
+            mixer.handle_timeout(now, &self.plan, &mut self.paths, self.tap.as_deref_mut(), &mut out);
+        }
         for (to, (path, reception)) in self.paths.iter_mut().zip(&mut self.receptions).enumerate() {
-            let mut tap = self.tap.as_mut().filter(|_| path.is_playing());
+            let mut tap = self.tap.as_mut().filter(|_| path.is_playing() && !path.is_mixed);
             let sink = &mut |output: Output<'_>| {
                 tap.iter_mut().for_each(|tap| tap.hear_played(now, to, output, &self.plan.legs[to]));
                 if !is_passive {
@@ -232,6 +274,8 @@ impl Engine {
     #[must_use]
     pub fn poll_timeout(&self) -> Instant {
         let due = self.paths[0].poll_timeout().min(self.paths[1].poll_timeout());
+        let due = if self.lacks_mixer() { self.origin.mono } else { due };
+        let due = self.mixer.as_ref().map_or(due, |mixer| due.min(mixer.parties.poll_timeout()));
         self.tap.as_ref().map_or(due, |tap| due.min(tap.poll_timeout()))
     }
 }

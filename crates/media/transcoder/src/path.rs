@@ -1,7 +1,7 @@
 //! Everything that is sent to one party: the other party's audio, forwarded or transcoded, its digits, and clips.
 //!
 //! One source feeds the stream at a time. In order of precedence they are digits, a clip, live audio and the other
-//! party's audio.
+//! party's audio. In a bridge, the mixer reads the last three and sends their mix with the other calls.
 
 use crate::clip::{MAX_LAG, Playback, Player};
 use crate::codec::{Encoder, NARROWBAND, WIDEBAND};
@@ -9,9 +9,10 @@ use crate::digits::{DigitAction, Digits, Phase, Source};
 use crate::packetizer::Packetizer;
 use crate::reception::Order;
 use crate::sender::{Header, Position, Sender};
+use crate::tap::Samples;
 use crate::tones::{self, Detected};
 use crate::transcoder::{Gap, Transcoder};
-use crate::{Codec, Content, Digit, DigitMethod, EventFormat, Format, Output, Packet, Plan, Playout, Sink};
+use crate::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Output, Packet, Plan, Playout, Sink};
 use primitives::clock::Instant;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,6 +55,8 @@ pub(crate) struct Path {
     player: Option<Player>,
     /// Live audio, and when its next frame is due.
     live: Option<(Arc<Playout>, Instant)>,
+    /// The mixer supplies the audio.
+    pub(crate) is_mixed: bool,
 }
 
 impl Path {
@@ -69,6 +72,7 @@ impl Path {
             digits: Digits::default(),
             player: None,
             live: None,
+            is_mixed: false,
         };
         path.set_plan(plan, to);
         path.sender.position.clock_hz = path.clock_hz;
@@ -117,6 +121,7 @@ impl Path {
                 self.digits.handle_event(now, packet, format.clock_hz);
                 self.send_digits(now, out);
             }
+            (Content::Audio(_), _) if self.is_mixed && !self.detects_tones => self.skip_sequence(order),
             (Content::Audio(codec), forward_as) if can_encode && (forward_as.is_none() || self.detects_tones) => {
                 if order != Order::Late {
                     self.transcode(now, packet, codec, out);
@@ -160,6 +165,9 @@ impl Path {
     pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut Sink<'_>) {
         self.digits.expire(now);
         self.send_digits(now, out);
+        if self.is_mixed {
+            return;
+        }
         while self.player.as_ref().is_some_and(|player| player.due <= now) {
             if self.send_clip_frame(now, out).is_none() {
                 self.player = None;
@@ -170,12 +178,17 @@ impl Path {
 
     pub(crate) fn poll_timeout(&self) -> Instant {
         let live = self.live.as_ref().map(|(_, due)| *due);
-        let timers = [self.digits.poll_timeout(), self.player.as_ref().map(|player| player.due), live];
-        timers.into_iter().flatten().fold(self.sender.report_due, Instant::min)
+        let frames = [self.player.as_ref().map(|player| player.due), live].into_iter().filter(|_| !self.is_mixed);
+        frames.chain([self.digits.poll_timeout()]).flatten().fold(self.sender.report_due, Instant::min)
     }
 
     pub(crate) fn play_live(&mut self, now: Instant, playout: Option<Arc<Playout>>) {
         self.live = playout.map(|playout| (playout, now));
+        self.skip_live();
+    }
+
+    /// Notes a gap in the live or mixed audio.
+    pub(crate) fn skip_live(&mut self) {
         if self.feed == Feed::Live {
             self.feed = Feed::Idle;
         }
@@ -183,7 +196,7 @@ impl Path {
 
     /// Whether Tandem's own audio replaces the other party's.
     pub(crate) fn is_playing(&self) -> bool {
-        self.player.is_some() || self.live.is_some()
+        self.player.is_some() || self.live.is_some() || self.is_mixed
     }
 
     /// Whether music or ringback is playing, so that the other party does not expect to be heard.
@@ -330,19 +343,43 @@ impl Path {
     }
 
     fn send_live_frames(&mut self, now: Instant, out: &mut Sink<'_>) {
-        let is_interrupted = self.is_dialling() || self.player.is_some();
-        let Some((playout, due)) = &mut self.live else { return };
-        if now.since(*due) > MAX_LAG {
-            (*due, self.feed) = (now, Feed::Idle);
-        }
-        while *due <= now {
-            *due = *due + Duration::from_millis(USUAL_PTIME_MS.into());
-            let Some(packetizer) = self.packetizer.as_mut().filter(|_| !is_interrupted) else { continue };
-            if std::mem::replace(&mut self.feed, Feed::Live) != Feed::Live {
-                packetizer.restart(self.sender.resume_at(now));
+        let is_interrupted = self.is_dialling() || self.player.is_some() || self.packetizer.is_none();
+        while let Some((playout, due)) = self.live.as_mut().filter(|(_, due)| *due <= now) {
+            if now.since(*due) > MAX_LAG {
+                (*due, self.feed) = (now, Feed::Idle);
             }
-            packetizer.push(now, NARROWBAND, &crate::from_ulaw(&playout.next_frame()), &mut self.sender, out);
+            *due = *due + Duration::from_millis(USUAL_PTIME_MS.into());
+            if !is_interrupted {
+                let samples = crate::from_ulaw(&playout.next_frame());
+                self.send_live(now, &samples, out);
+            }
         }
+    }
+
+    /// Sends a frame of live or mixed audio, unless a digit replaces it.
+    pub(crate) fn send_live(&mut self, now: Instant, samples: &[i16], out: &mut Sink<'_>) {
+        let is_dialling = self.is_dialling();
+        let Some(packetizer) = self.packetizer.as_mut().filter(|_| !is_dialling) else { return };
+        if std::mem::replace(&mut self.feed, Feed::Live) != Feed::Live {
+            packetizer.restart(self.sender.resume_at(now));
+        }
+        packetizer.push(now, NARROWBAND, samples, &mut self.sender, out);
+    }
+
+    /// The next frame of the live audio, for the mixer.
+    pub(crate) fn take_live_frame(&mut self, now: Instant) -> Option<Samples> {
+        let (playout, due) = self.live.as_mut()?;
+        *due = now;
+        crate::from_ulaw(&playout.next_frame()).try_into().ok()
+    }
+
+    /// The next frame of the clip, for the mixer.
+    pub(crate) fn take_clip_frame(&mut self, now: Instant) -> Option<Samples> {
+        let codec = Codec::Pcmu;
+        let ulaw = Encoding { codec, number: 0, ptime_ms: USUAL_PTIME_MS as u16, max_bitrate: codec.max_bitrate(None) };
+        let samples = self.player.as_mut()?.next_frame(now, &ulaw).map(crate::from_ulaw);
+        self.player.take_if(|_| samples.is_none());
+        samples?.try_into().ok()
     }
 
     /// Sends the clip's next frame. Returns `None` if the playback is over.

@@ -15,6 +15,21 @@ pub struct Plan {
     pub is_paused: bool,
     /// The recordings that the pause does not apply to.
     pub unpaused: Unpaused,
+    /// The other calls of the bridge. With any, the engine mixes, and the plan must not be passive.
+    pub links: Vec<Link>,
+    /// Whether those calls hear the clips for legs A and B too, as they do the prompts of a menu.
+    pub shares_clips: [bool; 2],
+}
+
+/// The exchange of audio with another call of the bridge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// The ID of this call.
+    pub own_call: u128,
+    /// The ID of the other call.
+    pub call: u128,
+    /// The leg, 0 or 1, in whose channel listeners receive the other call's audio.
+    pub leg: usize,
 }
 
 /// The recordings that continue while another account has paused its own.
@@ -118,11 +133,12 @@ impl Plan {
     pub fn estimated_load(&self) -> u32 {
         const FORWARDING: u32 = 1_000;
         let coding = |leg: &Leg| match (leg.formats.first(), leg.encoding.map(|encoding| encoding.codec)) {
-            (Some(Format { forward_as: Some(_), .. }), _) | (_, None | Some(Codec::Pcma | Codec::Pcmu)) => 0,
+            (Some(Format { forward_as: Some(_), .. }), _) if self.links.is_empty() => 0,
+            (_, None | Some(Codec::Pcma | Codec::Pcmu)) => 0,
             (_, Some(Codec::G722)) => 2_000,
             (_, Some(Codec::G729)) => 5_000,
             (_, Some(Codec::Opus | Codec::Amr(_))) => 10_000,
         };
-        FORWARDING + self.legs.iter().map(coding).sum::<u32>()
+        FORWARDING * (1 + self.links.len() as u32) + self.legs.iter().map(coding).sum::<u32>()
     }
 }

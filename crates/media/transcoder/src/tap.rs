@@ -24,9 +24,12 @@ const DELAY: Duration = Duration::from_millis(60);
 const USUAL_LEAD: u64 = 800;
 const MAX_LEAD: u64 = 8000;
 /// The highest sample of a quiet packet, about -42 dBFS.
-const QUIET: u16 = 256;
+pub(crate) const QUIET: u16 = 256;
 /// The most packets of a channel that wait for an earlier one.
 const MAX_HELD: usize = 16;
+
+/// One channel of a [`Frame`].
+pub(crate) type Samples = [i16; FRAME_SAMPLES];
 
 /// 20 ms of a call's audio at 8 kHz.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +38,7 @@ pub struct Frame {
     pub at: Wall,
     /// The audio of legs A and B. What Tandem plays to a party is mixed into the other leg's audio.
     pub samples: [[i16; FRAME_SAMPLES]; 2],
-    /// The parties of legs A and B alone.
+    /// The parties of legs A and B, each with those that have joined it, without what is played.
     pub voices: [[i16; FRAME_SAMPLES]; 2],
     /// The audio was received while recording was paused.
     pub is_paused: bool,
@@ -171,8 +174,8 @@ impl Channel {
 /// The tap of one call.
 pub(crate) struct Tap {
     origin: Now,
-    /// The audio from legs A and B, and then what is played to them.
-    channels: [Channel; 4],
+    /// The audio from legs A and B, what is played to them, and the linked calls beside them.
+    channels: [Channel; 6],
     /// The position of the next frame.
     next: u64,
     /// The end of the audio that was received during a pause.
@@ -188,8 +191,7 @@ impl Tap {
 
     /// Adds a packet in one of `leg`'s formats to a channel.
     pub(crate) fn hear(&mut self, now: Instant, channel: usize, packet: &Packet<'_>, leg: &Leg) {
-        let position = now.since(self.origin.mono).as_micros() as u64 / SAMPLE_MICROS;
-        let arrival = Arrival { format: leg.format(packet.payload_type), at: now, position };
+        let arrival = Arrival { format: leg.format(packet.payload_type), at: now, position: self.position(now) };
         self.channels[channel].hear(arrival, packet, self.next);
     }
 
@@ -200,6 +202,19 @@ impl Tap {
         let (sequence, timestamp) = (u16::from_be_bytes([s0, s1]), u32::from_be_bytes([t0, t1, t2, t3]));
         let packet = Packet { payload_type: kind & 0x7f, marker: false, sequence, timestamp, ssrc: 0, payload };
         self.hear(now, 2 + to, &packet, leg);
+    }
+
+    /// Adds a frame of the mixer: what is `played` to a party, and the `linked` calls that share its channel.
+    pub(crate) fn hear_mixed(&mut self, now: Instant, party: usize, played: &Samples, linked: &Samples) {
+        let position = self.position(now);
+        for (index, samples) in [(2 + party, played), (4 + party, linked)] {
+            samples[..].clone_into(&mut self.channels[index].decoded);
+            self.channels[index].place(Gap::Pause(0), position, self.next);
+        }
+    }
+
+    fn position(&self, now: Instant) -> u64 {
+        now.since(self.origin.mono).as_micros() as u64 / SAMPLE_MICROS
     }
 
     /// The recordings that may have the next frame; `None` if no pause applies to it.
@@ -222,10 +237,12 @@ impl Tap {
     pub(crate) fn poll_frame(&mut self, now: Instant, plan: &Plan) -> Option<Frame> {
         (self.poll_timeout() <= now).then(|| {
             let (at, pause) = (self.origin.after(self.elapsed()).wall, self.pause(plan));
-            let [a, b, to_a, to_b] = self.channels.each_mut().map(|channel| channel.take_frame(self.next));
+            let [a, b, to_a, to_b, with_a, with_b] =
+                self.channels.each_mut().map(|channel| channel.take_frame(self.next));
             self.next += FRAME_SAMPLES as u64;
-            let samples = [(a, to_b), (b, to_a)]
-                .map(|(voice, played)| std::array::from_fn(|index| voice[index].saturating_add(played[index])));
+            let add = |one: Samples, other: Samples| std::array::from_fn(|at| one[at].saturating_add(other[at]));
+            let (a, b) = (add(a, with_a), add(b, with_b));
+            let samples = [add(a, to_b), add(b, to_a)];
             Frame { at, samples, voices: [a, b], is_paused: pause.is_some(), unpaused: pause.unwrap_or_default() }
         })
     }

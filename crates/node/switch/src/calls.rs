@@ -5,6 +5,7 @@
 //! both legs, free its resources and close its CDR with `internal_error`.
 
 mod actor;
+pub(crate) mod bridges;
 pub mod call_ref;
 mod crash;
 pub(crate) mod dependents;
@@ -137,10 +138,11 @@ impl Calls {
         if self.stopping.load(Ordering::Relaxed) {
             return Err("stopping");
         }
-        self.takes_emergency()
+        self.takes_emergency()?;
+        if self.effects.records.stores() { Ok(()) } else { Err("no_records") }
     }
 
-    /// Like [`Self::takes_new`], for an emergency call, which a stopping node still accepts.
+    /// Like [`Self::takes_new`], for an emergency call, which a node accepts while it stops or cannot store CDRs.
     pub(crate) fn takes_emergency(&self) -> Result<(), &'static str> {
         if !self.cluster.names_calls() {
             return Err("no_shard");
@@ -148,7 +150,7 @@ impl Calls {
         if !self.contexts.tables.is_whole() {
             return Err("tables_astray");
         }
-        if self.effects.records.stores() { Ok(()) } else { Err("no_records") }
+        Ok(())
     }
 
     /// The number of active calls, including moved calls whose media is still relayed here.

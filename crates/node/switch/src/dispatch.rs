@@ -297,7 +297,7 @@ impl Dispatcher {
                 Builder::response(request, 200, None, &self.tag())
                     .header(Name::Allow, ALLOW)
                     .header(Name::Accept, "application/sdp")
-                    .header(Name::Supported, "100rel, timer, replaces")
+                    .header(Name::Supported, "100rel, timer, replaces, join")
                     .finish()
             }),
             Method::Bye | Method::Prack | Method::Update | Method::Info | Method::Refer => {
@@ -390,7 +390,7 @@ impl Dispatcher {
 
     /// Responds to a request statelessly (RFC 3261 §8.2.7).
     fn answer(&self, bytes: &[u8], flow: Flow, respond: impl FnOnce(&Message) -> Bytes) {
-        self.parsed(bytes, flow, |request| match unsupported(&request, &["100rel", "timer", "replaces"]) {
+        self.parsed(bytes, flow, |request| match unsupported(&request, &["100rel", "timer", "replaces", "join"]) {
             Some(extensions) => self.refuse_extensions(&request, flow, extensions),
             None => self.calls.effects.outlet.send_back(respond(&request), &request, &flow),
         });

@@ -223,8 +223,8 @@ impl CallEffects {
                 self.done(|| self.trunks.count(&event))
             }
             Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
-            // These two are handled by the calling code.
-            Effect::Checkpoint(_) | Effect::Ended => Performed::Done,
+            // These are handled by the calling code.
+            Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Ended => Performed::Done,
         }
     }
 

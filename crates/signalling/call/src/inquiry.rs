@@ -18,4 +18,6 @@ pub enum Reply {
     Lookup(lookup::Outcome),
     /// The downloads are over, and their results are in the cache.
     Certificates,
+    /// The decision of the call that a Join header names: a SIP status and a CDR reason, or 0 if it accepts.
+    Join(u16, String),
 }

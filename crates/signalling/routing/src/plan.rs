@@ -124,6 +124,28 @@ pub struct Plan {
     pub candidates: Vec<Candidate>,
 }
 
+impl Plan {
+    /// The leg from a party of `account` to the bridge of the call with the ID `call`. It stays within the account, so
+    /// it is free.
+    #[must_use]
+    pub fn of_bridge(account: Option<&Name>, call: &str) -> Self {
+        let trunk = Trunk { account: account.cloned(), session_expires: 0, ..Trunk::named(Trunk::BRIDGE) };
+        let attempt = Attempt(AttemptDetails {
+            target: Target::Trunk(Arc::new(trunk)),
+            called: call.into(),
+            plan: None,
+            prefix: Prefix::default(),
+            ring_seconds: None,
+            forwarded_by: None,
+            bill_to: None,
+            caller: CallerId::default(),
+            ported: None,
+            member: None,
+        });
+        Self { attempts: [attempt].into_iter().collect(), ..Self::default() }
+    }
+}
+
 /// Where an attempt goes.
 #[derive(Clone, Debug)]
 pub enum Target {

@@ -212,6 +212,12 @@ impl Agent {
         format!("{call}%3Bto-tag%3D{to}%3Bfrom-tag%3D{from}")
     }
 
+    /// Like [`Self::replaces`], as the value of a Replaces or Join header.
+    #[must_use]
+    pub fn dialog_id(&self) -> String {
+        self.replaces().replace("%3B", ";").replace("%3D", "=").replace("%40", "@")
+    }
+
     /// Silently drops its call and all dialogs.
     pub fn forget(&mut self) {
         self.dialogs.clear();

@@ -252,6 +252,9 @@ impl Trunk {
         self.name.strip_prefix(Self::MENU)
     }
 
+    /// The name of the stand-in trunk through which a party reaches the other calls of a bridge.
+    pub const BRIDGE: &str = "bridge:join";
+
     /// Whether this is a stand-in trunk whose calls the switch answers itself.
     #[must_use]
     pub fn is_local_party(&self) -> bool {
@@ -261,7 +264,7 @@ impl Trunk {
     /// [`Self::is_local_party`] for a trunk's name, as in a CDR.
     #[must_use]
     pub fn names_local_party(name: &str) -> bool {
-        [Self::ANNOUNCEMENT, Self::MENU, Self::STREAM].iter().any(|prefix| name.starts_with(prefix))
+        [Self::ANNOUNCEMENT, Self::MENU, Self::STREAM, Self::BRIDGE].iter().any(|prefix| name.starts_with(prefix))
     }
 
     /// The name of the announcement, if this is its stand-in trunk.

@@ -24,6 +24,8 @@ pub(super) struct Guard {
     sealers: u64,
     /// The next keys may already have encrypted packets, so their streams need new SSRCs.
     may_reuse_keys: bool,
+    /// The parties encrypt from end to end. A bridge continues with their keys, in the middle of their streams.
+    is_passed: bool,
 }
 
 #[derive(Default)]
@@ -73,6 +75,8 @@ impl Guard {
         let former = std::mem::take(&mut self.state);
         // A key can come back: after T.38, after a failed transfer, or when an earlier fork answers.
         self.may_reuse_keys |= matches!(&former, State::Keyed(keyed) if keyed.protector.is_used());
+        let was_passed = std::mem::replace(&mut self.is_passed, matches!(protection, Protection::Passed));
+        self.may_reuse_keys |= was_passed;
         self.state = match (protection, former) {
             (Protection::Clear | Protection::Passed, _) => State::Open,
             (Protection::Awaited, _) => State::Shut,
@@ -88,9 +92,13 @@ impl Guard {
             }
             (Protection::Keys { ours, theirs }, State::Open | State::Shut) => {
                 let [sealed, opened] = progress.map_or_else(Default::default, |progress| (*progress).clone());
+                let mut unprotector = Unprotector::new(&theirs, &opened, wall);
+                if was_passed {
+                    unprotector.search_rollover();
+                }
                 State::Keyed(Box::new(Keyed {
                     protector: self.protector(now, wall, &ours),
-                    unprotector: Unprotector::new(&theirs, &opened, wall),
+                    unprotector,
                     inherited: Some(sealed).filter(|sealed| !sealed.is_empty()),
                     ours,
                     theirs,

@@ -117,6 +117,7 @@ impl Worker {
             EngineCommand::Info { from, digit } => {
                 slot.drive(&mut self.tally, |engine, out| engine.handle_info(now, from.index(), digit, out));
             }
+            EngineCommand::Link(frame) => slot.drive(&mut self.tally, |engine, _| engine.handle_link_frame(&frame)),
             EngineCommand::PlayLive { to, playout } => {
                 slot.drive(&mut self.tally, |engine, _| engine.play_live(now, to.index(), playout));
             }
@@ -154,6 +155,9 @@ impl Worker {
             if slot.service.as_mut().and_then(|service| service.armed.take_if(|armed| *armed == due)).is_some() {
                 slot.drive(&mut self.tally, |engine, out| engine.handle_timeout(now, out));
                 slot.deliver_frames(now);
+                if let (Some(service), Some(send)) = (&mut slot.service, self.handle.shared.links.get()) {
+                    std::iter::from_fn(|| service.engine.poll_link_frame()).for_each(send);
+                }
                 self.timers.arm(slot);
             }
         }

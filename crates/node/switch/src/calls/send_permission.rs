@@ -39,6 +39,12 @@ impl SendPermission {
         }
     }
 
+    /// Whether a call may report to the other calls of its bridge. A copy that another node may have taken over must
+    /// not end them on its own initiative.
+    pub(super) fn may_report(self, ends_unasked: bool) -> bool {
+        self == Self::Free || (self == Self::Restricted && !ends_unasked)
+    }
+
     /// Whether an effect must wait until this node is known to own the call, because it sends an in-dialog request that
     /// no party has `asked` for. A party's own request is safe to forward, because after a takeover it would have gone
     /// to the new node.

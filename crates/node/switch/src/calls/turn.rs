@@ -486,6 +486,8 @@ impl Turn<'_> {
                     self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
                     inter_call::send(self.here, bytes);
                 }
+                Effect::Bridge(report) if !permission.may_report(report.1.status != 0 && !asked) => {}
+                Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
                 Effect::Event(Event::Moved { remote, outcome }) => {
                     self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
                     self.here.takeover.moved(self.slot, now.mono, remote, outcome);

@@ -3,7 +3,7 @@
 
 use super::carried::Carried;
 use super::{Wire as _, auth_events};
-use crate::calls::{Calls, dependents};
+use crate::calls::{Calls, bridges, dependents};
 use crate::dispatch::Dispatcher;
 use crate::registrations::Registrations;
 use bytes::Bytes;
@@ -70,6 +70,7 @@ impl Receiver for MessageReceiver {
             }),
             Kind::Auth => auth_events::receive(&inside.calls.contexts.auth, &message.body),
             Kind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
+            Kind::Bridge => bridges::receive(&inside.calls, &message.body).is_some(),
             Kind::Lines => inside.dispatcher.events.answer(&message.body, reply),
             Kind::Call => inside.calls.effects.deliveries.answer(&message.body, reply),
             Kind::Dependents => {

@@ -2,7 +2,8 @@
 //!
 //! Nothing about the formats is stored separately, so a node that takes the call over derives the same plan.
 
-use crate::effect::{Effect, EngineRequest, MediaSide, Payload as RelayPayload};
+use crate::effect::{Effect, EngineRequest, MediaSide, Payload as RelayPayload, SIDES};
+use crate::media::bridge::{Bridge, Cue, Member};
 use crate::media::recoding::{USUAL_PTIME, is_live_audio, lists};
 use crate::media::services::{Profile, Services, is_event, same_format};
 use crate::media::{Media, handshake, relay_config};
@@ -11,7 +12,7 @@ use sip::sdp::{Media as Stream, Payload, Protocol, Session};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::mem::discriminant;
-use transcoder::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Plan};
+use transcoder::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Link, Plan};
 
 /// The audio of a call with services.
 pub(super) struct Audio {
@@ -20,8 +21,9 @@ pub(super) struct Audio {
     pub(super) transcoded: Option<String>,
     /// The party that the other has put on hold with music.
     pub(super) held: Option<MediaSide>,
-    /// Whether the parties of legs A and B accept audio from us.
+    /// Whether the parties of legs A and B accept audio from us, and whether they may send any.
     pub(super) receives: [bool; 2],
+    pub(super) sends: [bool; 2],
     /// Whether anything is converted, played or recorded.
     needs_engine: bool,
 }
@@ -44,6 +46,16 @@ impl Audio {
             is_event: format.content == Content::Events,
         };
         self.plan.legs[side.index()].formats.iter().map(payload).collect()
+    }
+}
+
+impl Bridge {
+    /// Follows a new SDP negotiation, which also ends any early media of ours.
+    pub(super) fn follow(&mut self, out: &mut VecDeque<Effect>, audio: Option<&Audio>) {
+        (self.has_audio, self.is_opaque) = (audio.is_some(), audio.is_some_and(Audio::is_opaque));
+        (self.held, self.receives) = audio.map_or((None, [true; 2]), |audio| (audio.held, audio.receives));
+        self.stop(out, MediaSide::A, &[Cue::Early]);
+        self.playing.iter_mut().flatten().for_each(|playing| playing.is_sent &= self.has_audio);
     }
 }
 
@@ -111,7 +123,7 @@ impl<'a> Negotiation<'a> {
     /// The configured method or, failing that, the best that the party supports.
     fn digits(&self) -> DigitMethod {
         let events = self.received.payloads().filter(is_event).min_by_key(|events| events.clock != self.codec().clock);
-        match (self.profile.dtmf, events) {
+        match (self.profile.method(), events) {
             (Some(Dtmf::Info), _) => DigitMethod::Info,
             (Some(Dtmf::Inband), _) => DigitMethod::Tones,
             (Some(Dtmf::Rfc4733) | None, Some(Payload { number, clock, .. })) => {
@@ -154,15 +166,26 @@ impl Media {
             let is_held = listener.received.direction().receives() && !holder.received.direction().receives();
             is_held && holder.profile.hold.is_some() && listener.encoding(holder).is_some()
         };
-        let held = [MediaSide::A, MediaSide::B].into_iter().find(hears_music);
-        let plays = held.is_some() || services.has_local_party() || services.player.is_warning();
+        let link =
+            |it: &Member| Link { own_call: it.calls[0].to_bits(), call: it.calls[1].to_bits(), leg: it.side.index() };
+        let (bridge, links) = (&services.bridge, Vec::from_iter(services.bridge.members.iter().map(link)));
+        let held = SIDES.into_iter().find(hears_music).filter(|_| links.is_empty());
+        let warns = SIDES.into_iter().any(|to| bridge.cue(to) == Some(Cue::Warning));
+        let plays = held.is_some() || services.has_local_party() || warns || !links.is_empty();
         let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));
-        let needs_engine = !is_passive || services.is_recorded();
-        let pause = services.pause();
-        let (is_paused, unpaused) = (pause.is_some(), pause.unwrap_or_default());
-        let plan = Plan { stream: u8::try_from(stream).ok()?, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused };
+        let (needs_engine, pause) = (!is_passive || bridge.is_shared(), bridge.pause());
+        let (stream, is_paused, unpaused) = (u8::try_from(stream).ok()?, pause.is_some(), pause.unwrap_or_default());
+        let shares_clips = [of_b, of_a].map(|speaker| speaker.is_local() && !speaker.is_stream);
+        let plan = Plan { stream, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused, links, shares_clips };
         let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());
-        Some(Audio { plan, transcoded, held, receives, needs_engine })
+        Some(Audio {
+            plan,
+            transcoded,
+            held,
+            receives,
+            sends: legs.map(|leg| leg.sent.direction().receives()),
+            needs_engine,
+        })
     }
 
     /// The audio of the negotiated session.

@@ -72,7 +72,7 @@ impl Media {
         if !self.has_prompt(side) {
             let services = self.services.get_or_insert_default();
             let own = [side.other(), side].into_iter().find_map(|side| services.profile(side).ringback.clone());
-            self.set_prompt(out, side, Some(own.unwrap_or_else(|| Name::from("ringback"))), true);
+            self.set_prompt(out, side, Some(Name::from(own.as_deref().unwrap_or("ringback"))), true);
             self.restore_playback();
             self.reconfigure_engine(out);
         }
@@ -80,7 +80,7 @@ impl Media {
 
     /// Whether the relay carries the media, and plays no music on hold.
     pub(crate) fn can_play_progress(&self) -> bool {
-        !self.bypasses() && self.services.as_ref().is_none_or(|services| services.player.held.is_none())
+        !self.bypasses() && self.services.as_ref().is_none_or(|services| services.bridge.held.is_none())
     }
 
     /// Notes that a new party has entered on `side`, and adds a `recording` that had to wait for that.
@@ -105,7 +105,7 @@ impl Media {
         if let Some((policy, link)) = former.security_of(side) {
             self.reach(side, policy, link);
         }
-        self.services.take_if(|own| former.services.is_none() && own.pauses.is_none());
+        self.services.take_if(|own| former.services.is_none() && own.bridge.pauses.is_none());
         if let (Some(services), Some(former)) = (&mut self.services, &former.services) {
             (services.profiles[side.index()], services.transcodes) = (former.profile(side).clone(), former.transcodes);
         }

@@ -39,12 +39,12 @@ impl Media {
         let allowed = &self.legs[to.index()].codecs.clone();
         let session = self.received(to.other()).map(Arc::new).or_else(|| self.waiting(to.other()))?;
         if let Some(recoded) = self.recoding().and_then(|_| self.history(to).repeat(&session, narrow)) {
-            return self.write_formats(to, &recoded, &recoding::widened(allowed, &recoded)).ok();
+            return self.write_formats(to, &recoded, &recoding::widened(allowed, &recoded), true).ok();
         }
         let agreed = if narrow { self.agreed_codecs() } else { None };
         let codecs = agreed.or_else(|| allowed.clone());
-        let narrowed = self.write_offer(to, &session, &codecs);
-        narrowed.or_else(|_| self.write_offer(to, &session, &None)).ok()
+        let narrowed = self.write_offer(to, &session, &codecs, true);
+        narrowed.or_else(|_| self.write_offer(to, &session, &None, true)).ok()
     }
 
     /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. It

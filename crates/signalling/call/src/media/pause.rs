@@ -2,31 +2,12 @@
 
 use crate::effect::{Effect, MediaSide, Point};
 use crate::media::Media;
+use crate::media::bridge::{Bridge, PauseReport, Pauses};
 use crate::stored::StoredPauses;
-use primitives::clock::Instant;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 /// Stands for every account, in a pause by the operator.
 const ALL: &str = "*";
-
-/// The progress of reporting the pauses to a linked call. A node that takes over reports them again.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum PauseReport {
-    #[default]
-    Due,
-    /// In the request of this client transaction.
-    Sent(u32),
-    RetryAt(Instant),
-    Confirmed,
-}
-
-/// The pauses of a call that has had any.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Pauses {
-    pub(super) stored: StoredPauses,
-    /// For legs A and B.
-    pub(crate) reports: [PauseReport; 2],
-}
 
 impl Pauses {
     /// Restores the pauses of a checkpoint. An older node stores only whether the whole recording `is_paused`.
@@ -37,8 +18,8 @@ impl Pauses {
 
     /// The pauses that do not come from the calls behind `side`.
     pub(crate) fn towards(&self, side: MediaSide) -> impl Iterator<Item = &String> {
-        let StoredPauses { own, behind_a, behind_b } = &self.stored;
-        own.iter().chain(if side == MediaSide::A { behind_b } else { behind_a })
+        let StoredPauses { own, behind_a, behind_b, joined } = &self.stored;
+        own.iter().chain(joined).chain(if side == MediaSide::A { behind_b } else { behind_a })
     }
 
     /// Whether the recording of an account is paused. One that belongs to no account follows every pause.
@@ -48,14 +29,23 @@ impl Pauses {
     }
 }
 
+impl Bridge {
+    /// The pauses that do not come from the member with the index `to`.
+    pub(super) fn paused_for(&self, to: usize) -> Vec<String> {
+        let own = self.pauses.iter().flat_map(|it| [&it.stored.own, &it.stored.behind_a, &it.stored.behind_b]);
+        let others = self.members.iter().enumerate().filter(|(at, _)| *at != to).map(|(_, it)| &it.received.0.paused);
+        BTreeSet::from_iter(own.chain(others).flatten()).into_iter().cloned().collect()
+    }
+}
+
 impl Media {
     pub(crate) fn pauses(&self) -> Option<&Pauses> {
-        self.services.as_ref()?.pauses.as_deref()
+        self.services.as_ref()?.bridge.pauses.as_deref()
     }
 
     /// The call's pauses, which are created if it has had none.
     pub(crate) fn pauses_mut(&mut self) -> &mut Pauses {
-        self.services.get_or_insert_default().pauses.get_or_insert_default()
+        self.services.get_or_insert_default().bridge.pauses.get_or_insert_default()
     }
 
     /// Pauses or resumes a recording that has started, for one `account` or for all.
@@ -85,8 +75,17 @@ impl Media {
         self.apply_pauses(out);
     }
 
+    /// Applies the pauses that the members have reported.
+    pub(super) fn follow_members(&mut self, out: &mut VecDeque<Effect>) {
+        let joined: Vec<_> = self.members().iter().flat_map(|member| member.received.0.paused.clone()).collect();
+        if self.pauses().map_or(&[][..], |pauses| &pauses.stored.joined) != joined {
+            (self.pauses_mut().stored.joined, self.pauses_mut().reports) = (joined, [PauseReport::Due; 2]);
+            self.apply_pauses(out);
+        }
+    }
+
     fn apply_pauses(&self, out: &mut VecDeque<Effect>) {
-        if self.services.as_ref().is_some_and(|services| services.player.has_audio) {
+        if self.services.as_ref().is_some_and(|services| services.bridge.has_audio) {
             self.reconfigure_engine(out);
         }
         // Also if nothing has changed: a repeated request waits for this checkpoint.

@@ -147,7 +147,8 @@ impl Media {
     /// change. The others are removed only for a required recording, because the receiver may have nothing else.
     pub(super) fn decodable_first(&self, offer: &Session) -> Option<Session> {
         let has_music = |services: &Services| services.profiles.iter().any(|profile| profile.hold.is_some());
-        let services = self.services.as_deref().filter(|it| (it.is_recorded() || has_music(it)) && !self.bypasses())?;
+        let services =
+            self.services.as_deref().filter(|it| (it.bridge.is_shared() || has_music(it)) && !self.bypasses())?;
         let is_opaque = |payload: &Payload<'_>| {
             !payload.is_auxiliary() && services.profiles.iter().all(|profile| profile.convertible(payload).is_none())
         };
@@ -219,7 +220,8 @@ impl Services {
         added.retain(|payload| {
             receiver.convertible(payload).is_some() && receiver.allows(payload) && !lists(&payloads, payload)
         });
-        added.sort_by_key(|payload| (codec_of(payload) != current, rank(&receiver.codecs, payload.name)));
+        let own_rank = |name: &str| receiver.codecs.iter().position(|codec| codec.eq_ignore_ascii_case(name));
+        added.sort_by_key(|payload| (codec_of(payload) != current, own_rank(payload.name)));
         let wants_events = self.wants_events(to, !events.is_empty());
         // Events need the clock rate of their codec (RFC 4733 §2.1). The source's own pairs are left as they are.
         let unpaired = if events.is_empty() { 0 } else { payloads.len() };
@@ -237,7 +239,7 @@ impl Services {
     fn wants_events(&self, side: MediaSide, other_has_events: bool) -> bool {
         let profile = self.profile(side);
         let is_useful = other_has_events || self.converts_digits();
-        profile.allows(&events_at(8000)) && profile.dtmf.map_or(is_useful, |dtmf| dtmf == Dtmf::Rfc4733)
+        profile.allows(&events_at(8000)) && profile.method().map_or(is_useful, |dtmf| dtmf == Dtmf::Rfc4733)
     }
 
     /// The other party's `answer` with the formats for the party on `to`, which made `offer`.

@@ -20,12 +20,7 @@ impl Media {
         let received = if offerer == MediaSide::A { [offer, answer] } else { [answer, offer] };
         let served = self.services.as_deref().and_then(|services| self.audio(services, received));
         if let Some(services) = &mut self.services {
-            services.player.follow(out, served.is_some(), served.as_ref().and_then(|audio| audio.held));
-            if let Some(recording) = &mut services.recording {
-                recording.is_opaque = served.as_ref().is_some_and(|audio| audio.is_opaque());
-                recording.receives_nothing =
-                    served.as_ref().map(|audio| audio.receives.map(|it| !it)).unwrap_or_default();
-            }
+            services.bridge.follow(out, served.as_ref());
             Self::configure_engine(out, served.as_ref());
         }
         let codec =
@@ -55,6 +50,11 @@ impl Media {
                 if let Some(served) = served.as_ref().filter(|served| usize::from(served.plan.stream) == stream) {
                     update.payloads = served.payloads(side);
                     update.receives |= served.held == Some(side);
+                    if !served.plan.links.is_empty() {
+                        // What a party sends while it holds, such as music, must stay out of the mix.
+                        update.receives = served.receives[side.index()];
+                        update.sends = update.receives && served.sends[side.index()];
+                    }
                 }
                 let Protected { protocol, protection, handshake } = self.protect(side, sent, received, protocol);
                 // DTLS keys follow the audio if it moves to another stream.

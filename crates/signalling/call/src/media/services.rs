@@ -2,15 +2,15 @@
 //! playback.
 
 use crate::context::{Env, past};
-use crate::effect::MediaSide;
-use crate::media::pause::Pauses;
-use crate::media::player::Player;
-use crate::media::recording::Recording;
+use crate::effect::{MediaSide, SIDES};
+use crate::id::CallId;
+use crate::media::bridge::{Bridge, Member, Pauses};
 use crate::media::{Codecs, Media};
-use crate::stored::{StoredProfile, StoredServices};
+pub(crate) use crate::stored::StoredProfile as Profile;
+use crate::stored::{StoredMember, StoredRecording, StoredServices};
 use primitives::clock::Instant;
 use routing::Origin;
-use schema::{Announcements, Dtmf, Name, Trunk};
+use schema::{Announcements, Dtmf, Trunk};
 use sip::sdp::{NO_DIGITS, Payload, codec_name};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,29 +23,6 @@ pub(crate) fn codecs_of(trunk: Option<&Trunk>) -> Codecs {
     (!codecs.is_empty()).then(|| codecs.iter().map(|name| Arc::from(codec_name(name).unwrap_or(name))).collect())
 }
 
-/// One party's media settings.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Profile {
-    pub(super) codecs: Codecs,
-    /// The codecs of [`Codec::LICENSED`] that the party's trunk enables.
-    pub(super) licensed: Vec<String>,
-    pub(super) dtmf: Option<Dtmf>,
-    /// The party has sent a digit in INFO that was converted.
-    pub(super) sends_info: bool,
-    /// The announcement, if the party is one, or the prompt that it is playing.
-    pub(super) announcement: Option<Name>,
-    /// `announcement` is repeated until it is replaced.
-    pub(super) repeats: bool,
-    /// The party is a menu, which stays when its prompt is over.
-    pub(super) is_menu: bool,
-    /// The party is a stream.
-    is_stream: bool,
-    /// The announcements of the party's account: see [`Announcements`].
-    pub(super) hold: Option<Name>,
-    pub(super) low_balance: Option<Name>,
-    pub(super) ringback: Option<Name>,
-}
-
 /// The announcements of a party's account.
 fn announcements<'v>(env: &Env<'v>, party: Origin<'_>) -> Option<&'v Announcements> {
     env.view.account(party.account()?)?.announcements.as_deref()
@@ -56,26 +33,35 @@ impl Profile {
     pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
         let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
         let is_menu = trunk.is_some_and(|trunk| trunk.menu().is_some());
-        let is_stream = trunk.is_some_and(|trunk| trunk.stream().is_some());
+        let is_stream = trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE);
+        let codecs = codecs_of(trunk.filter(|_| !is_emergency)).unwrap_or_default();
         Self {
-            codecs: codecs_of(trunk.filter(|_| !is_emergency)),
+            codecs: codecs.iter().map(ToString::to_string).collect(),
             licensed: trunk.map(|trunk| trunk.licensed_codecs.clone()).unwrap_or_default(),
             // The engine hands the call those digits that it would send in INFO.
-            dtmf: trunk.and_then(|trunk| trunk.dtmf).or((is_menu || is_stream).then_some(Dtmf::Info)),
+            dtmf: trunk
+                .and_then(|trunk| trunk.dtmf)
+                .or((is_menu || is_stream).then_some(Dtmf::Info))
+                .map(|it| it.as_str().into()),
             is_menu,
             is_stream,
             repeats: false,
             sends_info: false,
-            announcement: trunk.and_then(Trunk::announcement).map(Name::from),
-            hold: account.and_then(|account| account.hold.clone()),
-            low_balance: account.and_then(|account| account.low_balance.clone()),
-            ringback: account.and_then(|account| account.ringback.clone()),
+            announcement: trunk.and_then(Trunk::announcement).map(String::from),
+            hold: account.and_then(|account| account.hold.as_deref()).map(String::from),
+            low_balance: account.and_then(|account| account.low_balance.as_deref()).map(String::from),
+            ringback: account.and_then(|account| account.ringback.as_deref()).map(String::from),
         }
     }
 
     /// The settings of the local party, when it stands in for a callee that has not answered.
     pub(crate) fn local() -> Self {
-        Self { announcement: Some(Name::default()), ..Self::default() }
+        Self { announcement: Some(String::new()), ..Self::default() }
+    }
+
+    /// The configured DTMF method.
+    pub(super) fn method(&self) -> Option<Dtmf> {
+        self.dtmf.as_deref().and_then(Dtmf::of_word)
     }
 
     /// Whether the local party answers for this party.
@@ -103,11 +89,8 @@ impl Profile {
 
     /// Whether the party's codec list allows a format.
     pub(super) fn allows(&self, payload: &Payload<'_>) -> bool {
-        let lists = |codecs: &[Arc<str>], name: &str| codecs.iter().any(|codec| codec.eq_ignore_ascii_case(name));
-        self.codecs.as_deref().is_none_or(|codecs| match is_event(payload) {
-            true => !lists(codecs, NO_DIGITS),
-            false => lists(codecs, payload.name),
-        })
+        let lists = |name: &str| self.codecs.iter().any(|codec| codec.eq_ignore_ascii_case(name));
+        self.codecs.is_empty() || if is_event(payload) { !lists(NO_DIGITS) } else { lists(payload.name) }
     }
 }
 
@@ -141,10 +124,7 @@ pub(crate) struct Services {
     lacks_budget: bool,
     /// The digits that wait to be sent in INFO, each with its receiver. They are not replicated.
     pub(crate) outgoing_digits: VecDeque<(MediaSide, Digit)>,
-    pub(super) player: Player,
-    pub(super) recording: Option<Box<Recording>>,
-    /// They are not part of `recording`, because a call without one passes them on between linked calls.
-    pub(super) pauses: Option<Box<Pauses>>,
+    pub(super) bridge: Bridge,
 }
 
 impl Services {
@@ -176,18 +156,8 @@ impl Services {
         self.profiles.iter().any(Profile::is_local)
     }
 
-    /// Whether the call is recorded, here or by an external recorder.
-    pub(super) fn is_recorded(&self) -> bool {
-        self.recording.is_some()
-    }
-
-    /// During a pause, the recordings that continue.
-    pub(super) fn pause(&self) -> Option<transcoder::Unpaused> {
-        self.recording.as_ref()?.unpaused(self.pauses.as_deref()?)
-    }
-
     fn needs_clear_audio(&self) -> bool {
-        self.recodes() || self.is_recorded() || self.profiles.iter().any(Profile::plays)
+        self.recodes() || self.bridge.is_shared() || self.profiles.iter().any(Profile::plays)
     }
 
     pub(super) fn profile(&self, side: MediaSide) -> &Profile {
@@ -206,65 +176,48 @@ impl Services {
 
     /// Converts the services to their form in a checkpoint.
     pub(crate) fn stored(&self, now: Instant) -> StoredServices {
-        let text = |name: &Option<Name>| name.as_deref().map(str::to_owned);
-        let stored = |profile: &Profile| StoredProfile {
-            codecs: profile.codecs.iter().flat_map(|codecs| codecs.iter().map(ToString::to_string)).collect(),
-            licensed: profile.licensed.clone(),
-            dtmf: profile.dtmf.map(|dtmf| dtmf.as_str().to_owned()),
-            sends_info: profile.sends_info,
-            announcement: text(&profile.announcement),
-            repeats: profile.repeats,
-            is_menu: profile.is_menu,
-            is_stream: profile.is_stream,
-            hold: text(&profile.hold),
-            low_balance: text(&profile.low_balance),
+        let (bridge, is_paused) = (&self.bridge, self.bridge.pause().is_some());
+        let member = |Member { calls, side, received, .. }: &Member| StoredMember {
+            call: calls[1].to_string(),
+            is_with_b: *side == MediaSide::B,
+            paused: received.0.paused.clone(),
         };
         StoredServices {
-            profiles: self.profiles.iter().map(stored).collect(),
+            profiles: self.profiles.to_vec(),
             transcodes: self.transcodes,
-            played_ms: self.player.position(now).map(|played| played.as_millis() as u64),
-            has_warned: self.player.has_warned,
-            recording: self.recording.as_ref().map(|recording| recording.checkpoint(self.pause().is_some())),
-            pauses: self.pauses.as_ref().map(|pauses| pauses.stored.clone()),
+            played_ms: bridge.position(now).map(|played| played.as_millis() as u64),
+            has_warned: bridge.has_warned,
+            recording: bridge.recording.as_deref().map(|it| StoredRecording { is_paused, ..it.clone() }),
+            pauses: bridge.pauses.as_ref().map(|pauses| pauses.stored.clone()),
+            members: bridge.members.iter().map(member).collect(),
         }
     }
 
-    /// The reverse of [`Self::stored`], for a checkpoint that is `age` old.
-    pub(crate) fn restored(stored: &StoredServices, now: Instant, age: Duration) -> Self {
-        let name = |text: &Option<String>| text.as_deref().map(Name::from);
-        let restored = |stored: &StoredProfile| Profile {
-            codecs: (!stored.codecs.is_empty())
-                .then(|| stored.codecs.iter().map(|name| name.as_str().into()).collect()),
-            licensed: stored.licensed.clone(),
-            dtmf: stored.dtmf.as_deref().and_then(Dtmf::of_word),
-            sends_info: stored.sends_info,
-            announcement: name(&stored.announcement),
-            repeats: stored.repeats,
-            is_menu: stored.is_menu,
-            is_stream: stored.is_stream,
-            hold: name(&stored.hold),
-            low_balance: name(&stored.low_balance),
-            ringback: None,
+    /// The reverse of [`Self::stored`], for a checkpoint of the call `id` that is `age` old.
+    pub(crate) fn restored(stored: StoredServices, id: CallId, now: Instant, age: Duration) -> Self {
+        let member = |StoredMember { call, is_with_b, paused }| {
+            Some(Member::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], paused, now))
         };
-        let mut services = Self::of([0, 1].map(|index| stored.profiles.get(index).map(restored).unwrap_or_default()));
-        services.transcodes = stored.transcodes;
-        services.player.resumed = stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age));
-        services.player.has_warned = stored.has_warned;
-        let is_paused = stored.recording.as_ref().is_some_and(|recording| recording.is_paused);
-        services.pauses = Pauses::restored(stored.pauses.clone(), is_paused);
-        services.recording = stored.recording.clone().map(|stored| Box::new(stored.into()));
-        services
+        let bridge = Bridge {
+            resumed: stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age)),
+            has_warned: stored.has_warned,
+            pauses: Pauses::restored(stored.pauses, stored.recording.as_ref().is_some_and(|it| it.is_paused)),
+            recording: stored.recording.map(|recording| Box::new(recording.with_destinations())),
+            members: stored.members.into_iter().filter_map(member).collect(),
+            ..Bridge::default()
+        };
+        Self { transcodes: stored.transcodes, bridge, ..Self::of(stored.profiles.try_into().unwrap_or_default()) }
     }
 }
 
-/// Replaces a call's services. A call that had any keeps its playback and at least an empty set, so that its engine is
+/// Replaces a call's services. A call that had any keeps its bridge and at least an empty set, so that its engine is
 /// still switched off.
 pub(super) fn replace(services: &mut Option<Box<Services>>, new: Option<Services>) {
     *services = match services.take() {
-        Some(old) => {
+        Some(mut old) => {
             let mut new = new.unwrap_or_default();
-            let recording = Recording::continued(old.recording, new.recording.take());
-            Some(Box::new(Services { player: old.player, pauses: old.pauses, recording, ..new }))
+            old.bridge.record(new.bridge.recording.take());
+            Some(Box::new(Services { bridge: old.bridge, ..new }))
         }
         None => new.map(Box::new),
     };

@@ -3,6 +3,7 @@
 //! Inquiries are made one at a time, each with its own deadline. They follow the channel, so a trunk's CPS limit also
 //! limits them. Emergency calls and their callbacks make none.
 
+use crate::bridge;
 use crate::context::Env;
 use crate::core::event::Event;
 use crate::core::{Core, forwarded};
@@ -50,8 +51,13 @@ impl Admitting {
     }
 
     fn inquire(self, core: &mut Core, env: &Env<'_>) -> State {
+        let has_joined = !core.media.members().is_empty();
+        if !has_joined && bridge::header(core).is_some() {
+            let Err((code, reason)) = bridge::request(core, env) else { return State::Admitting(self) };
+            return Clearing::refused(core, env, code, 21, reason);
+        }
         let Some(caller) = &core.caller else { return State::Over };
-        if caller.emergency || caller.is_callback() || env.view.may_be_emergency(&caller.called) {
+        if has_joined || caller.emergency || caller.is_callback() || env.view.may_be_emergency(&caller.called) {
             return Calling::plan(core, env, Ok(()), self.since);
         }
         portability::read_invite(core, env);
@@ -109,6 +115,11 @@ impl Admitting {
             (Event::Admitted(Ok(())), None) => self.inquire(core, env),
             (Event::Admitted(result), None) => Calling::plan(core, env, result, self.since),
             (Event::Replied(id, reply), Some(awaited)) if id == awaited => self.conclude(core, env, Some(*reply)),
+            (Event::Replied(_, ref reply), None) if let Reply::Join(code, reason) = &**reply => match code {
+                0 if core.resources.is_waiting() => State::Admitting(self),
+                0 => self.inquire(core, env),
+                _ => Clearing::refused(core, env, *code, 21, reason),
+            },
             (Event::Timer, Some(_)) if is_late => self.conclude(core, env, None),
             (Event::Timer, None) if is_late => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
             (Event::Cancelled { .. }, _) => Clearing::ended_early(core, env, None, &Ending::cancelled()),

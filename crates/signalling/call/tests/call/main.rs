@@ -5,6 +5,7 @@ mod admission;
 mod announcements;
 mod attempts;
 mod attended;
+mod bridges;
 mod browsers;
 mod cancel;
 mod carriers;

@@ -1,0 +1,134 @@
+//! The mixer of a call that shares a bridge with other calls.
+//!
+//! Each call decodes and encodes for its own parties, and exchanges one frame every 20 ms with each linked call. Every
+//! party and every link receives the sum of all others. The links form a tree, so no audio returns to its source.
+
+use crate::clip::MAX_LAG;
+use crate::path::Path;
+use crate::tap::{QUIET, Samples, Tap};
+use crate::{FRAME_SAMPLES, Output, Plan, from_ulaw, to_ulaw};
+use primitives::clock::{Instant, Now};
+use std::collections::{BTreeMap, VecDeque};
+
+pub(crate) const SILENCE: Samples = [0; FRAME_SAMPLES];
+/// The frames that a link collects before it starts, and again after it has run dry.
+const MIN_FRAMES: usize = 2;
+/// Beyond this many waiting frames a link catches up by skipping quiet ones, and beyond `MAX_FRAMES` by skipping any.
+const USUAL_FRAMES: usize = 3;
+const MAX_FRAMES: usize = 10;
+
+/// 20 ms of audio from one call of a bridge to another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LinkFrame {
+    /// The IDs of the sending and the receiving call.
+    pub calls: [u128; 2],
+    /// G.711 µ-law at 8 kHz.
+    pub ulaw: Vec<u8>,
+}
+
+/// The jitter buffer of a link. Its frames arrive in order.
+#[derive(Default)]
+struct Buffer {
+    frames: VecDeque<Samples>,
+    is_running: bool,
+}
+
+impl Buffer {
+    fn push(&mut self, frame: Samples) {
+        if self.frames.len() < USUAL_FRAMES || frame.iter().any(|sample| sample.unsigned_abs() >= QUIET) {
+            self.frames.push_back(frame);
+        }
+        if self.frames.len() > MAX_FRAMES {
+            self.frames.drain(..self.frames.len() - USUAL_FRAMES);
+        }
+    }
+
+    fn take(&mut self) -> Samples {
+        self.is_running = self.frames.len() >= if self.is_running { 1 } else { MIN_FRAMES };
+        self.frames.pop_front_if(|_| self.is_running).unwrap_or(SILENCE)
+    }
+}
+
+/// A sum of frames. It is clipped only when it is read, so that a source can be taken out again exactly.
+#[derive(Clone, Copy)]
+struct Sum([i32; FRAME_SAMPLES]);
+
+impl Sum {
+    const ZERO: Self = Self([0; FRAME_SAMPLES]);
+
+    fn plus(self, frame: &Samples) -> Self {
+        Self(std::array::from_fn(|at| self.0[at] + i32::from(frame[at])))
+    }
+
+    fn minus(self, frame: &Samples) -> Self {
+        Self(std::array::from_fn(|at| self.0[at] - i32::from(frame[at])))
+    }
+
+    fn clipped(self) -> Samples {
+        self.0.map(|sum| sum.clamp(i16::MIN.into(), i16::MAX.into()) as i16)
+    }
+}
+
+/// The mixer of one call.
+pub(crate) struct Mixer {
+    /// Decodes the call's own parties. It is not the listeners' tap, which must have no effect on the parties.
+    pub(crate) parties: Tap,
+    buffers: BTreeMap<u128, Buffer>,
+    /// The frames of the latest [`Self::handle_timeout`].
+    pub(crate) outgoing: VecDeque<LinkFrame>,
+}
+
+impl Mixer {
+    pub(crate) fn new(origin: Now) -> Self {
+        Self { parties: Tap::new(origin), buffers: BTreeMap::new(), outgoing: VecDeque::new() }
+    }
+
+    pub(crate) fn set_plan(&mut self, plan: &Plan) {
+        let mut former = std::mem::take(&mut self.buffers);
+        self.buffers.extend(plan.links.iter().map(|link| (link.call, former.remove(&link.call).unwrap_or_default())));
+    }
+
+    pub(crate) fn handle_frame(&mut self, frame: &LinkFrame) {
+        if let (Some(buffer), Ok(samples)) = (self.buffers.get_mut(&frame.calls[0]), from_ulaw(&frame.ulaw).try_into())
+        {
+            buffer.push(samples);
+        }
+    }
+
+    /// Mixes the frames that are due.
+    pub(crate) fn handle_timeout(
+        &mut self,
+        now: Instant,
+        plan: &Plan,
+        paths: &mut [Path; 2],
+        mut tap: Option<&mut Tap>,
+        out: &mut dyn FnMut(usize, Output<'_>),
+    ) {
+        self.outgoing.clear();
+        while let Some(frame) = self.parties.poll_frame(now, plan) {
+            if now.since(self.parties.poll_timeout()) > MAX_LAG {
+                paths.iter_mut().for_each(Path::skip_live);
+                continue;
+            }
+            let mut take = |call| self.buffers.get_mut(&call).map_or(SILENCE, Buffer::take);
+            let linked: Vec<_> = plan.links.iter().map(|link| (link, take(link.call))).collect();
+            let others = linked.iter().map(|(_, samples)| samples).fold(Sum::ZERO, Sum::plus);
+            let mut all = frame.voices.iter().fold(others, Sum::plus);
+            for (to, path) in paths.iter_mut().enumerate() {
+                let clip = path.take_clip_frame(now);
+                let played = clip.or_else(|| path.take_live_frame(now));
+                let heard = others.plus(played.as_ref().unwrap_or(&frame.voices[1 - to]));
+                path.send_live(now, &heard.clipped(), &mut |output| out(to, output));
+                all = played.iter().filter(|_| clip.is_none() || plan.shares_clips[to]).fold(all, Sum::plus);
+                if let Some(tap) = &mut tap {
+                    let beside = linked.iter().filter(|(link, _)| link.leg == to).map(|(_, samples)| samples);
+                    tap.hear_mixed(now, to, &played.unwrap_or(SILENCE), &beside.fold(Sum::ZERO, Sum::plus).clipped());
+                }
+            }
+            for (link, own) in &linked {
+                let ulaw = to_ulaw(&all.minus(own).clipped());
+                self.outgoing.push_back(LinkFrame { calls: [link.own_call, link.call], ulaw });
+            }
+        }
+    }
+}

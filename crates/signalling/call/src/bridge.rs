@@ -1,0 +1,128 @@
+//! INVITE with Join (RFC 3911): the sender becomes a further party of an answered call.
+//!
+//! It gets a call of its own, with its own limits, keys, codecs and CDR, on any node. The callee is a local party that
+//! stands for the rest of the bridge. The joined call decides on the request, and the two then mix each other's audio.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Route;
+use crate::core::caller::Caller;
+use crate::core::event::Event;
+use crate::core::leg::Leg;
+use crate::core::pending::TransferReinvite;
+use crate::core::requester::Requester;
+use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::id::CallId;
+use crate::inquiry::Reply;
+use crate::media::{Member, dismissal};
+use crate::records::answered::Connected;
+use crate::transfer::refer;
+use proto::BridgeReport;
+use routing::Plan;
+use schema::Trunk;
+use sip::header::Replaces;
+use std::sync::Arc;
+
+/// The most calls that join one call. A single thread mixes them.
+const MAX_MEMBERS: usize = 64;
+const UNKNOWN: (u16, &str) = (481, "no call to join");
+
+/// The caller's Join header. It never keeps a call from reaching an emergency number.
+pub(crate) fn header(core: &Core) -> Option<&str> {
+    core.invite.as_ref()?.get_other("Join").filter(|_| !core.is_emergency())
+}
+
+/// Asks the call that the Join header names to admit the caller. Fails with the status and the CDR reason.
+pub(crate) fn request(core: &mut Core, env: &Env<'_>) -> Result<(), (u16, &'static str)> {
+    let join = header(core).unwrap_or_default().to_owned();
+    let to = CallId::in_tag(Replaces::parse(&join).ok_or((400, "invalid Join header"))?.to_tag.as_bytes());
+    let caller = core.caller.as_mut().ok_or(UNKNOWN)?;
+    // The settings of a DID in the Request-URI do not apply.
+    caller.called = Box::default();
+    let account = caller.source.origin().account().filter(|name| !env.view.is_suspended(Some(name)));
+    let account = account.ok_or((403, "not allowed to join"))?.to_string();
+    let request = (to.ok_or(UNKNOWN)?, BridgeReport { join, account, ..BridgeReport::default() });
+    core.out.extend([Effect::Checkpoint(Point::C1), Effect::Bridge(Box::new(request))]);
+    Ok(())
+}
+
+/// The leg to the bridge, if the call is part of one.
+pub(crate) fn plan(core: &Core) -> Option<Plan> {
+    let call = core.media.members().first()?.calls[1].to_string();
+    Some(Plan::of_bridge(core.caller.as_ref()?.source.origin().account(), &call))
+}
+
+/// The route that puts the bridge in place of a party that leaves `side`, if the other party has company there.
+pub(crate) fn stand_in(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Route> {
+    let (plan, other) = (plan(core)?, core.paths.first()?.leg(side.other()));
+    let caller = core.caller.as_deref().filter(|_| !other.is_local() && !other.gone)?.clone();
+    let caller = Caller { emergency: false, ..caller };
+    let requester = Some(Arc::new(Requester { side, caller, payer: None, origin: None, referred_by: None }));
+    Some(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
+}
+
+/// Handles the report of another call. `call` is `None` unless this one is established on this node.
+pub(crate) fn on_report(
+    core: &mut Core,
+    env: &Env<'_>,
+    call: Option<&Connected>,
+    (from, report): (CallId, BridgeReport),
+) -> Option<Event> {
+    let is_asked = || CallId::in_tag(Replaces::parse(header(core)?)?.to_tag.as_bytes()).filter(|id| *id == from);
+    if is_asked().is_some() && core.media.members().is_empty() {
+        if report.status == 0 {
+            core.media.add_member(Member::new([core.id, from], MediaSide::B, Vec::new(), env.now.mono));
+            core.media.note_report(from, &report, env.now.mono);
+        }
+        return Some(Event::Replied(0, Box::new(Reply::Join(report.status as u16, report.reason))));
+    }
+    if core.media.note_report(from, &report, env.now.mono).is_none() && report.status == 0 {
+        let refusal = admit(core, env, call, from, &report).err()?;
+        core.out.push_back(dismissal(from, refusal));
+    }
+    None
+}
+
+/// Decides on a request to join (RFC 3911 §4). Only the account of the party in the named dialog is authorised.
+fn admit(
+    core: &mut Core,
+    env: &Env<'_>,
+    call: Option<&Connected>,
+    from: CallId,
+    request: &BridgeReport,
+) -> Result<(), (u16, &'static str)> {
+    let Replaces { call_id, to_tag, from_tag, .. } = Replaces::parse(&request.join).ok_or(UNKNOWN)?;
+    let is_named = |Leg { dialog, gone, .. }: &Leg| {
+        !gone && (dialog.call_id(), dialog.local_tag(), dialog.remote_tag()) == (call_id, to_tag, from_tag)
+    };
+    let path = core.paths.first().filter(|_| core.media.is_agreed()).ok_or(UNKNOWN)?;
+    let side = SIDES[path.legs.iter().position(is_named).ok_or(UNKNOWN)?];
+    core.party(side).filter(|party| *party.account() == request.account).ok_or((403, "not allowed to join"))?;
+    call.filter(|_| is_stable(core)).ok_or((491, "joined call is changing"))?;
+    if core.media.members().len() >= MAX_MEMBERS || env.settings.engine_budget.is_spent() {
+        return Err((486, "no capacity to mix"));
+    }
+    let (member, maker) = (Member::new([core.id, from], side, Vec::new(), env.now.mono), core.key_maker(env));
+    core.media = core.media.clone().with_member(member, maker).ok_or((488, "joined call cannot be mixed"))?;
+    core.media.move_to(&mut core.out, core.media.ports.clone());
+    core.reinvite = core.media.held_party().map(|side| TransferReinvite::news(side, env.now.mono));
+    core.out.push_back(Effect::Checkpoint(Point::C4));
+    Ok(())
+}
+
+/// Whether no transfer or negotiation is under way, so that the relay can be configured from the stored SDP.
+fn is_stable(core: &Core) -> bool {
+    core.transfer.is_none() && core.media.open_offer().is_none() && !refer::is_busy(core)
+}
+
+/// Follows the other calls of the bridge, and ends a call whose party is left alone. `call` is as in [`on_report`].
+pub(crate) fn update(core: &mut Core, env: &Env<'_>, call: Option<&Connected>) -> Option<Event> {
+    core.media.services.as_ref()?;
+    if call.is_some() && !core.is_emergency() {
+        core.media.adopt_notice();
+    }
+    let is_stable = call.is_some() && is_stable(core);
+    core.media.update_members(&mut core.out, env.now.mono, is_stable);
+    let is_alone = core.media.members().is_empty() && call?.callees().any(|it| *it.trunk == *Trunk::BRIDGE);
+    is_alone.then_some(Event::Hangup { reason: "bridge ended" })
+}

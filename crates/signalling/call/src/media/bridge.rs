@@ -1,0 +1,153 @@
+//! The bridge: whatever takes part in a call's audio besides its two legs, and outlasts a change of party.
+//!
+//! These are a player per leg, the recordings with their pauses, a stream, and the other calls that have joined. The
+//! call times each playback itself, so its position is known for a checkpoint without asking the engine.
+
+use crate::effect::{Effect, EngineRequest, MediaSide, Playback, SIDES};
+use crate::id::CallId;
+use crate::stored::{StoredPauses, StoredRecording};
+use primitives::clock::{Instant, Now};
+use prompts::Sound;
+use proto::BridgeReport;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The silence before and after an announcement, so that a phone that is still starting or already stopping its audio
+/// does not clip it.
+pub(crate) const MARGIN: Duration = Duration::from_millis(300);
+
+/// Why a sound is played.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Cue {
+    /// The call is not answered: ringback, or the reason for its rejection.
+    Early,
+    /// The prompt of the local party on the other side.
+    Destination,
+    Hold,
+    Warning,
+    /// The call is recorded.
+    Notice,
+}
+
+/// A sound that is playing, or about to.
+#[derive(Clone, Debug)]
+pub(super) struct Playing {
+    pub(super) cue: Cue,
+    sound: Sound,
+    repeats: bool,
+    pub(super) started: Instant,
+    /// The engine has been asked to play it.
+    pub(super) is_sent: bool,
+}
+
+impl Playing {
+    /// When the call must act on the end of the sound.
+    pub(super) fn ends(&self) -> Option<Instant> {
+        let margin = if self.cue == Cue::Notice { Duration::ZERO } else { MARGIN };
+        (self.cue != Cue::Early && !self.repeats).then(|| self.started + self.sound.duration() + margin)
+    }
+}
+
+/// The progress of reporting the pauses to a linked call. A node that takes over reports them again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum PauseReport {
+    #[default]
+    Due,
+    /// In the request of this client transaction.
+    Sent(u32),
+    RetryAt(Instant),
+    Confirmed,
+}
+
+/// The pauses of a call that has had any.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pauses {
+    pub(super) stored: StoredPauses,
+    /// For legs A and B.
+    pub(crate) reports: [PauseReport; 2],
+}
+
+/// Another call of the bridge: one that has joined this one, or that this one has joined.
+#[derive(Clone, Debug)]
+pub(crate) struct Member {
+    /// The IDs of this call and of the other.
+    pub(crate) calls: [CallId; 2],
+    /// The leg with which its audio is recorded.
+    pub(super) side: MediaSide,
+    /// The latest report in each direction, with its time.
+    pub(super) received: (BridgeReport, Instant),
+    pub(super) sent: (BridgeReport, Instant),
+}
+
+impl Member {
+    pub(crate) fn new(calls: [CallId; 2], side: MediaSide, paused: Vec<String>, now: Instant) -> Self {
+        let received = (BridgeReport { paused, ..BridgeReport::default() }, now);
+        // No report of a member has a status, so the first one differs from this and is sent at once.
+        Self { calls, side, received, sent: (BridgeReport { status: 100, ..BridgeReport::default() }, now) }
+    }
+}
+
+/// The bridge of a call with services.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Bridge {
+    /// What is played to legs A and B.
+    pub(super) playing: [Option<Box<Playing>>; 2],
+    /// The relay of this node has a session whose audio the engine can read.
+    pub(super) has_audio: bool,
+    /// A party uses a codec that the engine cannot decode.
+    pub(super) is_opaque: bool,
+    /// Whether the parties of legs A and B accept audio at present.
+    pub(super) receives: [bool; 2],
+    /// The party that the other has put on hold with music.
+    pub(super) held: Option<MediaSide>,
+    /// When the playback that a checkpoint contained began.
+    pub(super) resumed: Option<Instant>,
+    pub(super) has_warned: bool,
+    /// When a listener that is being probed last sent media or answered a probe. It is not replicated, because the
+    /// media timeout starts again after a takeover.
+    pub(super) last_sign: Option<Now>,
+    /// The side and the attempt number of the leg whose stream is running on this node.
+    pub(super) stream: Option<(MediaSide, u32)>,
+    pub(super) recording: Option<Box<StoredRecording>>,
+    /// This node's relay session has the recorder.
+    pub(super) is_listening: bool,
+    /// They are not part of `recording`, because a call without one passes them on between other calls.
+    pub(super) pauses: Option<Box<Pauses>>,
+    pub(super) members: Vec<Member>,
+    /// A member has left since the relay was configured.
+    pub(super) is_outdated: bool,
+}
+
+impl Bridge {
+    /// How long the announcement or music has been playing, for a checkpoint.
+    pub(super) fn position(&self, now: Instant) -> Option<Duration> {
+        let playing = self.playing.iter().flatten().find(|it| matches!(it.cue, Cue::Destination | Cue::Hold));
+        playing.map(|playing| playing.started).or(self.resumed).map(|started| now.since(started))
+    }
+
+    pub(super) fn cue(&self, to: MediaSide) -> Option<Cue> {
+        Some(self.playing[to.index()].as_ref()?.cue)
+    }
+
+    /// Stops what is played to a party, if it has one of these `cues`.
+    pub(super) fn stop(&mut self, out: &mut VecDeque<Effect>, to: MediaSide, cues: &[Cue]) {
+        if self.playing[to.index()].take_if(|it| cues.contains(&it.cue)).is_some_and(|it| it.is_sent) {
+            out.push_back(Effect::Engine(Box::new(EngineRequest::Play { to, playback: None })));
+        }
+    }
+
+    pub(super) fn start(&mut self, (to, cue): (MediaSide, Cue), sound: Sound, repeats: bool, started: Instant) {
+        self.playing[to.index()] = Some(Box::new(Playing { cue, sound, repeats, started, is_sent: false }));
+    }
+
+    pub(super) fn send_if_due(&mut self, out: &mut VecDeque<Effect>, now: Instant) {
+        for (to, playing) in SIDES.into_iter().zip(&mut self.playing).filter(|_| self.has_audio) {
+            let Some(playing) = playing.as_mut().filter(|it| !it.is_sent && it.started <= now) else { continue };
+            // A notice must be heard from its start.
+            (playing.is_sent, playing.started) = (true, if playing.cue == Cue::Notice { now } else { playing.started });
+            let (sound, offset, repeats) = (playing.sound.clone(), now.since(playing.started), playing.repeats);
+            let playback = Some(Playback { sound, offset, repeats });
+            out.push_back(Effect::Engine(Box::new(EngineRequest::Play { to, playback })));
+        }
+    }
+}

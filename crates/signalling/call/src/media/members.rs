@@ -1,0 +1,96 @@
+//! The other calls of a bridge, and the reports that they exchange.
+//!
+//! Each report has the sender's whole state and is repeated, so neither a lost one nor a takeover needs any recovery.
+
+use crate::effect::{Effect, MediaSide, Point};
+use crate::id::CallId;
+use crate::media::bridge::Member;
+use crate::media::{KeyMaker, Media, key_lines};
+use primitives::clock::Instant;
+use proto::BridgeReport;
+use schema::Srtp;
+use sip::sdp::Session;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// A member that is silent for this long is lost. It covers a takeover.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Reports to the call `to` that it is not, or no longer, a member.
+pub(crate) fn dismissal(to: CallId, (status, reason): (u16, &str)) -> Effect {
+    let (status, reason) = (status.into(), reason.into());
+    Effect::Bridge(Box::new((to, BridgeReport { status, reason, ..BridgeReport::default() })))
+}
+
+impl Media {
+    pub(crate) fn members(&self) -> &[Member] {
+        self.services.as_ref().map_or(&[], |services| &services.bridge.members)
+    }
+
+    pub(crate) fn add_member(&mut self, member: Member) {
+        self.services.get_or_insert_default().bridge.members.push(member);
+    }
+
+    /// This media with a further member; `None` if the engine could not read and write the audio of both parties.
+    pub(crate) fn with_member(mut self, member: Member, maker: Option<KeyMaker>) -> Option<Self> {
+        self.add_member(member);
+        let (sent, received) = (self.sent(MediaSide::A)?, self.received(MediaSide::A)?);
+        if self.security.is_none() && key_lines::agreed(&sent.live_audio()?.1, &received.live_audio()?.1).is_some() {
+            // The keys have passed end to end. The relay continues with them, so the parties notice nothing.
+            self.secure([Srtp::Optional; 2], Default::default(), maker);
+        }
+        (!self.current_audio(self.services.as_ref()?)?.is_opaque()).then_some(self)
+    }
+
+    /// The party that has been told not to send, because the other one holds the call.
+    pub(crate) fn held_party(&self) -> Option<MediaSide> {
+        let holds = |sdp: Option<Session>| sdp.is_some_and(|sdp| sip::sdp::hold(&sdp));
+        let is_held = |side: &MediaSide| holds(self.sent(*side)) && holds(self.received(side.other()));
+        [self.offerer.other(), self.offerer].into_iter().find(is_held)
+    }
+
+    /// Stores the report of the call `from`; `None` if that is no member.
+    pub(crate) fn note_report(&mut self, from: CallId, report: &BridgeReport, now: Instant) -> Option<()> {
+        let member = self.services.as_mut()?.bridge.members.iter_mut().find(|member| member.calls[1] == from)?;
+        member.received = (report.clone(), now);
+        Some(())
+    }
+
+    /// Applies the members' reports, and sends ours. The relay is reconfigured only while the call `is_stable`.
+    pub(crate) fn update_members(&mut self, out: &mut VecDeque<Effect>, now: Instant, is_stable: bool) {
+        let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
+        for _ in bridge.members.extract_if(.., |it| it.received.0.status != 0 || now >= it.received.1 + TIMEOUT) {
+            bridge.is_outdated = true;
+            out.push_back(Effect::Checkpoint(Point::C4));
+        }
+        if is_stable && std::mem::take(&mut bridge.is_outdated) {
+            self.move_to(out, self.ports.clone());
+        }
+        self.follow_members(out);
+        let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
+        for at in 0..bridge.members.len() {
+            let (paused, notice) = (bridge.paused_for(at), bridge.recording.as_ref().and_then(|it| it.notice.clone()));
+            let Member { calls, received, sent, .. } = &mut bridge.members[at];
+            let report = BridgeReport { paused, applied: received.0.paused.clone(), notice, ..BridgeReport::default() };
+            if report != sent.0 || now >= sent.1 + REPORT_INTERVAL {
+                *sent = (report.clone(), now);
+                out.push_back(Effect::Bridge(Box::new((calls[1], report))));
+            }
+        }
+    }
+
+    /// When [`Self::update_members`] is due.
+    pub(crate) fn bridge_timeout(&self) -> Option<Instant> {
+        self.members().iter().map(|member| member.sent.1 + REPORT_INTERVAL).min()
+    }
+
+    /// Whether all members have applied the pauses.
+    pub(crate) fn have_members_paused(&self) -> bool {
+        self.members().iter().all(|member| member.received.0.applied == member.sent.0.paused)
+    }
+
+    pub(crate) fn leave_bridge(&self, out: &mut VecDeque<Effect>) {
+        out.extend(self.members().iter().map(|member| dismissal(member.calls[1], (603, "joined call has ended"))));
+    }
+}
