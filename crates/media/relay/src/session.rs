@@ -315,6 +315,11 @@ impl Session {
         self.streams.get(usize::from(stream)).filter(|_| !self.is_guarded)?.direct(side)
     }
 
+    /// Whether media is accepted from the side.
+    pub(crate) fn may_send(&self, side: Side, stream: u8) -> bool {
+        self.streams.get(usize::from(stream)).is_some_and(|stream| stream.may_send(side))
+    }
+
     /// Whether the side has agreed to rtcp-mux.
     pub(crate) fn is_muxed(&self, side: Side, stream: u8) -> bool {
         self.streams.get(usize::from(stream)).is_some_and(|stream| stream.is_muxed(side))

@@ -257,6 +257,10 @@ impl Stream {
         self.parties[side.index()].digits.last()
     }
 
+    pub(super) const fn may_send(&self, side: Side) -> bool {
+        self.parties[side.index()].sends
+    }
+
     pub(super) fn last_sequence(&self, side: Side) -> Option<u16> {
         self.parties[side.index()].reception.highest()
     }

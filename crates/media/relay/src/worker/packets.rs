@@ -111,9 +111,8 @@ impl Slot {
                     }
                 }
             }
-            // The other side is an announcement, which has no address.
-            Verdict::Drop(Reason::NoRemote)
-                if self.service.is_some()
+            Verdict::Drop(reason)
+                if self.is_for_engine(token, reason)
                     && self.serve(now, token, &buffer[..length], Session::is_rtcp(&buffer[..length]), tally) =>
             {
                 self.endpoints[usize::from(stream)][side.index()].confirm(component);
@@ -123,6 +122,14 @@ impl Slot {
         if let Some(event) = self.session.poll_event() {
             (self.events)(event);
         }
+    }
+
+    /// Whether the engine needs a packet that cannot be forwarded for this `reason`: the other side is a local party,
+    /// which has no address, or it holds while the other calls of a bridge still listen.
+    fn is_for_engine(&self, token: Token, reason: Reason) -> bool {
+        let Some(service) = &self.service else { return false };
+        let is_mixed = || !service.engine.plan().links.is_empty() && self.session.may_send(token.side, token.stream);
+        reason == Reason::NoRemote || (reason == Reason::Held && is_mixed())
     }
 
     /// Runs due handshake timers.
