@@ -24,6 +24,8 @@ pub enum Observation {
     Answered,
     /// The leg has lasted this long on another node or in another call, where that part was counted.
     Resumed(Box<Leg>, Duration),
+    /// The answered leg, which has lasted this long, also carries these charges from before a transfer or forward.
+    Continued(Vec<Leg>, Duration),
     /// The leg has ended, after this much talk time.
     Ended(Duration),
 }
@@ -78,10 +80,10 @@ struct Pending {
     numbers: Vec<Prefix>,
 }
 
-/// The counted legs of one node, by call and attempt number. `C` identifies a call.
+/// The counted legs of one node, by call, attempt number and charge, of which 0 is the leg's own. `C` identifies a call.
 #[derive(Debug)]
 pub struct Meter<C> {
-    legs: BTreeMap<(C, u32), Live>,
+    legs: BTreeMap<(C, u32, usize), Live>,
     pending: BTreeMap<Name, Pending>,
 }
 
@@ -94,10 +96,11 @@ impl<C> Default for Meter<C> {
 impl<C: Copy + Ord> Meter<C> {
     /// Records an event of a leg. Events of legs that are not counted are ignored.
     pub fn observe(&mut self, now: Instant, (call, attempt): (C, u32), observation: Observation) {
-        let key = (call, attempt);
+        let key = (call, attempt, 0);
+        let resumed = |leg, talked| Live { leg, answered: Some((now, talked)), reported_ms: millis(talked) };
         match observation {
             Observation::Attempted(leg) => {
-                let mut earlier = self.legs.range((call, 0)..=(call, u32::MAX));
+                let mut earlier = self.legs.range((call, 0, 0)..=(call, u32::MAX, 0));
                 let is_failover = earlier.any(|(_, live)| live.answered.is_none() && live.leg.number == leg.number);
                 if !is_failover {
                     let pending = add(&mut self.pending, &leg, Usage { calls: 1, ..Usage::default() }, 0);
@@ -113,15 +116,21 @@ impl<C: Copy + Ord> Meter<C> {
                 }
             }
             Observation::Resumed(leg, talked) => {
-                self.legs.entry(key).or_insert(Live {
-                    leg,
-                    answered: Some((now, talked)),
-                    reported_ms: millis(talked),
-                });
+                self.legs.entry(key).or_insert_with(|| resumed(leg, talked));
+            }
+            Observation::Continued(legs, talked) => {
+                for (leg, charge) in legs.into_iter().zip(1..) {
+                    self.legs.entry((call, attempt, charge)).or_insert_with(|| resumed(Box::new(leg), talked));
+                }
             }
             Observation::Ended(talked) => {
-                if let Some(mut live) = self.legs.remove(&key).filter(|live| live.answered.is_some()) {
-                    let usage = Usage { short_calls: u64::from(talked < SHORT), ..live.advance(talked) };
+                let keys: Vec<_> = self.legs.range(key..=(call, attempt, usize::MAX)).map(|(key, _)| *key).collect();
+                for ended in keys {
+                    let Some(mut live) = self.legs.remove(&ended).filter(|live| live.answered.is_some()) else {
+                        continue;
+                    };
+                    let usage =
+                        Usage { short_calls: u64::from(ended == key && talked < SHORT), ..live.advance(talked) };
                     add(&mut self.pending, &live.leg, usage, 0);
                 }
             }
@@ -130,12 +139,12 @@ impl<C: Copy + Ord> Meter<C> {
 
     /// Drops the legs of calls that are no longer on this node.
     pub fn retain(&mut self, is_here: impl Fn(C) -> bool) {
-        self.legs.retain(|(call, _), _| is_here(*call));
+        self.legs.retain(|(call, ..), _| is_here(*call));
     }
 
     /// The legs that are being set up or are up.
     pub fn legs(&self) -> impl Iterator<Item = (C, &Leg)> {
-        self.legs.iter().map(|((call, _), live)| (*call, &*live.leg))
+        self.legs.iter().map(|((call, ..), live)| (*call, &*live.leg))
     }
 
     /// The activity since the previous report, including the running cost of the legs that are up.

@@ -5,6 +5,7 @@ use ::call::record::{Record, Row};
 use fraud::{Leg, Observation};
 use parking_lot::Mutex;
 use primitives::clock::Instant;
+use rating::{Charge, Deal};
 use routing::View;
 use schema::Prefix;
 use std::time::Duration;
@@ -53,7 +54,7 @@ impl FraudFeed {
     }
 
     /// Reports the answer or the end of a leg if its call `is_watched`, that is, has a counted leg. Returns whether the
-    /// record resumes a counted leg, which makes the call a watched one.
+    /// record resumes or continues a counted leg, which makes the call a watched one.
     pub(crate) fn follow(&self, now: Instant, record: &Record, is_watched: bool) -> bool {
         let (Record::Open(row) | Record::End(row) | Record::Close(row)) = record;
         let (key, talked) = ((row.call, row.attempt), Duration::from_millis(row.duration_ms));
@@ -61,11 +62,28 @@ impl FraudFeed {
         if is_watched {
             self.push((now, key, if is_open { Observation::Answered } else { Observation::Ended(talked) }));
         }
+        let has_others = is_open && row.deal.as_ref().is_some_and(|deal| !deal.other_charges.is_empty());
+        let others = if has_others { continued(&self.tables.load(), row) } else { Vec::new() };
+        let continues = !others.is_empty();
+        if continues {
+            self.push((now, key, Observation::Continued(others, talked)));
+        }
         let has_moved = is_open && (row.takeovers > 0 || !talked.is_zero());
-        let Some(leg) = has_moved.then(|| resumed(&self.tables.load(), row)).flatten() else { return false };
+        let Some(leg) = has_moved.then(|| resumed(&self.tables.load(), row)).flatten() else { return continues };
         self.push((now, key, Observation::Resumed(Box::new(leg), talked)));
         true
     }
+}
+
+/// Classifies the calls that accounts placed before a leg was transferred or forwarded, and for which they still pay.
+fn continued(view: &View, row: &Row) -> Vec<Leg> {
+    let classify = |charge: &Charge| {
+        let number = Prefix::leading(charge.number.strip_prefix('+')?);
+        let account = view.account(&charge.account).filter(|_| charge.role.pays_outbound() && number.len() >= 7)?;
+        let deal = Deal { sold: Some(charge.tariff), ..Deal::default() };
+        Leg::classify(view.tables(), account, number, Some(&deal), row.started)
+    };
+    row.deal.iter().flat_map(|deal| &deal.other_charges).filter_map(classify).collect()
 }
 
 /// Classifies a leg that was set up on another node or in another call, from its CDR. If the row has no E.164 number,
@@ -95,6 +113,23 @@ trunk = [
   { name = "out", egress = { gateways = ["192.0.2.2:5060"], tech_prefix = "77" } },
 ]
 "#;
+
+    #[test]
+    fn premium_call_is_still_counted_after_its_callee_has_transferred_it() {
+        let mut world = World::new(1, Faults::default(), Script::default(), vec![Script::default(); 2]);
+        let trunks = "{ name = 'next', egress.gateways = ['192.0.2.3:5060'] },\n\
+                      { name = 'out', refer = 'follow', ingress = { from = ['192.0.2.2'], plan = 'all' },";
+        let tables = TABLES.replace("{ name = \"out\",", trunks);
+        world.node.view =
+            testkit::tables::view(&tables.replace("route = [", "route = [{ prefix = '442', trunks = ['next'] },"));
+        world.call("+449098790001");
+        world.run_for(Duration::from_secs(2));
+        world.act(1, |agent, now| agent.refer(now, "<sip:+442071230000@192.0.2.100>"));
+        world.run_for(Duration::from_secs(2));
+        let legs = continued(&world.node.view, world.node.opened.last().expect("an open row"));
+        let legs: Vec<_> = legs.iter().map(|leg| (&*leg.account, leg.number)).collect();
+        assert_eq!(legs, [("acme", Prefix::leading("449098790001"))], "{}", world.trace());
+    }
 
     #[test]
     fn premium_leg_in_a_carriers_number_format_is_still_counted_after_a_takeover() {

@@ -90,6 +90,23 @@ fn failover_and_takeover_count_a_call_once() {
 }
 
 #[test]
+fn charge_that_continues_after_a_transfer_counts_until_its_leg_ends() {
+    for (seconds, open) in [(50, 0), (70, 1)] {
+        let mut world = limited("group = 'india', calls = 1, channels = 1, minutes = 2");
+        let leg = world.leg("a", INDIA).expect("counted");
+        world.observe(0, (1, 1), Observation::Attempted(leg.clone()));
+        world.observe(0, (1, 1), Observation::Answered);
+        world.step(60);
+        world.observe(0, (1, 1), Observation::Ended(Duration::from_secs(60)));
+        world.observe(0, (1, 2), Observation::Continued(vec![*leg], Duration::ZERO));
+        world.step(seconds);
+        world.observe(0, (1, 2), Observation::Ended(Duration::from_secs(seconds)));
+        world.step(60);
+        assert_eq!(world.open().len(), open, "{seconds}");
+    }
+}
+
+#[test]
 fn new_account_has_absolute_thresholds_that_one_call_never_reaches() {
     for (calls, seconds, open) in [(1, 4 * HOUR, 0), (2, HOUR, 1), (8, 120, 0), (9, 120, 1), (150, 0, 0), (151, 0, 1)] {
         let mut world = World::new(&[("a", BLOCK)]);
