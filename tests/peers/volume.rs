@@ -81,3 +81,22 @@ fn a_node_whose_disk_is_full_takes_no_calls_and_charges_none_too_much_when_it_en
 fn a_node_whose_disk_is_full_takes_no_calls_and_charges_none_too_much_when_it_is_killed() {
     survives(|node| node.kill());
 }
+
+#[test]
+fn a_node_whose_disk_is_full_still_takes_emergency_calls() {
+    if !tests::has(Tool::Mount) {
+        return;
+    }
+    let lab = Lab::shared();
+    let volume = Volume::mount(&lab.path("data"), SIZE_MB);
+    let tables =
+        Tables::usual(&lab).with("[[screen]]\nname = 'sos'\nemergency = [{ number = '112', trunks = ['alpha'] }]");
+    let node = Node::start_draining(&lab, &tables, DRAIN_S);
+    let (pbx, _gateway) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
+    volume.fill();
+    wait_until("it says that it takes no calls", WAIT, || !node.is_ready());
+    assert_eq!(pbx.dial(&node.sip(), "442071230112", WAIT), Err(503));
+    let call = pbx.dial(&node.sip(), "112", WAIT).expect("answered");
+    assert_eq!(pbx.ask(&call, "BYE", &node.sip()).map(|(code, _)| code), Some(200));
+    volume.clear();
+}

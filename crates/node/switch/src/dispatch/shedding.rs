@@ -67,7 +67,10 @@ impl Dispatcher {
 
     /// Whether a request may be an emergency call, as far as can be told before authentication.
     pub(super) fn is_for_emergency(&self, peek: &Peek<'_>, flow: &Flow) -> bool {
-        self.caller(peek, flow).is_none()
+        // A long number that only ends like an emergency number must not become a call without a CDR.
+        let is_short =
+            || self.is_trunk(*flow) || may_be_emergency(&self.calls.contexts.tables.load(), peek.uri(), Some(0));
+        self.caller(peek, flow).is_none() && (self.calls.effects.records.stores() || is_short())
     }
 
     /// The source that overload control attributes a new call to: its trunk, if one is recognised. `None` for a
