@@ -233,15 +233,15 @@ impl Cdr {
         self.sell_charge().into_iter().chain(self.buy_charge()).chain(self.other_charges())
     }
 
-    /// Whether [`Self::customer`] talked to an outside number without a price. Emergency calls, and answers that came
-    /// after the caller had given up, are free on purpose.
+    /// Whether [`Self::customer`] talked to an outside number without a price. Emergency calls, and answers that the
+    /// call has not used, may be free on purpose.
     #[must_use]
     pub fn is_unpriced(&self) -> bool {
         self.is_answered()
             && self.get(Column::SellAmount).is_empty()
             && matches!(self.get(Column::Direction), "outbound" | "forwarded")
             && !matches!(self.get(Column::Emergency), "call" | "test")
-            && self.get(Column::Reason) != "answered too late"
+            && !matches!(self.get(Column::Reason), "answered too late" | "answer not used")
     }
 
     /// The subscribers' numbers that the charges name besides those in [`NUMBERS`](crate::NUMBERS).

@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 /// The CDR reason for a call that was rejected or ended because credit ran out.
 pub const NO_CREDIT: &str = "no credit left";
+/// The reason in the extra row of a carrier's answer that was released at once.
+pub const NOT_USED: &str = "answer not used";
 /// The CDR reason of a call that a fraud incident ends.
 pub(crate) const FRAUD: &str = "ended by fraud control";
 

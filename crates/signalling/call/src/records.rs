@@ -4,4 +4,5 @@
 pub(crate) mod answered;
 pub(crate) mod charging;
 pub(crate) mod credit_control;
+mod extra_rows;
 pub(crate) mod meter;

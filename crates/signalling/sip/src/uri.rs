@@ -155,6 +155,12 @@ impl<'a> Uri<'a> {
             })
     }
 
+    /// The values of the embedded headers with this name, still escaped (RFC 3261 §19.1.1).
+    pub fn header_values(&self, name: &str) -> impl Iterator<Item = &'a str> {
+        let headers = self.headers.split('&').map(|header| header.split_once('=').unwrap_or((header, "")));
+        headers.filter(move |(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    }
+
     /// The percent-decoded user part without its parameters (`;npdi…`).
     ///
     /// `None` if there is no user or it does not decode to UTF-8.

@@ -40,7 +40,8 @@ impl Trunks {
     pub(crate) fn measure(&self, record: &Record) {
         let Record::Close(row) = record else { return };
         let view = self.tables.load();
-        if row.egress_trunk.is_empty() || !view.goes_by_quality() {
+        // An unused answer belongs to an attempt that has a row of its own.
+        if row.egress_trunk.is_empty() || !view.goes_by_quality() || *row.reason == *::call::record::NOT_USED {
             return;
         }
         let (Ok(prefix), Some(trunk)) = (row.prefix.parse::<Prefix>(), view.trunk(&row.egress_trunk)) else { return };

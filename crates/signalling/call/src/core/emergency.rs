@@ -2,10 +2,15 @@
 
 use crate::core::Core;
 use crate::record::{EmergencyRole, Findings};
+use sip::header::Replaces;
+use sip::{Message, Name, addr::NameAddr, uri::unescape};
 
 /// Marks the Contact that an emergency call shows to the call with which an attended transfer links it. No party can
 /// write that header, and the other call's checkpoint has it as the dialog's remote target.
 pub(super) const LINK_PARAMETER: &str = ";emergency";
+/// Ends our tag in the dialog with an emergency caller. An attended transfer names that dialog only by its tags, and
+/// its call may be on another node. A forged suffix matches no dialog.
+pub(super) const TAG_SUFFIX: &str = "-sos";
 
 impl Core {
     /// Whether an emergency or test number was dialled, or was reached by a transfer or redirect.
@@ -18,7 +23,8 @@ impl Core {
     /// Whether the limits of the call's other legs are suspended. A test number does not suspend them, because it would
     /// keep an expensive leg up without credit.
     pub(crate) fn has_emergency_service(&self) -> bool {
-        self.calls_emergency_service() || self.is_linked_to_emergency()
+        let ringing = self.transfer.as_ref().filter(|transfer| transfer.rings).and_then(|it| it.refer.as_deref());
+        self.calls_emergency_service() || self.is_linked_to_emergency() || ringing.is_some_and(names_emergency_call)
     }
 
     pub(super) fn calls_emergency_service(&self) -> bool {
@@ -36,4 +42,11 @@ impl Core {
         let mut legs = self.paths.first().into_iter().flat_map(|path| &path.legs);
         legs.any(|leg| leg.flow.is_between_calls() && leg.dialog.remote_target().ends_with(LINK_PARAMETER))
     }
+}
+
+/// Whether a REFER asks to replace the caller of an emergency call.
+pub(crate) fn names_emergency_call(refer: &Message) -> bool {
+    let target = refer.get(Name::ReferTo).and_then(NameAddr::parse);
+    let dialog = target.and_then(|target| unescape(target.parsed_uri()?.header_values("Replaces").next()?));
+    dialog.as_deref().and_then(Replaces::parse).is_some_and(|dialog| dialog.to_tag.ends_with(TAG_SUFFIX))
 }

@@ -89,6 +89,10 @@ pub(crate) enum Event {
     },
     /// A timer may have expired.
     Timer,
+    /// A further fork has answered the INVITE of an attempt, and has been released.
+    ForkAnswered {
+        attempt: u32,
+    },
 }
 
 impl Client {

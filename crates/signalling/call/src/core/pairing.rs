@@ -95,6 +95,9 @@ impl Core {
         if (could_pass || needs_clear_audio) && has_sdes() {
             // The keys cannot pass end to end, so each leg is encrypted separately instead of losing its encryption.
             policies = policies.map(|policy| policy.max(Srtp::Optional));
+        } else if unanswered.is_none() && in_force.is_none() && has_sdes() {
+            // The remaining party's keys have passed end to end so far, possibly on the plain RTP profile.
+            policies[0] = others_srtp.max(Srtp::Optional);
         }
         let maker = key_maker(env, self.id, &mut self.rng);
         media.secure(by_side(side, policies), by_side(side, [others_link, new.link]), maker);

@@ -44,12 +44,13 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: About, message:
         return send_cancel(core, env, about.client, None);
     }
     core.resources.release_egress(&mut core.out, about.attempt);
-    let attempt = core.tx.client(about.client).and_then(|client| client.abandoned.take());
+    let abandoned = core.tx.client(about.client).and_then(|client| {
+        // After a 2xx, another fork may answer too.
+        if code < 300 { client.abandoned.clone() } else { client.abandoned.take() }
+    });
     if code < 300 {
         end_fork(core, env, about.client, message);
-        if let Some(attempt) = attempt {
-            core.record_late_answer(env, &attempt);
-        }
+        abandoned.iter().for_each(|abandoned| core.record_late_answer(env, abandoned));
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
+use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
 use crate::setup::emergency;
@@ -13,23 +14,11 @@ use trunk::Failure;
 impl Core {
     /// Takes the next attempt from the route.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>) -> Option<Try> {
-        let requester = self.route.as_ref()?.requester.clone();
-        let payer = requester.as_ref().map(|requester| &requester.caller);
-        // The emergency service may pass its caller on to an ordinary number.
-        let is_by_service = payer.is_none_or(|payer| emergency::takes_emergency_calls(env.view, &payer.source));
-        if !self.has_attempt_left(env) {
-            return None;
-        }
-        let route = self.route.as_mut()?;
-        let (plan, has_others) = route.next()?;
-        let is_emergency_transfer = payer.is_some_and(|payer| payer.emergency)
-            || self.caller.as_ref().is_some_and(|caller| caller.plans_emergency_transfer(&plan));
-        let is_emergency =
-            is_emergency_transfer || self.caller.as_deref().is_some_and(|caller| caller.emergency && is_by_service);
-        let is_callback = payer.or(self.caller.as_deref()).is_some_and(|caller| caller.is_callback_to(&plan));
-        let flags = AttemptFlags { has_others, is_emergency, is_callback };
+        let (plan, has_others) = self.has_attempt_left(env).then(|| self.route.as_mut()?.next())??;
+        let flags = AttemptFlags { has_others, ..self.flags(env, &plan) };
+        let (is_emergency_transfer, route) = (self.is_emergency_transfer(&plan), self.route.as_mut()?);
         route.made += 1;
-        let since = route.since;
+        let (since, requester) = (route.since, route.requester.clone());
         self.unfit = None;
         self.attempts += 1;
         let number = self.attempts;
@@ -46,23 +35,29 @@ impl Core {
     /// Whether [`Self::begin_attempt`] would begin one.
     pub(crate) fn has_attempt_left(&self, env: &Env<'_>) -> bool {
         let Some(route) = &self.route else { return false };
-        route
-            .attempts
-            .front()
-            .is_some_and(|next| route.made < env.settings.max_attempts || self.flags(next).is_emergency)
+        let is_allowed = |next| route.made < env.settings.max_attempts || self.flags(env, next).is_emergency;
+        route.attempts.front().is_some_and(is_allowed)
     }
 
-    /// Computes the `AttemptFlags` of the current attempt: whether other attempts remain, and whether this is an
-    /// emergency call.
-    pub(crate) fn flags(&self, attempt: &Attempt) -> AttemptFlags {
+    /// The flags of an attempt that has been taken from the route.
+    pub(crate) fn flags(&self, env: &Env<'_>, attempt: &Attempt) -> AttemptFlags {
+        let (payer, caller) = (self.requester(), self.caller.as_deref());
+        // The emergency service may pass its caller on to an ordinary number.
+        let is_by_service = payer.is_none_or(|payer| emergency::takes_emergency_calls(env.view, &payer.source));
         AttemptFlags {
             has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
-            is_emergency: self
-                .caller
-                .as_ref()
-                .is_some_and(|caller| caller.emergency || caller.plans_emergency_transfer(attempt)),
-            is_callback: self.caller.as_ref().is_some_and(|caller| caller.is_callback_to(attempt)),
+            is_emergency: self.is_emergency_transfer(attempt) || caller.is_some_and(|it| it.emergency && is_by_service),
+            is_callback: payer.or(caller).is_some_and(|caller| caller.is_callback_to(attempt)),
         }
+    }
+
+    fn requester(&self) -> Option<&Caller> {
+        Some(&self.route.as_ref()?.requester.as_ref()?.caller)
+    }
+
+    fn is_emergency_transfer(&self, attempt: &Attempt) -> bool {
+        self.requester().is_some_and(|payer| payer.emergency)
+            || self.caller.as_ref().is_some_and(|caller| caller.plans_emergency_transfer(attempt))
     }
 
     /// Defers an attempt whose carrier is known to be unavailable. No INVITE was sent for it, and the other attempts

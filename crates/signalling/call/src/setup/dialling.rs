@@ -16,6 +16,7 @@ use crate::core::event::Event;
 use crate::media::is_certified;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
+use crate::records::credit_control;
 use crate::setup::fork::Answer;
 use crate::setup::outgoing_invite::{ELSEWHERE, OutgoingInvite};
 use crate::setup::{early_media, lookups};
@@ -77,9 +78,11 @@ impl Dialling {
 
     /// Resumes the attempt that was in progress on the call's previous node. Any channel that it held there is already
     /// acquired here. Hops that used that node's connections, and a SIP user's contacts, must be looked up again.
+    /// Credit is reserved per node, so an attempt that needs any passes the gate again.
     pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> (Self, Progress) {
-        attempt.flags = core.flags(&attempt.plan);
+        attempt.flags = core.flags(env, &attempt.plan);
         let is_acquired = matches!(core.resources.acquired_target(attempt.number), Some(Target::Trunk(_)))
+            && credit_control::wanted(core, env, attempt.payer(), &attempt.plan).is_empty()
             && lookups::next_for(core, env, attempt.payer(), &attempt.plan).is_none();
         let turn = if is_acquired && !attempt.hops.is_empty() && attempt.hops.iter().all(|hop| hop.flow.is_none()) {
             stage::prepare(core, env, Box::new(attempt))
@@ -197,12 +200,15 @@ impl Dialling {
 
     /// Goes on dialling after an answer whose SDP has this `error`. Its dialog has been ended.
     pub(crate) fn reject(&mut self, core: &mut Core, env: &Env<'_>, answer: Answer, error: Error) -> Progress {
-        let Answer { mut attempt, sdp, .. } = answer;
+        let Answer { mut attempt, sdp, message, .. } = answer;
         let sdp = sdp.and_then(|received| Session::from_bytes(received).ok());
+        let wants_dtls =
+            env.settings.fingerprint.is_some() && !attempt.shakes() && sdp.as_ref().is_some_and(is_certified);
+        message.iter().for_each(|_| core.record_unusable_answer(env, &attempt, !wants_dtls));
         let turn = if error != Error::NoKeys {
             let failure = Failure::Response { code: error.status().max(488), q850: Some(88) };
             stage::abort(core, *attempt, failure, "answer cannot be used", Failover::ByCause)
-        } else if env.settings.fingerprint.is_some() && !attempt.shakes() && sdp.as_ref().is_some_and(is_certified) {
+        } else if wants_dtls {
             // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
             (attempt.offers_handshake, attempt.is_parallel) = (true, false);
             core.forget_paths(env);

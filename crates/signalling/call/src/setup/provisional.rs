@@ -84,7 +84,7 @@ fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
     let Some(path) = fork::path_of(core, env, attempt, message) else { return };
     let needs_prack = message.lists(Name::Require, OPTION) && reliability::has_offer(core);
     if (!needs_prack || reliability::acknowledge(core, env, (path, attempt.side()), message)) && message.has_sdp() {
-        core.paths[path].early = message.sdp();
+        core.paths[path].early = fork::sdp_of(&core.paths[path], attempt, message);
     }
 }
 

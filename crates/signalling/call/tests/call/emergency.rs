@@ -500,3 +500,49 @@ fn location_defaults_to_that_of_the_trunk_and_then_of_the_account() {
         assert!(String::from_utf8_lossy(sent(&world).bytes()).contains(city), "{city}");
     }
 }
+
+#[test]
+fn trunk_that_may_not_transfer_joins_only_a_real_emergency_call() {
+    const SECOND_LINE: usize = 3;
+    for (number, by, other, suffix) in [
+        ("911", PBX, SECOND_LINE, ""),
+        ("911", SECOND_LINE, PBX, ""),
+        ("933", PBX, SECOND_LINE, ""),
+        ("933", PBX, SECOND_LINE, "-sos"),
+    ] {
+        let keys = "refer = 'refuse', max_call_seconds = 10,";
+        let mut world = world_with(&[(PBX_KEYS, keys), ("from = [", "'192.0.2.4',")]);
+        world.agents.push(Agent::new("192.0.2.4:5060".parse().expect("an address"), world.node.address, from(DESK)));
+        assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 200);
+        // The duration limit of the first call expires while the emergency service rings.
+        world.agents[CARRIER].script.answers[0].after = if by == PBX { 15 * SECOND } else { SECOND };
+        world.act(SECOND_LINE, |agent, now| agent.call(now, number));
+        world.run_for(3 * SECOND);
+        let dialog = world.agents[other].replaces().replace("%3Bfrom", &format!("{suffix}%3Bfrom"));
+        world.act(by, |agent, now| agent.refer(now, &format!("<sip:contact@192.0.2.100?Replaces={dialog}>")));
+        world.run_for(20 * SECOND);
+        assert_eq!(world.agents[by].seen.notified.contains(&(200, true)), number == "911", "{}", world.trace());
+        assert_eq!(world.agents[OTHER].is_talking(), number == "911", "{}", world.trace());
+    }
+}
+
+#[test]
+fn caller_keeps_its_place_in_the_queue_of_the_last_route() {
+    let mut world = world("", from(DESK));
+    world.agents[CARRIER].script.answers[0].after = 600 * SECOND;
+    world.call("911");
+    world.run_for(601 * SECOND);
+    assert!(world.agents[PBX].is_talking(), "{}", world.trace());
+}
+
+#[test]
+fn transfer_and_redirect_are_followed_whatever_the_trunks_would_pass() {
+    let mut world = world_with(&[(r#"name = "e911","#, "redirect = 'pass',")]);
+    assert_eq!(dial(&mut world, OTHER, Script::default(), DESK), 200);
+    let headers = vec![("Contact", "<sip:+13035550911@192.0.2.2>".to_owned())];
+    world.agents[CARRIER].script = Script { headers, ..Script::refuses(302) };
+    world.act(PBX, |agent, now| agent.refer(now, "<sip:911@192.0.2.100>"));
+    world.run_for(Duration::from_millis(300));
+    assert_eq!(sent(&world).uri(), "sip:+13035550911@192.0.2.2:5060;user=phone");
+    assert_located(sent(&world), 2);
+}

@@ -133,7 +133,7 @@ fn replaces_completes_whichever_effect_the_node_fails_at() {
             world.act(CAROL, Agent::hang_up);
             world.run_for(SECOND * 120);
             assert!(!world.agents[stays].is_talking(), "{fuse}\n{}", world.trace());
-            world.assert_balanced_for(fuse as u64);
+            world.assert_balanced_for(fuse);
         }
     }
 }

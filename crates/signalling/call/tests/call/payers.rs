@@ -277,7 +277,8 @@ fn an_early_refer_is_gated_too() {
 
 #[track_caller]
 fn assert_one_late_answer(rows: &[Row], orderer: Option<&str>) {
-    let late: Vec<_> = rows.iter().filter(|row| &*row.reason == "answered too late").collect();
+    let late: Vec<_> =
+        rows.iter().filter(|row| ["answered too late", "answer not used"].contains(&&*row.reason)).collect();
     let [row] = late[..] else { panic!("{rows:#?}") };
     let (bill, payer) = (row.bill(), &*row.deal.as_deref().expect("a cost").payer);
     assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, orderer.unwrap_or("")));
@@ -576,5 +577,75 @@ fn transfer_shows_the_caller_within_the_account_and_the_transferor_outside() {
         for name in [Name::From, Name::PAssertedIdentity] {
             assert!(invite.get(name).is_some_and(|value| value.contains(shown)), "{target}: {:?}", invite.get(name));
         }
+    }
+}
+
+#[test]
+fn unused_answer_has_its_cost_recorded_and_is_never_charged_to_the_caller() {
+    let answer = |millis, fork| Answer { after: Duration::from_millis(millis), code: 200, fork };
+    let forked = Script { answers: vec![answer(300, 0), answer(400, 1)], ..Script::default() };
+    let unusable = Script { media: Some("m=audio none\r\n"), ..Script::default() };
+    let slow = Script { slow: Some(SECOND * 12), answer_crosses_cancel: true, ..Script::default() };
+    for (carrier, holds_credit) in [(forked, false), (unusable, true), (slow, false)] {
+        for (number, forwarder) in [("4155550123", None), ("3125550101", Some("bravo"))] {
+            let mut world = world(&tables("", &did("+13125550101", "account = 'bravo'", "+14155550123")));
+            world.agents[CARRIER].script = carrier.clone();
+            let mut world = call(world, number);
+            world.run_for(SECOND * 20);
+            assert_one_late_answer(&world.node.rows, forwarder.filter(|_| holds_credit));
+            assert!(world.node.rows.iter().all(|row| &*row.ingress_account == "acme"));
+        }
+    }
+}
+
+#[test]
+fn caller_pays_for_the_wait_after_a_transferring_carrier_has_hung_up() {
+    for code in [200, 486] {
+        let carrier = "name = 'first'\nrefer = 'follow'\ningress.from = ['192.0.2.4']";
+        let mut world = call(world(&tables("", "").replace("name = \"first\"", carrier)), "4155550123");
+        world.agents[BRAVO].script.answers = vec![Answer { after: SECOND * 20, code, fork: 0 }];
+        transfer(&mut world, CARRIER, "+13125550100");
+        world.act(CARRIER, Agent::hang_up);
+        world.run_for(SECOND * 25);
+        world.act(0, Agent::hang_up);
+        world.run_for(SECOND * 60);
+        let (mut sold_seconds, mut bought_ms) = (0, 0);
+        for (row, deal) in world.node.rows.iter().filter_map(|row| Some((row, row.deal.as_deref()?))) {
+            sold_seconds += deal.tariffs_of("acme").map(|tariff| tariff.charge(row.duration_ms).seconds).sum::<u64>();
+            bought_ms += deal.bought.map_or(0, |_| row.duration_ms);
+        }
+        assert_eq!((sold_seconds, bought_ms / 1000), (if code == 200 { 32 } else { 22 }, 6), "{}", world.trace());
+    }
+}
+
+#[test]
+fn passed_redirect_of_a_trunk_without_a_plan_is_screened() {
+    for (number, code) in [("+12125550100", 302), ("+19765550100", 200)] {
+        let mut world = world(&unpriced().replace("name = \"first\"", "name = 'first'\nredirect = 'pass'"));
+        world.agents[CARRIER].script = redirect(number);
+        assert_eq!(call(world, "4155550123").agents[0].seen.finals, [code], "{number}");
+    }
+}
+
+#[test]
+fn ringing_call_needs_credit_on_the_node_that_takes_it_over() {
+    for (credit, code) in [(1_000_000, 200), (0, 402)] {
+        let mut world = world(&tables("credit_limit = '10'", ""));
+        world.agents[CARRIER].script.answers[0].after = SECOND * 5;
+        let mut world = call(world, "4155550123");
+        world.node.policy.credit = Some(Money(credit));
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 10);
+        assert_eq!(world.agents[0].seen.finals, [code], "{}", world.trace());
+    }
+}
+
+#[test]
+fn refer_in_a_recorded_call_is_followed() {
+    for number in ["4155550123", "3125550100"] {
+        let mut world = call(world(&unpriced().replacen("\ningress =", "\nrecord = true\ningress =", 1)), number);
+        transfer(&mut world, 0, "+19005550100");
+        let row = world.node.opened.last().expect("answered");
+        assert_eq!((&*row.egress_trunk, row.extension.is_recorded), ("carol", true), "{}", world.trace());
     }
 }

@@ -8,6 +8,7 @@ mod features;
 mod media;
 mod scene;
 mod setup;
+mod transfers;
 mod ways;
 
 use features::{DIMENSIONS, EMERGENCY, Feature, TAKEOVERS};
@@ -115,6 +116,9 @@ impl Runner {
 fn every_combination_behaves_like_the_direct_call() {
     let (mut runner, selection) = (Runner::default(), std::env::var("MATRIX").ok());
     if let Some(name) = selection.clone().filter(|name| name != "all") {
+        if name.starts_with("parties ") {
+            return;
+        }
         let names: Vec<&str> = name.leak().split(" + ").collect();
         let case = Case::new(names[0], &names[1..]);
         let mut scene = runner.scene(&case.setup());

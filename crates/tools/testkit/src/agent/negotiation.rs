@@ -13,7 +13,8 @@ impl Agent {
     #[must_use]
     pub fn describe(&mut self, direction: &str) -> Bytes {
         self.direction = Direction::from_attribute(direction).unwrap_or(self.direction);
-        let (profile, tag) = if self.script.requires_sdes { ("RTP/SAVP", Some(1)) } else { ("RTP/AVP", None) };
+        let profile = if self.script.requires_sdes { "RTP/SAVP" } else { "RTP/AVP" };
+        let tag = (self.script.requires_sdes || self.script.prefers_sdes).then_some(1);
         let audio = || self.audio(profile, self.script.formats, direction, tag);
         let media = self.script.media.map_or_else(audio, str::to_owned);
         self.session(&media)
@@ -46,8 +47,10 @@ impl Agent {
         let shared = || self.script.formats.split(' ').filter(|own| audio.formats().any(|format| format == *own));
         let mut formats = vec![shared().find(|format| *format != EVENTS)?];
         formats.extend(shared().find(|format| *format == EVENTS));
+        let offered = audio.cryptos().find(|crypto| crypto.suite == SUITE).map(|crypto| crypto.tag);
         let tag = match self.script.requires_sdes {
-            true => Some(audio.cryptos().find(|crypto| crypto.suite == SUITE)?.tag),
+            true => Some(offered?),
+            false if self.script.prefers_sdes => offered,
             false if audio.proto() == "RTP/AVP" => None,
             false => return None,
         };

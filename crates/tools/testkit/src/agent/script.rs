@@ -43,6 +43,8 @@ pub struct Script {
     pub negotiates: bool,
     /// Offers SRTP with an SDES key. If it negotiates, it rejects offers without a key.
     pub requires_sdes: bool,
+    /// Offers an SDES key on plain RTP (RFC 8643). If it negotiates, it accepts offers with and without a key.
+    pub prefers_sdes: bool,
     /// As callee: rejects an INVITE that does not support `100rel` with 421.
     pub requires_100rel: bool,
     /// As callee: answers just before a CANCEL arrives.
@@ -104,6 +106,7 @@ impl Default for Script {
             multipart: false,
             negotiates: false,
             requires_sdes: false,
+            prefers_sdes: false,
             requires_100rel: false,
             answer_crosses_cancel: false,
             port: 4000,

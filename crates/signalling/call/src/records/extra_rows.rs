@@ -1,0 +1,83 @@
+//! CDR rows for what is billed outside a connected leg: answers that the call does not use, and the wait in a transfer.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::{Abandoned, Try};
+use crate::effect::{Effect, Point};
+use crate::record::{EndedBy, NOT_USED};
+use crate::records::answered::Connected;
+use crate::records::charging::{Callee, Ending, millis};
+use primitives::clock::Now;
+use rating::Deal;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Core {
+    /// Frees the credit that is held for late answers. Returns whether there was any.
+    pub(crate) fn waive_late_answers(&mut self) -> bool {
+        let abandoned = self.tx.clients.iter_mut().filter_map(|client| client.abandoned.as_mut());
+        abandoned.fold(false, |any, it| any | std::mem::take(&mut it.holds_credit))
+    }
+
+    /// Records a 2xx to an INVITE that was already cancelled or timed out.
+    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, late: &Abandoned) {
+        self.record_released(env, self.priced(env, &late.attempt), late.holds_credit, "answered too late");
+    }
+
+    /// Records a 2xx that cannot become the call's leg. `holds_credit`: the attempt's credit has no other use.
+    pub(crate) fn record_unusable_answer(&mut self, env: &Env<'_>, attempt: &Try, holds_credit: bool) {
+        self.record_released(env, self.priced(env, attempt), holds_credit && attempt.has_late_payer(), NOT_USED);
+    }
+
+    fn priced(&self, env: &Env<'_>, attempt: &Try) -> Callee {
+        let callee = Callee { answered: Some(env.now.wall), ..Callee::of(attempt) };
+        Callee { deal: callee.deal_of(self, env, attempt), ..callee }
+    }
+
+    /// A carrier bills its first increment even for a leg that is released at once. Unless `is_sold`, the row has
+    /// only that cost.
+    fn record_released(&mut self, env: &Env<'_>, callee: Callee, is_sold: bool, reason: &str) {
+        let Some(deal) = callee.deal.as_deref().filter(|deal| deal.bought.is_some()) else { return };
+        let deal = match is_sold {
+            true => Deal { other_charges: Box::default(), ..deal.clone() },
+            false => Deal { bought: deal.bought, ..Deal::default() },
+        };
+        // Without a duration, no increment would be charged.
+        let released = Env { now: env.now.after(Duration::from_millis(1)), ..*env };
+        self.close_extra_row(&released, Callee { deal: Some(Arc::new(deal)), ..callee }, env.now, reason);
+    }
+
+    fn close_extra_row(&mut self, env: &Env<'_>, mut callee: Callee, since: Now, reason: &str) {
+        self.attempts += 1;
+        (callee.attempt, callee.answered, callee.answered_mono) = (self.attempts, Some(since.wall), Some(since.mono));
+        // A node that takes the call over must not reuse the row's number.
+        self.out.push_back(Effect::Checkpoint(Point::C4));
+        self.close_row(env, &callee, &Ending::new(200, 16, EndedBy::Switch, reason));
+    }
+}
+
+impl Connected {
+    /// Records the 2xx of a further fork of a connected leg.
+    pub(crate) fn record_fork(&self, core: &mut Core, env: &Env<'_>, attempt: u32) {
+        let Some(callee) = self.callees().find(|callee| callee.attempt == attempt) else { return };
+        core.record_released(env, callee.clone(), false, NOT_USED);
+    }
+
+    /// Charges the time since a carrier's BYE ended its row in a transfer, because the other party has stayed.
+    pub(crate) fn record_wait(&self, core: &mut Core, env: &Env<'_>) {
+        let Some((side, left)) = self.left else { return };
+        let env = self.end_of(side.other(), env);
+        let Some(old) = self.callee_of(side).filter(|_| self.end_of(side, &env).now.mono < env.now.mono) else {
+            return;
+        };
+        let Some(deal) = old.deal.as_deref().filter(|it| it.sold.is_some() || !it.other_charges.is_empty()) else {
+            return;
+        };
+        let mut deal = Deal { bought: None, exchange: Some(1.into()), ..deal.clone() };
+        for tariff in deal.sold.iter_mut().chain(deal.other_charges.iter_mut().map(|charge| &mut charge.tariff)) {
+            *tariff = tariff.after(millis(old.duration(left.mono).unwrap_or_default()));
+        }
+        let wait = Callee { deal: Some(Arc::new(deal)), trunk: Arc::default(), account: Arc::default(), ..old.clone() };
+        core.close_extra_row(&env, wait, left, "waiting for transfer");
+    }
+}
