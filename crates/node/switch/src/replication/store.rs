@@ -2,7 +2,7 @@
 //! it.
 
 use super::KEEPALIVE;
-use super::wire::{NodeIncarnation, Piece, UpdateKind};
+use super::wire::{NodeIncarnation, Piece, UpdateKind, before, millis};
 use crate::cluster::Cluster;
 use ::call::{CallId, Checkpoint};
 use bytes::Bytes;
@@ -275,16 +275,6 @@ impl Entry {
         };
         Piece { call, what }
     }
-}
-
-/// Converts a duration to milliseconds for the wire format.
-pub(crate) fn millis(time: Duration) -> u32 {
-    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
-}
-
-/// The time `ms` milliseconds before `now`.
-pub(crate) fn before(now: Instant, ms: u32) -> Instant {
-    Instant::from_micros(now.as_micros().saturating_sub(u64::from(ms) * 1_000))
 }
 
 #[cfg(test)]

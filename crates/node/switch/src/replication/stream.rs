@@ -6,8 +6,7 @@
 
 use super::KEEPALIVE;
 use super::releases::Ticket;
-use super::store::millis;
-use super::wire::{Kept, Message, NodeIncarnation, Piece, Timed, UpdateKind};
+use super::wire::{Kept, Message, NodeIncarnation, Piece, Timed, UpdateKind, millis};
 use crate::calls::Calls;
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;

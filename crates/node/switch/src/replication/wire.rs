@@ -2,7 +2,6 @@
 
 mod protobuf;
 
-use super::store::{before, millis};
 use crate::cluster::Cluster;
 use ::call::CallId;
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use placement::{Cluster as Replicated, Liveness, NodeId};
 use primitives::clock::Instant;
 use proto::UpdateTimes;
 use serde::{Deserialize, Deserializer, Serialize};
+use std::time::Duration;
 
 /// Identifies one incarnation of a node: one period of its membership, until it restarts or is fenced.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -226,6 +226,16 @@ pub(crate) struct Known {
 
 fn or_no<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
     Ok(bool::deserialize(from).unwrap_or(false))
+}
+
+/// Converts a duration to milliseconds for the wire format.
+pub(crate) fn millis(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// The time `ms` milliseconds before `now`.
+pub(crate) fn before(now: Instant, ms: u32) -> Instant {
+    Instant::from_micros(now.as_micros().saturating_sub(u64::from(ms) * 1_000))
 }
 
 #[cfg(test)]
