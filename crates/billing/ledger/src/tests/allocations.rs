@@ -86,7 +86,8 @@ fn adopted_call_within_a_bundle_counts_once_against_the_daily_limit() {
             heir.inherit(2, spent);
             heir.adopt(now, Day(0), spent);
             while let Some(member::Effect::Enter(request)) = heir.poll_effect() {
-                world.lend("acme", request);
+                // Spare credit for the new node would hide what is left.
+                world.lend("acme", CreditRequest { stocks: false, ..request });
                 heir.read(now, &world.ledger.standing(&account, "acme", run));
             }
         }
