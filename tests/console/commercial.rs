@@ -93,7 +93,8 @@ fn add_prepaid_customers_without_a_balance(demo: &Demo<'_>) {
     std::fs::write(&file, "[[account]]\nname = 'aviato'\ncurrency = 'EUR'\nbilling = 'prepaid'").expect("written");
     assert!(demo.cli(&["apply", "-f", &file.to_string_lossy()]).contains("prepaid but has no balance"));
     assert!(demo.cli(&["accounts"]).contains("with unlimited credit: aviato"));
-    assert_eq!(api(demo, "accounts/aviato")["unfunded"], true);
+    let accounts = api(demo, "accounts")["accounts"].take();
+    assert!(accounts.as_array().expect("a list").iter().any(|it| it["name"] == "aviato" && it["unfunded"] == true));
     for page in ["/balances", "/customers", "/customers/aviato"] {
         browser.open(page);
         browser.expect("No balance: unlimited credit");
