@@ -71,15 +71,16 @@ pub(crate) fn on_report(
     let is_asked = || CallId::in_tag(Replaces::parse(header(core)?)?.to_tag.as_bytes()).filter(|id| *id == from);
     if is_asked().is_some() && core.media.members().is_empty() {
         if report.status == 0 {
-            core.media.add_member(Member::new([core.id, from], MediaSide::B, Vec::new(), env.now.mono));
-            core.media.note_report(from, &report, env.now.mono);
+            core.media.add_member(Member::new([core.id, from], MediaSide::B, report.clone(), env.now.mono));
         }
         return Some(Event::Replied(0, Box::new(Reply::Join(report.status as u16, report.reason))));
     }
+    let had_emergency = core.has_emergency_service();
     if core.media.note_report(from, &report, env.now.mono).is_none() && report.status == 0 {
         let refusal = admit(core, env, call, from, &report).err()?;
-        core.out.push_back(dismissal(from, refusal));
+        core.out.push_back(dismissal(from, refusal, Vec::new()));
     }
+    core.out.extend((had_emergency != core.has_emergency_service()).then_some(Effect::Checkpoint(Point::C4)));
     None
 }
 
@@ -102,7 +103,7 @@ fn admit(
     if core.media.members().len() >= MAX_MEMBERS || env.settings.engine_budget.is_spent() {
         return Err((486, "no capacity to mix"));
     }
-    let (member, maker) = (Member::new([core.id, from], side, Vec::new(), env.now.mono), core.key_maker(env));
+    let (member, maker) = (Member::new([core.id, from], side, request.clone(), env.now.mono), core.key_maker(env));
     core.media = core.media.clone().with_member(member, maker).ok_or((488, "joined call cannot be mixed"))?;
     core.media.move_to(&mut core.out, core.media.ports.clone());
     core.reinvite = core.media.held_party().map(|side| TransferReinvite::news(side, env.now.mono));
@@ -121,8 +122,8 @@ pub(crate) fn update(core: &mut Core, env: &Env<'_>, call: Option<&Connected>) -
     if call.is_some() && !core.is_emergency() {
         core.media.adopt_notice();
     }
-    let is_stable = call.is_some() && is_stable(core);
-    core.media.update_members(&mut core.out, env.now.mono, is_stable);
+    let (is_stable, is_sos) = (call.is_some() && is_stable(core), core.has_own_emergency_service());
+    core.media.update_members(&mut core.out, env.now.mono, is_stable, is_sos);
     let is_alone = core.media.members().is_empty() && call?.callees().any(|it| *it.trunk == *Trunk::BRIDGE);
     is_alone.then_some(Event::Hangup { reason: "bridge ended" })
 }

@@ -210,6 +210,9 @@ impl Call {
         let state = std::mem::replace(&mut self.state, State::Over);
         self.state = if let State::Connected(mut call) = state {
             call.pay_here(now.mono);
+            if self.core.has_emergency_service() {
+                call.postpone_limits(now.mono);
+            }
             self.moving = Moving::begin(&mut self.core, &env, &call, undone, ago(now, silent_for));
             State::Connected(call)
         } else if let State::Admitting(state) = state {

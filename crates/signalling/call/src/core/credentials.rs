@@ -60,11 +60,10 @@ impl Credentials {
     }
 
     /// Builds the authorization headers that answer all challenges.
-    pub(crate) fn headers(&mut self, method: &str, uri: &str, seed: u64) -> Headers {
+    pub(crate) fn headers(&mut self, method: &str, uri: &str, mut seed: u64) -> Headers {
         let Some((username, password)) = self.trunk.egress.as_ref().and_then(Egress::credentials) else {
             return Headers::new();
         };
-        let mut seed = seed;
         let mut answer = |challenge: &mut Challenge| {
             seed = seed.rotate_left(1);
             (challenge.header(), challenge.authorize(username, password, method, uri, seed))

@@ -23,6 +23,11 @@ impl Core {
     /// Whether the limits of the call's other legs are suspended. A test number does not suspend them, because it would
     /// keep an expensive leg up without credit.
     pub(crate) fn has_emergency_service(&self) -> bool {
+        self.has_own_emergency_service() || self.media.members().iter().any(|it| it.received.0.is_emergency)
+    }
+
+    /// Like [`Self::has_emergency_service`], without the other calls of a bridge.
+    pub(crate) fn has_own_emergency_service(&self) -> bool {
         let ringing = self.transfer.as_ref().filter(|transfer| transfer.rings).and_then(|it| it.refer.as_deref());
         self.calls_emergency_service() || self.is_linked_to_emergency() || ringing.is_some_and(names_emergency_call)
     }

@@ -15,7 +15,6 @@ use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::id::CallId;
 use crate::identity::authentication::{self, AuthOutcome};
 use crate::identity::source::Source;
-use crate::media::Recording;
 use schema::Srtp;
 use sip::addr::NameAddr;
 use sip::header::Replaces;
@@ -160,7 +159,7 @@ pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
     let guest = core.guest(side, pending.leg.guest.as_deref().cloned(), link_of(env, offer.as_deref(), &flow));
     let (_, recording) = core.pair(env, &guest, None);
     let requires_srtp = !guest.is_emergency && guest.source.is_some_and(|source| source.srtp() == Srtp::Required);
-    let needs_relay = requires_srtp || recording.as_ref().is_some_and(Recording::is_required);
+    let needs_relay = requires_srtp || recording.as_ref().is_some_and(|it| it.is_required);
     pending.recording = recording.filter(|_| !core.media.bypasses());
     core.replacement = Some(pending);
     !(needs_relay && core.media.bypasses())

@@ -50,17 +50,14 @@ impl<'a> CallerDetails<'a> {
         let known = if wants_privacy(invite) { "" } else { from };
         let asserted = asserted(invite);
         let named = asserted.iter().map(|identity| identity.display).find(|name| !name.is_empty());
-        let has_tel = asserted.len() > 1 && asserted.iter().any(|identity| scheme_of(identity) == Some(Scheme::Tel));
+        let has_tel =
+            asserted.len() > 1 && asserted.iter().filter_map(NameAddr::parsed_uri).any(|it| it.scheme == Scheme::Tel);
         let uris = asserted.iter().copied().chain(invite.from()).filter_map(|address| address.parsed_uri());
         let category =
             uris.map(|uri| parameters(&uri, &CATEGORIES)).find(|found| !found.is_empty()).unwrap_or_default();
         let parameters = Uri::parse(invite.uri()).map(|uri| parameters(&uri, &NUMBER_PARAMETERS)).unwrap_or_default();
         Self { from, asserted: named.unwrap_or(known), category, has_tel, parameters, ..Self::default() }
     }
-}
-
-fn scheme_of(address: &NameAddr<'_>) -> Option<Scheme> {
-    address.parsed_uri().map(|uri| uri.scheme)
 }
 
 /// The sender's asserted identities: P-Asserted-Identity, or the headers that older user agents use instead.

@@ -74,16 +74,18 @@ pub(crate) struct Member {
     pub(crate) calls: [CallId; 2],
     /// The leg with which its audio is recorded.
     pub(super) side: MediaSide,
+    /// The account whose party has linked the two calls.
+    pub(crate) account: String,
     /// The latest report in each direction, with its time.
-    pub(super) received: (BridgeReport, Instant),
+    pub(crate) received: (BridgeReport, Instant),
     pub(super) sent: (BridgeReport, Instant),
 }
 
 impl Member {
-    pub(crate) fn new(calls: [CallId; 2], side: MediaSide, paused: Vec<String>, now: Instant) -> Self {
-        let received = (BridgeReport { paused, ..BridgeReport::default() }, now);
+    pub(crate) fn new(calls: [CallId; 2], side: MediaSide, report: BridgeReport, now: Instant) -> Self {
         // No report of a member has a status, so the first one differs from this and is sent at once.
-        Self { calls, side, received, sent: (BridgeReport { status: 100, ..BridgeReport::default() }, now) }
+        let sent = (BridgeReport { status: 100, ..BridgeReport::default() }, now);
+        Self { calls, side, account: report.account.clone(), received: (report, now), sent }
     }
 }
 

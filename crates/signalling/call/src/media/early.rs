@@ -10,10 +10,7 @@ impl Media {
     /// hold.
     pub(super) fn expect(&mut self, from: MediaSide, offer: &Session) {
         let to_new = self.legs[from.other().index()].remote.is_none();
-        let former = self.legs[from.index()].remote.clone().filter(|_| !to_new);
-        let resumes =
-            || former.is_some_and(|received| Session::from_bytes(received).is_ok_and(|received| hold(&received)));
-        if to_new || (!hold(offer) && resumes()) {
+        if to_new || (!hold(offer) && self.received(from).is_some_and(|former| hold(&former))) {
             self.early = self.offering(from, offer, to_new);
         }
     }
@@ -22,8 +19,7 @@ impl Media {
     /// on `side`.
     pub(crate) fn make_way(&mut self, side: MediaSide) {
         let stays = side.other();
-        let received = self.legs[stays.index()].remote.clone().and_then(|received| Session::from_bytes(received).ok());
-        self.early = received.map(|received| self.offering(stays, &received, true)).unwrap_or_default();
+        self.early = self.received(stays).map(|received| self.offering(stays, &received, true)).unwrap_or_default();
     }
 
     /// Blocks the media of the party that is being called until its answer is applied.

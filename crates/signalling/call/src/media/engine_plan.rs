@@ -178,14 +178,8 @@ impl Media {
         let shares_clips = [of_b, of_a].map(|speaker| speaker.is_local() && !speaker.is_stream);
         let plan = Plan { stream, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused, links, shares_clips };
         let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());
-        Some(Audio {
-            plan,
-            transcoded,
-            held,
-            receives,
-            sends: legs.map(|leg| leg.sent.direction().receives()),
-            needs_engine,
-        })
+        let sends = legs.map(|leg| leg.sent.direction().receives());
+        Some(Audio { plan, transcoded, held, receives, sends, needs_engine })
     }
 
     /// The audio of the negotiated session.

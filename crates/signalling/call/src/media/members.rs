@@ -18,9 +18,9 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reports to the call `to` that it is not, or no longer, a member.
-pub(crate) fn dismissal(to: CallId, (status, reason): (u16, &str)) -> Effect {
+pub(crate) fn dismissal(to: CallId, (status, reason): (u16, &str), successors: Vec<String>) -> Effect {
     let (status, reason) = (status.into(), reason.into());
-    Effect::Bridge(Box::new((to, BridgeReport { status, reason, ..BridgeReport::default() })))
+    Effect::Bridge(Box::new((to, BridgeReport { status, reason, successors, ..BridgeReport::default() })))
 }
 
 impl Media {
@@ -53,12 +53,20 @@ impl Media {
     /// Stores the report of the call `from`; `None` if that is no member.
     pub(crate) fn note_report(&mut self, from: CallId, report: &BridgeReport, now: Instant) -> Option<()> {
         let member = self.services.as_mut()?.bridge.members.iter_mut().find(|member| member.calls[1] == from)?;
-        member.received = (report.clone(), now);
+        let Member { calls: [own, _], side, ref account, received: (ref last, since), .. } = *member;
+        let last = BridgeReport { account: account.clone(), ..last.clone() };
+        // A successor may get our first report before it has learnt of us.
+        if report.status != 481 || now >= since + 3 * REPORT_INTERVAL {
+            member.received = (report.clone(), now);
+        }
+        for call in report.successors.iter().filter_map(|call| CallId::parse(call.as_bytes())) {
+            self.add_member(Member::new([own, call], side, last.clone(), now));
+        }
         Some(())
     }
 
     /// Applies the members' reports, and sends ours. The relay is reconfigured only while the call `is_stable`.
-    pub(crate) fn update_members(&mut self, out: &mut VecDeque<Effect>, now: Instant, is_stable: bool) {
+    pub(crate) fn update_members(&mut self, out: &mut VecDeque<Effect>, now: Instant, is_stable: bool, is_sos: bool) {
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
         for _ in bridge.members.extract_if(.., |it| it.received.0.status != 0 || now >= it.received.1 + TIMEOUT) {
             bridge.is_outdated = true;
@@ -71,8 +79,11 @@ impl Media {
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
         for at in 0..bridge.members.len() {
             let (paused, notice) = (bridge.paused_for(at), bridge.recording.as_ref().and_then(|it| it.notice.clone()));
-            let Member { calls, received, sent, .. } = &mut bridge.members[at];
-            let report = BridgeReport { paused, applied: received.0.paused.clone(), notice, ..BridgeReport::default() };
+            let is_emergency =
+                is_sos || (0..).zip(&bridge.members).any(|(of, it)| of != at && it.received.0.is_emergency);
+            let Member { calls, account, received, sent, .. } = &mut bridge.members[at];
+            let (account, applied) = (account.clone(), received.0.paused.clone());
+            let report = BridgeReport { account, paused, applied, notice, is_emergency, ..BridgeReport::default() };
             if report != sent.0 || now >= sent.1 + REPORT_INTERVAL {
                 *sent = (report.clone(), now);
                 out.push_back(Effect::Bridge(Box::new((calls[1], report))));
@@ -90,7 +101,12 @@ impl Media {
         self.members().iter().all(|member| member.received.0.applied == member.sent.0.paused)
     }
 
+    /// Links each account's members to its first. Different accounts part, because this call had their charges.
     pub(crate) fn leave_bridge(&self, out: &mut VecDeque<Effect>) {
-        out.extend(self.members().iter().map(|member| dismissal(member.calls[1], (603, "joined call has ended"))));
+        for Member { calls: [_, to], account, .. } in self.members() {
+            let group = Vec::from_iter(self.members().iter().filter(|it| it.account == *account).map(|it| it.calls[1]));
+            let successors = if group[0] == *to { &group[1..] } else { &group[..1] }.iter().map(CallId::to_string);
+            out.push_back(dismissal(*to, (603, "joined call has ended"), successors.collect()));
+        }
     }
 }

@@ -54,11 +54,6 @@ impl Recording {
         settings.map(Self::with_destinations).reduce(Self::joined)
     }
 
-    /// Whether the call must not go on without it.
-    pub(crate) const fn is_required(&self) -> bool {
-        self.is_required
-    }
-
     /// Derives the destinations of a single row, or of an older node's checkpoint.
     pub(super) fn with_destinations(mut self) -> Self {
         if self.destinations.is_empty() {

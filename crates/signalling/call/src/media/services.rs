@@ -35,22 +35,19 @@ impl Profile {
         let is_menu = trunk.is_some_and(|trunk| trunk.menu().is_some());
         let is_stream = trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE);
         let codecs = codecs_of(trunk.filter(|_| !is_emergency)).unwrap_or_default();
+        // The engine hands the call those digits that it would send in INFO.
+        let dtmf = trunk.and_then(|trunk| trunk.dtmf).or((is_menu || is_stream).then_some(Dtmf::Info));
         Self {
             codecs: codecs.iter().map(ToString::to_string).collect(),
             licensed: trunk.map(|trunk| trunk.licensed_codecs.clone()).unwrap_or_default(),
-            // The engine hands the call those digits that it would send in INFO.
-            dtmf: trunk
-                .and_then(|trunk| trunk.dtmf)
-                .or((is_menu || is_stream).then_some(Dtmf::Info))
-                .map(|it| it.as_str().into()),
+            dtmf: dtmf.map(|it| it.as_str().into()),
             is_menu,
             is_stream,
-            repeats: false,
-            sends_info: false,
             announcement: trunk.and_then(Trunk::announcement).map(String::from),
             hold: account.and_then(|account| account.hold.as_deref()).map(String::from),
             low_balance: account.and_then(|account| account.low_balance.as_deref()).map(String::from),
             ringback: account.and_then(|account| account.ringback.as_deref()).map(String::from),
+            ..Self::default()
         }
     }
 
@@ -131,11 +128,8 @@ impl Services {
     /// The services between the parties of legs A and B, if they configure any. An emergency call ignores the budget.
     pub(crate) fn between(env: &Env<'_>, parties: [Option<Origin<'_>>; 2], is_emergency: bool) -> Option<Self> {
         let trunks = || parties.iter().flatten().filter_map(|party| party.trunk());
-        let plays = |party: &Origin<'_>| {
-            announcements(env, *party).is_some_and(|account| {
-                account.hold.is_some() || account.low_balance.is_some() || account.ringback.is_some()
-            })
-        };
+        let has_sounds = |it: &Announcements| it.hold.is_some() || it.low_balance.is_some() || it.ringback.is_some();
+        let plays = |party: &Origin<'_>| announcements(env, *party).is_some_and(has_sounds);
         let is_configured = |trunk: &Trunk| trunk.has_media_services() || trunk.is_local_party();
         (trunks().any(is_configured) || parties.iter().flatten().any(plays)).then(|| {
             let wants = trunks().any(|trunk| trunk.transcode);
@@ -177,10 +171,12 @@ impl Services {
     /// Converts the services to their form in a checkpoint.
     pub(crate) fn stored(&self, now: Instant) -> StoredServices {
         let (bridge, is_paused) = (&self.bridge, self.bridge.pause().is_some());
-        let member = |Member { calls, side, received, .. }: &Member| StoredMember {
+        let member = |Member { calls, side, account, received, .. }: &Member| StoredMember {
             call: calls[1].to_string(),
             is_with_b: *side == MediaSide::B,
             paused: received.0.paused.clone(),
+            is_emergency: received.0.is_emergency,
+            account: account.clone(),
         };
         StoredServices {
             profiles: self.profiles.to_vec(),
@@ -195,8 +191,9 @@ impl Services {
 
     /// The reverse of [`Self::stored`], for a checkpoint of the call `id` that is `age` old.
     pub(crate) fn restored(stored: StoredServices, id: CallId, now: Instant, age: Duration) -> Self {
-        let member = |StoredMember { call, is_with_b, paused }| {
-            Some(Member::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], paused, now))
+        let member = |StoredMember { call, is_with_b, paused, is_emergency, account }| {
+            let report = proto::BridgeReport { paused, is_emergency, account, ..Default::default() };
+            Some(Member::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], report, now))
         };
         let bridge = Bridge {
             resumed: stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age)),

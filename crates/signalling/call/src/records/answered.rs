@@ -55,6 +55,13 @@ impl Connected {
             // If we called the remaining party, its row stays open, because its carrier keeps charging.
             call.other = former.callee_of(side.other()).cloned().map(Box::new);
             (call.side, call.answered, call.until) = (side, former.answered, former.until);
+            // An inbound call is over when its caller leaves a bridge of only the customer's own parties.
+            let is_internal = |row: &Callee| core.media.members().iter().all(|it| it.account == *row.account);
+            let has_left = *call.callee.trunk == *schema::Trunk::BRIDGE;
+            if let Some(row) = call.other.take_if(|row| has_left && is_inbound_sale(row) && is_internal(row)) {
+                core.close_row(env, &row, &Ending::new(200, 16, EndedBy::Caller, "bye"));
+                core.count_end(env, &core.paths[0].leg(side.other()).clone(), side.other(), former);
+            }
         }
         if let Some((lrn, caller)) = attempt.lrn().zip(core.caller.as_mut()) {
             *call.callee.payer.as_mut().map_or(&mut caller.lrn, |payer| &mut payer.lrn) = lrn.to_string().into();
@@ -88,13 +95,14 @@ impl Connected {
     /// The context for closing a side's CDR row, with its time set to when that leg ended. A transferor's BYE ends
     /// only a carrier's leg. The charges of a call to a customer last while the other party waits for the new one.
     pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
-        let is_charged_on = |callee: &Callee| {
-            callee.destination.direction() == CallDirection::Inbound
-                && callee.deal.as_ref().is_some_and(|deal| deal.bought.is_none())
-        };
-        let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_charged_on));
+        let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_inbound_sale));
         Env { now: left.map(|(_, at)| at).or(self.over_since.as_deref().copied()).unwrap_or(env.now), ..*env }
     }
+}
+
+/// Whether a row charges for a call to a customer, and has no carrier's leg.
+fn is_inbound_sale(row: &Callee) -> bool {
+    row.destination.direction() == CallDirection::Inbound && row.deal.as_ref().is_some_and(|it| it.bought.is_none())
 }
 
 impl Core {

@@ -44,7 +44,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     let source = core.party(by)?;
     let caller = core.caller.as_ref()?;
     let stays = core.paths.first()?.leg(by.other());
-    let hidden = stays.attempt == 0 && caller.hidden;
+    let hidden = (stays.attempt == 0 || stays.is_local()) && caller.hidden;
     let shown = number_of(core, env, by.other())?;
     let party = core.party(by.other());
     let notation = party.as_ref().map(|party| numbers::notation(env, party)).unwrap_or_default();
@@ -78,7 +78,9 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
 /// The phone number of the party on `side`, as the other party knows it.
 pub(crate) fn number_of(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<String> {
     let leg = core.paths.first()?.leg(side);
-    if leg.attempt == 0 { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, env, leg) }
+    // A bridge has no number of its own.
+    let is_caller = leg.attempt == 0 || core.trunk_at(side).is_some_and(|it| *it.name == *schema::Trunk::BRIDGE);
+    if is_caller { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, env, leg) }
 }
 
 /// A called party's number, converted back from the notation in its dialog's remote address.

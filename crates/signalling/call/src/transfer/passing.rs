@@ -32,12 +32,12 @@ fn try_pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Result<bool, 
         return forward(core, None);
     };
     let receiver = core.party(side.other());
-    // The receiver's new call would not be in the recording, which may also be that of a linked call.
-    let is_recorded = core.media.has_recording() || receiver.is_none();
+    // The receiver's new call would not be in the bridge or the recording, which may be those of a linked call.
+    let is_shared = core.media.has_recording() || !core.media.members().is_empty() || receiver.is_none();
     if receiver.as_ref().is_some_and(dials_through_us) {
         // The target may be a name or an extension that only the receiver knows.
         let planned = refer::read(message).ok().map(|asked| plan_target(core, env, &sender, &asked.number));
-        if core.media.is_recording_required() || (is_recorded && matches!(planned, Some(Ok(_)))) {
+        if core.media.is_recording_required() || (is_shared && matches!(planned, Some(Ok(_)))) {
             return Ok(false);
         }
         let forbidden = planned.and_then(Result::err).filter(Refusal::is_forbidden);
@@ -46,7 +46,7 @@ fn try_pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Result<bool, 
     let (called, plan) = plan_target(core, env, &sender, &refer::read(message)?.number).map_err(|it| it.sip_code())?;
     // A carrier would misinterpret an extension or a user name.
     let is_internal = !called.starts_with('+') && plan.attempts.iter().any(|attempt| attempt.plan.is_none());
-    if is_metered(env, &sender) || is_internal || is_recorded || plan.emergency {
+    if is_metered(env, &sender) || is_internal || is_shared || plan.emergency {
         return Ok(false);
     }
     // Written in the carrier's format, so that it calls the number that was screened.

@@ -16,6 +16,7 @@ const DAVE: usize = 3;
 const OUTSIDE: &str = "4930123456";
 const MENU: &str = "442071230000";
 
+const PASSES_REFER: &str = "refer = 'pass'";
 const TABLES: &str = "
 deck = [{ name = 'sell', currency = 'EUR', rate = [{ prefix = '49', rate = '0.6' }] }]
 account = [
@@ -34,8 +35,9 @@ fn calling_with(tables: &str, number: &str, trunks: [&str; 4], script: Script) -
     let mut world = World::new(5, Faults::default(), script.clone(), vec![script; 3]);
     let trunk = |(last, more): (u8, &str)| {
         let account = if last == 2 { "carrier" } else { "acme" };
+        let (refer, more) = if more == PASSES_REFER { ("pass", "") } else { ("follow", more) };
         format!(
-            "\n[[trunk]]\nname = 't{last}'\naccount = '{account}'\nrefer = 'follow'\n{more}\n\
+            "\n[[trunk]]\nname = 't{last}'\naccount = '{account}'\nrefer = '{refer}'\n{more}\n\
              ingress = {{ from = ['192.0.2.{last}'], plan = 'all', caller_policy = 'pass' }}\n\
              egress = {{ gateways = ['192.0.2.{last}:5060'] }}"
         )
@@ -253,7 +255,7 @@ fn everybody_hears_the_notice_of_a_recording_except_in_an_emergency_call() {
         let mut world = joined(number, trunks);
         let told =
             [(1, MediaSide::A), (1, MediaSide::B), (2, MediaSide::A)].map(|(call, side)| plays(&world, call, side));
-        assert_eq!((told, world.node.recordings.len()), ([number == OUTSIDE, number == OUTSIDE, true], 1));
+        assert_eq!((told, world.node.recordings.len()), ([number == OUTSIDE; 3], 1));
         hang_up(&mut world, ALICE);
         assert_eq!(talking(&world), [BOB, CAROL]);
         end(&mut world);
@@ -310,4 +312,60 @@ fn call_that_is_lost_leaves_the_bridge_after_a_timeout() {
         world.run_for(SECOND * 62);
         assert!(if lost == 0 { !world.agents[CAROL].is_talking() } else { plan(&world, 1).is_none() });
     }
+}
+
+#[test]
+fn parties_of_one_account_go_on_when_the_call_between_them_ends() {
+    for (named, leaving, left, linked) in
+        [(CAROL, &[CAROL][..], &[ALICE, BOB, DAVE][..], 1), (ALICE, &[ALICE, BOB], &[CAROL, DAVE], 2)]
+    {
+        let mut world = joined(OUTSIDE, [""; 4]);
+        assert_eq!(join(&mut world, DAVE, named), 200);
+        take_over(&mut world);
+        leaving.iter().for_each(|party| hang_up(&mut world, *party));
+        world.run_for(SECOND * 100);
+        assert_eq!(talking(&world), left, "{}", world.trace());
+        assert_eq!([links(&world, 3), links(&world, linked)], [[linked], [3]]);
+        end(&mut world);
+    }
+}
+
+#[test]
+fn limits_are_suspended_while_another_call_of_the_bridge_has_an_emergency_service() {
+    let tables = TABLES.replace("'112', trunks = ['t2']", "'112', trunks = ['t4']");
+    let mut world = calling_with(&tables, OUTSIDE, ["max_call_seconds = 10", "", "", ""], Script::default());
+    assert_eq!(join(&mut world, CAROL, ALICE), 200);
+    world.act(CAROL, |carol, now| carol.refer(now, "<sip:112@192.0.2.100>"));
+    world.run_for(SECOND * 40);
+    take_over(&mut world);
+    assert_eq!(talking(&world), [ALICE, BOB, DAVE], "{}", world.trace());
+    hang_up(&mut world, DAVE);
+    world.run_for(SECOND * 2);
+    assert!(talking(&world).is_empty(), "{}", world.trace());
+    assert!(world.node.rows.iter().all(|row| !row.caller_in.contains('.')), "{:?}", world.node.rows);
+}
+
+#[test]
+fn refer_is_followed_instead_of_splitting_the_bridge() {
+    let mut world = joined(OUTSIDE, [PASSES_REFER; 4]);
+    world.act(BOB, |bob, now| bob.refer(now, "<sip:+33123456789@192.0.2.100>"));
+    world.run_for(SECOND * 5);
+    assert_eq!((talking(&world), links(&world, 1)), (vec![ALICE, CAROL, DAVE], vec![2]), "{}", world.trace());
+    end(&mut world);
+}
+
+#[test]
+fn inbound_charge_ends_when_the_outside_caller_leaves() {
+    let tables = TABLES.replace("to = 'menu:main'", "to = 'trunk:t4'").replace("'49', rate", "'44', rate");
+    let mut world = calling_with(&tables.replace("sell_deck", "inbound_deck"), "0", [""; 4], Script::default());
+    world.act(BOB, |bob, now| bob.call(now, MENU));
+    world.run_for(SECOND * 2);
+    assert_eq!(join(&mut world, CAROL, DAVE), 200);
+    hang_up(&mut world, BOB);
+    take_over(&mut world);
+    world.run_for(SECOND * 60);
+    assert_eq!(talking(&world), [CAROL, DAVE], "{}", world.trace());
+    end(&mut world);
+    let charged = world.node.rows.iter().filter(|row| row.deal.is_some());
+    assert!((1..5).contains(&charged.map(|row| row.duration_ms / 1000).sum::<u64>()), "{:?}", world.node.rows);
 }
