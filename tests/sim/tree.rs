@@ -30,7 +30,7 @@ pub(crate) fn paths(parent: &str, actors: &[Status]) -> String {
 }
 
 /// Panics unless the executable, configured like a simulated node, has the same [`paths`]. The clock of this process
-/// stands still (`mad-turmoil`), so only the test runner's timeout ends the wait for a node that hangs.
+/// is frozen (`mad-turmoil`), so only the test runner's timeout ends the wait for a node that hangs.
 pub(crate) fn assert_same(simulated: &str) {
     let lab = Lab::shared();
     let sink = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");

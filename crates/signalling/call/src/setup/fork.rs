@@ -143,7 +143,7 @@ pub(super) fn update(core: &mut Core, env: &Env<'_>, attempt: &mut Try, request:
     let has_one_key = standing.medias().all(|stream| stream.cryptos().count() <= 1);
     let media = attempt.media.clone().filter(|media| media.is_secured() || has_one_key);
     let ((mut media, offer), side) = (media.zip(offer).ok_or(488_u16)?, request.side);
-    // The keys of the early answer stay in force.
+    // The keys of the early answer remain valid.
     media.legs[side.index()].remote = Some(early);
     core.paths[request.path].early = Some(media.cross(side, &offer, standing).map_err(|_| 488_u16)?);
     media.legs[side.index()].remote.clone_from(&core.paths[request.path].early);
