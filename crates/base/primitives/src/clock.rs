@@ -5,6 +5,9 @@ use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
+/// The milliseconds of a day in Unix time.
+pub const DAY_MS: u64 = 86_400_000;
+
 /// A point on a monotonic clock, in microseconds since an origin that only this process knows.
 ///
 /// It orders timers. It means nothing on another node, so a checkpoint carries durations or [`Wall`] instead.

@@ -3,7 +3,7 @@
 mod append;
 mod retention;
 
-use crate::day::{DAY_MS, Day, State, day_of, key};
+use crate::day::{Day, State, day_of, key};
 use crate::engine::{Change, Engine, Memory};
 use crate::error::{Result, failed};
 use crate::privacy::{Erasure, Erasures};
@@ -11,7 +11,7 @@ use crate::rollup;
 use crate::search::Finder;
 use cdr::{Cdr, Grouper, Order, Page, Search, Totals, TotalsQuery};
 use parking_lot::{Mutex, RwLock};
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

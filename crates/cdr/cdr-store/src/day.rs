@@ -9,13 +9,12 @@ use crate::engine::{Engine, Snapshot};
 use crate::error::{Result, damaged, failed};
 use crate::term::{self, Term};
 use cdr::Cdr;
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-pub(crate) const DAY_MS: u64 = 86_400_000;
 pub(crate) const BLOCK_ROWS: usize = 128;
 pub(crate) const SEGMENT_BLOCKS: u32 = 32;
 pub(crate) const SEGMENT_ROWS: usize = BLOCK_ROWS * SEGMENT_BLOCKS as usize;

@@ -4,14 +4,12 @@
 use super::preview::Answer;
 use super::values::{Read, problem, question};
 use jiff::tz::TimeZone;
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use schema::import_options::DateOrder;
 use schema::time::in_zone;
 
 /// An end time at or after this second of the day means the end of that day.
 const LAST_MINUTE: u32 = 86_340;
-
-pub(super) const DAY_MS: u64 = 86_400_000;
 
 /// The date of a cell, with its time of day.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,14 +2,13 @@
 
 use crate::chunks::{File, checksum};
 use crate::destination::Destination;
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
 pub(crate) const FORMAT: u32 = 1;
 const FOLDER: &str = "manifests";
-const DAY_MS: u64 = 86_400_000;
 
 /// The list of a backup's files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

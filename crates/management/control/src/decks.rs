@@ -9,7 +9,7 @@ use crate::ControlPlane;
 use crate::advice::Difference;
 use crate::imports::failure;
 use api::{Principal, Problem, SheetFormat, show_time};
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use raft_store::{Handle, give_way};
 use routing::View;
 use schema::resource::Audience;
@@ -31,7 +31,6 @@ const PREVIEW: usize = 20;
 const BATCH: usize = 1_000;
 /// The least number of days for which ended rates are kept, for rate notices.
 const HISTORY_DAYS: u32 = 90;
-const DAY_MS: u64 = 86_400_000;
 
 static PROVIDER_JOBS: Semaphore = Semaphore::const_new(JOBS);
 /// Separate, so that customers' downloads cannot delay the provider's work.

@@ -5,7 +5,7 @@ use crate::state_file;
 use api::StorageWarning;
 use parking_lot::Mutex;
 use placement::NodeId;
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use recordings::S3Config;
 use schema::Tables;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use switch::Parts;
 
-const DAY_MS: u64 = 86_400_000;
 /// The retention periods by their columns, in the order of all arrays here, and their defaults in days.
 const PERIODS: [(&str, u32); 3] = [("cdr_keep_days", 400), ("cdr_mask_days", 0), ("recording_keep_days", 90)];
 /// The values of [`StorageWarning::check`].

@@ -2,14 +2,13 @@
 
 use crate::Error;
 use crate::terms::Terms;
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use rust_decimal::{Decimal, RoundingStrategy};
 use schema::tables::DeckChain;
 use schema::{Currency, Deck, Name, ShortCalls, Tables, Trunk};
 
 /// The most vendors of one derivation.
 const MAX_VENDORS: usize = 100;
-const DAY_MS: u64 = 86_400_000;
 
 /// How sell prices follow from vendors' prices.
 #[derive(Clone, PartialEq, Eq, Debug)]

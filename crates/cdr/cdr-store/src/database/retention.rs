@@ -2,13 +2,13 @@
 
 use super::Database;
 use super::append::Postings;
-use crate::day::{DAY_MS, State, key};
+use crate::day::{State, key};
 use crate::engine::{Batch, Change};
 use crate::error::Result;
 use crate::privacy::{Erasure, Erasures};
 use crate::{block, summary};
 use cdr::{Cdr, Error};
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use std::sync::Arc;
 
 /// How long an erasure keeps its own entry at least, so that other numbers stay in traces and in the sinks' backlogs.

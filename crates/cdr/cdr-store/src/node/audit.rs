@@ -3,10 +3,10 @@
 use super::{History, Node};
 use crate::cluster::COPIES;
 use crate::database::Database;
-use crate::day::{DAY_MS, day_of};
+use crate::day::day_of;
 use crate::error::Result;
 use crate::wire::{DayCopy, Reply, Request};
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use proto::{AccessHistoryReply, AccessHistoryRequest, Convert as _};
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -8,12 +8,11 @@ use super::proposal::{is_skippable, stated_increment};
 use super::vocabulary::{BOILERPLATE, Concern, SENTENCE, START};
 use crate::DateOrder;
 use crate::currency;
-use crate::dates::DAY_MS;
 use crate::file_errors::{FileErrors, excerpt};
 use crate::preview::Answer;
 use crate::sheet::Note;
 use crate::spelling::{plain, words};
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use schema::error::SourceLine;
 use schema::import_options::{Profile, normalized, quoted};
 
