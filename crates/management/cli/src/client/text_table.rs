@@ -1,13 +1,14 @@
 //! Text tables: columns sized to their content and the terminal, with numbers right-aligned.
 
 use crate::output::print_line;
+use comfy_table::{CellAlignment, ColumnConstraint, Row, Table, Width, presets};
 use serde_json::Value;
 use std::io::IsTerminal as _;
 
 /// A column is not made narrower than this to fit a terminal.
 const NARROWEST: usize = 8;
 /// Spaces between columns.
-const GAP: usize = 2;
+const GAP: u16 = 2;
 /// Placeholder for an unknown or missing value.
 const NOTHING: &str = "-";
 
@@ -31,84 +32,62 @@ pub(super) fn terminal() -> usize {
     width.filter(|_| std::io::stdout().is_terminal()).unwrap_or(usize::MAX)
 }
 
-/// Renders a table as lines of at most `most` characters, if possible.
+/// Renders a table as lines of at most `most` terminal cells, if possible.
 pub(super) fn table(columns: &[Column], rows: &[Value], most: usize) -> Vec<String> {
-    let mut drawn: Vec<Drawn> = columns.iter().map(|column| Drawn::new(*column, rows, most < usize::MAX)).collect();
-    if width(&drawn) > most {
-        // The first column is never dropped or truncated.
-        let mut first = true;
-        drawn.retain(|column| std::mem::take(&mut first) || !column.is_empty());
-    }
-    fit(&mut drawn, most);
-    let headings = drawn.iter().map(|column| column.pad(column.heading));
-    let mut lines = vec![joined(headings)];
-    for row in 0..rows.len() {
-        let tallest = drawn.iter().map(|column| column.cells[row].len()).max().unwrap_or(0);
-        for line in 0..tallest {
-            let text = |column: &Drawn| column.pad(column.cells[row].get(line).map_or("", String::as_str));
-            lines.push(joined(drawn.iter().map(text)));
+    let mut table = Table::new();
+    // No cell contains this delimiter, so text is truncated at the column's edge and not at a space.
+    table.load_style(presets::NOTHING).set_truncation_indicator("…").set_delimiter('\0');
+    table.set_header(columns.iter().map(|(heading, _)| *heading));
+    table.add_rows(rows.iter().flat_map(|row| lines(columns, row, most < usize::MAX)));
+    let widths = fit(table.column_max_content_widths(), columns, rows, most);
+    for ((column, (_, field)), width) in table.column_iter_mut().zip(columns).zip(widths) {
+        let fixed = |width: u16| ColumnConstraint::Absolute(Width::Fixed(width.saturating_add(GAP)));
+        column.set_padding((0, GAP)).set_constraint(width.map_or(ColumnConstraint::Hidden, fixed));
+        let mut known = rows.iter().filter_map(|row| row.get(field)).filter(|value| !value.is_null()).peekable();
+        if known.peek().is_some() && known.all(Value::is_number) {
+            column.set_cell_alignment(CellAlignment::Right);
         }
     }
-    lines
+    table.lines().map(|line| line.trim_end().to_owned()).collect()
 }
 
-/// A column with its cells, each of one line or several.
-struct Drawn {
-    heading: &'static str,
-    width: usize,
-    /// Whether the column holds numbers, which are right-aligned.
-    numeric: bool,
-    cells: Vec<Vec<String>>,
+/// The lines of one row. On a terminal, each item of a list gets its own.
+fn lines(columns: &[Column], row: &Value, terminal: bool) -> Vec<Row> {
+    let items = |(_, field): &Column| match row.get(field) {
+        Some(Value::Array(items)) if terminal && !items.is_empty() => items.iter().map(Some).map(cell).collect(),
+        value => vec![cell(value)],
+    };
+    let cells: Vec<Vec<String>> = columns.iter().map(items).collect();
+    let line = |index: usize| {
+        let mut line = Row::from(cells.iter().map(|items| items.get(index).map_or("", String::as_str)));
+        if terminal {
+            line.max_height(1);
+        }
+        line
+    };
+    (0..cells.iter().map(Vec::len).max().unwrap_or(0)).map(line).collect()
 }
 
-impl Drawn {
-    /// Builds a column from the rows. With `spread`, each item of a list gets its own line.
-    fn new((heading, field): Column, rows: &[Value], spread: bool) -> Self {
-        let lines = |row: &Value| match row.get(field) {
-            Some(Value::Array(items)) if spread && !items.is_empty() => {
-                items.iter().map(|item| cell(Some(item))).collect()
-            }
-            value => vec![cell(value)],
-        };
-        let cells: Vec<Vec<String>> = rows.iter().map(lines).collect();
-        let widest = cells.iter().flatten().map(|text| text.chars().count()).max().unwrap_or(0);
-        let known = || rows.iter().filter_map(|row| row.get(field)).filter(|value| !value.is_null());
-        let numeric = known().count() > 0 && known().all(Value::is_number);
-        Self { heading, width: widest.max(heading.chars().count()), numeric, cells }
+/// Drops the empty columns (`None`), then narrows the widest, until the table fits or no column can shrink.
+fn fit(content: Vec<u16>, columns: &[Column], rows: &[Value], most: usize) -> Vec<Option<u16>> {
+    let mut widths: Vec<_> = content.into_iter().map(Some).collect();
+    let too_wide = |widths: &[Option<u16>]| {
+        let gap = usize::from(GAP);
+        widths.iter().flatten().map(|width| usize::from(*width) + gap).sum::<usize>().saturating_sub(gap) > most
+    };
+    if too_wide(&widths) {
+        for (width, (_, field)) in widths.iter_mut().zip(columns).skip(1) {
+            *width = width.filter(|_| rows.iter().any(|row| cell(row.get(field)) != NOTHING));
+        }
     }
-
-    /// Whether no row has a value in this column.
-    fn is_empty(&self) -> bool {
-        self.cells.iter().flatten().all(|text| text == NOTHING)
+    while too_wide(&widths) {
+        let shrinkable = widths.iter_mut().zip(columns).skip(1).filter_map(|(width, (heading, _))| {
+            width.as_mut().filter(|width| usize::from(**width) > heading.chars().count().max(NARROWEST))
+        });
+        let Some(widest) = shrinkable.max() else { break };
+        *widest -= 1;
     }
-
-    fn pad(&self, text: &str) -> String {
-        let text = cut(text, self.width);
-        let gap = " ".repeat(self.width.saturating_sub(text.chars().count()));
-        if self.numeric { format!("{gap}{text}") } else { format!("{text}{gap}") }
-    }
-}
-
-fn width(drawn: &[Drawn]) -> usize {
-    drawn.iter().map(|column| column.width).sum::<usize>() + GAP * drawn.len().saturating_sub(1)
-}
-
-/// Repeatedly narrows the widest column until the table fits or none can shrink.
-fn fit(drawn: &mut [Drawn], most: usize) {
-    while width(drawn) > most {
-        let least = |column: &Drawn| column.heading.chars().count().max(NARROWEST);
-        let giving = drawn.iter_mut().skip(1).filter(|column| column.width > least(column));
-        let Some(widest) = giving.max_by_key(|column| column.width) else { return };
-        widest.width -= 1;
-    }
-}
-
-fn cut(text: &str, most: usize) -> String {
-    if text.chars().count() <= most { text.to_owned() } else { text.chars().take(most - 1).chain(['…']).collect() }
-}
-
-fn joined(cells: impl Iterator<Item = String>) -> String {
-    cells.collect::<Vec<_>>().join(&" ".repeat(GAP)).trim_end().to_owned()
+    widths
 }
 
 /// Replaces control characters, since phones can send arbitrary names.
@@ -155,6 +134,12 @@ mod tests {
         assert!(lines.iter().all(|line| line.chars().count() <= 50), "{lines:?}");
         let lines = table(&COLUMNS, &rows, 20);
         assert!(lines[1].starts_with(&id) && lines[1].ends_with("ccccccc…"), "{lines:?}");
+    }
+
+    #[test]
+    fn wide_characters_keep_the_columns_aligned() {
+        let rows = [json!({ "id": "東京", "secs": 5 }), json!({ "id": "oslo", "secs": 6 })];
+        assert_eq!(table(&COLUMNS[..2], &rows, 80), ["ID    SECS", "東京     5", "oslo     6"]);
     }
 
     #[test]
