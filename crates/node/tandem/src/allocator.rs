@@ -9,7 +9,11 @@
 //! milliseconds during an import of a million rates. Large blocks mostly come from such work.
 //!
 //! By default mimalloc returns each small page that has been free for a second, which splits a huge page. With half of
-//! them split, each call takes 2 to 3 % more CPU, so only whole huge pages are returned ([`keep_huge_pages`]).
+//! them split, each call takes 2 to 3 % more CPU, so only whole huge pages are returned ([`configure`]).
+//!
+//! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
+//! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there is
+//! traffic. These threads therefore use the system allocator for all blocks ([`runtime`]).
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
@@ -17,7 +21,9 @@ use libmimalloc_sys::{
     mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc, mi_zalloc_aligned,
 };
 use std::alloc::{GlobalAlloc, Layout, System};
-use std::ffi::{c_int, c_long};
+use std::cell::Cell;
+use std::ffi::{c_int, c_long, c_void};
+use tokio::runtime::Builder;
 
 /// mimalloc's minimum alignment for blocks of at least this size (`MI_MAX_ALIGN_SIZE`). Smaller ones get half.
 const ALIGNED: usize = 16;
@@ -32,15 +38,36 @@ const WHOLE: c_long = 2;
 
 unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
+    fn mi_is_in_heap_region(block: *const c_void) -> bool;
+}
+
+thread_local! {
+    /// The size from which this thread's new blocks come from the system allocator.
+    static SYSTEM_FROM: Cell<usize> = const { Cell::new(LARGE) };
 }
 
 /// Makes mimalloc return memory only in whole huge pages. `MIMALLOC_ALLOW_THP` overrides this.
-pub(crate) fn keep_huge_pages() {
+///
+/// Also limits glibc to one arena per core instead of eight, because each arena keeps the most it has ever held.
+pub(crate) fn configure() {
     // SAFETY: mimalloc checks the option index, and reads the value when it next returns memory.
     unsafe { mi_option_set_default(HUGE_PAGES, WHOLE) }
+    #[cfg(target_env = "gnu")]
+    if let Some(cores) = std::thread::available_parallelism().ok().and_then(|cores| cores.get().try_into().ok()) {
+        // SAFETY: `mallopt` only stores the number.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, cores) };
+    }
 }
 
-/// Dispatches to mimalloc or the system allocator by block size.
+/// A builder of a runtime whose workers use mimalloc, and whose blocking threads do not.
+pub(crate) fn runtime() -> Builder {
+    let mut builder = Builder::new_multi_thread();
+    // Only workers park.
+    builder.on_thread_start(|| SYSTEM_FROM.set(0)).on_thread_park(|| SYSTEM_FROM.set(LARGE));
+    builder
+}
+
+/// Dispatches to mimalloc or the system allocator by block size and thread.
 pub(crate) struct Allocator;
 
 /// Whether a default allocation satisfies this layout's alignment.
@@ -48,14 +75,21 @@ const fn is_plain(layout: Layout) -> bool {
     layout.align() <= ALIGNED && layout.align() <= layout.size()
 }
 
-const fn is_large(size: usize) -> bool {
-    size >= LARGE
+#[inline]
+fn uses_system(size: usize) -> bool {
+    size >= SYSTEM_FROM.get()
 }
 
-// SAFETY: each block has at least its layout's size and alignment, and is freed by the allocator that serves its size.
+#[inline]
+fn is_from_system(block: *const u8) -> bool {
+    // SAFETY: this looks up any address without reading it.
+    !unsafe { mi_is_in_heap_region(block.cast()) }
+}
+
+// SAFETY: each block has at least its layout's size and alignment, and is freed by the allocator that it came from.
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        if is_large(layout.size()) {
+        if uses_system(layout.size()) {
             // SAFETY: the caller upholds the trait's contract.
             return unsafe { System.alloc(layout) };
         }
@@ -67,7 +101,7 @@ unsafe impl GlobalAlloc for Allocator {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if is_large(layout.size()) {
+        if uses_system(layout.size()) {
             // SAFETY: the caller upholds the trait's contract.
             return unsafe { System.alloc_zeroed(layout) };
         }
@@ -79,8 +113,8 @@ unsafe impl GlobalAlloc for Allocator {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        if is_large(layout.size()) {
-            // SAFETY: a block of this size came from the system allocator.
+        if is_from_system(block) {
+            // SAFETY: the block came from the system allocator.
             return unsafe { System.dealloc(block, layout) };
         }
         // SAFETY: by the trait's contract, the block came from this allocator.
@@ -88,11 +122,12 @@ unsafe impl GlobalAlloc for Allocator {
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        if is_large(layout.size()) && is_large(size) {
-            // SAFETY: both sizes belong to the system allocator.
+        let (from_system, to_system) = (is_from_system(block), uses_system(size));
+        if from_system && to_system {
+            // SAFETY: the block came from the system allocator.
             return unsafe { System.realloc(block, layout, size) };
         }
-        if is_large(layout.size()) != is_large(size) {
+        if from_system != to_system {
             // SAFETY: the caller guarantees that the size is valid for this alignment, and only the smaller of the two
             // sizes is copied.
             return unsafe {
@@ -119,7 +154,7 @@ unsafe impl GlobalAlloc for Allocator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::ffi::{CStr, c_char, c_void};
+    use std::ffi::{CStr, c_char};
 
     unsafe extern "C" {
         fn mi_options_print_out(out: extern "C" fn(*const c_char, *mut c_void), to: *mut c_void);
@@ -132,11 +167,30 @@ mod tests {
 
     #[test]
     fn the_option_is_still_where_this_version_of_mimalloc_has_it() {
-        keep_huge_pages();
+        configure();
         let mut options = String::new();
         // SAFETY: `note` has exclusive access to the text until this returns.
         unsafe { mi_options_print_out(note, (&raw mut options).cast()) }
         assert!(options.contains("option 'allow_thp': 2"), "{options}");
+    }
+
+    #[test]
+    fn blocking_threads_use_the_system_allocator_and_exchange_blocks_with_workers() {
+        fn grow(mut block: Vec<u8>) -> Vec<u8> {
+            block.reserve(block.capacity() * 2);
+            block
+        }
+        let (runtime, began) = (runtime().worker_threads(1).build().unwrap(), std::time::Instant::now());
+        while runtime.metrics().worker_park_count(0) == 0 {
+            assert!(began.elapsed().as_secs() < 30, "the worker never became idle");
+            std::thread::yield_now();
+        }
+        let block = vec![7; 100];
+        let block = runtime.block_on(runtime.spawn_blocking(move || grow(block))).unwrap();
+        assert!(is_from_system(block.as_ptr()));
+        let block = runtime.block_on(runtime.spawn(async move { grow(block) })).unwrap();
+        assert!(!is_from_system(block.as_ptr()));
+        assert_eq!(block, [7; 100]);
     }
 
     #[test]

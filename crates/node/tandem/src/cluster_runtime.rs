@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Handle, Runtime};
 
 /// How long the main runtime may run no task before the node stops sending heartbeats.
 pub(crate) const HUNG: Duration = Duration::from_secs(3);
@@ -39,7 +39,7 @@ impl ClusterRuntime {
         };
         // At least two, so that decoding a large Raft entry does not hold up a heartbeat.
         let threads = std::thread::available_parallelism().map_or(2, |cores| (cores.get() / 4).clamp(2, 4));
-        let mut builder = Builder::new_multi_thread();
+        let mut builder = crate::allocator::runtime();
         builder.worker_threads(threads).thread_name("tandem-cluster").enable_all().on_thread_unpark(wait_while_hung);
         Ok(Self { runtime: Some(builder.build()?) })
     }

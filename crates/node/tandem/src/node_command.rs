@@ -71,7 +71,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     if let Some(file) = config.node.ca_file() {
         net::certificates::trust::add_private(file.certificates()?);
     }
-    allocator::keep_huge_pages();
+    allocator::configure();
     store_memory::set_budget(config.node.store_megabytes);
     let fast_path = fast_path::Outcome::load(config.media.kernel, &media(&config)).map_err(|error| {
         let text = format!("is \"required\", but the kernel fast path is unavailable: {error}");
@@ -81,7 +81,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let log = logging::start(arguments.log);
     warnings.iter().for_each(|line| tracing::warn!("{line}"));
     check_files(&config);
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("tandem").build()?;
+    let runtime = allocator::runtime().enable_all().thread_name("tandem").build()?;
     let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path));
     // A thread blocked on disk or network must not delay the exit.
     runtime.shutdown_timeout(TIMEOUT);
