@@ -70,7 +70,8 @@ fn memory_and_descriptors_level_off() {
     for (round, member) in (1..=rounds).zip(cluster.members().iter().cycle()) {
         assert_eq!(phone.register(&member.sip(), "alice", "alice-secret"), 200);
         member.json(&["report", "traffic"]);
-        member.json(&["cdr", "--since", "1m", "--failed"]);
+        let (status, output) = member.cli(&["cdr", "--since", "1m", "--failed"]);
+        assert_eq!(status, Some(0), "{output}");
         sleep_until(began + SAMPLE * round);
         samples.push(Vec::from_iter(cluster.members().iter().map(usage)));
         report(&format!("{:.0?}: {:.0?}", began.elapsed(), samples[samples.len() - 1]));

@@ -30,7 +30,7 @@ impl Cluster for View {
     }
 
     fn expiry(&self) -> Expiry {
-        let rows = Wall(self.2.map_or(0, |days| self.now().0 - u64::from(days) * crate::day::DAY_MS));
+        let rows = Wall(self.2.map_or(0, |days| self.now().0 - u64::from(days) * primitives::clock::DAY_MS));
         Expiry { rows, numbers: Wall(0), is_agreed: true }
     }
 
