@@ -88,6 +88,11 @@ fn data_format_10_opens_whole() {
     opens_whole("e2cd7003");
 }
 
+#[test]
+fn data_format_11_opens_whole() {
+    opens_whole("7e5c8b32");
+}
+
 /// Whether `now` has every value of `then`. Objects may have gained fields.
 fn keeps(now: &Value, then: &Value) -> bool {
     match (now, then) {
@@ -100,8 +105,8 @@ fn keeps(now: &Value, then: &Value) -> bool {
 }
 
 #[test]
-fn invoices_of_data_formats_9_and_10_are_unchanged() {
-    for release in ["c93a90f5", "e2cd7003"] {
+fn invoices_since_data_format_9_are_unchanged() {
+    for release in ["c93a90f5", "e2cd7003", "7e5c8b32"] {
         let lab = Lab::shared();
         unpack(&lab, release);
         let issued = std::fs::read(lab.path("invoice.json")).expect("unpacked");
