@@ -42,6 +42,8 @@ pub(crate) struct State {
     pub(crate) compacted: u64,
     /// The number of segments in the day's summaries.
     pub(crate) summarised: u32,
+    /// The latest end of any row; `None` if a release before data format 12 has written to the day.
+    pub(crate) latest: Option<Wall>,
 }
 
 /// The description of a segment.

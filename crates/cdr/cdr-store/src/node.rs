@@ -3,6 +3,7 @@
 
 mod audit;
 mod maintenance;
+mod tallies;
 
 use crate::cluster::{COPIES, Cluster, Member, by_priority};
 use crate::database::{Database, TOTALS_TIME};
@@ -391,6 +392,7 @@ impl Node {
                 erasures: 0,
                 expected: progress.census.expected.clone().into_iter().collect(),
                 incomplete_days: progress.census.incomplete_days.clone(),
+                tallies: progress.census.tallies.list(),
             }
         };
         (status.days, status.erasures) = (audit::days(database), database.erasures().checksum());

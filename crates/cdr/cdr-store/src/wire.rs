@@ -33,6 +33,14 @@ pub(crate) struct DayCopy {
     pub(crate) rows: u64,
 }
 
+/// A copy of a day had this many rows, none of which ended after `latest`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Tally {
+    pub(crate) copy: u64,
+    pub(crate) rows: u64,
+    pub(crate) latest: Wall,
+}
+
 /// What a node has stored and delivered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Status {
@@ -49,6 +57,9 @@ pub(crate) struct Status {
     /// The days of which this holder has fewer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) incomplete_days: Vec<u64>,
+    /// The last known state of each copy of the recent and the incomplete days.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) tallies: Vec<Tally>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -90,6 +101,7 @@ pub(crate) enum Reply {
 }
 
 proto::convert!(DayCopy, DayCopy);
+proto::convert!(Tally, DayTally);
 proto::convert!(Status, HistoryStatus);
 
 impl Convert<AccessHistoryRequest> for Request {

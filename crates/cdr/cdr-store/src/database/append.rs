@@ -52,6 +52,9 @@ impl Database {
             let room = SEGMENT_ROWS.saturating_sub(usize::try_from(state.rows - state.sealed).unwrap_or(usize::MAX));
             let (taken, rest) = rows.split_at(room.min(rows.len()));
             if !taken.is_empty() {
+                if state.rows == 0 || state.latest.is_some() {
+                    state.latest = state.latest.max(taken.iter().map(|row| row.ended()).max());
+                }
                 state.rows += taken.len() as u64;
                 batch.push(Change::Put(key(b't', state.rows), block::pack(taken)));
                 batch.extend(taken.iter().map(|row| Change::Put(id_key(row), Vec::new())));

@@ -1,18 +1,21 @@
 //! Counts the copies of a node's rows, and notices rows that are lost.
 
+use super::tallies::{Tallies, is_recent};
 use super::{History, Node};
 use crate::cluster::COPIES;
 use crate::database::Database;
 use crate::day::day_of;
 use crate::error::Result;
-use crate::wire::{DayCopy, Reply, Request};
+use crate::wire::{DayCopy, Reply, Request, Status, Tally};
 use primitives::clock::{DAY_MS, Wall};
 use proto::{AccessHistoryReply, AccessHistoryRequest, Convert as _};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// The setting with [`Census::expected`] and [`Census::incomplete_days`].
 const CENSUS: &str = "census";
+/// The setting with [`Census::tallies`].
+const TALLIES: &str = "tallies";
 /// How often a census is saved in which only the counts have grown.
 const SAVE_MS: u64 = 60_000;
 
@@ -56,16 +59,31 @@ pub(super) struct Census {
     pub(super) expected: BTreeMap<u64, u64>,
     /// The days of which the holders have fewer, in order.
     pub(super) incomplete_days: Vec<u64>,
+    pub(super) tallies: Tallies,
     /// What is on the disk, and since when; `None` until it has been read.
-    saved: Option<(Saved, Wall)>,
+    saved: Option<(Saved, Vec<Tally>, Wall)>,
 }
 
 impl Census {
-    pub(super) fn expect(&mut self, counts: impl IntoIterator<Item = (u64, u64)>) {
+    fn expect(&mut self, counts: impl IntoIterator<Item = (u64, u64)>) {
         for (day, rows) in counts {
             let most = self.expected.entry(day).or_default();
             *most = rows.max(*most);
         }
+    }
+
+    /// Takes what another node knows. Of the days that this node has settled by `complete_until`, it takes only the
+    /// tallies of losses, or else the nodes would keep returning the others to each other.
+    pub(super) fn merge(&mut self, other: &Status, complete_until: Wall) {
+        self.expect(other.expected.iter().copied());
+        let is_open = |day| is_recent(day, complete_until) || other.incomplete_days.contains(&day);
+        self.tallies.merge(other.tallies.iter().copied().filter(|tally| is_open(day_of(tally.latest))));
+    }
+
+    /// Takes the findings of a holder that has caught up.
+    pub(super) fn follow(&mut self, holder: Status) {
+        self.tallies.settle(holder.complete_until, &holder.incomplete_days);
+        self.incomplete_days = holder.incomplete_days;
     }
 
     pub(super) fn first_loss(&self, span: &Range<Wall>) -> Option<Wall> {
@@ -106,44 +124,58 @@ impl Node {
         if self.progress.lock().census.saved.is_none() {
             let saved: Saved = database.setting(CENSUS)?.unwrap_or_default();
             let (expected, incomplete_days) = saved.clone();
-            self.progress.lock().census = Census { expected, incomplete_days, saved: Some((saved, now)) };
+            let (stored, mut tallies) =
+                (database.setting::<Vec<Tally>>(TALLIES)?.unwrap_or_default(), Tallies::default());
+            tallies.merge(stored.clone());
+            self.progress.lock().census =
+                Census { expected, incomplete_days, tallies, saved: Some((saved, stored, now)) };
         }
-        let (own, mut progress) = (days(database), self.progress.lock());
+        let (own, mut progress) = (database.days(), self.progress.lock());
         let census = &mut progress.census;
-        census.expect(own.iter().map(|it| (it.day, it.rows)));
+        census.expect(own.iter().map(|(day, state)| (*day, state.rows)));
         census.expected.retain(|day, _| *day >= first_day);
-        let new = (census.expected.clone(), census.incomplete_days.clone());
-        let is_due = |(old, at): &(Saved, Wall)| {
-            old.0.len() != new.0.len() || old.1 != new.1 || old.0 != new.0 && now.0.abs_diff(at.0) >= SAVE_MS
+        let recent = own.iter().filter(|(day, _)| is_recent(**day, now));
+        census
+            .tallies
+            .merge(recent.filter_map(|(_, it)| Some(Tally { copy: it.copy, rows: it.rows, latest: it.latest? })));
+        census.tallies.retain_days(|day| day >= first_day);
+        let (new, tallies) = ((census.expected.clone(), census.incomplete_days.clone()), census.tallies.list());
+        let is_due = |(old, old_tallies, at): &(Saved, Vec<Tally>, Wall)| {
+            let has_grown = old.0 != new.0 || *old_tallies != tallies;
+            (old.0.len(), old_tallies.len()) != (new.0.len(), tallies.len())
+                || old.1 != new.1
+                || has_grown && now.0.abs_diff(at.0) >= SAVE_MS
         };
         if !census.saved.as_ref().is_some_and(is_due) {
             return Ok(());
         }
-        census.saved = Some((new.clone(), now));
+        census.saved = Some((new.clone(), tallies.clone(), now));
         drop(progress);
+        database.set(TALLIES, &tallies)?;
         database.set(CENSUS, &new)
     }
 
-    /// Compares a holder's rows with those that were `expected` before its round of copying. `is_sole_successor` means
-    /// that it is a new holder, and has found no earlier one.
+    /// Compares a holder's rows with the census from before its round of copying. `fetched` has the IDs of the other
+    /// members' copies, or is `None` if a member did not answer.
     pub(super) fn find_losses(
         &self,
         database: &Database,
-        mut expected: BTreeMap<u64, u64>,
-        has_met_all: bool,
-        is_sole_successor: bool,
-    ) {
-        let (own, today, first_day) = (database.days(), day_of(self.cluster.now()), self.first_certain_day());
-        let census = &mut self.progress.lock().census;
-        expected.retain(|day, rows| {
-            // A node that did not answer may have the rest.
-            let is_certain = has_met_all || census.incomplete_days.contains(day);
-            is_certain && *day >= first_day && own.get(day).map_or(0, |state| state.rows) < *rows
-        });
-        if is_sole_successor && expected.contains_key(&today) {
-            // Later calls of the day would make up the count.
-            census.expect([(today, u64::MAX)]);
-        }
-        census.incomplete_days = expected.into_keys().collect();
+        (expected, mut tallies): (BTreeMap<u64, u64>, Tallies),
+        fetched: Option<BTreeSet<u64>>,
+    ) -> Result<()> {
+        // The node that did not answer may have the rest, so the last findings stand.
+        let Some(mut existing) = fetched else { return Ok(()) };
+        let (own, checked) = (database.days(), tallies.list());
+        existing.extend(own.values().map(|state| state.copy));
+        let mut lost = tallies.lost_days(database, &existing, || self.cluster.now())?;
+        let is_short = |(day, rows): &(u64, u64)| own.get(day).map_or(0, |state| state.rows) < *rows;
+        lost.extend(expected.into_iter().filter(is_short).map(|(day, _)| day));
+        let lost = Vec::from_iter(lost.split_off(&self.first_certain_day()));
+        let mut progress = self.progress.lock();
+        tallies.settle(progress.complete_until, &lost);
+        let census = &mut progress.census;
+        tallies.merge(census.tallies.list().into_iter().filter(|tally| !checked.contains(tally)));
+        (census.tallies, census.incomplete_days) = (tallies, lost);
+        Ok(())
     }
 }

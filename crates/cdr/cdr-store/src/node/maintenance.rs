@@ -9,6 +9,7 @@ use crate::files::CsvFiles;
 use crate::wire::{DayCopy, Reply, Request, Status};
 use cdr::Sink as _;
 use primitives::clock::Wall;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -162,7 +163,8 @@ impl Node {
         }
         let mut progress = self.progress.lock();
         progress.has_compared_erasures = true;
-        progress.census.expect(status.expected.iter().copied());
+        let complete_until = progress.complete_until;
+        progress.census.merge(&status, complete_until);
         Ok(Some(status))
     }
 
@@ -176,7 +178,11 @@ impl Node {
             delivering.map(|member| delivered(member.id).copied().unwrap_or_default()).min().unwrap_or_default()
         };
         // Likewise, only the rows that were counted before this round are certain to be in it.
-        let expected = self.progress.lock().census.expected.clone();
+        let expected = {
+            let census = &self.progress.lock().census;
+            (census.expected.clone(), census.tallies.clone())
+        };
+        let mut fetched = BTreeSet::new();
         members.retain(|member| member.id != me && member.has_history);
         let (mut has_met_all, mut has_met_holders, mut of_others) = (true, true, Wall::default());
         for member in &members {
@@ -189,6 +195,7 @@ impl Node {
             let first_day = self.first_day();
             for day in status.days.iter().rev().filter(|it| it.day >= first_day) {
                 self.copy(database, member.id, *day)?;
+                fetched.insert(day.copy);
             }
             self.progress.lock().delivered.insert(member.id, status.delivered_until);
             of_others = of_others.max(status.complete_until);
@@ -198,7 +205,7 @@ impl Node {
         if saved.is_none() && !has_met_holders {
             return Ok(());
         }
-        self.find_losses(database, expected, has_met_all, saved.is_none() && of_others == Wall::default());
+        self.find_losses(database, expected, has_met_all.then_some(fetched))?;
         if !has_met_all {
             complete_until = Wall::default();
         }
@@ -242,7 +249,7 @@ impl Node {
         let switched_off = self.progress.lock().switched_off.clone();
         for member in self.cluster.members().iter().filter(|it| holders.contains(it) || switched_off.contains(&it.id)) {
             if let Some(status) = self.meet(database, member)?.filter(|it| it.complete_until > Wall::default()) {
-                self.progress.lock().census.incomplete_days = status.incomplete_days;
+                self.progress.lock().census.follow(status);
             }
         }
         let days = database.days();

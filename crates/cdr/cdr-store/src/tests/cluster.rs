@@ -281,3 +281,28 @@ fn loss_of_both_holders_is_reported_until_the_rows_are_restored() {
     lab.settle(32);
     assert_eq!(losses(1), [None; 3]);
 }
+
+#[test]
+fn later_calls_do_not_hide_a_loss_from_the_current_day() {
+    let lab = Lab::new(&["fra", "ams", "lon"], None);
+    let calls =
+        |ids: std::ops::Range<u64>, hour| Vec::from_iter(ids.map(|id| super::row(id, after_hours(hour).0 + id)));
+    let today = after_hours(97)..after_hours(100);
+    lab.node(1).write(&calls(0..5, 97)).unwrap();
+    lab.settle(98);
+    [1, 2].into_iter().for_each(|id| lab.change(id, |member| member.is_down = true));
+    lab.node(3).write(&calls(5..50, 99)).unwrap();
+    lab.settle(100);
+    assert_eq!(lab.node(3).first_loss(today.clone()), None, "the holders may return");
+    // The survivor restarts too.
+    lab.network.0.lock().clear();
+    [(3, "lon"), (5, "fra"), (6, "ams")].into_iter().for_each(|(id, site)| lab.join(id, site, true));
+    lab.settle(100);
+    let losses = || [3, 5, 6].map(|id| lab.node(id).first_loss(today.clone()));
+    assert_eq!(losses(), [Some(today.start); 3]);
+    for (restored, loss) in [(4, Some(today.start)), (5, None)] {
+        lab.node(6).write(&calls(0..restored, 97)).unwrap();
+        lab.settle(100);
+        assert_eq!(losses(), [loss; 3]);
+    }
+}
