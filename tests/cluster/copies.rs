@@ -1,6 +1,7 @@
 //! Stored data outlives the removal of its nodes, or else the removal names it.
 
 use serde_json::Value;
+use std::fs;
 use tests::audio::G711::Pcma;
 use tests::node::send;
 use tests::process::wait_until;
@@ -84,4 +85,39 @@ fn removing_the_last_copy_needs_force_and_marks_reports() {
     assert_eq!(last.cli(&["cluster", "remove", first, "--force"]).0, Some(0));
     wait_until("the loss is noticed", WAIT, || last.metric("tandem_history_gaps", "") > 0.0);
     assert!(last.cli(&["report", "traffic", "--since", "2d"]).1.contains("has lost CDRs"));
+}
+
+#[test]
+fn feed_has_a_file_that_its_removed_writer_could_not_mirror() {
+    let lab = Lab::shared();
+    let (mut cluster, [reader, other, lost]) = with_calls(&lab);
+    let copies = |name: &str| cluster.member(name).node().data_dir.join("cdr-copies");
+    let series = fs::read_to_string(copies(lost).join("own")).expect("the name of its series");
+    let mirrors = [reader, other].map(|name| copies(name).join(&series));
+    wait_until("the first file is mirrored", WAIT, || mirrors.iter().any(|it| it.join("summary").exists()));
+    // A mirror cannot replace its summary while this directory exists.
+    mirrors.iter().for_each(|it| fs::create_dir_all(it.join("new")).expect("writable"));
+    let after = |page: &Value| format!("cdrs?after={}", page["next"].as_str().expect("a cursor"));
+    let rest = after(&get(&cluster, reader, "cdrs"));
+    cluster.wait_revision(cluster.apply(reader, tables(&lab, "", &[(13, ""), (23, "")]).text()), WAIT);
+    let (caller, _callee) = (party(&lab, 13, Pcma), party(&lab, 23, Pcma));
+    assert_eq!((caller.call(&cluster.member(lost).sip(), &number_of(23)), caller.hang_up()), (200, 200));
+    wait_until("the call is in a file", WAIT, || get(&cluster, reader, &rest)["cdrs"][0].is_object());
+    let page = get(&cluster, reader, &rest);
+    assert_eq!(page["cdrs"][0]["node"], lost);
+    cluster.stop(lost);
+    let files = fs::read_dir(cluster.member(lost).node().data_dir.join("cdr")).expect("its files");
+    let newest = files.flatten().map(|file| file.file_name()).max().expect("a file");
+    for mirror in &mirrors {
+        let _ = fs::remove_file(mirror.join(&newest));
+        let _ = fs::remove_dir(mirror.join("new"));
+    }
+    let mut removal = (None, String::new());
+    wait_until("the node is removed", WAIT, || {
+        removal = cluster.member(reader).cli(&["cluster", "remove", lost, "--force"]);
+        removal.0 == Some(0)
+    });
+    wait_until("the feed has the call again", WAIT, || get(&cluster, reader, &rest)["cdrs"] == page["cdrs"]);
+    assert!(get(&cluster, reader, &after(&page))["cdrs"][0].is_null(), "no reader gets it twice");
+    assert!(removal.1.contains("can end the quorum"), "{removal:?}");
 }

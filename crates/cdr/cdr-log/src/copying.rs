@@ -6,7 +6,7 @@
 //! replication, and a CDR waits at most [`super::lag::TIMEOUT`]. The holder decides what happens to the replica if
 //! this node is lost.
 
-use super::op::{Op, ROWS, ROWS_END, row_key};
+use super::op::{Op, ROWS, ROWS_END, file_key, file_number, row_key};
 use super::outbox::Outbox;
 use super::outbox::reader::Reader;
 use super::outbox::replicas::ROWS_KEPT;
@@ -27,6 +27,8 @@ use std::time::Duration;
 const GATHER: Duration = Duration::from_millis(50);
 /// The size limit of a batch of CDR changes in bytes, well below the inter-node message limit.
 const PART: usize = 256 << 10;
+/// The most descriptions of unmirrored files that a new replica gets, so that they fit into its last batch.
+const FILES: usize = 1_000;
 /// Maximum batches sent before rechecking which node holds the replica.
 const IN_A_ROW: usize = 16;
 /// Response timeout, after which the request is resent.
@@ -42,6 +44,8 @@ const REST: Duration = Duration::from_secs(5);
 const LAST: Duration = Duration::from_secs(1);
 /// The first inter-node protocol version whose nodes do not export again a replicated row that is marked as exported.
 const SINKS_PROTOCOL: u32 = 10;
+/// The first version whose nodes accept the descriptions of unmirrored files.
+const FILES_PROTOCOL: u32 = 17;
 /// The most exported rows that one node holds for the sinks of all others, even if all replicate to it. The rest of its
 /// room is for rows that are not exported yet.
 const SINK_BACKLOGS: u64 = 500_000;
@@ -266,7 +270,7 @@ impl State {
 
     /// Builds the next batch of CDR changes; `None` if the replica is up to date and no heartbeat is due.
     async fn part(&self, way: &ReplicationStream, now: Instant) -> Result<Option<Sent>, Error> {
-        let (changes, entries, rest, is_cut) = match way.rest.clone() {
+        let (mut changes, entries, rest, is_cut) = match way.rest.clone() {
             Some(rest) => {
                 let rows = apart(Arc::clone(self.outbox()), move |outbox| outbox.rows_from(rest)).await;
                 let (changes, next) = rows.map_err(failed)??;
@@ -280,6 +284,9 @@ impl State {
         };
         if changes.is_empty() && now.since(self.last_sent) < ALIVE {
             return Ok(None);
+        }
+        if self.cluster.replicated().member(way.node).is_none_or(|holder| holder.protocol < FILES_PROTOCOL) {
+            changes.retain(|change| !change.is_of_file());
         }
         let mark = Mark { number: way.mark.number + 1, is_whole: rest.is_none(), ..way.mark };
         let alive = self.outbox().steady().0;
@@ -355,6 +362,8 @@ impl Outbox {
         }
         if next.is_none() {
             let state = self.state();
+            let files = state.log.from(&file_key(0)).take_while(|(key, _)| file_number(key).is_some());
+            rows.extend(files.take(FILES).map(|(key, value)| Op::Put(key.into(), value.into())));
             rows.extend(state.exported_mark(state.passed_by_files()));
         }
         let end = next.clone().unwrap_or_else(|| ROWS_END.to_vec());

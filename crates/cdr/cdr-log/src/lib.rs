@@ -27,6 +27,7 @@ mod other_charges;
 mod outbox;
 pub mod read;
 mod recall;
+mod rejected;
 mod removed_nodes;
 mod scale;
 #[cfg(test)]
@@ -42,6 +43,7 @@ pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
 pub use feed::{Feed, FeedOptions, STORE_SINK};
+pub use rejected::{RejectedFile, Sent};
 pub use folder::MemoryFolder;
 use outbox::Outbox;
 pub use outbox::booked::Scale;
@@ -285,8 +287,12 @@ impl Handle {
         if !self.mailbox.cast(Tick::Hold(reply)) || held.await.is_err() {
             return false;
         }
+        let is_safe = || {
+            let state = self.outbox.state();
+            state.lag.is_complete() || state.size() == 0
+        };
         let complete = async {
-            while !self.outbox.state().lag.is_complete() {
+            while !is_safe() {
                 tokio::time::sleep(GLANCE).await;
             }
         };
@@ -317,7 +323,7 @@ impl Handle {
         self.outbox.pending()
     }
 
-    /// The number of rows that a sink still needs, and that only this node has.
+    /// The number of rows that a sink or the ledger still needs, and that only this node has.
     #[must_use]
     pub fn unreplicated_backlog(&self) -> u64 {
         self.outbox.state().unreplicated_backlog()
@@ -332,6 +338,14 @@ impl Handle {
     #[must_use]
     pub fn new_files(&self) -> tokio::sync::broadcast::Receiver<String> {
         self.outbox.new_files.subscribe()
+    }
+
+    /// Reports the ID of the newest CSV file that has a mirror, or an empty one. The rows of later files stay replicated.
+    ///
+    /// # Errors
+    /// [`Error::Storage`].
+    pub fn note_mirrored(&self, series: &str, newest: &str) -> Result<(), Error> {
+        self.outbox.state().note_mirrored(series, newest)
     }
 
     /// The directory of the CSV files.

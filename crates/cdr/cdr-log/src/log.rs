@@ -15,7 +15,7 @@
 //! entries are applied once.
 
 use super::folder::{File, Folder};
-use super::op::{Batch, Op, row_number};
+use super::op::{Batch, Op, file_key, file_number, row_number};
 use crate::error::{Error, failed};
 use bytes::Bytes;
 use serde::Deserialize;
@@ -397,7 +397,12 @@ impl Log {
     /// All readers have consumed the finished rows below this number.
     fn passed(&self) -> u64 {
         let readers = self.from(b"c").take_while(|(key, _)| key.starts_with(b"c"));
-        readers.map(|(_, value)| number_of(value)).fold(self.cursor(FILES), u64::min)
+        readers.map(|(_, value)| number_of(value)).chain(self.first_unmirrored()).fold(self.cursor(FILES), u64::min)
+    }
+
+    /// The first row of the oldest CSV file that waits for its mirror.
+    pub(crate) fn first_unmirrored(&self) -> Option<u64> {
+        file_number(self.from(&file_key(0)).next()?.0)
     }
 
     /// A reader's cursor: its first unconsumed finished row.

@@ -24,6 +24,8 @@ const RESERVE_BYTES: u64 = 256 << 20;
 const SUMMARY: &str = "summary";
 /// The file with the name of this node's series.
 const OWN: &str = "own";
+/// The directory of the files that were rebuilt from a replica.
+const REBUILT: &str = "rebuilt";
 
 /// A change of a mirror.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -115,6 +117,22 @@ impl Mirrors {
         Ok(all)
     }
 
+    /// Where a rebuilt file waits to be added to its mirror. Creates the directory.
+    pub(crate) fn rebuilt_path(&self, series: &str, id: &str) -> io::Result<PathBuf> {
+        let folder = self.folder(series).map(|_| self.root.join(REBUILT).join(series))?;
+        fs::create_dir_all(&folder)?;
+        path(&folder, id)
+    }
+
+    /// The directory of each series with files that were rebuilt after their writer's removal.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn rebuilt(&self) -> io::Result<Vec<(PathBuf, String)>> {
+        let root = self.root.join(REBUILT);
+        Ok(names(&root)?.into_iter().map(|series| (root.join(&series), series)).collect())
+    }
+
     /// Applies an update durably, and returns the ID of the mirror's newest file.
     ///
     /// # Errors
@@ -169,6 +187,20 @@ pub fn list(folder: &Path) -> io::Result<Vec<String>> {
     let mut ids: Vec<String> = names(folder)?.into_iter().filter_map(|name| csv_file::id(&name)).collect();
     ids.sort_unstable();
     Ok(ids)
+}
+
+/// Deletes the rebuilt files that a mirror has, up to its `newest`, and their directory after the last. Returns the IDs
+/// of the rest.
+///
+/// # Errors
+/// The disk fails.
+pub fn trim_rebuilt(folder: &Path, newest: &str) -> io::Result<Vec<String>> {
+    let mut ids = list(folder)?;
+    let rest = ids.split_off(ids.partition_point(|id| id.as_str() <= newest));
+    ids.iter().try_for_each(|id| fs::remove_file(path(folder, id)?))?;
+    // This fails while any file is left or being written.
+    let _ = fs::remove_dir(folder);
+    Ok(rest)
 }
 
 /// Reads the pieces for one update, from byte `offset` of the first file.

@@ -3,6 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `o` + number | An open row: the CDR to use if the call is never closed, either its answered row or the row after its failed attempts. Each further answered leg left by a transfer has a non-final one. An open row with a reason has ended, but it is undecided which node closes it |
+//! | `q` + number | A CSV file that begins with this row and has no mirror yet; see `outbox/unmirrored.rs` |
 //! | `r` + number | A finished row |
 //! | `r` | The CSV export's cursor, for a replica that holds exported rows; see `outbox/sinks.rs` |
 //! | `c` + reader | The reader's cursor: its first unconsumed row |
@@ -34,13 +35,19 @@ pub(crate) const ROWS_END: &[u8] = b"s";
 const ROW_KEY: usize = 10;
 
 impl Op {
-    /// Whether the change affects only open and finished rows.
+    /// Whether the change affects only what is replicated: rows, and the descriptions of unmirrored files.
     pub(crate) fn is_of_rows(&self) -> bool {
-        let is_row = |key: &[u8]| matches!(key, [b'o' | b'r', ..]) && key.len() <= ROW_KEY;
+        let is_row = |key: &[u8]| matches!(key, [b'o' | b'q' | b'r', ..]) && key.len() <= ROW_KEY;
         match self {
             Self::Put(key, _) | Self::Delete(key) => is_row(key),
             Self::DeleteRange(from, to) => is_row(from) && (is_row(to) || to == ROWS_END) && from <= to,
         }
+    }
+
+    /// Whether the change concerns the description of an unmirrored file, which nodes before protocol 17 reject.
+    pub(crate) fn is_of_file(&self) -> bool {
+        let (Self::Put(key, _) | Self::Delete(key) | Self::DeleteRange(_, key)) = self;
+        file_number(key).is_some()
     }
 
     /// Returns the same operation with `prefix` prepended to its keys.
@@ -93,6 +100,16 @@ pub(crate) fn row_key(number: u64) -> [u8; 9] {
 /// The number of a finished row; `None` for any other key.
 pub(crate) fn row_number(key: &[u8]) -> Option<u64> {
     number(b'r', key)
+}
+
+/// The key of the unmirrored file that begins with this row.
+pub(crate) fn file_key(first: u64) -> [u8; 9] {
+    key(b'q', first)
+}
+
+/// The first row of an unmirrored file; `None` for any other key.
+pub(crate) fn file_number(key: &[u8]) -> Option<u64> {
+    number(b'q', key)
 }
 
 /// The number of an open row; `None` for any other key.

@@ -13,6 +13,7 @@ pub(crate) mod reader;
 mod recovery;
 pub(crate) mod replicas;
 pub(crate) mod sinks;
+mod unmirrored;
 
 use super::Options;
 use super::folder::Folder;
@@ -91,6 +92,8 @@ pub(crate) struct State {
     pub(crate) is_disowned: bool,
     /// The most exported rows that stay in the replica for sinks that are behind.
     pub(crate) sink_backlog_limit: u64,
+    /// The series of this node's CSV files, and the ID of the newest that is mirrored; `None` if nothing mirrors them.
+    mirrored: Option<(String, String)>,
 }
 
 /// An index of the provisional CDR rows of active calls. It has one entry per call and per transfer, so its size is
@@ -295,6 +298,7 @@ impl State {
             booked: Booked::default(),
             is_disowned: false,
             sink_backlog_limit: 0,
+            mirrored: None,
         }
     }
 

@@ -117,6 +117,8 @@ async fn inherit(
         }
         Some(true) | None => return Ok(()),
     }
+    let replica = copy.clone();
+    on_disk(outbox, move |outbox| outbox.rebuild_files(node, &replica)).await?;
     let (mut is_left, mut rows, open) = (false, 0, Arc::new(open));
     // Finished rows first, because each also removes the open row of the same call.
     for kind in [b"r", b"o"] {

@@ -10,7 +10,7 @@ use super::reader::Reader;
 use super::{Outbox, State};
 use crate::error::Error;
 use crate::finished::Finished;
-use crate::log::cursor_key;
+use crate::log::{cursor_key, number_of};
 use crate::op::Batch;
 use call::record::Row;
 use ledger::credit::{Day, Money, Run};
@@ -25,7 +25,7 @@ use std::time::Duration;
 /// The name under which the ledger's reader stores its cursor in the log.
 pub(crate) const LEDGER: &str = "ledger";
 /// If the account balances were up to date within this time, the CSV export waits until each row's charge is posted to
-/// them. An exported row is no longer replicated, so its charge could otherwise be lost with this node.
+/// them. An exported row stays replicated only up to a limit, so its charge could otherwise be lost with this node.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the credit allocated to an earlier process of this node is released. Nodes that took over that
 /// process's calls must first report the calls' credit to the ledger. Older releases do not confirm that they have, but
@@ -121,7 +121,9 @@ impl State {
     pub(crate) fn note_booked(&mut self, place: u64) -> Result<(), Error> {
         self.booked.place = self.booked.place.max(place);
         if self.log.cursor(LEDGER) < place {
+            let before = self.first_replicated(self.passed_by_files());
             self.pass(LEDGER, place, Batch::default())?;
+            self.release_since(before)?;
         }
         self.booked.others.retain(|others| others.end > place);
         Ok(())
@@ -140,6 +142,11 @@ impl State {
         let first = first.max(former);
         self.pass(LEDGER, first, Batch::default())?;
         Ok(first)
+    }
+
+    /// Like [`Self::posted`], but `None` until posting has begun.
+    pub(super) fn ledger_cursor(&self) -> Option<u64> {
+        self.log.get(&cursor_key(LEDGER)).map(number_of)
     }
 
     /// The number of the first row that is not known to be posted.

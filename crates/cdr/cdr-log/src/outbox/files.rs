@@ -7,6 +7,7 @@ use crate::error::{Error, failed};
 use crate::finished::{Finished, Origin};
 use crate::log::FILES;
 use crate::op::{Batch, row_key};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// Maximum rows per file.
@@ -57,10 +58,10 @@ impl Outbox {
     fn pass_named(&self) -> Result<(), Error> {
         let intent = self.state().log.get(FILE_KEY).map(<[u8]>::to_vec);
         let Some(intent) = intent else { return Ok(()) };
-        let (_first, last, name): (u64, u64, String) = postcard::from_bytes(&intent).map_err(failed)?;
-        if self.folder().join(name).exists() {
+        let (first, last, name): (u64, u64, String) = postcard::from_bytes(&intent).map_err(failed)?;
+        if self.folder().join(&name).exists() {
             csv_file::sync_folder(&self.folder()).map_err(failed)?;
-            self.state().pass_files(last + 1)?;
+            self.state().pass_files(first..last + 1, Some(&name))?;
         }
         Ok(())
     }
@@ -102,20 +103,19 @@ impl Outbox {
                 self.settle(&mut pace);
             }
             let (first, last, rows) = (batch.first, batch.last, batch.rows.len() as u64);
-            if rows > 0 {
-                self.write_file(&mut files, &batch, &mut pace)?;
-            }
+            let name = if rows > 0 { Some(self.write_file(&mut files, &batch, &mut pace)?) } else { None };
             if last >= confirmed {
                 let lacking = (last + 1 - confirmed.max(first)).min(rows);
                 metrics::counter!("tandem_cdr_unreplicated_total").increment(lacking);
             }
-            self.state().pass_files(reader.next())?;
+            self.state().pass_files(first..reader.next(), name.as_deref())?;
             files.reader = reader;
             written += rows;
         }
     }
 
-    fn write_file(&self, files: &mut Files, batch: &Rows, pace: &mut Pace) -> Result<(), Error> {
+    /// Returns the file's name.
+    fn write_file(&self, files: &mut Files, batch: &Rows, pace: &mut Pace) -> Result<String, Error> {
         let name = csv_file::name(&self.options.node, files.next_stamp(), batch.first);
         let mut intent = Batch::default();
         intent.put(FILE_KEY, postcard::to_allocvec(&(batch.first, batch.last, &name)).map_err(failed)?);
@@ -129,7 +129,7 @@ impl Outbox {
             // A standalone node has no receiver.
             let _ = self.new_files.send(id);
         }
-        Ok(())
+        Ok(name)
     }
 
     /// Reads the next file's rows below `bound`; `None` if there are none. Unreadable rows are quarantined.
@@ -157,8 +157,12 @@ impl Outbox {
 }
 
 impl State {
-    /// Marks the rows below `next` as exported, and removes those that no sink needs from the replica.
-    fn pass_files(&mut self, next: u64) -> Result<(), Error> {
+    /// Marks rows as exported, into the named file if they needed one, and removes those that no sink needs from the replica.
+    fn pass_files(&mut self, rows: Range<u64>, file: Option<&str>) -> Result<(), Error> {
+        let next = rows.end;
+        if let Some(name) = file {
+            self.await_mirror(name, rows)?;
+        }
         let mut batch = self.release(next);
         batch.delete(FILE_KEY);
         self.pass(FILES, next, batch)
@@ -214,7 +218,7 @@ impl Outbox {
         let (mut pace, mut files) = (Pace::unthrottled(), self.files.lock());
         let mut reader = files.reader.clone();
         let Some(batch) = self.next_file(&mut reader, u64::MAX, &mut pace)? else { return Ok(()) };
-        self.write_file(&mut files, &batch, &mut pace)
+        self.write_file(&mut files, &batch, &mut pace).map(drop)
     }
 
     /// Appends a row that no version can read.

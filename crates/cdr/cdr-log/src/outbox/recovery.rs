@@ -93,7 +93,7 @@ impl State {
         // Number the restored rows after the posted ones.
         self.note_booked(booked)?;
         let (mut open, mut finished, mut exported) = (Vec::new(), Vec::new(), 0);
-        for op in rows {
+        for op in rows.into_iter().filter(|op| !op.is_of_file()) {
             let Op::Put(key, value) = op else { continue };
             if key == EXPORTED_KEY {
                 exported = number_of(&value);

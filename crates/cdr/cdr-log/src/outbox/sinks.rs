@@ -1,8 +1,8 @@
 //! The cursors of sinks and of the event log, and how long a row stays replicated for them.
 //!
-//! A finished row leaves the replica once the CSV export, every sink and the event log have it. While the replica
-//! holds rows that are already exported, it also holds the export's cursor, so that a node that inherits them does not
-//! export them again.
+//! A finished row leaves the replica once the CSV export, its mirror, the ledger, every sink and the event log have it.
+//! While the replica holds rows that are already exported, it also holds the export's cursor, so that a node that
+//! inherits them does not export them again.
 
 use super::State;
 use crate::error::Error;
@@ -76,7 +76,8 @@ impl State {
 
     /// The first finished row that belongs in the replica when the CSV export's cursor is at `exported`.
     pub(crate) fn first_replicated(&self, exported: u64) -> u64 {
-        let slowest = self.sinks().map(|(_, cursor)| cursor).chain(self.event_cursor()).fold(exported, u64::min);
+        let others = [self.event_cursor(), self.ledger_cursor(), self.log.first_unmirrored()].into_iter().flatten();
+        let slowest = self.sinks().map(|(_, cursor)| cursor).chain(others).fold(exported, u64::min);
         slowest.max(exported.saturating_sub(self.sink_backlog_limit))
     }
 
@@ -88,21 +89,22 @@ impl State {
 
     /// The changes that update the replica when the CSV export's cursor moves to `exported`.
     pub(crate) fn release(&self, exported: u64) -> Batch {
-        let mut batch = Batch::default();
-        batch.delete_range(row_key(0), row_key(self.first_replicated(exported)));
+        let (first, mut batch) = (self.first_replicated(exported), Batch::default());
+        batch.delete_range(row_key(0), row_key(first));
+        self.forget_files(first, &mut batch);
         batch.0.extend(self.exported_mark(exported));
         batch
     }
 
     /// Removes rows from the replica if it no longer has to start at row `before`.
-    fn release_since(&mut self, before: u64) -> Result<(), Error> {
+    pub(super) fn release_since(&mut self, before: u64) -> Result<(), Error> {
         let exported = self.passed_by_files();
         if self.first_replicated(exported) > before { self.write(self.release(exported)) } else { Ok(()) }
     }
 
-    /// The number of rows that a sink still needs, and that are not in a replica.
+    /// The number of rows that a sink or the ledger still needs, and that are not in a replica.
     pub(crate) fn unreplicated_backlog(&self) -> u64 {
-        let Some(slowest) = self.sinks().map(|(_, cursor)| cursor).min() else { return 0 };
+        let Some(slowest) = self.sinks().map(|(_, cursor)| cursor).chain(self.ledger_cursor()).min() else { return 0 };
         if !self.lag.is_following() {
             return self.log.next_row().saturating_sub(slowest);
         }

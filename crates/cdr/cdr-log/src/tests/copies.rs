@@ -528,3 +528,55 @@ fn successor_derives_events_from_exported_rows_that_were_not_committed() {
     consumer.close().expect("closes");
     assert_eq!(ours.state().size(), 0);
 }
+
+#[test]
+fn successor_rebuilds_exactly_the_files_that_had_no_mirror() {
+    for is_new_replica in [false, true] {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
+        let [mut ours, theirs] = dirs.each_ref().map(|dir| among_others(dir.path(), &MemoryFolder::default()));
+        (ours.options.node, ours.options.site) = (origin().node.into(), origin().site.into());
+        ours.state().sink_backlog_limit = 1_000;
+        ours.state().note_mirrored("lon-1~1", "").expect("written");
+        theirs.state().lag.stop(false);
+        let mut copying = Copying::begin(&ours, &theirs, 1);
+        for calls in [0..2, 2..600, 600..603] {
+            calls.for_each(|call| ours.put_closed(&super::prices::priced(call)).expect("kept"));
+            copying.go_on();
+            ours.export(Pace::unthrottled()).expect("exports");
+        }
+        let ids = mirror::list(&ours.folder()).expect("lists");
+        ours.state().note_mirrored("lon-1~1", &ids[0]).expect("written");
+        ours.settle(&mut Pace::unthrottled());
+        copying.go_on();
+        if is_new_replica {
+            Copying::begin(&ours, &theirs, 2);
+        }
+        theirs.rebuild_files(NODE, &copy(&theirs, NODE).expect("a replica")).expect("written");
+        let (folder, series) = mirror::Mirrors::new(dirs[1].path()).rebuilt().expect("lists").remove(0);
+        assert_eq!((&*series, &mirror::list(&folder).expect("lists")[..]), ("lon-1~1", &ids[1..]));
+        for (_, name) in ids[1..].iter().filter_map(|id| id.split_once('/')) {
+            assert!(std::fs::read(folder.join(name)).ok() == std::fs::read(ours.folder().join(name)).ok());
+        }
+        let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
+        assert!(page[0].found.row.extension.is_exported, "a collector must not get the rows again");
+        ours.state().note_mirrored("lon-1~1", &ids[2]).expect("written");
+        assert_eq!(ours.state().size(), 0);
+    }
+}
+
+#[test]
+fn exported_rows_count_as_at_risk_and_stay_replicated_until_they_are_posted() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let [ours, theirs] = [(); 2].map(|()| among_others(dir.path(), &MemoryFolder::default()));
+    ours.state().sink_backlog_limit = 100;
+    ours.state().begin_booking(0, false).expect("written");
+    (0..5).for_each(|call| ours.put_closed(&row(call, 1)).expect("kept"));
+    assert_eq!(ours.state().unreplicated_backlog(), 5);
+    let mut copying = Copying::begin(&ours, &theirs, 1);
+    assert_eq!(ours.export(Pace::unthrottled()).expect("exports"), 5);
+    for (posted, rows) in [(0, 5), (3, 2), (5, 0)] {
+        ours.state().note_booked(posted).expect("written");
+        copying.go_on();
+        assert_eq!(kept(&theirs).iter().filter(|(key, _)| crate::op::row_number(key).is_some()).count(), rows);
+    }
+}

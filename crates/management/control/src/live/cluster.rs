@@ -151,7 +151,10 @@ impl Control {
             let hint = "let it run until `tandem cluster status` shows that its data is copied, or accept the loss with --force";
             return Err(Problem::new(409, format!("`{name}` may have the only copy of {loss}")).hint(hint));
         }
-        self.let_leave(id).await;
+        if self.keeps_cdrs(id).await && !force {
+            let what = format!("`{name}` has CDRs without a replica, whose calls would not be charged");
+            return Err(Problem::new(409, what).hint("start or undrain another node, or accept the loss with --force"));
+        }
         if let Some(mesh) = self.parts.cluster.mesh()
             && !mesh.give_vote_on(id).await?
         {
@@ -195,20 +198,21 @@ impl Control {
     }
 
     /// Asks a live member to hand its CDRs to another node before removal. For a failed member, only its replica
-    /// remains.
-    async fn let_leave(&self, id: NodeId) {
+    /// remains. Returns whether the member has answered that it cannot.
+    async fn keeps_cdrs(&self, id: NodeId) -> bool {
         let cluster = &self.parts.cluster;
-        if !cluster.is_up(id) || cluster.owns_any(id) {
-            return;
+        if !cluster.is_up(id) || cluster.owns_any(id) || cluster.replicated().member(id).is_some_and(|it| it.witness) {
+            return false;
         }
         let answer = exchange(&self.parts, id, &Question::Leave, LEAVE).await;
         let is_ready = matches!(answer, Ok(Some(Answer::Leave { ready: true })));
         if !is_ready {
             tracing::warn!(
                 node = id,
-                "cluster: removing a node that has not confirmed that all its CDRs are replicated"
+                "cluster: the node to be removed has not confirmed that all its CDRs are replicated"
             );
         }
+        matches!(answer, Ok(Some(Answer::Leave { ready: false })))
     }
 }
 

@@ -9,7 +9,7 @@ use placement::NodeId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::blocking;
@@ -26,6 +26,7 @@ pub(super) struct CdrFiles {
     own: Option<Series>,
     /// The mirrors on this node whose writers are gone.
     inherited: BTreeMap<String, Series>,
+    warned: Option<Instant>,
 }
 
 /// A series of files on this node, and the progress of copying it.
@@ -50,7 +51,7 @@ struct Series {
 
 impl CdrFiles {
     pub(super) fn new(control: &Control) -> Self {
-        Self { new_files: control.parts.cdr.new_files(), own: None, inherited: BTreeMap::new() }
+        Self { new_files: control.parts.cdr.new_files(), own: None, inherited: BTreeMap::new(), warned: None }
     }
 
     /// Waits for a new file of this node.
@@ -81,6 +82,7 @@ impl CdrFiles {
             }
         };
         own.repair(round, audit).await?;
+        local.parts.cdr.note_mirrored(&own.name, &own.copied).map_err(io::Error::other)?;
         if !own.waiting.is_empty() || own.target.is_none() && own.files > 0 {
             return Ok(());
         }
@@ -137,6 +139,14 @@ impl DataSet for CdrFiles {
             audit.is_final = false;
         }
         self.repair_own(round, &mut audit).await?;
+        let mirrors = Arc::clone(&round.control.local.mirrors);
+        for (folder, series) in blocking(move || mirrors.rebuilt()).await? {
+            let left = add_rebuilt(round, &folder, series).await.unwrap_or_else(|error| {
+                warn(&mut self.warned, Self::KIND, &error);
+                1
+            });
+            audit.add(left, None);
+        }
         self.repair_mirrors(round, &mut audit).await?;
         Ok(Some(audit))
     }
@@ -236,7 +246,43 @@ impl Series {
     }
 }
 
+/// Appends rebuilt files to the longest mirror of their series, and returns how many are left. Every member must answer,
+/// because a shorter mirror with these files would hide those that it lacks.
+async fn add_rebuilt(round: &Round, folder: &Path, series: String) -> io::Result<u64> {
+    let (probe, me) = (Update { series, ..Update::default() }, round.control.parts.cluster.me());
+    let (mut newest, mut holder) = (String::new(), me);
+    for member in round.cluster.members().values().filter(|member| !member.witness) {
+        if member.id != me && !round.control.parts.cluster.is_up(member.id) {
+            return Err(io::Error::other(format!(
+                "{} is down, and may have a mirror of {}",
+                member.name, probe.series
+            )));
+        }
+        let theirs = send(round, member.id, probe.clone()).await?;
+        if theirs > newest {
+            (newest, holder) = (theirs, member.id);
+        }
+    }
+    let (began, mut offset) = (Instant::now(), 0);
+    loop {
+        let (folder, after) = (folder.to_owned(), newest.clone());
+        let read = blocking(move || {
+            let ids = mirror::trim_rebuilt(&folder, &after)?;
+            let pieces = mirror::read(&folder, Vec::from_iter(ids.first().cloned()), offset)?;
+            io::Result::Ok((ids.len() as u64, pieces))
+        });
+        let (left, pieces) = read.await?;
+        let Some(piece) = pieces.first().filter(|_| offset > 0 || began.elapsed() < ROUND) else { return Ok(left) };
+        offset = if piece.is_last { 0 } else { offset + piece.content.len() as u64 };
+        newest = send(round, holder, Update { after: newest, pieces, ..probe.clone() }).await?;
+    }
+}
+
 async fn send(round: &Round, node: NodeId, update: Update) -> io::Result<String> {
+    if node == round.control.parts.cluster.me() {
+        let mirrors = Arc::clone(&round.control.local.mirrors);
+        return blocking(move || mirrors.apply(&update)).await;
+    }
     let read = |answer| if let Answer::Mirror { newest } = answer { Some(newest) } else { None };
     round.ask(node, Question::Mirror(update), read).await
 }
