@@ -43,13 +43,13 @@ pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
 pub use feed::{Feed, FeedOptions, STORE_SINK};
-pub use rejected::{RejectedFile, Sent};
 pub use folder::MemoryFolder;
 use outbox::Outbox;
 pub use outbox::booked::Scale;
 use outbox::files::Pace;
 use primitives::clock::Instant;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+pub use rejected::{RejectedFile, Sent};
 pub use scale::scale;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -146,7 +146,8 @@ impl Handle {
     pub fn put(&self, record: &Record) -> Result<(), Error> {
         match record {
             Record::Open(row) => self.outbox.put_open(row),
-            Record::End(row) => self.outbox.put_ended(row),
+            Record::Revise(row) if row.reason.is_empty() => self.outbox.put_open(row),
+            Record::End(row) | Record::Revise(row) => self.outbox.put_ended(row),
             Record::Close(row) => self.outbox.put_closed(row),
         }
     }

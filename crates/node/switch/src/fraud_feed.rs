@@ -56,7 +56,7 @@ impl FraudFeed {
     /// Reports the answer or the end of a leg if its call `is_watched`, that is, has a counted leg. Returns whether the
     /// record resumes or continues a counted leg, which makes the call a watched one.
     pub(crate) fn follow(&self, now: Instant, record: &Record, is_watched: bool) -> bool {
-        let (Record::Open(row) | Record::End(row) | Record::Close(row)) = record;
+        let (Record::Open(row) | Record::End(row) | Record::Close(row)) = record else { return false };
         let (key, talked) = ((row.call, row.attempt), Duration::from_millis(row.duration_ms));
         let is_open = matches!(record, Record::Open(_));
         if is_watched {

@@ -13,8 +13,8 @@ pub(crate) mod wire;
 use crate::calls::Calls;
 use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
-use ::call::CallId;
 use ::call::effect::Point;
+use ::call::{CallId, Checkpoint};
 use arc_swap::ArcSwap;
 use backups::{Backup, Backups, backups};
 use bytes::Bytes;
@@ -173,13 +173,16 @@ impl Replication {
         slot.replica(|replica| replica.release(|node| self.forget_at(here, id, Some(node))));
     }
 
-    /// Sends a taken-over call's checkpoint, unchanged, to its new standby.
-    pub(crate) fn renew(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, entry: &Entry) {
+    /// Sends a taken-over call's checkpoint to its new standby. It notes when the call was last known to be `alive`,
+    /// because this node's keepalives and watermarks do not show that before the parties have moved.
+    pub(crate) fn renew(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, entry: &Entry, alive: Instant) {
+        let state = entry.state();
+        let bytes = Checkpoint::unconfirmed(&state, entry.written, alive).map_or(state, Bytes::from);
         let (backup, now) = (self.backup(id), supervise::now().mono);
         let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
         let put = |Written { number, .. }| {
             if let Some(Backup { node, .. }) = backup {
-                let what = Sent::State { number, written: entry.written, bytes: Some(entry.state()) };
+                let what = Sent::State { number, written: entry.written, bytes: Some(bytes) };
                 self.put(here, node, id, Item { waiter: None, what, since: now, urgency: Urgency::Awaited });
             }
         };

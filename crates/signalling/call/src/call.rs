@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Input;
 use crate::media::NOT_RECORDED;
-use crate::record::{EndedBy, FRAUD, NO_CREDIT, UNREADABLE};
+use crate::record::{ENDED_ELSEWHERE, EndedBy, FRAUD, NO_CREDIT, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::state::{Clearing, State, Transferring};
@@ -213,6 +213,8 @@ impl Call {
             if self.core.has_emergency_service() {
                 call.postpone_limits(now.mono);
             }
+            let heard = undone.as_ref().and_then(|undone| undone.heard);
+            let silent_for = heard.map_or(silent_for, |heard| now.mono.since(heard));
             self.moving = Moving::begin(&mut self.core, &env, &call, undone, ago(now, silent_for));
             State::Connected(call)
         } else if let State::Admitting(state) = state {
@@ -229,7 +231,7 @@ impl Call {
         self.core.tx.answers.clear();
         // The other node continues or ends the recording session.
         self.core.siprec = None;
-        self.handle_input(cx, now, Input::Hangup { reason: "ended elsewhere" });
+        self.handle_input(cx, now, Input::Hangup { reason: ENDED_ELSEWHERE });
     }
 
     /// Schedules a re-INVITE with this node's certificate fingerprint to the party on `side`, which wants to replace
@@ -283,7 +285,11 @@ impl Call {
                 self.moving = Some(Moving::of_caller(&mut self.core, env));
             }
             let is_connected = matches!(self.state, State::Connected(_));
-            self.moving.take_if(|moving| !is_connected || moving.is_done());
+            if self.moving.take_if(|moving| !is_connected || moving.is_done()).is_some()
+                && let Some(call) = self.state.answered()
+            {
+                Moving::finish(&mut self.core, env, call);
+            }
         }
         // Clearing can complete without an event of its own, so poll the state once more.
         if let State::Clearing(_) = &self.state {

@@ -21,6 +21,9 @@ use std::sync::Arc;
 
 /// The CDR reason for a call that was rejected or ended because credit ran out.
 pub const NO_CREDIT: &str = "no credit left";
+
+/// The CDR reason for a call that a party has ended on another node.
+pub const ENDED_ELSEWHERE: &str = "ended elsewhere";
 /// The reason in the extra row of a carrier's answer that was released at once.
 pub const NOT_USED: &str = "answer not used";
 /// The CDR reason of a call that a fraud incident ends.
@@ -39,6 +42,9 @@ pub enum Record {
     /// The call or one of its legs has ended, and only the media statistics are missing. If the open row is never
     /// closed, this row is used.
     End(Box<Row>),
+    /// Replaces an open row in the CDR log, without being an answer or an end. It has a reason and a fixed duration
+    /// until the parties have confirmed a takeover, and no reason afterwards.
+    Revise(Box<Row>),
     /// A finished row: of a failed attempt or, with `is_final`, of the call. The latter closes the open row.
     Close(Box<Row>),
 }

@@ -81,6 +81,8 @@ pub struct Node {
     pub finals: BTreeSet<(String, u16, String)>,
     /// Opened CDR rows, in order.
     pub opened: Vec<Row>,
+    /// The replacements of open CDR rows, in order.
+    pub revised: Vec<Row>,
     /// Checkpoints that were asked for.
     pub points: Vec<Point>,
     /// The last checkpoint of each call.
@@ -171,6 +173,7 @@ impl Node {
             books: Books::default(),
             finals: BTreeSet::new(),
             opened: Vec::new(),
+            revised: Vec::new(),
             points: Vec::new(),
             kept: HashMap::new(),
             done: Vec::new(),
@@ -516,6 +519,7 @@ impl Node {
                 "open"
             }
             Record::End(_) => "end",
+            Record::Revise(row) => return self.revised.push(*row),
             Record::Close(row) => {
                 let what = if row.is_final { "final" } else { "close" };
                 self.rows.push(*row);

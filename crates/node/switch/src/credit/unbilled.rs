@@ -42,7 +42,7 @@ impl Unbilled {
                 self.0.retain(|known| known.attempt != row.attempt);
                 self.0.push(leg);
             }
-            Record::End(_) => {}
+            Record::End(_) | Record::Revise(_) => {}
             Record::Close(row) => self.0.retain(|leg| leg.attempt != row.attempt),
         }
     }

@@ -321,11 +321,11 @@ impl Claims {
             call.leave_node(incarnation.node, matches!(why, MoveReason::Drain));
         }
         here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (incarnation.node, why));
-        // Only this node has the call now, so replicate it to the standby before contacting its peers.
-        here.replication.renew(here, id, &slot, entry);
         // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
         let alive =
             here.cluster.reach.unreachable_since(incarnation.node).map_or(entry.alive, |since| since.min(entry.alive));
+        // Only this node has the call now, so replicate it to the standby before contacting its peers.
+        here.replication.renew(here, id, &slot, entry, alive);
         slot.replica(|replica| replica.came(alive));
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
         let (peers, is_emergency) = (call.peers(), call.is_emergency());
@@ -342,7 +342,7 @@ impl Claims {
             here.replication.kept.drop_call(call);
             if self.has(call) {
                 not.push(call);
-            } else if here.hangup(call, "ended elsewhere") {
+            } else if here.hangup(call, ::call::record::ENDED_ELSEWHERE) {
                 metrics::counter!("tandem_takeover_calls_total", "result" => "ended_elsewhere").increment(1);
             }
         }

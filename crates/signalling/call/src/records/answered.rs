@@ -5,7 +5,7 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::leg::{GUEST, Leg};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
-use crate::record::{CallDirection, EndedBy, Record};
+use crate::record::{CallDirection, EndedBy, Record, Row};
 use crate::records::charging::{self, Callee, Ending};
 use primitives::clock::{Instant, Now};
 use std::sync::Arc;
@@ -78,10 +78,15 @@ impl Connected {
 
     /// Opens the call's CDR rows on this node.
     pub(crate) fn open_rows(&self, core: &mut Core, env: &Env<'_>) {
-        let ending = Ending::new(200, 16, EndedBy::Switch, "");
+        self.write_rows(core, env, "", Record::Open);
+    }
+
+    /// Writes the call's open CDR rows as of `env.now`.
+    pub(crate) fn write_rows(&self, core: &mut Core, env: &Env<'_>, reason: &str, record: fn(Box<Row>) -> Record) {
+        let ending = Ending::new(200, 16, EndedBy::Switch, reason);
         for (callee, is_final) in self.other.iter().map(|other| (&**other, false)).chain([(&self.callee, true)]) {
             let row = core.caller.as_ref().map(|caller| charging::row(core, env, caller, callee, &ending, is_final));
-            core.out.extend(row.map(|row| Effect::Record(Record::Open(Box::new(row)))));
+            core.out.extend(row.map(|row| Effect::Record(record(Box::new(row)))));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::input::Hop;
 use crate::note::Party;
 use crate::record::{DealTerms, StoredCharge};
 use crate::records::answered::Connected;
-use crate::records::charging::Callee;
+use crate::records::charging::{Callee, millis};
 use crate::records::meter::Meter;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
@@ -24,7 +24,7 @@ use crate::takeover::format::{
 use crate::takeover::moving::Moving;
 use ledger::credit::Money;
 use postcard::ser_flavors::Flavor;
-use primitives::clock::Now;
+use primitives::clock::{Instant, Now};
 use routing::Attempt;
 use std::cell::RefCell;
 
@@ -53,6 +53,19 @@ impl Checkpoint {
         if let Progress::Established(held) = &mut snapshot.progress {
             held.answer = None;
         }
+        Ok(Self(snapshot).encode())
+    }
+
+    /// Notes in a serialised checkpoint, taken at `written`, that the call is not known to have been up after `alive`.
+    /// A further takeover then bills no later time unless the parties confirm the call.
+    ///
+    /// # Errors
+    /// As [`crate::Call::restore`].
+    pub fn unconfirmed(bytes: &[u8], written: Instant, alive: Instant) -> Result<Vec<u8>, Error> {
+        let mut snapshot = Snapshot::read(bytes)?;
+        let Progress::Established(held) = &snapshot.progress else { return Ok(bytes.to_vec()) };
+        let [.., in_all] = held.talked;
+        snapshot.extension.confirmed_ms.get_or_insert(millis((alive + in_all).since(written)));
         Ok(Self(snapshot).encode())
     }
 }
@@ -153,6 +166,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             guests: SIDES.iter().filter_map(|side| StoredGuest::of(core, *side, core.leg(*side)?)).collect(),
             findings: caller.findings.clone(),
             siprec: StoredSiprec::of_call(core),
+            confirmed_ms: moving.and_then(|moving| Some(millis(moving.heard.mono.since(state.answered()?.answered)))),
         },
     }))
 }

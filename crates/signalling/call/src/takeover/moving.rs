@@ -1,5 +1,8 @@
 //! Takeover of an answered call from a failed node: allocates ports, then re-invites both legs in parallel. Meanwhile
 //! events are handled as in a connected call, except that new offers are rejected as glare.
+//!
+//! The parties may have hung up long ago. Until both have moved, the checkpoints and the open CDR rows therefore keep the
+//! time at which the call was last known to be up, so that a further failure does not bill the time since.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -7,7 +10,7 @@ use crate::core::event::{Event, Incoming};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, local, replaces};
 use crate::effect::{Effect, Event as Count, MediaSide, Point, SIDES};
-use crate::record::EndedBy;
+use crate::record::{ENDED_ELSEWHERE, EndedBy, Record};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
 use crate::setup::final_response;
@@ -32,8 +35,8 @@ pub(super) const ENDED_WHILE_DOWN: &str = "ended_while_down";
 pub(crate) struct Moving {
     /// The deadline for the port allocation, which precedes any re-INVITE.
     ports_until: Option<Instant>,
-    /// When the call's previous node was last known to relay the media.
-    heard: Now,
+    /// When the call was last known to be up.
+    pub(super) heard: Now,
     legs: [TakeoverReinvite; 2],
     /// As in [`Undone`]. Each 2xx is kept until this node has resent it.
     pub(super) answers: [Option<Bytes>; 2],
@@ -51,6 +54,7 @@ impl Moving {
     ) -> Option<Box<Self>> {
         // The rows on the previous node may never be closed.
         call.open_rows(core, env);
+        call.write_rows(core, &Env { now: heard, ..*env }, ENDED_WHILE_DOWN, Record::Revise);
         core.out.push_back(Effect::Checkpoint(Point::C4));
         let (answers, owed) = undone.as_ref().map(|undone| (undone.answers.clone(), undone.owed)).unwrap_or_default();
         let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, env.now.mono));
@@ -117,6 +121,14 @@ impl Moving {
         self.ports_until.is_none() && self.legs.iter().all(TakeoverReinvite::is_done)
     }
 
+    /// Lets the billed time run again, once the parties have moved.
+    pub(crate) fn finish(core: &mut Core, env: &Env<'_>, call: &Connected) {
+        call.write_rows(core, env, "", Record::Revise);
+        if !core.out.iter().any(|effect| matches!(effect, Effect::Checkpoint(Point::C4))) {
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+    }
+
     pub(crate) fn poll_timeout(&self, call: &Connected) -> Instant {
         let own = self.ports_until.or_else(|| self.legs.iter().filter_map(TakeoverReinvite::poll_timeout).min());
         own.map_or(call.until, |own| own.min(call.until))
@@ -161,6 +173,13 @@ impl Moving {
             }
             Event::Request(request) => self.on_request(core, env, call, request),
             Event::Timer => self.on_timer(core, env, call),
+            // The previous node reports what the response to the re-INVITE would have shown.
+            Event::Hangup { reason: ENDED_ELSEWHERE } => {
+                call.ended_at(self.heard).on_event(core, env, Event::Hangup { reason: ENDED_WHILE_DOWN })
+            }
+            Event::Hangup { reason } if SIDES.into_iter().any(|side| self.is_silent(core, env, side)) => {
+                call.ended_at(self.heard).on_event(core, env, Event::Hangup { reason })
+            }
             other => call.on_event(core, env, other),
         }
     }
@@ -211,19 +230,23 @@ impl Moving {
             self.legs[side.index()].stage = Stage::Done;
             return call.on_event(core, env, Event::Request(request));
         }
-        // The wait for a party to register again is not billed if the other party hangs up first.
-        let is_silent = self.legs[side.other().index()].is_missing(env.now.mono)
-            && core.registrant(0, side.other()).is_some()
-            && core.resources.is_anchored();
+        let is_silent = self.is_silent(core, env, side.other());
         let call = if method == Method::Bye && is_silent { call.ended_at(self.heard) } else { call };
         call.on_event(core, env, Event::Request(request))
+    }
+
+    /// Whether a party has no audio until it registers again. That wait is not billed if the call ends first.
+    fn is_silent(&self, core: &Core, env: &Env<'_>, side: MediaSide) -> bool {
+        self.legs[side.index()].is_missing(env.now.mono)
+            && core.registrant(0, side).is_some()
+            && core.resources.is_anchored()
     }
 
     /// Processes timers during a takeover. Session timers are suspended: a leg that moves restarts its timer, and one
     /// that does not ends the call.
     fn on_timer(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>) -> State {
         if env.now.mono >= call.until {
-            return call.end(core, env, 16, "duration limit");
+            return call.ended_at(self.heard).end(core, env, 16, "duration limit");
         }
         match self.ports_until {
             Some(until) if env.now.mono < until => return State::Connected(call),

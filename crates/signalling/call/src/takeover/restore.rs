@@ -75,6 +75,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
             undone.waiting = snapshot.extension.waiting.or(snapshot.extension.waiting_phone);
             restore_deals(&mut held, snapshot.deals, &caller, env);
             let mut call = restore_held(&mut core, env, *held, age);
+            undone.heard = snapshot.extension.confirmed_ms.map(|ms| call.answered + Duration::from_millis(ms));
             let legs = &snapshot.extension.leg_charges;
             call.resume_paying(env, &caller, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
             for StoredGuest { is_leg_b, name, is_user, answer } in snapshot.extension.guests {

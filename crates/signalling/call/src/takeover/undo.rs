@@ -14,6 +14,7 @@ use crate::takeover::extension::Extension;
 use crate::takeover::format::{Out, Setup, TransferPart};
 use crate::transfer::progress;
 use bytes::Bytes;
+use primitives::clock::Instant;
 use sip::{Builder, Flow, Message, Method};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
@@ -36,6 +37,8 @@ pub(crate) struct Undone {
     pub(crate) is_overdue: bool,
     /// Another call or a phone that was about to replace a party of this answered one.
     pub(crate) waiting: Option<Box<WaitingCall>>,
+    /// Set if the parties had not confirmed an earlier takeover: when the call was last known to be up.
+    pub(crate) heard: Option<Instant>,
 }
 
 impl Undone {
@@ -64,7 +67,10 @@ impl Undone {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.invites.is_empty()
-            && matches!(self, Self { transfer: None, setup: None, answers: [None, None], waiting: None, .. })
+            && matches!(
+                self,
+                Self { transfer: None, setup: None, answers: [None, None], waiting: None, heard: None, .. }
+            )
     }
 }
 

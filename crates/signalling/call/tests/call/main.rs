@@ -48,3 +48,4 @@ mod targets;
 mod transfer;
 mod trunk_options;
 mod trunk_rules;
+mod unconfirmed;

@@ -567,6 +567,16 @@ fn a_pbx_whose_certificate_is_known_is_connected_to() {
 }
 
 #[test]
+fn the_wait_for_a_phone_is_not_billed_if_the_switch_ends_the_call() {
+    let mut world = talking_over(Transport::Tls, PHONE);
+    world.fail_over(SECOND);
+    let heard = world.now.wall.0 - 1_000;
+    world.run_for(SECOND * 30);
+    crate::unconfirmed::hang_up(&mut world, "operator");
+    crate::unconfirmed::assert_ends(world, "operator", heard);
+}
+
+#[test]
 fn a_phone_that_stays_away_is_waited_for_90_seconds() {
     let mut world = talking_over(Transport::Tls, PHONE);
     world.fail_over(SECOND);

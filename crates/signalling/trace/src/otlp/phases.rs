@@ -230,7 +230,7 @@ impl Phases {
         match record {
             // An attempt answered on another node is exported by that node.
             Record::Open(row) if row.is_final => self.end_attempt(queue, now_us, row),
-            Record::Open(_) | Record::End(_) => {}
+            Record::Open(_) | Record::End(_) | Record::Revise(_) => {}
             Record::Close(row) => {
                 if row.answered.is_some() {
                     self.end_conversation(queue, row);

@@ -1,0 +1,82 @@
+//! Until its parties confirm a takeover, a call is billed only up to when it was last known to be up.
+
+use call::record::{ENDED_ELSEWHERE, Record};
+use call::{Call, Checkpoint, Context, Effect, Input};
+use std::time::Duration;
+use testkit::{Faults, Script, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+const CALLEE: usize = 1;
+
+fn talking() -> World {
+    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    world.call("442071230000");
+    world.run_for(SECOND * 20);
+    world
+}
+
+/// A call whose callee has ignored a takeover for three seconds, and when it was last up.
+fn unconfirmed() -> (World, u64) {
+    let mut world = talking();
+    world.agents[CALLEE].script.unresponsive = true;
+    world.fail_over(SECOND * 2);
+    let heard = world.now.wall.0 - 2_000;
+    world.run_for(SECOND * 3);
+    (world, heard)
+}
+
+pub(crate) fn hang_up(world: &mut World, reason: &'static str) {
+    world.node.input(world.now, &mut world.net, 0, Input::Hangup { reason });
+}
+
+#[track_caller]
+pub(crate) fn assert_ends(mut world: World, reason: &str, at: u64) {
+    world.run_for(SECOND * 200);
+    let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
+    assert_eq!((&*row.reason, row.ended.0), (reason, at));
+}
+
+#[test]
+fn further_takeovers_keep_the_time_of_the_first_failure() {
+    let (mut world, heard) = unconfirmed();
+    for _ in 0..2 {
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 3);
+    }
+    assert_ends(world, "ended_while_down", heard);
+}
+
+#[test]
+fn hangup_reported_by_the_previous_node_is_backdated() {
+    let (mut world, heard) = unconfirmed();
+    hang_up(&mut world, ENDED_ELSEWHERE);
+    assert_ends(world, "ended_while_down", heard);
+}
+
+#[test]
+fn open_row_and_checkpoint_run_again_once_both_parties_have_moved() {
+    let (mut world, heard) = unconfirmed();
+    let revised: Vec<_> = world.node.revised.iter().map(|row| (&*row.reason, row.ended.0)).collect();
+    assert_eq!(revised, [("ended_while_down", heard)]);
+    world.agents[CALLEE].script.unresponsive = false;
+    world.run_for(SECOND * 20);
+    assert_eq!(world.node.revised.last().map(|row| &*row.reason), Some(""));
+    world.agents[CALLEE].forget();
+    world.fail_over(SECOND);
+    let heard = world.now.wall.0 - 1_000;
+    assert_ends(world, "ended_while_down", heard);
+}
+
+#[test]
+fn checkpoint_of_a_queued_takeover_keeps_the_time_of_the_first_failure() {
+    let World { node, now, .. } = &talking();
+    let mut bytes = node.calls[0].checkpoint(*now);
+    for seconds in [2, 5] {
+        bytes = Checkpoint::unconfirmed(&bytes, now.mono, now.mono + SECOND * seconds).expect("readable");
+    }
+    let cx = Context { view: &node.view, settings: &node.settings, locals: &node.locals };
+    let mut call = Call::restore(&bytes, SECOND * 9, &cx, now.after(SECOND * 9)).expect("readable");
+    call.take_over(&cx, now.after(SECOND * 9), SECOND);
+    let end = |effect| if let Effect::Record(Record::Revise(row)) = effect { Some(row.ended.0) } else { None };
+    assert_eq!(std::iter::from_fn(|| call.poll_effect()).find_map(end), Some(now.wall.0 + 2_000));
+}
