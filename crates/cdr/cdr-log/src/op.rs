@@ -12,6 +12,7 @@
 //! | `i` | The node that owns the outbox, see `outbox/home.rs` |
 //! | `t` + call | When this node took the call over; or when it left the call to another node, and until when it reports the call as undecided |
 //! | `k` + node (+ key) | The replica of another node's rows, see `outbox/replicas.rs` |
+//! | `v` | The replicas that come from an outdated disk, see `outbox/recovery.rs` |
 //! | `m` | Progress of migrating an earlier release's outbox, see `outbox/former.rs` |
 //! | `x` + key | An unreadable value, kept for repair so that one bad row never blocks the others |
 

@@ -4,6 +4,9 @@
 //! Finished rows move into this node's outbox unchanged. Open rows end when their node was last known to be alive, by
 //! the same rule as after a process crash: no other node may have the call, and they wait while any member is
 //! unreachable. Each row leaves the replica atomically with entering the outbox, so a crash cannot duplicate it.
+//!
+//! A replica on a disk that was restored from an image may have been taken over since, and its calls have gone on. Its
+//! finished rows are therefore not charged, and its open rows are dropped.
 
 use super::op::{Batch, copied_key, row_number};
 use super::outbox::home::is_former;
@@ -43,6 +46,7 @@ pub(crate) struct RemovedNodeRow {
     number: Option<u64>,
     pub(crate) found: Finished,
     is_open: bool,
+    is_outdated: bool,
 }
 
 impl RemovedNodeRow {
@@ -71,7 +75,9 @@ pub(crate) enum Verdict {
 pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     let left = records.outbox.state().kept.left(&cluster.replicated());
     metrics::gauge!("tandem_cdr_legacies").set(count(left.len() as u64));
-    if left.is_empty() || !cluster.is_settled() || records.is_inheriting.swap(true, Ordering::AcqRel) {
+    // Only the other members can tell whether this disk is outdated.
+    let is_ready = || cluster.is_settled() && records.knows_its_past(others(&**cluster));
+    if left.is_empty() || !is_ready() || records.is_inheriting.swap(true, Ordering::AcqRel) {
         return;
     }
     let (records, cluster) = (records.clone(), Arc::clone(cluster));
@@ -244,6 +250,7 @@ impl State {
     ) -> Result<(Vec<RemovedNodeRow>, Option<Vec<u8>>), Error> {
         let (mut page, mut strange, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
         let exported = self.log.get(&copied_key(node, EXPORTED_KEY)).map_or(0, number_of);
+        let is_outdated = self.is_outdated(node);
         let rows = self.rows_of(node, from).take_while(|(there, _)| there.starts_with(kind));
         for (there, value) in rows.filter(|(there, _)| *there != EXPORTED_KEY) {
             if bytes >= PAGE {
@@ -255,7 +262,8 @@ impl State {
                 Ok(mut found) => {
                     let number = row_number(there);
                     found.row.extension.is_exported |= number.is_some_and(|number| number < exported);
-                    page.push(RemovedNodeRow { key, number, found, is_open: kind == b"o" });
+                    found.is_booked |= is_outdated;
+                    page.push(RemovedNodeRow { key, number, found, is_open: kind == b"o", is_outdated });
                 }
                 Err(error) => strange.push((key, value.to_vec(), error)),
             }
@@ -284,6 +292,10 @@ impl State {
             }
             batch.delete(&removed.key);
             if *verdict == Verdict::Theirs {
+                continue;
+            }
+            if removed.is_open && removed.is_outdated {
+                tracing::warn!(call = %removed.found.row.call, "cdr: dropping a removed node's provisional CDR, because it comes from an outdated disk");
                 continue;
             }
             if removed.is_open {

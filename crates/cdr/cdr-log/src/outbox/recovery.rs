@@ -6,11 +6,11 @@ use super::reader::Reader;
 use super::replicas::Copy;
 use super::sinks::EXPORTED_KEY;
 use super::{Outbox, RowName, State, close_orphan, name_of};
-use crate::error::Error;
+use crate::error::{Error, failed};
 use crate::finished::{Finished, written};
 use crate::log::number_of;
 use crate::op::{Batch, Op, row_number};
-use crate::wire::Page;
+use crate::wire::{Mark, Page};
 use call::record::Row;
 use placement::NodeId;
 use primitives::clock::Wall;
@@ -18,6 +18,8 @@ use rustc_hash::FxHashSet;
 
 /// Bytes of rows per response.
 const PAGE: usize = 256 << 10;
+/// The positions of the replicas that were on this disk when it was last found to be outdated.
+const OUTDATED_KEY: &[u8] = b"v";
 
 /// The progress of recovering the CDRs that this node wrote before it restarted.
 #[derive(Default)]
@@ -25,11 +27,13 @@ pub(crate) struct Past {
     /// The time up to which this node's disk has all of its CDRs.
     pub(crate) until: Wall,
     pub(crate) asked: FxHashSet<NodeId>,
+    /// The positions of other nodes' replicas on this disk at startup.
+    replicas: Vec<(NodeId, Mark)>,
 }
 
 impl Past {
-    pub(crate) fn new(last_beat: Wall) -> Self {
-        Self { until: last_beat, asked: FxHashSet::default() }
+    pub(crate) fn new(last_beat: Wall, replicas: Vec<(NodeId, Mark)>) -> Self {
+        Self { until: last_beat, asked: FxHashSet::default(), replicas }
     }
 
     pub(crate) fn has_asked(&self, node: NodeId) -> bool {
@@ -67,6 +71,13 @@ impl Outbox {
 }
 
 impl State {
+    /// Whether `node`'s replica comes from an outdated disk, and has not been updated since.
+    pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
+        let marks =
+            self.log.get(OUTDATED_KEY).and_then(|value| postcard::from_bytes::<Vec<(NodeId, Mark)>>(value).ok());
+        self.kept.copy(node).zip(marks).is_some_and(|(copy, marks)| marks.contains(&(node, copy.mark)))
+    }
+
     /// A page of `node`'s replica starting at `from`, if the replica is complete, is from that node's incarnation
     /// (membership period) `incarnation` or later, and has a heartbeat after `after`.
     pub(crate) fn kept_of(&self, node: NodeId, incarnation: u64, after: u64, from: &[u8]) -> Option<Page> {
@@ -112,6 +123,7 @@ impl State {
         }
         let keys = self.open_keys(open.len());
         let mut batch = Batch::default();
+        batch.put(OUTDATED_KEY, postcard::to_allocvec(&self.past.replicas).map_err(failed)?);
         // Nothing else changes an earlier incarnation's rows; they wait for this recovery.
         let left = self.orphans.values().flatten().filter(|orphan| orphan.why == OrphanReason::Left);
         left.for_each(|orphan| batch.delete(orphan.key));
