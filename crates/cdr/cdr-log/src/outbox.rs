@@ -38,8 +38,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds.
-const DRIFT: u64 = 1_000;
+/// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds. A crash adds it to the
+/// billed time.
+const DRIFT: u64 = 20;
 const HEARTBEAT_KEY: &[u8] = b"h";
 /// The disk space reserved for each established call's final CDR. `REST_OF_ALL` covers all other writes while those
 /// calls end.

@@ -432,3 +432,15 @@ fn both_legs_of_a_transferred_call_have_a_row_when_the_process_dies() {
     let ids: Vec<_> = rows.iter().map(|(id, is_final)| (&id[id.len() - 3..], is_final == "true")).collect();
     assert_eq!(ids, [("1-1", false), ("1-2", true), ("2-1", false), ("2-2", true), ("3-1", false), ("3-2", true)]);
 }
+
+#[test]
+fn small_step_of_the_wall_clock_is_not_billed_after_a_crash() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    let now = outbox.steady();
+    outbox.put_open(&Row { ended: Wall(now.0 - 700), ..row(1, 1) }).expect("kept");
+    outbox.state().beat(now).expect("kept");
+    assert_eq!(close_orphans(&outbox), 1);
+    outbox.export_all(Pace::unthrottled()).expect("exports");
+    assert_eq!(all(dir.path())[0]["duration_ms"], "3001");
+}
