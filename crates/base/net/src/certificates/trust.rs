@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 /// The CAs that this process trusts in addition to the system's.
 static PRIVATE: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
 
-/// CA certificates read from a file.
-#[derive(Clone, Debug)]
+/// CA certificates read from a file. The default trusts no CA.
+#[derive(Clone, Debug, Default)]
 pub struct Authorities(Arc<Vec<CertificateDer<'static>>>);
 
 impl Authorities {
@@ -70,7 +70,9 @@ pub fn rustls_config(authorities: Option<&Authorities>) -> rustls::ClientConfig 
         .with_no_client_auth()
 }
 
-pub(crate) fn trusted(authorities: Option<&Authorities>) -> Vec<CertificateDer<'static>> {
+/// These CAs, or else the system's and the private ones.
+#[must_use]
+pub fn trusted(authorities: Option<&Authorities>) -> Vec<CertificateDer<'static>> {
     match authorities {
         Some(Authorities(own)) => own.to_vec(),
         None => system().into_iter().chain(PRIVATE.get().into_iter().flatten().cloned()).collect(),

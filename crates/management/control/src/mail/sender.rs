@@ -2,8 +2,9 @@
 
 use super::{compose, mailer};
 use mail_queue::{Change, Failure, FailureKind, Mail, Message, Outcome};
+use net::certificates::trust::{Authorities, rustls_config};
 use raft_store::Handle;
-use schema::Mailer;
+use schema::{MailTls, Mailer};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,7 +56,9 @@ pub(super) async fn deliver(tables: &Handle, mailer: &Arc<Mailer>, message: &Mes
     // Every node and attempt uses the same Message-ID, by which a mailbox can discard a duplicate.
     let id = access::tokens::hash([&*tables.cluster().id, &message.key, &message.to].join("\n").as_bytes());
     let (from, to, now) = (Arc::clone(mailer), message.to.clone(), supervise::now().wall);
-    let prepare = move || (email.encode(&from, &to, &id[..32], now), net::certificates::trust::rustls_config(None));
+    // Reading the system's CAs takes milliseconds.
+    let ca = (mailer.tls == MailTls::Off).then(Authorities::default);
+    let prepare = move || (email.encode(&from, &to, &id[..32], now), rustls_config(ca.as_ref()));
     let (bytes, tls) = supervise::blocking(prepare).await;
     smtp::send(mailer, Arc::new(tls), &message.to, &bytes).await
 }
