@@ -13,6 +13,9 @@ use std::ops::Range;
 /// seconds of trouble those find more that come in many runs than those that come in a few.
 const LONG_OF: u64 = 16;
 
+/// The name of [`Script::ownership`] for `--plan`.
+pub(crate) const OWNERSHIP: &str = "ownership";
+
 /// The intervals between the faults of a random plan, in ms.
 struct FaultIntervals {
     /// They go on for so long.
@@ -42,7 +45,7 @@ pub(crate) enum FaultAction {
     Panic(usize),
     /// An operator ends all calls of a node.
     HangUp(usize),
-    /// The machine is scrapped and its node is removed from the cluster. A restart then adds a new node.
+    /// A drained node is scrapped as soon as it reports its data as safe, and is removed. A restart adds a new node.
     Remove(usize),
     /// The script pauses until the cluster has fully recovered.
     AwaitRecovery,
@@ -103,6 +106,19 @@ impl Script {
     pub(crate) fn of_plan(plan: &Plan) -> Self {
         let actions = plan.steps.iter().map(|step| (step.at_ms, FaultAction::Planned(step.action.clone()))).collect();
         Self { actions, ends_ms: plan.ends_ms, calm_ms: Some(1500) }
+    }
+
+    /// Moves shards away from nodes that learn of it late. An isolated node still has its lease when its own site finds it
+    /// dead, and a drained one is behind a slow link.
+    pub(crate) fn ownership(nodes: usize) -> Self {
+        let mut actions = vec![(0, FaultAction::Isolate(1))];
+        actions.extend([FaultAction::Heal, FaultAction::AwaitRecovery, FaultAction::Delay(250)].map(|it| (1500, it)));
+        let mut at = 1500;
+        for node in (0..nodes).rev() {
+            actions.extend([(at, FaultAction::Drain(node, true)), (at + 2000, FaultAction::Drain(node, false))]);
+            at += 3000;
+        }
+        Self { actions, ends_ms: at, calm_ms: None }
     }
 
     /// Drawn from a seed.

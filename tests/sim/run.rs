@@ -104,7 +104,8 @@ const LARGE_FROM: u64 = 1_000_000;
 
 /// A cluster forms, without faults and by the seed that this run shares with others.
 pub(crate) fn form(order: &Order, event_log: &EventLog) -> Run<'static> {
-    let is_drawn = order.plan.as_deref().is_none_or(|plan| plan == disks::PLAN) || order.scenario().is_some();
+    let is_drawn = order.plan.as_deref().is_none_or(|plan| [disks::PLAN, faults::OWNERSHIP].contains(&plan))
+        || order.scenario().is_some();
     let topology = match order.seed {
         LARGE_FROM.. if is_drawn => of_sites("eight-nodes", [3, 3, 2]),
         seed if is_drawn && seed.is_multiple_of(10) => of_sites("five-nodes", [2, 2, 1]),
@@ -219,6 +220,7 @@ impl Run<'_> {
             _ if about_disks => disks::script(order.seed, nodes),
             (Some(scenario), _) => scenario.script(order.seed, &sites),
             (None, None) => Script::drawn(order.seed, nodes),
+            (None, Some(name)) if name == faults::OWNERSHIP => Script::ownership(nodes),
             (None, Some(name)) => {
                 Script::of_plan(&bundled::fault(name).expect("readable").expect("a plan of this name"))
             }

@@ -1,6 +1,7 @@
 //! The runs as tests, for `cargo test` and nextest alike: each is this program again with `--seed`.
 
 use crate::disks;
+use crate::faults::OWNERSHIP;
 use crate::scenarios::Scenario;
 use libtest_mimic::{Arguments, Failed, Trial};
 use std::io;
@@ -21,13 +22,13 @@ const REGRESSIONS: [u64; 7] = [126, 131, 175, 279, 342, 384, 1575];
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\
                       glibc.malloc.mmap_threshold=1073741824:glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=60000";
 /// Rules that are left out on purpose, and what some seed must show then: a new owner waits for the former one, a node is
-/// fenced only when its lease has run out, a reader asks how far the tables are, most disks keep what was written. The seed is the one that has
-/// shown it last.
-const FLAWS: [(&str, &str, u64); 4] = [
-    ("no-handover", "both act for shard", 7),
-    ("early-fence", "both act for shard", 10),
-    ("stale-reads", "was no register", 2),
-    ("most-put-back", "was told of two changes", 2),
+/// fenced only when its lease has run out, a reader asks how far the tables are, most disks keep what was written. The plan provokes it,
+/// so that it does not depend on the timing of one seed.
+const FLAWS: [(&str, &str, Option<&str>, u64); 4] = [
+    ("no-handover", "both act for shard", Some(OWNERSHIP), 7),
+    ("early-fence", "both act for shard", Some(OWNERSHIP), 10),
+    ("stale-reads", "was no register", None, 2),
+    ("most-put-back", "was told of two changes", None, 2),
 ];
 /// Seeds among which that is looked for, should that one no longer do: of five nodes, of which some share a site.
 const TRIED: [u64; 6] = [10, 40, 50, 80, 90, 120];
@@ -61,8 +62,8 @@ pub(crate) fn run() -> ExitCode {
     trials.push(Trial::test("tree_is_that_of_the_executable", || {
         ran(&["--seed", "1", "--tree"].map(str::to_owned)).map(|run| crate::tree::assert_same(&run.output))
     }));
-    trials.extend(FLAWS.map(|(flaw, shows, seed)| {
-        Trial::test(format!("{}_is_found", flaw.replace('-', "_")), move || is_found(flaw, shows, seed))
+    trials.extend(FLAWS.map(|(flaw, shows, plan, seed)| {
+        Trial::test(format!("{}_is_found", flaw.replace('-', "_")), move || is_found(flaw, shows, plan, seed))
     }));
     libtest_mimic::run(&arguments, trials).exit_code()
 }
@@ -117,9 +118,9 @@ fn the_same() -> Result<(), Failed> {
 }
 
 /// Some seed shows that the rule is left out.
-fn is_found(flaw: &str, shows: &str, last: u64) -> Result<(), Failed> {
+fn is_found(flaw: &str, shows: &str, plan: Option<&str>, last: u64) -> Result<(), Failed> {
     for seed in std::iter::once(last).chain(TRIED.into_iter().filter(|seed| *seed != last)) {
-        let RunResult { output, failed } = ran(&words(seed, None, Some(flaw)))?;
+        let RunResult { output, failed } = ran(&words(seed, plan, Some(flaw)))?;
         if failed && output.contains(shows) {
             return Ok(());
         }

@@ -8,6 +8,7 @@ use crate::partners::OFFICE_USERS;
 use control::ControlPlane as _;
 use local_cluster::Action;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 impl Run<'_> {
@@ -125,9 +126,20 @@ impl Run<'_> {
     }
 
     fn remove(&mut self, node: usize) {
-        self.act(&FaultAction::LoseDisk(node));
         let name = self.fleet.seats[node].node.name.clone();
-        let (_, other) = self.fleet.up().next().expect("another node runs");
+        let (_, other) = self.fleet.up().find(|(seat, _)| seat.node.name != name).expect("another node runs");
+        let (control, drained) = (Arc::clone(&other.control), name.clone());
+        let hand_over = other.runtime().spawn(async move {
+            loop {
+                let nodes = control.cluster().await.map(|cluster| cluster.nodes).unwrap_or_default();
+                if nodes.iter().any(|node| node.name == drained && node.data_at_risk().is_none()) {
+                    break;
+                }
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        });
+        self.until("the node reports that its data is safe", |_| hand_over.is_finished());
+        self.act(&FaultAction::LoseDisk(node));
         let removal = other.runtime().spawn(async move {
             while other.control.remove(name.clone(), false).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
