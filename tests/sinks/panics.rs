@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::time::Duration;
 use tests::cdr::millionths;
-use tests::cluster::{ALPHA, CARRIER_PORT};
+use tests::cluster::{ALPHA, CARRIER_PORT, row};
 use tests::node::{backup_section, finals};
 use tests::process::wait_until;
 use tests::tables::Tables;
-use tests::{Agent, Lab, Node};
+use tests::{Agent, Cluster, Lab, Node};
 
 const WAIT: Duration = Duration::from_secs(20);
 /// One more than a supervisor of the call path tolerates.
@@ -101,4 +101,36 @@ fn panicking_services_restart_and_lose_no_call_cdr_or_charge() {
     node.json(&["backup", "now"]);
     node.wait_metric("tandem_backup_timestamp_seconds", "", |made| made > 0.0);
     node.stop();
+}
+
+/// `undrain` runs only until a restarted node has a quorum, and `sink_progress` only with a searched database.
+#[test]
+fn node_returns_to_service_after_panics_while_it_waits_for_a_quorum() {
+    const NODES: [&str; 3] = ["ams-1", "fra-1", "lon-1"];
+    let lab = Lab::shared();
+    let mut cluster = Cluster::three_sites(&lab);
+    cluster.stop(NODES[0]);
+    NODES[1..].iter().for_each(|name| cluster.kill(name));
+    let (file, database) = (cluster.member(NODES[0]).file(), lab.host(THIEF));
+    let config =
+        std::fs::read_to_string(&file).expect("written").replace("[records]\n", "[records]\nsearch_sink = 'db'\n");
+    let sink = format!("[[records.sink]]\nkind = 'clickhouse'\nname = 'db'\nurl = 'http://{database}:1/'\n");
+    std::fs::write(file, config + &sink).expect("written");
+    cluster.restart(NODES[0]);
+
+    let member = cluster.member(NODES[0]);
+    let are_running = |restarts: usize| {
+        let listing = member.json(&["actors"]);
+        ["undrain", "sink_progress"].iter().all(|name| {
+            row(&listing["actors"], name).is_some_and(|it| it["restarts"] == restarts && it["state"] == "running")
+        })
+    };
+    wait_until("both services to start", WAIT, || are_running(0));
+    member.signal("USR1");
+    wait_until("both services to restart", WAIT, || are_running(1));
+    cluster.start_all();
+    wait_until("the end of the drain", WAIT, || {
+        cluster.member(NODES[0]).log().contains("this node is back in service")
+    });
+    cluster.wait_formed();
 }
