@@ -91,7 +91,8 @@ fn removing_the_last_copy_needs_force_and_marks_reports() {
 fn feed_has_a_file_that_its_removed_writer_could_not_mirror() {
     let lab = Lab::shared();
     let (mut cluster, [reader, other, lost]) = with_calls(&lab);
-    let copies = |name: &str| cluster.member(name).node().data_dir.join("cdr-copies");
+    let data_dir = |name: &str| lab.dir().join(&cluster.member(name).node().data_dir);
+    let (copies, originals) = (|name| data_dir(name).join("cdr-copies"), data_dir(lost).join("cdr"));
     let series = fs::read_to_string(copies(lost).join("own")).expect("the name of its series");
     let mirrors = [reader, other].map(|name| copies(name).join(&series));
     wait_until("the first file is mirrored", WAIT, || mirrors.iter().any(|it| it.join("summary").exists()));
@@ -106,7 +107,7 @@ fn feed_has_a_file_that_its_removed_writer_could_not_mirror() {
     let page = get(&cluster, reader, &rest);
     assert_eq!(page["cdrs"][0]["node"], lost);
     cluster.stop(lost);
-    let files = fs::read_dir(cluster.member(lost).node().data_dir.join("cdr")).expect("its files");
+    let files = fs::read_dir(originals).expect("its files");
     let newest = files.flatten().map(|file| file.file_name()).max().expect("a file");
     for mirror in &mirrors {
         let _ = fs::remove_file(mirror.join(&newest));

@@ -20,7 +20,14 @@ pub type DayCharge = (Name, Day, Money);
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Recovery {
     /// Records which backup is restored, by the time when it was `made`, and stops invoices if it `has_invoicing`.
-    Begin { cluster: String, made: Wall, has_invoicing: bool },
+    /// It is repeated to add [`Ledger::restored_until`], which releases before protocol 17 ignore.
+    Begin {
+        cluster: String,
+        made: Wall,
+        has_invoicing: bool,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        restored_until: BTreeMap<Name, Wall>,
+    },
     /// Dates the latest `charges` that are within the backup's balances. The parts are numbered from 0.
     Days { cluster: String, part: u64, charges: Vec<DayCharge> },
     /// Charges the calls that the backup lacks. The outcome is `Elsewhere` if a book was skipped.
@@ -88,6 +95,17 @@ impl Ledger {
     #[must_use]
     pub fn restored_backup(&self, cluster: &str) -> Option<Wall> {
         Some(Wall(self.count(&counter("made", cluster)))).filter(|made| made.0 > 0)
+    }
+
+    /// For each node's name, the end of the latest of its calls that a restore has found in the history. The restore
+    /// charges the calls up to there, so a CDR log of the lost cluster must not post them too.
+    #[must_use]
+    pub fn restored_until(&self) -> BTreeMap<Name, Wall> {
+        let node = |(counter, ended): (&Counter, &u64)| {
+            let Counter::Series(name) = counter else { return None };
+            Some((Name::from(name.strip_prefix("restore:until:")?), Wall(*ended)))
+        };
+        self.counters.range(counter("until", "")..).map_while(node).collect()
     }
 
     /// Whether the restore of a cluster has come this far.
@@ -163,9 +181,12 @@ impl Ledger {
     /// Applies a step, and returns whether no book was skipped.
     pub(crate) fn recover(&mut self, step: &Recovery, around: ApplyContext<'_>, writes: &mut Writes) -> bool {
         match step {
-            Recovery::Begin { cluster, made, has_invoicing } if self.restored_backup(cluster).is_none() => {
-                self.raise(counter("made", cluster), made.0, writes);
-                self.raise(counter("hold", ""), u64::from(*has_invoicing), writes);
+            Recovery::Begin { cluster, made, has_invoicing, restored_until } => {
+                if self.restored_backup(cluster).is_none() {
+                    self.raise(counter("made", cluster), made.0, writes);
+                    self.raise(counter("hold", ""), u64::from(*has_invoicing), writes);
+                }
+                restored_until.iter().for_each(|(node, ended)| self.raise(counter("until", node), ended.0, writes));
             }
             Recovery::Days { cluster, part, charges } if self.count(&counter("days", cluster)) == *part => {
                 self.raise(counter("days", cluster), part + 1, writes);
@@ -174,7 +195,7 @@ impl Ledger {
                     writes.keys.insert(Key::Book(account.clone()));
                 }
             }
-            Recovery::Begin { .. } | Recovery::Days { .. } => {}
+            Recovery::Days { .. } => {}
             Recovery::Charge(all) => return self.charge_late(all, around, writes),
             Recovery::Reach { cluster, stage } => self.raise(counter("stage", cluster), *stage as u64, writes),
             Recovery::ResumeInvoices(last) => {
@@ -263,7 +284,12 @@ mod tests {
     #[test]
     fn repeated_restore_neither_holds_invoices_again_nor_doubles_the_days_spending() {
         let mut ledger = Ledger::default();
-        let begin = Recovery::Begin { cluster: "lost".into(), made: Wall(1), has_invoicing: true };
+        let begin = Recovery::Begin {
+            cluster: "lost".into(),
+            made: Wall(1),
+            has_invoicing: true,
+            restored_until: BTreeMap::new(),
+        };
         let days = Recovery::Days { cluster: "lost".into(), part: 0, charges: vec![("acme".into(), DAY, Money(9))] };
         for (is_held, last) in [(true, 7), (false, 3)] {
             apply(&mut ledger, &Change::Recover(begin.clone()));

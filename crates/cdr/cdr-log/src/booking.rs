@@ -8,10 +8,13 @@ use super::outbox::reader::Reader;
 use super::{Handle, apart};
 use crate::cluster::Cluster;
 use crate::error::{Error, failed};
+use crate::finished::Finished;
 use ledger::credit::Run;
 use ledger::{ALL_RUNS, Booking, Outcome};
 use placement::NodeId;
-use std::collections::BTreeSet;
+use primitives::clock::Wall;
+use schema::Name;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +35,9 @@ pub type Booked<'a> = Pin<Box<dyn Future<Output = Result<Outcome, String>> + Sen
 /// taken over.
 pub type Heard<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
 
+/// See [`ledger::Ledger::restored_until`].
+pub type RestoredUntil = BTreeMap<Name, Wall>;
+
 /// The ledger interface that this crate needs.
 pub trait Ledger: Cluster {
     /// The identity of this process, to which the ledger allocates credit; `None` until known.
@@ -43,6 +49,12 @@ pub trait Ledger: Cluster {
     /// The number of the first CDR row in a node's outbox whose charge is not yet posted; `None` if nothing was ever
     /// posted.
     fn place(&self, outbox: u64) -> Option<u64>;
+
+    /// The outboxes that have a [`Self::place`].
+    fn logs(&self) -> Vec<u64>;
+
+    /// How far a restore has charged the calls of a lost cluster.
+    fn restored_until(&self) -> RestoredUntil;
 
     /// Returns the calculator of row charges for the current tables.
     fn scale(&self) -> Scale;
@@ -59,8 +71,47 @@ pub trait Ledger: Cluster {
 /// The number of a node's first CDR row whose charge is not yet posted to the ledger. It never changes once the node is
 /// removed.
 pub(crate) fn booked_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
-    let outbox = if is_former(node) { node } else { number_of(&ledger.replicated().id, node) };
-    ledger.place(outbox).unwrap_or(0)
+    if is_former(node) {
+        return ledger.place(node).unwrap_or(0);
+    }
+    // A rescue renames the cluster, and keeps its ledger and node IDs.
+    let before_rescue = || {
+        let outboxes = ledger.logs().into_iter().filter(|outbox| number_there(*outbox) == node);
+        outboxes.filter_map(|outbox| ledger.place(outbox)).max()
+    };
+    ledger.place(number_of(&ledger.replicated().id, node)).or_else(before_rescue).unwrap_or(0)
+}
+
+/// Whether a restore has charged a finished row from the log of `writer`; `None` if it found no call of the row's node.
+fn is_restored(until: &RestoredUntil, writer: &str, found: &Finished) -> Option<bool> {
+    let node = found.origin.as_ref().map_or(writer, |origin| &*origin.node);
+    until.get(node).map(|until| found.row.ended <= *until)
+}
+
+/// Which finished rows in the replica of a node that is gone are charged already.
+pub(crate) enum Charged {
+    /// Those below this number.
+    Below(u64),
+    /// The ledger that had the node's cursor is lost.
+    ByRestore(RestoredUntil),
+}
+
+impl Charged {
+    pub(crate) fn of(ledger: &dyn Ledger, node: NodeId) -> Self {
+        match is_former(node) && ledger.place(node).is_none() {
+            true => Self::ByRestore(ledger.restored_until()),
+            false => Self::Below(booked_of(ledger, node)),
+        }
+    }
+
+    /// `writer` is the node's name.
+    pub(crate) fn has(&self, writer: &str, number: u64, found: &Finished) -> bool {
+        match self {
+            Self::Below(place) => number < *place,
+            // An exported row may be in the backup's balances. If not, the restore finds it in the history.
+            Self::ByRestore(until) => is_restored(until, writer, found).unwrap_or(found.row.extension.is_exported),
+        }
+    }
 }
 
 /// How far this node's CDR charges have been posted to the ledger, as far as this process knows.
@@ -135,7 +186,7 @@ impl Progress {
                 settled: Vec::new(),
             };
             let Some(place) = place else {
-                let until = self.begin(outbox, ledger)?;
+                let until = self.begin(outbox, ledger).await?;
                 self.enter(outbox, ledger, booking(until)).await?;
                 continue;
             };
@@ -173,16 +224,33 @@ impl Progress {
     }
 
     /// The first CDR row of this outbox whose charge is to be posted to the ledger.
-    fn begin(&self, outbox: &Outbox, ledger: &dyn Ledger) -> Result<u64, Error> {
+    async fn begin(&self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<u64, Error> {
         let formers: Vec<u64> = outbox.state().homes.formers().collect();
         let former = formers.into_iter().filter_map(|former| ledger.place(former)).max().unwrap_or(0);
-        outbox.state().begin_booking(former, self.was_closed)
+        let first = outbox.state().begin_booking(former, self.was_closed)?;
+        let (until, end) = (ledger.restored_until(), outbox.state().booked.first);
+        if until.is_empty() {
+            return Ok(first);
+        }
+        // The history gets a log's rows in order, so a restore has charged the first ones.
+        let skipped = apart(Arc::clone(outbox), move |outbox| {
+            let mut reader = Reader::at(first);
+            outbox.read(&mut reader, end, |_, value| {
+                Finished::read(value).ok().is_none_or(|found| {
+                    found.is_booked || is_restored(&until, &outbox.options.node, &found) == Some(true)
+                })
+            })?;
+            Ok::<_, Error>(reader.next())
+        });
+        skipped.await.map_err(failed)?
     }
 
     /// Posts one batch of CDR charges, and returns whether the ledger accepted it. The ledger rejects a batch that does
     /// not start at the first row that it has not charged yet; that row number is then saved for the retry.
     async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: Booking) -> Result<bool, Error> {
         let (number, until) = (booking.outbox, booking.until);
+        let earlier = outbox.state().booked.found_at;
+        outbox.state().booked.found_at = earlier.or(booking.after);
         let answer = tokio::time::timeout(TIMEOUT, ledger.book(booking)).await;
         match answer.map_err(|_| failed("the ledger timed out"))?.map_err(failed)? {
             Outcome::Done => {
@@ -192,6 +260,7 @@ impl Progress {
             }
             Outcome::Elsewhere(place) => {
                 self.reported = (number, place);
+                outbox.state().booked.found_at = earlier;
                 Ok(false)
             }
             Outcome::Stranger => Err(failed("this node is no longer a member of its cluster")),

@@ -35,7 +35,7 @@ mod tests;
 mod wire;
 
 use booking::Progress;
-pub use booking::{Booked, Heard, Ledger};
+pub use booking::{Booked, Heard, Ledger, RestoredUntil};
 use call::record::Record;
 pub use cluster::{Answer, Cluster, Peer, TakeoverClaims};
 pub use consumer::Consumer;

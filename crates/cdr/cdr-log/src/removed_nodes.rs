@@ -16,7 +16,7 @@ use super::outbox::sinks::EXPORTED_KEY;
 use super::outbox::{Outbox, RowName, State, close_orphan, name_of};
 use super::wire::{Mark, Message};
 use super::{Handle, apart, count};
-use crate::booking::{Ledger, booked_of};
+use crate::booking::{Charged, Ledger};
 use crate::cluster::{Cluster, TakeoverClaims};
 use crate::error::{Error, failed};
 use crate::finished::Finished;
@@ -50,10 +50,9 @@ pub(crate) struct RemovedNodeRow {
 }
 
 impl RemovedNodeRow {
-    /// Marks the row's charge as already posted to the ledger if its number is below `booked`, the removed node's first
-    /// unposted row.
-    pub(crate) fn note_booked(&mut self, booked: u64) {
-        self.found.is_booked |= self.number.is_some_and(|number| number < booked);
+    /// Marks a finished row if it is charged already. `writer` is the removed node's name.
+    fn note_booked(&mut self, charged: &Charged, writer: &str) {
+        self.found.is_booked |= self.number.is_some_and(|number| charged.has(writer, number, &self.found));
     }
 }
 
@@ -85,7 +84,7 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
         for (node, copy) in left {
             let name = copy.origin.node.clone();
             let take_over =
-                async { inherit(&records.outbox, &*cluster, (node, booked_of(&*cluster, node)), copy).await };
+                async { inherit(&records.outbox, &*cluster, (node, Charged::of(&*cluster, node)), copy).await };
             if let Some(Err(error)) = supervise::catch_panic("cdr_takeover", take_over).await {
                 tracing::error!(%error, node = &*name, "cdr: failed to take over the CDRs of a removed node; retrying");
             }
@@ -100,7 +99,7 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
 async fn inherit(
     outbox: &Arc<Outbox>,
     cluster: &dyn Cluster,
-    (node, booked): (NodeId, u64),
+    (node, charged): (NodeId, Charged),
     copy: Copy,
 ) -> Result<(), Error> {
     // A node of a previous cluster may still join with its own rows. Once it has, the replica can be dropped.
@@ -131,7 +130,7 @@ async fn inherit(
         let mut from = kind.to_vec();
         loop {
             let (mut page, next) = on_disk(outbox, move |outbox| outbox.state().page_of(node, &from, kind)).await?;
-            page.iter_mut().for_each(|removed| removed.note_booked(booked));
+            page.iter_mut().for_each(|removed| removed.note_booked(&charged, &copy.origin.node));
             let verdicts = decide(cluster, &copy, &page).await;
             is_left |= verdicts.contains(&Verdict::Undecided);
             let (copy, open) = (copy.clone(), Arc::clone(&open));

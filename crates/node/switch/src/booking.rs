@@ -2,7 +2,7 @@
 
 use crate::calls::Calls;
 use crate::credit::settling;
-use cdr_log::{Booked, Heard, Ledger, Scale};
+use cdr_log::{Booked, Heard, Ledger, RestoredUntil, Scale};
 use ledger::credit::Run;
 use ledger::{Booking, Change};
 use placement::NodeId;
@@ -18,6 +18,14 @@ impl Ledger for Calls {
 
     fn place(&self, outbox: u64) -> Option<u64> {
         self.contexts.tables.ledger().place(outbox)
+    }
+
+    fn logs(&self) -> Vec<u64> {
+        self.contexts.tables.ledger().logs()
+    }
+
+    fn restored_until(&self) -> RestoredUntil {
+        self.contexts.tables.ledger().restored_until()
     }
 
     fn scale(&self) -> Scale {

@@ -11,7 +11,7 @@ use super::{Outbox, State};
 use crate::error::Error;
 use crate::finished::Finished;
 use crate::log::{cursor_key, number_of};
-use crate::op::Batch;
+use crate::op::{Batch, row_key};
 use call::record::Row;
 use ledger::credit::{Day, Money, Run};
 use ledger::{Charge, Usage, UsageSums};
@@ -46,7 +46,11 @@ pub(crate) struct Booked {
     /// The charges of the rows below this number are posted to the ledger, or are being posted.
     place: u64,
     /// The number of the first finished row that this process wrote.
-    first: u64,
+    pub(crate) first: u64,
+    /// The ledger's cursor before this process's first posting; `None` until it may have posted.
+    pub(crate) found_at: Option<u64>,
+    /// Rows of this process whose numbers the ledger had passed already, because the disk is an older image.
+    overtaken: Vec<Range<u64>>,
     /// Ordered ranges of rows that this process wrote for calls other than its own.
     others: Vec<Range<u64>>,
     /// One more than the number of the last row that has a charge.
@@ -119,6 +123,8 @@ impl State {
     /// Records that the charges of the rows below `place` are posted to the ledger. A disk restored from an older image
     /// may have fewer rows than that, and new rows are then numbered from `place` on.
     pub(crate) fn note_booked(&mut self, place: u64) -> Result<(), Error> {
+        let unread = self.booked.place.max(self.booked.first).max(self.log.cursor(LEDGER));
+        self.booked.overtaken.extend(Some(unread..place.min(self.log.next_row())).filter(|rows| !rows.is_empty()));
         self.booked.place = self.booked.place.max(place);
         if self.log.cursor(LEDGER) < place {
             let before = self.first_replicated(self.passed_by_files());
@@ -179,6 +185,33 @@ impl State {
 }
 
 impl Outbox {
+    /// Writes the priced ones among [`Booked::overtaken`] again, under numbers that the ledger has yet to reach.
+    fn renumber_overtaken(&self) -> Result<(), Error> {
+        loop {
+            let Some(rows) = self.state().booked.overtaken.first().cloned() else { return Ok(()) };
+            let mut unposted = Vec::new();
+            self.force()?;
+            self.read(&mut Reader::at(rows.start), rows.end, |_, value| {
+                unposted.extend(Finished::read(value).ok().filter(|it| it.row.deal.is_some() && !it.is_booked));
+                true
+            })?;
+            let (mut state, mut batch) = (self.state(), Batch::default());
+            // A round that has timed out may still be running.
+            if state.booked.overtaken.first() != Some(&rows) {
+                continue;
+            }
+            let first = state.log.next_row();
+            for (number, found) in (first..).zip(&mut unposted) {
+                // The CSV export has the original.
+                found.row.extension.is_exported = true;
+                batch.put(row_key(number), found.written()?);
+            }
+            state.write(batch)?;
+            state.booked.note(first, unposted.len() as u64, true);
+            state.booked.overtaken.remove(0);
+        }
+    }
+
     /// Sums the charges of the CDR rows that are not yet posted to the ledger. `others` are the members that may hold
     /// replicas of this node's rows.
     pub(crate) fn charges(
@@ -188,10 +221,11 @@ impl Outbox {
         others: &[NodeId],
         scale: &mut Scale,
     ) -> Result<Sums, Error> {
+        self.state().note_booked(place)?;
+        self.renumber_overtaken()?;
         let bound = self.visible(true)?;
         let (own, first) = {
-            let mut state = self.state();
-            state.note_booked(place)?;
+            let state = self.state();
             let first = place.max(state.log.cursor(LEDGER));
             // No more rows are written below the bound, so this snapshot stays valid.
             let known = &state.booked;

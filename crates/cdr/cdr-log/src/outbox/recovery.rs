@@ -103,6 +103,8 @@ impl State {
     ) -> Result<(usize, usize), Error> {
         // Number the restored rows after the posted ones.
         self.note_booked(booked)?;
+        // What this process has posted since are other rows with the same numbers.
+        let booked = self.booked.found_at.unwrap_or(booked);
         let (mut open, mut finished, mut exported) = (Vec::new(), Vec::new(), 0);
         for op in rows.into_iter().filter(|op| !op.is_of_file()) {
             let Op::Put(key, value) = op else { continue };

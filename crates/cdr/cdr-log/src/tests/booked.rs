@@ -2,7 +2,7 @@
 
 use super::prices::priced;
 use super::*;
-use crate::booking::{Booked, Heard, Ledger, Progress};
+use crate::booking::{Booked, Charged, Heard, Ledger, Progress};
 use crate::outbox::home::number_of;
 use bytes::Bytes;
 use ledger::credit::{CreditRequest, Entry, Funds, Money, Run};
@@ -128,6 +128,14 @@ impl Ledger for Node {
         self.books.lock().place(outbox)
     }
 
+    fn logs(&self) -> Vec<u64> {
+        self.books.lock().logs()
+    }
+
+    fn restored_until(&self) -> RestoredUntil {
+        self.books.lock().restored_until()
+    }
+
     fn scale(&self) -> Scale {
         crate::scale(self.tables.clone())
     }
@@ -246,10 +254,62 @@ async fn a_machine_that_was_put_back_books_what_is_new() {
     drop(outbox);
     let (outbox, node) = (open(&image), node.next(1));
     let mut progress = Progress::default();
+    outbox.put_closed(&priced(6)).expect("it ends before the ledger answers");
     progress.book(&outbox, &node).await.expect("it sees where the ledger is");
     outbox.put_closed(&priced(7)).expect("kept");
     progress.book(&outbox, &node).await.expect("booked");
-    assert_eq!(node.spent(), 6 * CALL);
+    assert_eq!(node.spent(), 7 * CALL);
+    // Only now does a replica answer, with the last row that was posted and one that was not.
+    let replicated = [(4, 5), (5, 8)].map(|(number, call)| {
+        op::Op::Put(op::row_key(number).to_vec(), Finished::own(priced(call)).written().expect("written"))
+    });
+    outbox.recall(supervise::now().wall, replicated.to_vec(), node.booked()).expect("stored");
+    progress.book(&outbox, &node).await.expect("booked");
+    assert_eq!(node.spent(), 8 * CALL);
+    assert_eq!(outbox.export_all(Pace::unthrottled()).expect("exports"), 5, "each call once");
+}
+
+fn ended_at(second: u64) -> Row {
+    Row { ended: Wall(T0 + second * 1_000), ..priced(second) }
+}
+
+/// A new cluster whose restore has charged the calls of fra-1 up to this second.
+fn restored(second: u64) -> Node {
+    let (node, restored_until) = (Node::new(), [("fra-1".into(), ended_at(second).ended)].into());
+    let begin = ledger::Recovery::Begin { cluster: "lost".into(), made: Wall(1), has_invoicing: false, restored_until };
+    node.apply(&Change::Recover(begin));
+    node
+}
+
+#[tokio::test]
+async fn a_node_that_joins_after_a_restore_posts_only_what_the_restore_has_not_charged() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let outbox = Arc::new(Outbox::open(options(dir.path())).expect("opens"));
+    Progress::default().book(&outbox, &Node::new()).await.expect("booked");
+    [11, 13, 12, 14].into_iter().for_each(|second| outbox.put_closed(&ended_at(second)).expect("kept"));
+    drop(outbox);
+    let (outbox, node) = (Arc::new(Outbox::open(options(dir.path())).expect("opens")), restored(13));
+    outbox.put_closed(&ended_at(10)).expect("a call that the crash interrupted");
+    Progress::default().book(&outbox, &node).await.expect("booked");
+    assert_eq!(node.spent(), 2 * CALL);
+}
+
+#[test]
+fn a_replica_from_a_lost_cluster_posts_only_what_the_restore_has_not_charged() {
+    let charged = Charged::of(&restored(13), number_of("lost", 2));
+    let has = |writer, second| charged.has(writer, 0, &Finished::own(ended_at(second)));
+    assert_eq!([has("fra-1", 13), has("fra-1", 14), has("lon-1", 13)], [true, false, false]);
+}
+
+#[tokio::test]
+async fn a_rescue_does_not_forget_what_a_lost_node_has_posted() {
+    let (dir, lost) = (tempfile::tempdir().expect("a folder"), Node::new());
+    let outbox = Arc::new(Outbox::open(options(dir.path())).expect("opens"));
+    outbox.put_closed(&priced(1)).expect("kept");
+    Progress::default().book(&outbox, &lost).await.expect("booked");
+    let survivor = Node { cluster: Arc::new(lost.cluster.rescued(2, "rescued".to_owned())), ..lost.next(2) };
+    let has = |number| Charged::of(&survivor, 1).has("fra-1", number, &Finished::own(priced(1)));
+    assert_eq!([has(0), has(1)], [true, false]);
 }
 
 #[tokio::test]

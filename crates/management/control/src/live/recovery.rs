@@ -54,7 +54,8 @@ pub(super) async fn begin(
     if let Some(made) = starting_point(tables, head).await? {
         let has_invoicing =
             !head.ledger.billing.is_empty() || backup.tables.accounts().values().any(|it| it.invoice.is_some());
-        let begin = Recovery::Begin { cluster: head.cluster.clone(), made, has_invoicing };
+        let begin =
+            Recovery::Begin { cluster: head.cluster.clone(), made, has_invoicing, restored_until: BTreeMap::new() };
         tables.change_ledger(Change::Recover(begin)).await?;
         for step in head.ledger.days_from(&head.cluster) {
             tables.change_ledger(Change::Recover(step)).await?;
@@ -146,6 +147,7 @@ async fn check_invoices(tables: &Handle, backup: &Statement) -> Result<(), Probl
 ///
 /// The order makes it exact. Every call in the copy of the ledger is stored by the time of the sum. Any other call in
 /// the sum that a node posts itself has changed its book by the time of the charge, which then skips that book.
+/// A node that joins later finds in the ledger which of its calls are in the sum.
 async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) -> Result<(), String> {
     let (tables, head) = (&control.parts.tables, &backup.head);
     if backup.tables.decks().is_empty() {
@@ -156,7 +158,10 @@ async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) 
         let ledger = tables.ledger().clone();
         let is_complete = becomes_complete(Arc::clone(&store)).await;
         let (store, shared) = (Arc::clone(&store), Arc::clone(backup));
-        let stored = blocking(move || sum(&*store, &shared, made)).await.map_err(|error| error.to_string())?;
+        let (stored, restored_until) =
+            blocking(move || sum(&*store, &shared, made)).await.map_err(|error| error.to_string())?;
+        let begin = Recovery::Begin { cluster: head.cluster.clone(), made, has_invoicing: false, restored_until };
+        tables.change_ledger(Change::Recover(begin)).await.map_err(|error| error.to_string())?;
         let late = ledger.late_charges(&stored, &head.cluster, &head.ledger.recent, &head.ledger.plans);
         if !late.is_empty() {
             tokio::time::timeout(TIMEOUT, until_posted(control)).await.map_err(|_| "not every node posts its CDRs")?;
@@ -202,12 +207,16 @@ async fn until_posted(control: &Control) {
     }
 }
 
-fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<StoredCharges, cdr::Error> {
+/// The stored charges, and the end of each node's latest stored call.
+fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<(StoredCharges, BTreeMap<Name, Wall>), cdr::Error> {
+    let mut latest = BTreeMap::<Name, Wall>::new();
     let (tables, has_days) = (&backup.tables, !backup.head.ledger.logs.is_empty());
     let (mut sums, mut calendars) = (StoredCharges::default(), BTreeMap::new());
     let filter = Filter { since: Some(Wall(made.0.saturating_sub(COMPARED_MS))), ..Filter::default() };
     cdr::scan(store, filter, |row| {
         let (ended, charges) = (row.ended(), row.charges().filter(|charge| !charge.account.is_empty()));
+        let of_node = latest.entry(row.get(Column::Node).into()).or_default();
+        *of_node = ended.max(*of_node);
         for charge in charges {
             let (name, account) = (Name::from(charge.account.as_str()), tables.accounts().get(charge.account.as_str()));
             let (first_day, calendar) = calendars.entry(name.clone()).or_insert_with(|| {
@@ -229,7 +238,9 @@ fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<StoredCharges, 
         }
         Ok::<_, cdr::Error>(())
     })?;
-    Ok(sums)
+    // A call that a wrong clock has dated in the future must not cover calls that are yet to come.
+    let now = supervise::now().wall;
+    Ok((sums, latest.into_iter().map(|(node, ended)| (node, ended.min(now))).collect()))
 }
 
 /// A charge in its account's currency. Releases that wrote no terms converted it by the tables.
