@@ -6,6 +6,7 @@ use anyhow::bail;
 use clap::Args;
 use mesh::certs::{self, Subject};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -108,15 +109,40 @@ pub(crate) fn remove(client: &Client, name: &str, force: bool, timeout: Duration
     let at_risk = super::drain::wait_for_copies(client, name, if force { Duration::ZERO } else { timeout });
     let lost = if force { at_risk? } else { None };
     client.delete(&format!("cluster/nodes/{}{}", escape(name), if force { "?force=true" } else { "" }))?;
+    let cluster = client.get("cluster").ok().and_then(|answer| serde_json::from_value::<api::Cluster>(answer).ok());
+    let warning = cluster.and_then(|cluster| fragility(&cluster.nodes, name));
     if client.json {
-        print_line(&json!({ "removed": name, "lost": lost }).to_string());
+        print_line(&json!({ "removed": name, "lost": lost, "warning": warning }).to_string());
     } else {
         if let Some(lost) = lost {
             print_line(&format!("lost, unless a node that is down or a backup has them: {lost}"));
         }
         print_line(&format!("{name} is removed; to use the machine again, start it with an empty data_dir"));
+        if let Some(warning) = warning {
+            print_line(&format!("warning: {warning}"));
+        }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// What one more failure would do without the `removed` node. It goes by the running nodes, because the votes may
+/// still be moving.
+fn fragility(nodes: &[api::Member], removed: &str) -> Option<String> {
+    let running =
+        Vec::from_iter(nodes.iter().filter(|it| it.name != removed && matches!(&*it.state, "up" | "draining")));
+    let sites = BTreeSet::from_iter(running.iter().map(|node| &node.site));
+    let (what, fix) = match (running.len(), sites.len()) {
+        (1, _) => ("only one node is running, so its failure ends all calls", "start or add two more"),
+        (_, 2) => (
+            "only two sites are running, so the loss of one can end the quorum",
+            "start or add a node or a witness at a third",
+        ),
+        (2, _) => {
+            ("only two nodes are running, so the loss of one can end the quorum", "start or add a third, or a witness")
+        }
+        _ => return None,
+    };
+    Some(format!("{what}; {fix}"))
 }
 
 /// `tandem cluster rescue NODE…`
@@ -206,6 +232,22 @@ mod tests {
         let whole = api::Cluster { quorum: true, leader: Some("a".into()), ..cluster };
         assert_eq!(headline(&whole).len(), 1);
         assert!(row(&member("a", "up"), &[])["calls"].is_null(), "what is not known is a dash, not a nought");
+    }
+
+    #[test]
+    fn a_removal_warns_if_one_more_failure_can_end_the_quorum() {
+        let warning = |names: &str| {
+            let member = |name: &str| api::Member {
+                name: name.to_owned(),
+                site: name[..1].to_owned(),
+                state: if name.ends_with("-down") { "down" } else { "up" }.to_owned(),
+                ..api::Member::default()
+            };
+            fragility(&Vec::from_iter(names.split(' ').map(member)), "x1").unwrap_or_default()
+        };
+        assert_eq!([warning("a1 b1 c1 x1"), warning("a1 a2 a3")], ["", ""]);
+        assert!(warning("a1 a2 b1 x1").contains("two sites") && warning("a1 b1 c1-down").contains("two sites"));
+        assert!(warning("a1 a2").contains("two nodes") && warning("a1").contains("one node"));
     }
 
     #[test]
