@@ -1,6 +1,6 @@
 //! Gives the services work during the faults, and checks their results on every node afterwards.
 
-use super::{Run, TIMEOUT};
+use super::Run;
 use crate::fleet::Running;
 use crate::partners::{ACCOUNT, STOLEN};
 use crate::receivers::{self, received};
@@ -21,8 +21,6 @@ use tests::Cdr;
 const SCHEDULED: [u8; 4] = [27, 30, 33, 38];
 /// The balance of a scheduled account, in millionths: 100.00 less the fee for the last ten of 30 days.
 const BALANCE: i64 = 90_000_000;
-/// A scan of recordings that has waited 10 s for a failed node is repeated after ten times as long.
-const RESCAN: Duration = Duration::from_secs(130);
 
 /// Schedules that each create an account with an opening balance and a monthly fee, the webhook and the mailer.
 pub(super) fn tables() -> String {
@@ -99,10 +97,10 @@ impl Run<'_> {
             (!left.is_empty() || balances != [Some(BALANCE); 4])
                 .then(|| format!("balances {balances:?}, schedules {left:?}"))
         });
-        self.until_none(TIMEOUT, "the sink has every CDR", |_| {
+        self.until_none("the sink has every CDR", |_| {
             rows.iter().find(|row| !received().cdrs.contains(&row.id)).map(|row| format!("not in the sink: {row:?}"))
         });
-        self.until_none(TIMEOUT, "the webhook has the event of every CDR", |_| {
+        self.until_none("the webhook has the event of every CDR", |_| {
             events.iter().find(|(id, _)| !received().events.contains(id)).map(|(_, row)| format!("not posted: {row:?}"))
         });
         self.check_submissions();
@@ -113,10 +111,10 @@ impl Run<'_> {
         if self.faults.is_empty() && (mails.is_empty() || calls.is_empty()) {
             self.faults.push("no mail or no recording was acknowledged".to_owned());
         }
-        self.until_none(TIMEOUT, "every mail is sent", |_| {
+        self.until_none("every mail is sent", |_| {
             mails.iter().find(|mail| !received().mails.contains(*mail)).map(|mail| format!("{mail} is not sent"))
         });
-        self.until_none(RESCAN, "every recording is on two nodes", |run| {
+        self.until_none("every recording is on two nodes", |run| {
             let holders = |call: &str| run.fleet.up().filter(|(_, node)| has_recording(node, call)).count();
             calls.retain(|call| holders(call) < 2);
             calls.first().map(|call| format!("recording {call} is on {} nodes", holders(call)))
@@ -125,15 +123,15 @@ impl Run<'_> {
 
     /// Waits until `fault` finds nothing on any node.
     fn on_all_nodes(&mut self, what: &str, fault: impl Fn(&Running) -> Option<String>) -> bool {
-        self.until_none(TIMEOUT, what, |run| {
+        self.until_none(what, |run| {
             run.fleet.up().find_map(|(seat, node)| Some(format!("{}: {}", seat.node.name, fault(&node)?)))
         })
     }
 
     /// Waits until `fault` finds nothing.
-    fn until_none(&mut self, limit: Duration, what: &str, mut fault: impl FnMut(&Self) -> Option<String>) -> bool {
+    fn until_none(&mut self, what: &str, mut fault: impl FnMut(&Self) -> Option<String>) -> bool {
         let mut last = None;
-        let is_met = self.within(limit, what, |run| {
+        let is_met = self.until(what, |run| {
             last = fault(run);
             last.is_none()
         });

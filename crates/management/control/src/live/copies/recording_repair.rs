@@ -3,7 +3,7 @@
 //! A new recording is checked once, when it has ended. The whole disk is scanned after a start, when copies are lost, and
 //! daily. Only the counts are kept.
 
-use super::{DataSet, Round, TIMEOUT, warn};
+use super::{DataSet, ROUND, Round, TIMEOUT, warn};
 use crate::inventory::Audit;
 use crate::live::peers::pages;
 use crate::live::question::{Answer, Question};
@@ -44,6 +44,13 @@ struct Scan {
     calls: Box<dyn Iterator<Item = String> + Send + Sync>,
     found: Audit,
     began: Instant,
+    batches: u32,
+}
+
+/// The pause before a scan is repeated. It spares the disks, so a batch that has waited for a failed node counts as only
+/// one round.
+fn retry_pause(took: Duration, batches: u32) -> Duration {
+    (took.min(ROUND * batches) * RETRY_FACTOR).min(LONGEST_RETRY)
 }
 
 impl DataSet for Recordings {
@@ -74,7 +81,12 @@ impl Recordings {
             self.ended.iter_mut().chain(scanned).for_each(|audit| audit.add(1, node));
         }
         if self.scan.is_none() && self.is_scan_due(round, store) {
-            self.scan = Some(Scan { calls: store.calls_here().await?, found: Audit::default(), began: Instant::now() });
+            self.scan = Some(Scan {
+                calls: store.calls_here().await?,
+                found: Audit::default(),
+                began: Instant::now(),
+                batches: 0,
+            });
         }
         self.continue_scan(round, store).await?;
         let Some(mut audit) = self.ended.clone() else { return Ok(None) };
@@ -98,12 +110,14 @@ impl Recordings {
     async fn continue_scan(&mut self, round: &Round, store: &Arc<Store>) -> io::Result<()> {
         let Some(mut scan) = self.scan.take() else { return Ok(()) };
         let (mut calls, mut scan) = blocking(move || (Vec::from_iter(scan.calls.by_ref().take(BATCH)), scan)).await;
+        scan.batches += 1;
         let is_last = calls.len() < BATCH;
         calls.retain(|call| !self.growing.contains_key(call));
         self.check(round, store, &calls).await?.into_iter().for_each(|node| scan.found.add(1, node));
         if is_last {
-            let factor = if scan.found.missing_from(&round.trusted) > 0 { RETRY_FACTOR } else { 0 };
-            self.scanned = Some((Instant::now(), (scan.began.elapsed() * factor).min(LONGEST_RETRY)));
+            let is_complete = scan.found.missing_from(&round.trusted) == 0;
+            let pause = if is_complete { Duration::ZERO } else { retry_pause(scan.began.elapsed(), scan.batches) };
+            self.scanned = Some((Instant::now(), pause));
             self.ended = Some(scan.found);
         } else {
             self.scan = Some(scan);
@@ -193,4 +207,14 @@ async fn send(round: &Round, store: &Arc<Store>, node: NodeId, call: &str, name:
     };
     let question = Question::StoreRecording { call: call.to_owned(), name: name.to_string(), content };
     round.ask(node, question, |answer| (answer == Answer::StoreRecording).then_some(())).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_waits_for_long_only_after_a_large_scan() {
+        assert_eq!([1, 1_000].map(|batches| retry_pause(TIMEOUT * 2, batches).as_secs()), [10, 200]);
+    }
 }
