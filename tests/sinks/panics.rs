@@ -128,9 +128,9 @@ fn node_returns_to_service_after_panics_while_it_waits_for_a_quorum() {
     wait_until("both services to start", WAIT, || are_running(0));
     member.signal("USR1");
     wait_until("both services to restart", WAIT, || are_running(1));
+    let marker = std::path::Path::new(&member.node().data_dir).join("drains-to-end");
+    assert!(marker.exists());
     cluster.start_all();
-    wait_until("the end of the drain", WAIT, || {
-        cluster.member(NODES[0]).log().contains("this node is back in service")
-    });
+    wait_until("the end of the drain", WAIT, || !marker.exists());
     cluster.wait_formed();
 }
