@@ -31,20 +31,27 @@ pub trait Source {
     /// The logins, tokens and audit log.
     fn access(&self) -> Vec<u8>;
 
-    /// The CDRs, if there is a store.
-    fn cdrs(&self) -> Option<Arc<dyn Store>>;
-
-    /// The time before which CDRs have expired.
-    fn cdrs_since(&self) -> Wall;
-
-    /// The time before which recordings have expired.
-    fn recordings_since(&self) -> Wall;
-
-    /// Finds a call's recording.
-    fn recording(&self, call: &str) -> io::Result<Option<Located<'_>>>;
+    /// The stored calls. It is called after [`Self::tables`], so that they include every call in the balances.
+    fn calls(&self) -> Calls<'_>;
 
     /// Reports the day that is being read.
     fn progress(&self, _day: &Day) {}
+}
+
+/// Finds a call's recording.
+type Locate<'s> = Box<dyn Fn(&str) -> io::Result<Option<Located<'s>>> + 's>;
+
+/// What a cluster stores of its calls.
+#[derive(Default)]
+pub struct Calls<'s> {
+    /// The CDRs, if there is a store.
+    pub cdrs: Option<Arc<dyn Store>>,
+    /// The time before which CDRs have expired.
+    pub cdrs_since: Wall,
+    /// Finds the recording of a call among the CDRs.
+    pub recording: Option<Locate<'s>>,
+    /// The time before which recordings have expired.
+    pub recordings_since: Wall,
 }
 
 /// A recording in the cluster.
@@ -76,9 +83,10 @@ pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> i
 
     let query =
         TotalsQuery { until: Wall(manifest.made.0 + AHEAD_MS), period: Some(Period::Day), ..TotalsQuery::default() };
-    let mut run = Run { destination, source, manifest, failures: 0 };
-    if let Some(store) = source.cdrs() {
-        let since = source.cdrs_since();
+    let calls = source.calls();
+    let mut run = Run { destination, calls: &calls, manifest, failures: 0 };
+    if let Some(store) = calls.cdrs.clone() {
+        let since = calls.cdrs_since;
         let mut counts: BTreeMap<Wall, u64> =
             previous.days.iter().filter(|day| day.end() > since).map(|day| (day.start, 0)).collect();
         let groups = store.totals(&query).map_err(io::Error::other)?.groups;
@@ -86,6 +94,7 @@ pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> i
         for (start, cdrs) in counts {
             let day = Day { start, cdrs, ..Day::default() };
             let earlier = previous.days.iter().find(|earlier| earlier.start == day.start);
+            source.progress(&day);
             let day = run.day(&*store, day, earlier)?;
             run.manifest.days.push(day);
         }
@@ -94,20 +103,19 @@ pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> i
     Ok(run.manifest)
 }
 
-struct Run<'a> {
+struct Run<'a, 's> {
     destination: &'a Destination,
-    source: &'a dyn Source,
+    calls: &'a Calls<'s>,
     manifest: Manifest,
     failures: u32,
 }
 
-impl Run<'_> {
+impl Run<'_, '_> {
     fn day(&mut self, store: &dyn Store, mut day: Day, earlier: Option<&Day>) -> io::Result<Day> {
-        self.source.progress(&day);
         let (now, series) = (self.manifest.made, &self.manifest.series);
         let mut writer = Writer::open(self.destination, day.folder(series))?;
         let old = earlier.and_then(|earlier| earlier.load_index(self.destination, series).ok());
-        let has_recordings = day.end() > self.source.recordings_since();
+        let has_recordings = day.end() > self.calls.recordings_since;
         if let Some((earlier, old)) = earlier.zip(old.as_ref())
             && earlier.cdrs == day.cdrs + earlier.lost_cdrs
             && earlier.read.is_some_and(|read| read.0.abs_diff(now.0) < REFRESH_MS)
@@ -140,8 +148,8 @@ impl Run<'_> {
         stored: &mut Option<Recording>,
         writer: &mut Writer<'_>,
     ) -> io::Result<bool> {
-        let source = self.source;
-        let Some(Ok(found)) = (self.failures < FAILURES).then(|| source.recording(call)) else {
+        let Some(locate) = &self.calls.recording else { return Ok(true) };
+        let Some(Ok(found)) = (self.failures < FAILURES).then(|| locate(call)) else {
             self.failures += 1;
             self.manifest.unread_recordings += u64::from(stored.is_none());
             return Ok(false);

@@ -1,7 +1,7 @@
 //! Backups of a cluster in memory to a directory.
 
 use super::*;
-use cdr::{Cdr, Column, MemoryStore, Sink as _, Store};
+use cdr::{Cdr, Column, MemoryStore, Sink as _};
 use primitives::clock::Wall;
 use recordings::Name;
 use std::cell::Cell;
@@ -41,18 +41,17 @@ impl Source for Cluster {
         b"logins".to_vec()
     }
 
-    fn cdrs(&self) -> Option<Arc<dyn Store>> {
-        Some(Arc::new(self.store.clone()))
+    fn calls(&self) -> Calls<'_> {
+        Calls {
+            cdrs: Some(Arc::new(self.store.clone())),
+            cdrs_since: self.since,
+            recording: Some(Box::new(move |call| self.recording(call))),
+            recordings_since: Wall(0),
+        }
     }
+}
 
-    fn cdrs_since(&self) -> Wall {
-        self.since
-    }
-
-    fn recordings_since(&self) -> Wall {
-        Wall(0)
-    }
-
+impl Cluster {
     fn recording(&self, call: &str) -> io::Result<Option<Located<'_>>> {
         self.lookups.set(self.lookups.get() + 1);
         let contents = Box::new([Some(call.to_owned().into())].into_iter());
@@ -118,7 +117,7 @@ fn any_damaged_object_is_named_and_the_next_backup_replaces_it() {
             *bytes.iter_mut().nth_back(5).unwrap() ^= 1;
             destination.write(&key, &bytes).unwrap();
             assert!(verify().unwrap_err().to_string().contains(&format!("{key}: is damaged")));
-            destination.remove(&key).unwrap();
+            destination.remove(folder, |name| key.ends_with(name)).unwrap().ensure_complete().unwrap();
             create(&destination, "a", &cluster).unwrap();
             verify().unwrap();
         }

@@ -146,7 +146,7 @@ impl Events {
         }))
     }
 
-    /// The service that replicates, delivers and deletes events until [`Events::stop`].
+    /// The service that replicates and delivers events until [`Events::stop`].
     pub fn service(self: &Arc<Self>) -> Service {
         Service::new(SERVICE, Arc::clone(self), |events| Arc::clone(&events).run())
     }
@@ -156,7 +156,6 @@ impl Events {
         tokio::select! {
             () = replication::follow(&self) => {}
             () = webhook::supervise(&self) => {}
-            () = self.sweep() => {}
             _ = stopping.wait_for(|is_stopping| *is_stopping) => {}
         }
     }
@@ -307,8 +306,9 @@ impl Events {
         }
     }
 
+    /// Keeps deleting the events that have expired, or exceed the log's size. It never returns.
     #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
-    async fn sweep(self: &Arc<Self>) {
+    pub async fn sweep(self: &Arc<Self>) {
         loop {
             tokio::time::sleep(SWEEP).await;
             if let Err(error) =

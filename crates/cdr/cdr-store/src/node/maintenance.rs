@@ -38,13 +38,18 @@ impl History {
         &self,
         files: CsvFiles,
         fed_until: impl Fn() -> Option<Wall> + Send + 'static,
-    ) -> [(&'static str, Job); 3] {
+    ) -> [(&'static str, Job); 2] {
         self.0.progress.lock().starting_until = Some(Instant::now() + STARTING);
         [
             ("history_load", self.job("load CDR files", move |history| history.load(&files))),
             ("history_copy", self.job("copy CDRs between nodes", move |history| history.synchronise(fed_until()))),
-            ("history_retention", self.job("apply retention", Self::retain)),
         ]
+    }
+
+    /// The job that expires, masks and compacts past days, and applies erasures. It is run like the [`Self::jobs`].
+    #[must_use]
+    pub fn retention_job(&self) -> Job {
+        self.job("apply retention", Self::retain)
     }
 
     /// The only job of a node that has the history switched off, which still serves and sends copies of CDRs.

@@ -22,8 +22,9 @@ const RETRY: Duration = Duration::from_secs(600);
 /// The longest wait for one step in the cluster.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3600);
 
-struct Worker {
-    control: Arc<Control>,
+/// Runs a node's backup jobs on its own thread.
+pub(super) struct Worker {
+    pub(super) control: Arc<Control>,
     jobs: Arc<BackupJobs>,
     runtime: tokio::runtime::Handle,
     /// The interval of the schedule; 0 without one.

@@ -1,14 +1,17 @@
-//! Keeps every kind of stored data on two nodes, and reports what is not. `docs/internals/copies.md` has the design.
+//! The life cycle of every kind of stored data: its copies on two nodes, hand-over, backup and expiry.
+//! `docs/internals/copies.md` has the design.
 
 mod cdr_files;
 mod logs;
 mod recording_repair;
 
-use super::Control;
 use super::question::{Answer, COPIES, Question};
+use super::{Control, backup};
 use crate::inventory::{Audit, Inventories, KINDS, keepers};
+use crate::policy::Cutoffs;
 use crate::{Sample, state_file};
 use api::DataCount;
+use backups::{Backup, Calls, Day};
 use placement::{Cluster, Liveness, Member, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,9 +35,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const LAST_ROUND: Duration = Duration::from_secs(3);
 
 /// One kind of stored data on this node.
-trait DataSet: Send + 'static {
+trait DataSet: Sized + Send + 'static {
     /// Its name in [`KINDS`].
     const KIND: &'static str;
+
+    /// The state before the first round.
+    fn open(control: &Control) -> Self;
 
     /// Does a bounded part of the work of giving every item a second copy, and returns where the copies are; `None` if
     /// that is not known yet. On a drained node, this is the hand-over.
@@ -49,7 +55,40 @@ trait DataSet: Send + 'static {
     fn flush(&mut self, _control: &Control) -> impl Future<Output = bool> + Send {
         std::future::ready(false)
     }
+
+    /// The service that deletes what has expired by the cluster's time and settings; `None` if nothing does. It is apart
+    /// from the rounds, because it may take hours, and a standalone node needs it too.
+    fn expiry(control: &Arc<Control>) -> Option<Service>;
+
+    /// Adds the whole cluster's data of this kind to a backup. It blocks.
+    fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>);
+
+    /// Stores a day of what [`Self::back_up`] has added, unless it has expired. It blocks, and can be repeated.
+    fn restore(_job: &backup::Worker, _backup: &Backup<'_>, _day: &Day, _cutoffs: Cutoffs) -> io::Result<()> {
+        Ok(())
+    }
 }
+
+/// The functions of one [`DataSet`].
+pub(super) struct LifeCycle {
+    copies: fn(&Arc<Control>) -> Service,
+    expiry: fn(&Arc<Control>) -> Option<Service>,
+    pub(super) back_up: for<'j> fn(&'j backup::Worker, &mut Calls<'j>),
+    pub(super) restore: fn(&backup::Worker, &Backup<'_>, &Day, Cutoffs) -> io::Result<()>,
+}
+
+const fn life_cycle<D: DataSet>() -> LifeCycle {
+    LifeCycle { copies: service::<D>, expiry: D::expiry, back_up: D::back_up, restore: D::restore }
+}
+
+/// Every kind of stored data, in the order in which it is restored.
+pub(super) static DATA_SETS: [LifeCycle; KINDS.len()] = [
+    life_cycle::<logs::History>(),
+    life_cycle::<cdr_files::CdrFiles>(),
+    life_cycle::<recording_repair::Recordings>(),
+    life_cycle::<logs::Events>(),
+    life_cycle::<logs::Sinks>(),
+];
 
 /// The cluster at the start of a round.
 struct Round {
@@ -94,30 +133,29 @@ fn is_supported(cluster: &Cluster) -> bool {
     cluster.members().values().all(|member| member.protocol >= COPIES)
 }
 
-/// One service per kind of data, and one that collects the inventories; none on a standalone node.
+/// The services that expire each kind of data and, in a cluster, those that copy it and collect the inventories.
 pub(super) fn services(control: &Arc<Control>, data_dir: &Path) -> Vec<Service> {
-    if control.parts.cluster.mesh().is_none() {
-        return Vec::new();
+    let mut all = Vec::from_iter(DATA_SETS.iter().filter_map(|set| (set.expiry)(control)));
+    if control.parts.cluster.mesh().is_some() {
+        all.push(Service::new(
+            "inventories",
+            (Arc::clone(control), data_dir.join("inventories")),
+            |state| async move {
+                collect(&state.0, &state.1).await;
+            },
+        ));
+        all.extend(DATA_SETS.iter().map(|set| (set.copies)(control)));
     }
-    vec![
-        Service::new("inventories", (Arc::clone(control), data_dir.join("inventories")), |state| async move {
-            collect(&state.0, &state.1).await;
-        }),
-        service(control, |_| logs::History::default()),
-        service(control, cdr_files::CdrFiles::new),
-        service(control, |_| recording_repair::Recordings::default()),
-        service(control, |_| logs::Events::default()),
-        service(control, |_| logs::Sinks),
-    ]
+    all
 }
 
-fn service<D: DataSet>(control: &Arc<Control>, open: fn(&Control) -> D) -> Service {
+fn service<D: DataSet>(control: &Arc<Control>) -> Service {
     Service::graceful(
         &format!("copies:{}", D::KIND),
         LAST_ROUND,
         Arc::clone(control),
         move |control, shutdown| async move {
-            let mut worker = Worker { data: open(&control), last_seen: BTreeMap::new(), warned: None };
+            let mut worker = Worker { data: D::open(&control), last_seen: BTreeMap::new(), warned: None };
             tokio::select! {
                 biased;
                 () = shutdown.requested() => {}

@@ -1,12 +1,10 @@
-//! The services that apply the storage settings: exchanging them, expiring recordings, and running the tables' sinks.
+//! The services that apply the storage settings: exchanging them, and running the tables' sinks.
 
 use super::Control;
-use super::erasure::RecordingSweep;
 use super::question::{Answer, Question};
 use crate::Sample;
 use crate::policy::CHECKS;
 use cdr_sinks::{Kind, SinkConfig};
-use primitives::clock::Wall;
 use schema::{CdrSink, Name, SinkKind, WebhookSecret};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,18 +18,13 @@ const TICK: Duration = Duration::from_secs(1);
 const STARTING_TICK: Duration = Duration::from_millis(50);
 /// Every so many ticks, the other nodes are asked even though nothing is known to have changed.
 const REFRESH_TICKS: u64 = 5;
-/// Recordings are expired whenever their cutoff has moved this far.
-const EXPIRY_MS: u64 = 6 * 3_600_000;
 /// How long a stopping node waits for the tables' sinks to deliver their last CDRs.
 const LAST_ROWS: Duration = Duration::from_secs(10);
 
-pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
+pub(super) fn services(control: &Arc<Control>) -> [Service; 2] {
     let sinks = TableSinks { control: Arc::clone(control), applied: None, running: BTreeMap::new() };
     [
         Service::new("settings", Arc::clone(control), |control| async move { exchange_settings(&control).await }),
-        Service::new("recording_retention", Arc::clone(control), |control| async move {
-            expire_recordings(&control).await;
-        }),
         Service::graceful("sinks", LAST_ROWS, sinks, |mut sinks, shutdown| async move {
             let mut stopped = std::pin::pin!(shutdown.requested());
             loop {
@@ -89,20 +82,6 @@ async fn exchange_settings(control: &Control) {
     }
 }
 
-async fn expire_recordings(control: &Control) {
-    let (mut done, mut sweep) = (Wall(0), RecordingSweep::default());
-    loop {
-        sleep(until_tick(TICK)).await;
-        let cutoff = control.local.policy.cutoffs().recordings;
-        let is_due = cutoff > Wall(0) && cutoff.0.abs_diff(done.0) >= EXPIRY_MS;
-        if let Some(store) = control.parts.calls.recordings().filter(|_| is_due) {
-            store.expire(cutoff).await;
-            done = cutoff;
-        }
-        sweep.run_if_due(control, cutoff).await;
-    }
-}
-
 /// The sinks of the tables, except those that node.toml overrides.
 struct TableSinks {
     control: Arc<Control>,
@@ -150,7 +129,7 @@ impl TableSinks {
     }
 }
 
-fn sink_config(row: &CdrSink) -> SinkConfig {
+pub(super) fn sink_config(row: &CdrSink) -> SinkConfig {
     let kind = match row.kind {
         SinkKind::Postgres => Kind::Postgres,
         SinkKind::ClickHouse => Kind::ClickHouse,

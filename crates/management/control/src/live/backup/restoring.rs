@@ -1,6 +1,7 @@
 //! Restores a complete backup. Calls resume with the tables, and the archive follows. Every step can be repeated.
 
 use super::{Worker, failure, join};
+use crate::live::copies::DATA_SETS;
 use crate::live::recovery;
 use crate::{ControlPlane as _, Import, ImportOf, Upload};
 use api::{BackupAction, NewBackupJob};
@@ -76,10 +77,8 @@ impl Worker {
             ));
         }
         // One damaged day must not cost the others.
-        let kept = |cutoff| manifest.days.iter().rev().filter(move |day| day.end() > cutoff);
-        let cdrs = kept(cutoffs.history.rows).map(|day| self.restore_cdrs(backup, day));
-        let recordings = kept(cutoffs.recordings).map(|day| self.restore_recordings(backup, day));
-        let errors: Vec<_> = cdrs.chain(recordings).filter_map(Result::err).collect();
+        let parts = DATA_SETS.iter().flat_map(|set| manifest.days.iter().rev().map(move |day| (set.restore, day)));
+        let errors: Vec<_> = parts.filter_map(|(restore, day)| restore(self, backup, day, cutoffs).err()).collect();
         errors.first().map_or(Ok(()), |first| {
             Err(io::Error::other(format!("{} parts are not restored; the first: {first}", errors.len())))
         })
@@ -138,7 +137,7 @@ impl Worker {
         Ok(())
     }
 
-    fn restore_cdrs(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
+    pub(in crate::live) fn restore_cdrs(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
         let mut history = self.control.local.history.clone();
         if !history.is_on() {
             return Ok(());
@@ -147,7 +146,7 @@ impl Worker {
         backup.cdrs(day, |rows| history.write(rows).map(drop).map_err(io::Error::other))
     }
 
-    fn restore_recordings(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
+    pub(in crate::live) fn restore_recordings(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
         self.jobs.progress(format!("restoring the recordings of {}", day.date()));
         let store = self.control.parts.calls.recordings().ok_or(io::ErrorKind::NotFound)?;
         backup.recordings(day, |objects| {

@@ -1,9 +1,10 @@
 //! The running cluster as the source of a backup.
 
 use super::{Worker, failure, join};
+use crate::live::copies::DATA_SETS;
 use crate::live::recovery;
 use crate::{ControlPlane as _, TableBackup};
-use backups::{Day, Located, Source};
+use backups::{Calls, Day, Located, Source};
 use cdr::Store;
 use primitives::clock::Wall;
 use std::io::{self, Write};
@@ -32,7 +33,19 @@ impl Source for Worker {
         self.control.parts.tables.write_access()
     }
 
-    fn cdrs(&self) -> Option<Arc<dyn Store>> {
+    fn calls(&self) -> Calls<'_> {
+        let mut calls = Calls::default();
+        DATA_SETS.iter().for_each(|set| (set.back_up)(self, &mut calls));
+        calls
+    }
+
+    fn progress(&self, day: &Day) {
+        self.jobs.progress(format!("backing up the calls of {}", day.date()));
+    }
+}
+
+impl Worker {
+    pub(in crate::live) fn cdrs(&self) -> Option<Arc<dyn Store>> {
         let history = &self.control.local.history;
         let embedded = history.is_on().then(|| Arc::new(history.clone()) as Arc<dyn Store>);
         let Some(store) = embedded.or_else(|| self.control.cdr_store()) else {
@@ -45,15 +58,7 @@ impl Source for Worker {
         Some(store)
     }
 
-    fn cdrs_since(&self) -> Wall {
-        self.control.local.policy.cutoffs().history.rows
-    }
-
-    fn recordings_since(&self) -> Wall {
-        self.control.local.policy.cutoffs().recordings
-    }
-
-    fn recording(&self, call: &str) -> io::Result<Option<Located<'_>>> {
+    pub(in crate::live) fn recording(&self, call: &str) -> io::Result<Option<Located<'_>>> {
         let (control, call) = (Arc::clone(&self.control), call.to_owned());
         let Some(found) = self.wait(async move { control.recording(call).await })?.map_err(failure)? else {
             return Ok(None);
@@ -65,9 +70,5 @@ impl Source for Worker {
             reads.into_iter().map(|read| join(read).ok()?.ok())
         });
         Ok(Some(Located { names, is_certain, contents: Box::new(contents) }))
-    }
-
-    fn progress(&self, day: &Day) {
-        self.jobs.progress(format!("backing up the calls of {}", day.date()));
     }
 }

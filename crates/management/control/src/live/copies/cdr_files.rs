@@ -2,8 +2,9 @@
 
 use super::{DataSet, POLL, ROUND, Round, warn};
 use crate::inventory::Audit;
-use crate::live::Control;
 use crate::live::question::{Answer, Question};
+use crate::live::{Control, backup};
+use backups::Calls;
 use cdr_log::mirror::{self, Update};
 use placement::NodeId;
 use std::cmp::Reverse;
@@ -12,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::blocking;
+use supervise::{Service, blocking, until_tick};
 use tokio::sync::broadcast::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -50,10 +51,6 @@ struct Series {
 }
 
 impl CdrFiles {
-    pub(super) fn new(control: &Control) -> Self {
-        Self { new_files: control.parts.cdr.new_files(), own: None, inherited: BTreeMap::new(), warned: None }
-    }
-
     /// Waits for a new file of this node.
     async fn receive(&mut self) {
         let received = self.new_files.recv().await;
@@ -112,16 +109,13 @@ impl CdrFiles {
                 audit.add(summary.files, writer);
                 continue;
             }
+            // Otherwise two nodes would keep restoring what each has deleted.
+            if first_kept(&round.control, &name).is_some_and(|first| summary.newest < first) {
+                continue;
+            }
             let new = Series { name: name.clone(), folder: local.mirrors.folder(&name)?, ..Series::default() };
             let mut series = former.remove(&name).unwrap_or(new);
             series.listed.take_if(|_| summary.newest > *series.waiting.back().unwrap_or(&series.copied));
-            let expiry = local.policy.cutoffs().history;
-            if series.oldest.take().is_some() && writer.is_none() && expiry.is_agreed && local.history.is_on() {
-                let update =
-                    Update { series: name.clone(), keep_from: Some(mirror::id_at(expiry.rows)), ..Update::default() };
-                let local = Arc::clone(local);
-                blocking(move || local.mirrors.apply(&update)).await?;
-            }
             series.repair(round, audit).await?;
             self.inherited.insert(name, series);
         }
@@ -131,6 +125,25 @@ impl CdrFiles {
 
 impl DataSet for CdrFiles {
     const KIND: &'static str = "cdr_files";
+
+    fn open(control: &Control) -> Self {
+        Self { new_files: control.parts.cdr.new_files(), own: None, inherited: BTreeMap::new(), warned: None }
+    }
+
+    fn expiry(control: &Arc<Control>) -> Option<Service> {
+        control.parts.cluster.mesh()?;
+        Some(Service::new("mirror_retention", Arc::clone(control), |control| async move {
+            loop {
+                sleep(until_tick(RELIST)).await;
+                if let Err(error) = expire_mirrors(&control).await {
+                    tracing::warn!(%error, "copies: failed to delete expired copies of CDR files; retrying");
+                }
+            }
+        }))
+    }
+
+    /// The rows are in the backup of the history.
+    fn back_up<'j>(_: &'j backup::Worker, _: &mut Calls<'j>) {}
 
     async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
         let (log, mut audit) = (&round.control.parts.cdr, round.audit());
@@ -244,6 +257,25 @@ impl Series {
         }
         Ok(())
     }
+}
+
+/// The ID before which the files of a mirror have expired. While the writer is a member, its collector decides instead.
+fn first_kept(control: &Control, series: &str) -> Option<String> {
+    let (local, cluster) = (&control.local, control.parts.cluster.replicated());
+    let expiry = local.policy.cutoffs().history;
+    let is_orphan = local.inventories.lock().writer(&cluster, series).is_none();
+    (is_orphan && expiry.is_agreed && local.history.is_on()).then(|| mirror::id_at(expiry.rows))
+}
+
+async fn expire_mirrors(control: &Control) -> io::Result<()> {
+    let mirrors = Arc::clone(&control.local.mirrors);
+    for series in blocking(move || mirrors.summaries()).await?.into_keys() {
+        if let keep_from @ Some(_) = first_kept(control, &series) {
+            let mirrors = Arc::clone(&control.local.mirrors);
+            blocking(move || mirrors.apply(&Update { series, keep_from, ..Update::default() })).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Appends rebuilt files to the longest mirror of their series, and returns how many are left. Every member must answer,

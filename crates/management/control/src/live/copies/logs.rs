@@ -3,12 +3,16 @@
 use super::{DataSet, Round};
 use crate::inventory::Audit;
 use crate::live::question::{Answer, Question};
+use crate::live::{Control, backup};
+use crate::policy::Cutoffs;
+use backups::{Backup, Calls, Day};
 use cdr_store::Extent;
 use events::Cursor;
 use placement::NodeId;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
-use supervise::blocking;
+use std::sync::Arc;
+use supervise::{Service, blocking};
 
 /// Under traffic, the newest items are always on their way. So a log is judged by its end of this many rounds ago.
 const DELAY_ROUNDS: usize = 10;
@@ -30,6 +34,23 @@ pub(super) struct History {
 
 impl DataSet for History {
     const KIND: &'static str = "history";
+
+    fn open(_: &Control) -> Self {
+        Self::default()
+    }
+
+    fn expiry(control: &Arc<Control>) -> Option<Service> {
+        let history = &control.local.history;
+        history.is_on().then(|| Service::repeating("history_retention", history.retention_job()))
+    }
+
+    fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>) {
+        (calls.cdrs, calls.cdrs_since) = (job.cdrs(), job.control.local.policy.cutoffs().history.rows);
+    }
+
+    fn restore(job: &backup::Worker, backup: &Backup<'_>, day: &Day, cutoffs: Cutoffs) -> io::Result<()> {
+        if day.end() > cutoffs.history.rows { job.restore_cdrs(backup, day) } else { Ok(()) }
+    }
 
     async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
         let (history, mut audit) = (round.control.local.history.clone(), round.audit());
@@ -65,6 +86,21 @@ pub(super) struct Events {
 impl DataSet for Events {
     const KIND: &'static str = "events";
 
+    fn open(_: &Control) -> Self {
+        Self::default()
+    }
+
+    fn expiry(control: &Arc<Control>) -> Option<Service> {
+        Some(Service::new(
+            "event_retention",
+            Arc::clone(control),
+            |control| async move { control.events().sweep().await },
+        ))
+    }
+
+    /// Restored events would be delivered again. Their readers get a `gap` instead.
+    fn back_up<'j>(_: &'j backup::Worker, _: &mut Calls<'j>) {}
+
     async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
         let (local, mut audit) = (&round.control.local, round.audit());
         let (heads, own) = (local.events.heads(), local.events.head());
@@ -85,6 +121,18 @@ pub(super) struct Sinks;
 
 impl DataSet for Sinks {
     const KIND: &'static str = "sinks";
+
+    fn open(_: &Control) -> Self {
+        Self
+    }
+
+    /// A row waits until its sink has it, or the CDR log is full.
+    fn expiry(_: &Arc<Control>) -> Option<Service> {
+        None
+    }
+
+    /// The rows are in the backup of the history.
+    fn back_up<'j>(_: &'j backup::Worker, _: &mut Calls<'j>) {}
 
     async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
         let (log, mut audit) = (round.control.parts.cdr.clone(), round.audit());

@@ -5,17 +5,22 @@
 
 use super::{DataSet, ROUND, Round, TIMEOUT, warn};
 use crate::inventory::Audit;
+use crate::live::erasure::RecordingSweep;
 use crate::live::peers::pages;
 use crate::live::question::{Answer, Question};
+use crate::live::{Control, backup};
+use crate::policy::Cutoffs;
+use backups::{Backup, Calls, Day};
 use futures_util::future::{join_all, try_join_all};
 use placement::NodeId;
+use primitives::clock::Wall;
 use recordings::{Name, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::blocking;
-use tokio::time::Instant;
+use supervise::{Service, blocking, until_tick};
+use tokio::time::{Instant, sleep};
 
 /// The recordings per request, and per round of a scan.
 const BATCH: usize = 200;
@@ -27,6 +32,8 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// A scan that has left copies missing is repeated after this multiple of its duration, but within [`LONGEST_RETRY`].
 const RETRY_FACTOR: u32 = 10;
 const LONGEST_RETRY: Duration = Duration::from_secs(600);
+/// Recordings are expired whenever their cutoff has moved this far.
+const EXPIRY_MS: u64 = 6 * 3_600_000;
 
 #[derive(Default)]
 pub(super) struct Recordings {
@@ -55,6 +62,25 @@ fn retry_pause(took: Duration, batches: u32) -> Duration {
 
 impl DataSet for Recordings {
     const KIND: &'static str = "recordings";
+
+    fn open(_: &Control) -> Self {
+        Self::default()
+    }
+
+    fn expiry(control: &Arc<Control>) -> Option<Service> {
+        Some(Service::new("recording_retention", Arc::clone(control), |control| async move {
+            expire_recordings(&control).await
+        }))
+    }
+
+    fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>) {
+        calls.recording = Some(Box::new(move |call| job.recording(call)));
+        calls.recordings_since = job.control.local.policy.cutoffs().recordings;
+    }
+
+    fn restore(job: &backup::Worker, backup: &Backup<'_>, day: &Day, cutoffs: Cutoffs) -> io::Result<()> {
+        if day.end() > cutoffs.recordings { job.restore_recordings(backup, day) } else { Ok(()) }
+    }
 
     async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
         let Some(store) = round.control.parts.calls.recordings() else { return Ok(None) };
@@ -189,6 +215,20 @@ impl Recordings {
             holding.items -= u64::from(!lacking.is_empty());
         }
         Ok(())
+    }
+}
+
+async fn expire_recordings(control: &Control) {
+    let (mut done, mut sweep) = (Wall(0), RecordingSweep::default());
+    loop {
+        sleep(until_tick(ROUND)).await;
+        let cutoff = control.local.policy.cutoffs().recordings;
+        let is_due = cutoff > Wall(0) && cutoff.0.abs_diff(done.0) >= EXPIRY_MS;
+        if let Some(store) = control.parts.calls.recordings().filter(|_| is_due) {
+            store.expire(cutoff).await;
+            done = cutoff;
+        }
+        sweep.run_if_due(control, cutoff).await;
     }
 }
 
