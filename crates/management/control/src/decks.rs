@@ -17,9 +17,9 @@ use schema::tables::DeckRows;
 use schema::{Breakout, Name, Prefix, Price, Row, RowKey, Tables, Withheld};
 use sell_decks::ChangeKind;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use supervise::Slots;
 
 /// The most concurrent jobs for the provider's tokens, and for accounts' tokens. Each may hold millions of rates.
 const JOBS: usize = 2;
@@ -32,17 +32,14 @@ const BATCH: usize = 1_000;
 /// The least number of days for which ended rates are kept, for rate notices.
 const HISTORY_DAYS: u32 = 90;
 
-static PROVIDER_JOBS: Semaphore = Semaphore::const_new(JOBS);
-/// Separate, so that customers' downloads cannot delay the provider's work.
-static ACCOUNT_JOBS: Semaphore = Semaphore::const_new(JOBS);
+static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, JOBS, JOBS / 2));
 
 /// Runs a job on a blocking thread at low priority, once a slot is free.
 pub(crate) async fn run<T: Send + 'static>(
     principal: &Principal,
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    let slots = if principal.account.is_some() { &ACCOUNT_JOBS } else { &PROVIDER_JOBS };
-    let Ok(Ok(slot)) = tokio::time::timeout(WAIT, slots.acquire()).await else {
+    let Ok(slot) = tokio::time::timeout(WAIT, SLOTS.acquire(principal.account.as_deref())).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "decks").increment(1);
         return Err(Problem::new(503, "this node is busy with other requests for rate decks or invoices")
             .hint("try again later"));

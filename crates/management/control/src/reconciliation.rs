@@ -11,12 +11,13 @@ use primitives::clock::Wall;
 use schema::Tables;
 use std::ops::Range;
 use std::path::Path;
-use tokio::sync::Semaphore;
+use std::sync::LazyLock;
+use supervise::Slots;
 
 /// The most concurrent reconciliations. Each may hold a million calls.
 const JOBS: usize = 1;
 
-static SLOTS: Semaphore = Semaphore::const_new(JOBS);
+static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, 0, 0));
 
 /// Compares a partner's file with our CDRs. The result reveals costs, so the caller must not serve it to a customer.
 ///
@@ -31,7 +32,7 @@ pub async fn reconcile(
 ) -> Result<api::Reconciliation, Problem> {
     let file = query.file.clone().unwrap_or_else(|| "the body".to_owned());
     let (party, period) = scope(tables.view().tables(), query)?;
-    with_store(control, &SLOTS, move |store| {
+    with_store(control, SLOTS.acquire(None), move |store| {
         let theirs = read(Path::new(&file), profile, upload)?;
         let result = cdr_reports::reconcile::reconcile(store, &party, &theirs, period).map_err(problem)?;
         let mut notes = notes(&theirs, &result);

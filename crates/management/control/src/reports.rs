@@ -11,19 +11,18 @@ use ledger::credit::{Calendar, Day};
 use primitives::clock::Wall;
 use schema::Tables;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use supervise::{Slot, Slots};
 
-/// The most concurrent reports for the provider's tokens, and for accounts' tokens.
+/// The most concurrent reports for the provider's tokens, and for accounts' tokens. One account gets half.
 const JOBS: usize = 4;
 /// How long a request waits for a running job to finish.
 const WAIT: Duration = Duration::from_secs(10);
 /// How far the store may be behind before a result says so.
 const LAG_MS: u64 = 60_000;
 
-static PROVIDER_JOBS: Semaphore = Semaphore::const_new(JOBS);
-/// Separate, so that customers' reports cannot delay the provider's.
-static ACCOUNT_JOBS: Semaphore = Semaphore::const_new(JOBS);
+static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, JOBS, JOBS / 2));
 
 const PERIODS: [(&str, Period); 3] = [("hour", Period::Hour), ("day", Period::Day), ("month", Period::Month)];
 
@@ -43,8 +42,7 @@ pub async fn report(
     if kind == Kind::Profit {
         request.bundle_credits = bundle_credits(tables, &request, now).await?;
     }
-    let slots = if principal.account.is_some() { &ACCOUNT_JOBS } else { &PROVIDER_JOBS };
-    with_store(control, slots, move |store| {
+    with_store(control, SLOTS.acquire(principal.account.as_deref()), move |store| {
         let report = request.run(store, now).map_err(problem)?;
         let total = |(currency, sums): (String, Figures)| ReportRow {
             currency: Some(currency).filter(|currency| !currency.is_empty()),
@@ -94,14 +92,14 @@ async fn bundle_credits(
     Ok(credits)
 }
 
-/// Runs a job with the CDR store on a blocking thread at low priority, once one of the slots is free.
+/// Runs a job with the CDR store on a blocking thread at low priority, once it has its slot.
 pub(crate) async fn with_store<T: Send + 'static>(
     control: &dyn ControlPlane,
-    slots: &'static Semaphore,
+    slot: impl Future<Output = Slot> + Send,
     job: impl FnOnce(&dyn Store) -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
     let store = control.cdr_store().ok_or_else(switched_off)?;
-    let Ok(Ok(slot)) = tokio::time::timeout(WAIT, slots.acquire()).await else {
+    let Ok(slot) = tokio::time::timeout(WAIT, slot).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "reports").increment(1);
         return Err(Problem::new(503, "this node is busy with other reports").hint("try again later"));
     };
