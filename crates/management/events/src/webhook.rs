@@ -20,13 +20,18 @@ use schema::Webhook;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use supervise::{Slot, Slots};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use window::{Payload, Pending, Window};
 
-/// The most webhook requests in progress on a node. Each occupies a blocking thread.
+/// The most requests in progress on a node for webhooks without an account, beyond the one that every webhook can always
+/// send. Each request occupies a blocking thread.
 const REQUESTS: usize = 128;
+/// The same for the webhooks of all accounts.
+const ACCOUNTS: usize = 64;
+/// The part of [`ACCOUNTS`] that the webhooks of one account may use.
+const PER_ACCOUNT: usize = 16;
 /// The interval for checking whether a retry is due, a webhook has changed, or its delivery has moved to another node.
 const CHECK: Duration = Duration::from_millis(200);
 /// The most events read at a time.
@@ -35,7 +40,7 @@ const PAGE: usize = 250;
 /// Starts and stops the delivery tasks, one per webhook. A changed webhook gets a new task, which retries at once with
 /// the new settings.
 pub(crate) async fn supervise(events: &Arc<Events>) {
-    let (mut tasks, slots) = (JoinSet::new(), Arc::new(Semaphore::new(REQUESTS)));
+    let (mut tasks, slots) = (JoinSet::new(), Arc::new(Slots::new(REQUESTS, ACCOUNTS, PER_ACCOUNT)));
     let mut running = BTreeMap::<String, (Arc<Webhook>, AbortHandle)>::new();
     loop {
         let all = events.webhooks.lock().clone();
@@ -56,24 +61,45 @@ pub(crate) async fn supervise(events: &Arc<Events>) {
     }
 }
 
+/// The slots for one webhook's requests.
+struct Capacity {
+    /// One slot that slow receivers of other webhooks cannot take.
+    reserved: Slots,
+    shared: Arc<Slots>,
+}
+
+impl Capacity {
+    fn new(shared: Arc<Slots>) -> Self {
+        Self { reserved: Slots::new(1, 0, 0), shared }
+    }
+
+    async fn acquire(&self, account: Option<&str>) -> Slot {
+        tokio::select! {
+            biased;
+            slot = self.reserved.acquire(None) => slot,
+            slot = self.shared.acquire(account) => slot,
+        }
+    }
+}
+
 /// The delivery of one webhook.
 struct Sender {
     events: Arc<Events>,
     webhook: Arc<Webhook>,
     filter: Filter,
-    slots: Arc<Semaphore>,
+    slots: Arc<Capacity>,
     /// The event log position after the events that are delivered or are in memory awaiting delivery.
     read: Cursor,
     window: Window,
-    requests: JoinSet<(u64, Attempt)>,
+    requests: JoinSet<(u64, (Attempt, Option<Duration>))>,
 }
 
 impl Sender {
-    fn new(events: Arc<Events>, webhook: Arc<Webhook>, slots: Arc<Semaphore>) -> Self {
+    fn new(events: Arc<Events>, webhook: Arc<Webhook>, shared: Arc<Slots>) -> Self {
         let account = webhook.account.as_deref().map(str::to_owned);
         let filter = Filter { types: webhook.events.clone(), account, is_operator: false };
         let (read, window, requests) = (Cursor::default(), Window::default(), JoinSet::new());
-        Self { events, webhook, filter, slots, read, window, requests }
+        Self { events, webhook, filter, slots: Arc::new(Capacity::new(shared)), read, window, requests }
     }
 
     async fn run(mut self) {
@@ -99,7 +125,12 @@ impl Sender {
             };
             while let Some(result) = finished.take().or_else(|| self.requests.try_join_next()) {
                 // A request panicked. The supervisor starts over from the stored position.
-                let Ok((number, attempt)) = result else { return supervise::worker_failed(crate::SERVICE) };
+                let Ok((number, (attempt, retry_after))) = result else {
+                    return supervise::worker_failed(crate::SERVICE);
+                };
+                if let Some(delay) = retry_after {
+                    self.window.pause(supervise::now().mono, delay);
+                }
                 self.finish(number, attempt);
             }
         }
@@ -188,15 +219,16 @@ impl Sender {
     }
 }
 
+/// Makes one request. Also returns how long the receiver asks to be left alone.
 async fn send(
     events: &Events,
     client: &Client,
     webhook: &Webhook,
-    slots: &Arc<Semaphore>,
+    slots: &Capacity,
     payload: &Payload,
     attempt: u32,
-) -> Attempt {
-    let slot = Arc::clone(slots).acquire_owned().await.ok();
+) -> (Attempt, Option<Duration>) {
+    let slot = slots.acquire(webhook.account.as_deref()).await;
     let message = match payload {
         Payload::Gap(message) => message.clone(),
         Payload::Event { event, shown } => {
@@ -207,14 +239,35 @@ async fn send(
     let key = webhook.secret.as_ref().map_or(&[][..], schema::WebhookSecret::key);
     let headers = post::signed_headers(key, &message, at.0 / 1000);
     let response = client.post_holding(slot, headers, message.body).await;
-    Attempt {
+    let retry_after = response.as_ref().ok().and_then(|response| response.retry_after);
+    let attempt = Attempt {
         webhook: webhook.name.to_string(),
         event: message.id,
         kind: message.kind,
         at,
         attempt,
         duration: began.elapsed(),
-        status: response.as_ref().ok().copied(),
+        status: response.as_ref().ok().map(|response| response.status),
         error: post::accepted(response).err(),
+    };
+    (attempt, retry_after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+
+    #[test]
+    fn slow_receivers_leave_slots_for_every_other_webhook() {
+        let (shared, mut held) = (Arc::new(Slots::new(REQUESTS, ACCOUNTS, PER_ACCOUNT)), Vec::new());
+        let mut saturate = |account: Option<&str>| {
+            let (capacity, before) = (Capacity::new(Arc::clone(&shared)), held.len());
+            held.extend((0..window::CONCURRENT).filter_map(|_| capacity.acquire(account).now_or_never()));
+            held.len() - before
+        };
+        assert_eq!((0..12).map(|_| saturate(Some("slow"))).sum::<usize>(), 12 + PER_ACCOUNT);
+        assert_eq!(["a", "b", "c", "d", "e"].map(|account| saturate(Some(account))), [16, 16, 16, 4, 1]);
+        assert_eq!(saturate(None), window::CONCURRENT);
     }
 }

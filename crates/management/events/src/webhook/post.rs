@@ -3,6 +3,7 @@
 use crate::event::Message;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use net::http::basic_credentials;
+use primitives::clock::Wall;
 use ring::hmac;
 use std::io::Read as _;
 use std::sync::Arc;
@@ -14,6 +15,13 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const RESPONSE_BYTES: u64 = 64 << 10;
 
 type Headers = Vec<(&'static str, String)>;
+
+/// What matters of a receiver's response.
+pub(super) struct Response {
+    pub(super) status: u16,
+    /// The `Retry-After` of a failure.
+    pub(super) retry_after: Option<Duration>,
+}
 
 /// Posts JSON to one URL. It follows no redirect and uses no proxy, since the operator has approved only that URL.
 #[derive(Clone)]
@@ -38,31 +46,41 @@ impl Client {
         accepted(self.post_holding((), Vec::new(), body).await)
     }
 
-    /// Posts a body and returns the response's status. The concurrency permit `slot` is held until the blocking thread
+    /// Posts a body and returns the response. The concurrency permit `slot` is held until the blocking thread
     /// is free, even if the caller has gone.
     pub(super) async fn post_holding(
         &self,
         slot: impl Send + 'static,
         mut headers: Headers,
         body: String,
-    ) -> Result<u16, String> {
+    ) -> Result<Response, String> {
         let Self { agent, url } = self.clone();
         headers.extend(basic_credentials(&url).map(|credentials| ("authorization", credentials)));
         supervise::blocking(move || {
             let request = agent.post(&*url).header("content-type", "application/json");
             let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
             let mut response = request.send(body).map_err(|error| error.to_string())?;
-            // Only the status matters.
             let _ = std::io::copy(&mut response.body_mut().as_reader().take(RESPONSE_BYTES), &mut std::io::sink());
             drop(slot);
-            Ok(response.status().as_u16())
+            let header = response.headers().get("retry-after").filter(|_| !response.status().is_success());
+            let retry_after = header.and_then(|value| delay(value.to_str().ok()?, supervise::now().wall));
+            Ok(Response { status: response.status().as_u16(), retry_after })
         })
         .await
     }
 }
 
-pub(super) fn accepted(response: Result<u16, String>) -> Result<(), String> {
-    match response? {
+/// Reads `Retry-After`: seconds, or a date (RFC 9110 §10.2.3).
+fn delay(value: &str, now: Wall) -> Option<Duration> {
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(value).ok()?;
+    u64::try_from(date.as_millisecond()).ok()?.checked_sub(now.0).map(Duration::from_millis)
+}
+
+pub(super) fn accepted(response: Result<Response, String>) -> Result<(), String> {
+    match response?.status {
         200..300 => Ok(()),
         status => Err(format!("HTTP status {status}")),
     }
@@ -93,6 +111,13 @@ mod tests {
         let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek".to_owned(), r#"{"test": 2432232314}"#.to_owned());
         let headers = signed_headers(secret.key(), &Message { id, kind: String::new(), body }, 1_614_265_330);
         assert_eq!(headers[2], ("webhook-signature", "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=".to_owned()));
+    }
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_in_the_future() {
+        let values = ["120", "Thu, 01 Jan 1970 00:01:30 GMT", "Thu, 01 Jan 1970 00:00:30 GMT", "-1", "soon"];
+        let seconds = values.map(|value| delay(value, Wall(60_000)).map(|delay| delay.as_secs()));
+        assert_eq!(seconds, [Some(120), Some(30), None, None, None]);
     }
 
     #[tokio::test]

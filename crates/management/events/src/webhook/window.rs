@@ -19,6 +19,8 @@ pub(super) const CONCURRENT: usize = 16;
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 /// The longest delay between retries.
 const LONGEST_RETRY: Duration = Duration::from_secs(60);
+/// The longest `Retry-After` that is obeyed, so that a wrong one does not let events expire.
+const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 /// After this many failures in a row, the receiver gets one request at a time and at most one per second.
 const FAILING: u32 = 5;
 
@@ -55,6 +57,7 @@ pub(super) struct Window {
     in_progress: usize,
     failures: u32,
     last_failure: Instant,
+    paused_until: Instant,
 }
 
 impl Window {
@@ -71,8 +74,16 @@ impl Window {
         self.failures >= FAILING
     }
 
+    /// Starts no request for this long, as the receiver has asked.
+    pub(super) fn pause(&mut self, now: Instant, delay: Duration) {
+        self.paused_until = self.paused_until.max(now + delay.min(LONGEST_PAUSE));
+    }
+
     /// The events to send now, each with its number and the number of the attempt.
     pub(super) fn start_due(&mut self, now: Instant) -> Vec<(u64, u32, Arc<Payload>)> {
+        if now < self.paused_until {
+            return Vec::new();
+        }
         let is_failing = self.is_failing();
         let allowed = if is_failing { usize::from(now >= self.last_failure + FIRST_RETRY) } else { CONCURRENT };
         let free = allowed.saturating_sub(self.in_progress);
@@ -190,6 +201,16 @@ mod tests {
         }
         assert_eq!(sent[..9], [0, 1, 3, 7, 15, 31, 63, 123, 183]);
         assert!(given_up.is_some_and(|second| (86_400..86_460).contains(&second)), "{given_up:?}");
+    }
+
+    #[test]
+    fn retry_after_holds_up_all_events_for_at_most_an_hour() {
+        for (asked, obeyed) in [(120, 120), (u64::MAX, 3600)] {
+            let mut window = window(["a", "b"]);
+            window.pause(at(0).mono, Duration::from_secs(asked));
+            window.pause(at(0).mono, Duration::ZERO);
+            assert_eq!((started(&mut window, obeyed - 1), started(&mut window, obeyed)), (vec![], vec![1, 2]));
+        }
     }
 
     #[test]
