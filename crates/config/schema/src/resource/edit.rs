@@ -2,6 +2,7 @@
 
 mod schedule;
 
+use super::customer::{Nodes, changed_by_provider};
 use super::ownership::{Audience, Permits, forbidden};
 use super::{Code, Refusal, Shown, patch};
 use crate::change::Change;
@@ -17,6 +18,9 @@ use std::fmt;
 
 /// Minimum number of characters of a password that a phone or PBX uses to authenticate to us.
 pub const MIN_PASSWORD: usize = 12;
+
+/// The longest list of a customer that is parsed. A column may allow less.
+const CUSTOMER_LIST: usize = 256;
 
 /// The fields that store a password.
 const HASHES: [&str; 4] = ["ha1", "ha1_sha256", "ingress.ha1", "ingress.ha1_sha256"];
@@ -108,12 +112,20 @@ impl Edits {
     /// # Errors
     /// Returns the reasons for refusing the first wrong edit, or the resulting tables.
     pub fn apply(&self, before: &Tables) -> Refused<Edited> {
+        self.apply_on(before, &Nodes::default())
+    }
+
+    /// Like [`Self::apply`], and also checks a customer's edits against the cluster's nodes.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn apply_on(&self, before: &Tables, nodes: &Nodes) -> Refused<Edited> {
         let (mut after, mut keys) = (before.clone(), Vec::new());
         for (index, edit) in self.edits.iter().enumerate() {
             let placed = |refusals: Vec<Refusal>| {
                 refusals.into_iter().map(|refusal| Refusal { edit: Some(index), ..refusal }).collect::<Vec<_>>()
             };
-            keys.push(self.one(before, &mut after, edit).map_err(placed)?);
+            keys.push(self.one(before, &mut after, edit, nodes).map_err(placed)?);
         }
         let placed = |refusals: Vec<Refusal>| {
             let of_edit = |refusal: Refusal| Refusal {
@@ -158,7 +170,7 @@ impl Edits {
         self.edits.iter().map(|edit| tables.show(&key(edit)?, audience)).collect()
     }
 
-    fn one(&self, before: &Tables, tables: &mut Tables, edit: &Edit) -> Refused<RowKey> {
+    fn one(&self, before: &Tables, tables: &mut Tables, edit: &Edit, nodes: &Nodes) -> Refused<RowKey> {
         let key = match &edit.action {
             Action::Create { kind, parent, row } => return self.create(tables, *kind, parent.as_ref(), row),
             Action::Patch(key, _) | Action::Entries { key, .. } | Action::Delete { key, .. } => key,
@@ -172,16 +184,15 @@ impl Edits {
         }
         if let Some(wanted) = &edit.if_match {
             let etag = before.show(key, &self.audience).map(|shown| shown.etag).unwrap_or_default();
-            if !wanted.split(',').any(|tag| tag.trim() == "*" || tag.trim().trim_matches('"') == etag.trim_matches('"'))
-            {
+            if !wanted.split(',').map(bare_tag).any(|tag| tag == "*" || tag == bare_tag(&etag)) {
                 let what = format!("{key} has changed since it was read");
                 return Err(vec![Refusal::new(Code::Stale, what, "read it again, and use its new ETag").of_row(key)]);
             }
         }
         let done = match &edit.action {
-            Action::Patch(_, patch) => self.patch(tables, &was, patch),
+            Action::Patch(_, patch) => self.patch(tables, &was, patch, nodes),
             Action::Entries { field, add, remove, .. } => {
-                self.patch(tables, &was, &patch::of_entries(&was.to_full_json(), field, add, remove))
+                self.patch(tables, &was, &patch::of_entries(&was.to_full_json(), field, add, remove), nodes)
             }
             Action::Delete { cascade, .. } => self.delete(tables, key, *cascade),
             Action::Create { .. } => Ok(()),
@@ -230,7 +241,7 @@ impl Edits {
         Ok(key)
     }
 
-    fn patch(&self, tables: &mut Tables, was: &Row, patch: &Value) -> Refused<()> {
+    fn patch(&self, tables: &mut Tables, was: &Row, patch: &Value, nodes: &Nodes) -> Refused<()> {
         let (key, old) = (was.key(), was.to_full_json());
         let (kind, mut new) = (key.kind(), old.clone());
         let patch = checked(kind, patch)?;
@@ -248,8 +259,14 @@ impl Edits {
                 new[field] = old[field].clone();
             }
         }
-        let rows = read(tables, kind, key.parent(), new)?;
-        let Some(now) = rows.first().filter(|now| now.key() == key) else {
+        if self.audience.is_customer() {
+            self.check_before_parsing(kind, old.clone(), new.clone())?;
+        }
+        if self.audience.is_customer() {
+            tables.unmask(was, &self.audience, &mut new);
+        }
+        let mut rows = read(tables, kind, key.parent(), new)?;
+        let Some(now) = rows.first_mut().filter(|now| now.key() == key) else {
             let field =
                 key_fields(kind).iter().find(|field| patch.get(**field).is_some_and(|new| *new != old[**field]));
             let hint = "delete the row and create it with its new key, in one request to /api/v1/changes";
@@ -263,13 +280,36 @@ impl Edits {
             // The hashes and the realm follow the password, and validation ties the realm to the account's.
             fields.retain(|field| field != "realm" && !HASHES.contains(&field.as_str()));
             self.audience.may_change(kind, &fields)?;
-            tables.check_customer(was, now)?;
+            *now = tables.changed_by_customer(was, now, nodes)?;
+        } else {
+            *now = changed_by_provider(was, now);
         }
         if kind.child().is_some_and(|child| patch.get(child.as_str()).is_some()) {
             tables.delete(&key);
         }
         rows.into_iter().for_each(|row| tables.put(row));
         Ok(())
+    }
+
+    /// Refuses a customer's forbidden fields and long lists by their JSON, because all other changes wait while the
+    /// leader parses a row.
+    fn check_before_parsing(&self, kind: Kind, mut old: Value, mut new: Value) -> Refused<()> {
+        // A client may send back the defaults that it was shown.
+        kind.section().add_defaults(&mut old);
+        kind.section().add_defaults(&mut new);
+        let mut fields = patch::changed_fields(&old, &new);
+        // A new password has removed these. The parsed row is checked again.
+        fields.retain(|field| !field.ends_with("realm") && !HASHES.contains(&field.as_str()));
+        self.audience.may_change(kind, &fields)?;
+        let length = |row: &Value, path: &str| {
+            path.split('.').fold(row, |table, key| &table[key]).as_array().map_or(0, Vec::len)
+        };
+        match fields.iter().find(|path| length(&new, path) > CUSTOMER_LIST.max(length(&old, path))) {
+            Some(path) => {
+                Err(vec![forbidden(format!("`{path}` has more entries than a customer may list")).field(path)])
+            }
+            None => Ok(()),
+        }
     }
 
     fn delete(&self, tables: &mut Tables, key: &RowKey, cascade: bool) -> Refused<()> {
@@ -313,6 +353,12 @@ impl Edits {
         };
         refusal.field(path).of_row(&key)
     }
+}
+
+/// An entity tag without its quotes, and without what a compressing proxy adds: `W/` (nginx) or `-gzip` (Apache). RFC
+/// 9110 §13.1.1 asks for strong comparison, but our tags identify a row's values rather than their encoding.
+fn bare_tag(tag: &str) -> &str {
+    tag.trim().trim_start_matches("W/").trim_matches('"').split('-').next().unwrap_or_default()
 }
 
 /// Reads a row. The password of a user in a SIP domain is hashed for its account's realm.

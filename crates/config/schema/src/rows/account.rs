@@ -5,7 +5,9 @@ use super::number::DESTINATION;
 use super::user::realm;
 use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Location, Name, Numbering, is_domain, words};
 use crate::column::fields::Fields;
-use crate::column::syntax::{AMOUNT, COUNT, CPS, FLAG, NAME, SIGNED_AMOUNT, Syntax, TEXT, URL, keyword, name_of};
+use crate::column::syntax::{
+    AMOUNT, COUNT, CPS, FLAG, NAME, SIGNED_AMOUNT, Syntax, TEXT, URL, keyword, name_of, range,
+};
 use crate::column::table::{distinct_tables, nested, table};
 use crate::column::value::{Read, Value, parsed, problem, text};
 use crate::digits::serde_by_text;
@@ -189,10 +191,21 @@ table! {
         /// [mail](../operate/mail.md).
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         email: Vec<Name> = MAIL_ADDRESS.called("mail addresses").set().at_most(8, "use a mailing list").since(15),
+        /// Source addresses that the customer adds to its trunks work only after your
+        /// [approval](../operate/customer-addresses.md).
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        approve_addresses: bool = FLAG.or(false).since(17),
+        /// The [API and portal requests](tokens.md#shares-of-an-account) per second that each node accepts from the
+        /// account.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        api_rate: Option<u32> = range(1..=100_000).optional().unset("50").since(17),
     }
 }
 
 impl Account {
+    /// The requests per second of an account without `api_rate`.
+    pub const API_RATE: u32 = 50;
+
     /// The digest realm of the users in its SIP domain.
     #[must_use]
     pub fn digest_realm(&self) -> &str {

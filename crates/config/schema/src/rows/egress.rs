@@ -8,7 +8,9 @@ use crate::column::table::{defaults, flattened, nested, table, tables};
 use crate::column::value::split_host_port;
 use rules::Rules;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::LazyLock;
 
 words! {
@@ -68,6 +70,13 @@ impl Egress {
     /// Default status codes that trigger failover.
     pub const REROUTE: [u16; 6] = [408, 480, 500, 502, 503, 504];
 
+    /// The gateways, proxy and registrar that are given as IP addresses.
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let registrar = self.register.as_ref().map(|register| &register.registrar);
+        let hosts = self.gateways.iter().map(|gateway| &gateway.address).chain(&self.proxy).chain(registrar);
+        hosts.filter_map(|host| split_host_port(host)?.0.parse().ok())
+    }
+
     /// The user name and password that answer the carrier's challenges in calls.
     #[must_use]
     pub fn credentials(&self) -> Option<(&str, &str)> {
@@ -84,11 +93,9 @@ impl Default for Egress {
 }
 
 fn check(row: &Egress, fields: &Fields<'_, '_>) {
-    for (at, gateway) in row.gateways.iter().enumerate() {
-        let same = |before: &Gateway| before.address == gateway.address && before.transport == gateway.transport;
-        if row.gateways[..at].iter().any(same) {
-            fields.wrong("gateways", &format!("gateway `{}` is listed twice", gateway.address), "remove one of them");
-        }
+    let mut seen = BTreeSet::new();
+    if let Some(gateway) = row.gateways.iter().find(|&gateway| !seen.insert((&gateway.address, gateway.transport))) {
+        fields.wrong("gateways", &format!("gateway `{}` is listed twice", gateway.address), "remove one of them");
     }
 }
 

@@ -10,6 +10,7 @@ use crate::digits::Prefix;
 use crate::hours::Hours;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 words! {
@@ -119,10 +120,9 @@ fn check_route(Route { trunks, .. }: &Route, fields: &Fields<'_, '_>) {
     if fields.is_empty_list("trunks") {
         fields.wrong("trunks", "the route's list of trunks is empty", "name at least one trunk");
     }
-    for (at, item) in trunks.iter().enumerate() {
-        if trunks[..at].iter().any(|before| before.trunk == item.trunk) {
-            fields.wrong("trunks", &format!("trunk `{}` is listed twice", item.trunk), "remove one of them");
-        }
+    let mut seen = BTreeSet::new();
+    if let Some(item) = trunks.iter().find(|&item| !seen.insert(&item.trunk)) {
+        fields.wrong("trunks", &format!("trunk `{}` is listed twice", item.trunk), "remove one of them");
     }
 }
 

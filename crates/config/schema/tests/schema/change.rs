@@ -130,6 +130,7 @@ fn account() -> impl Strategy<Value = Row> {
         let currency = "EUR".parse().expect("it reads");
         let (channels, cps, numbering) = (u32::from(prepaid), 0, plan.as_ref().map(|_| numbering()));
         let row = Account {
+            approve_addresses: prepaid,
             location: None,
             external_id: prepaid.then(|| "crm \"7\"".into()),
             domain: None,
@@ -165,6 +166,7 @@ fn account() -> impl Strategy<Value = Row> {
             warn_below: prepaid.then(|| rust_decimal::Decimal::new(2000, 2)),
             warn_url: prepaid.then(|| "https://billing.example/low?a=b".into()),
             email: prepaid.then(|| "billing@acme.example".into()).into_iter().collect(),
+            api_rate: prepaid.then_some(5),
             without_ledger: if prepaid { WithoutLedger::Allow } else { WithoutLedger::Refuse },
         };
         Row::Account(row.into())
@@ -290,6 +292,7 @@ fn row() -> impl Strategy<Value = Row> {
                 by_reason,
                 ring_seconds,
                 emergency_address,
+                original_to: None,
                 location: None,
                 recording: None,
             }
