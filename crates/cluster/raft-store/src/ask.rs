@@ -7,6 +7,7 @@ use crate::command::RequestId;
 use crate::limits;
 use bytes::Bytes;
 use placement::{ClusterChange, NodeId};
+use schema::resource::Audience;
 use schema::{Change, Document, RowKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -48,6 +49,8 @@ pub(crate) enum Ask {
     Logins(Box<access::logins::Change>),
     /// A change of the mail queue. Supported since inter-node protocol 15.
     Mail(Box<mail_queue::Change>),
+    /// A change of the receipts of API requests. Supported since inter-node protocol 17.
+    Receipts(Box<access::receipts::Change>),
     /// A chunk of an import. Its body follows the header.
     Stage {
         import: RequestId,
@@ -92,6 +95,13 @@ impl Ask {
         matches!(self, Self::Rollback { .. } | Self::Commit { .. } | Self::Propose { rebase: Some(_), .. })
     }
 
+    /// The account of the customer that makes the request; `None` for the provider.
+    pub(crate) fn customer(&self) -> Option<&str> {
+        let Self::Edit(request) = self else { return None };
+        let Audience::Customer(account) = &request.edits.audience else { return None };
+        Some(account)
+    }
+
     /// Rejects a request that no Raft leader should accept, even a leader that runs an older release.
     pub(crate) fn check(&self) -> Result<(), Error> {
         match self {
@@ -100,7 +110,7 @@ impl Ask {
             }
             Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
             Self::Edit(request) => limits::check_signature(&request.by),
-            Self::Tokens(_) | Self::Fraud(_) | Self::Logins(_) | Self::Mail(_) => Ok(()),
+            Self::Tokens(_) | Self::Fraud(_) | Self::Logins(_) | Self::Mail(_) | Self::Receipts(_) => Ok(()),
             Self::Money(change) => limits::check_ledger(change),
             Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
         }

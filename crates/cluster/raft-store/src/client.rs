@@ -15,7 +15,7 @@ use placement::NodeId;
 use proto::Encoding;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
+use supervise::Slot;
 use tokio::time::Instant;
 
 /// How long a request is retried while there is no sign of a Raft leader.
@@ -34,7 +34,7 @@ struct Question {
     id: RequestId,
     ask: Arc<Ask>,
     /// The request's slot in this node's queue of proposed changes, held until the request is handed to the leader.
-    place: Option<OwnedSemaphorePermit>,
+    place: Option<Slot>,
     /// The request's wire form, once encoded.
     encoded: Option<(Encoding, EncodedRequest)>,
     /// Whether the leader has received the request.
@@ -43,7 +43,7 @@ struct Question {
 
 /// Sends a request to the Raft leader and retries until it is answered. Then waits until this node's tables include the
 /// resulting change.
-pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>) -> BoxFuture<'_, Answer> {
+pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<Slot>) -> BoxFuture<'_, Answer> {
     ask_as(shared, None, ask, place)
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn ask_as(
     shared: &Shared,
     key: Option<IdempotencyKey>,
     ask: Ask,
-    place: Option<OwnedSemaphorePermit>,
+    place: Option<Slot>,
 ) -> BoxFuture<'_, Answer> {
     Box::pin(async move {
         let id = key.map_or_else(|| shared.next_id(), |key| key.0);

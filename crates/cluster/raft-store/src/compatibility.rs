@@ -2,6 +2,7 @@
 //! support edits of single rows.
 
 use crate::Error;
+use access::logins::Operation;
 use access::tokens::Tokens;
 use placement::{Cluster, Member};
 
@@ -19,10 +20,14 @@ const FRAUD: u32 = 10;
 const FRAUD_THRESHOLDS: u32 = 12;
 /// The first protocol version that supports the console's logins and audit log.
 const LOGINS: u32 = 11;
+/// The first protocol version that supports single sign-on and a required second factor.
+const SIGN_ON: u32 = 17;
 /// The first protocol version that supports the mail queue.
 const MAIL: u32 = 15;
 /// The first protocol version that supports complete restores.
 const RECOVERY: u32 = 15;
+/// The first protocol version that supports the receipts of API requests.
+const RECEIPTS: u32 = 17;
 
 /// Returns an error while any member runs a release that could not decode or apply this change of the ledger.
 pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
@@ -98,13 +103,31 @@ pub(crate) fn may_join_with_blocks(blocks: &fraud::Blocks, node: &Member) -> Res
     )))
 }
 
-/// Returns an error while any member runs a release without logins, and so would permanently miss a change to them.
-pub(crate) fn all_keep_logins(cluster: &Cluster) -> Result<(), Error> {
+/// Returns an error while any member runs a release that would permanently miss this change of the logins.
+pub(crate) fn all_keep_logins(cluster: &Cluster, change: &access::logins::Change) -> Result<(), Error> {
+    if change.policy.is_some() {
+        return all_support(cluster, SIGN_ON, "a second factor cannot be required");
+    }
+    if matches!(&change.login, Some((_, Operation::SingleSignOn { .. })))
+        || matches!(&change.login, Some((_, Operation::Restore(login))) if login.subject.is_some())
+    {
+        return all_support(cluster, SIGN_ON, "single sign-on is unavailable");
+    }
     all_support(cluster, LOGINS, "logins and the audit log cannot be changed")
 }
 
 /// Rejects a joining node whose release ignores logins, if any exist, because none could be deleted while it is a member.
+/// The same applies to a release that would ignore their policy, or give a password to a login of single sign-on.
 pub(crate) fn may_join_with_logins(store: &access::logins::Store, node: &Member) -> Result<(), Error> {
+    if node.protocol < SIGN_ON
+        && (!store.policy.second_factor.is_empty() || store.logins.values().any(|login| login.subject.is_some()))
+    {
+        return Err(Error::Membership(format!(
+            "node {} runs a release without single sign-on and required second factors; upgrade the node, or run \
+             `tandem logins policy --no-second-factor` and delete the logins of single sign-on",
+            node.name
+        )));
+    }
     if store.logins.is_empty() || node.protocol >= LOGINS {
         return Ok(());
     }
@@ -118,6 +141,11 @@ pub(crate) fn may_join_with_logins(store: &access::logins::Store, node: &Member)
 /// Returns an error while any member runs a release without the mail queue, and so would miss a change to it.
 pub(crate) fn all_keep_mail(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, MAIL, "mail cannot be sent")
+}
+
+/// Returns an error while any member runs a release without receipts, and so would miss a change to them.
+pub(crate) fn all_keep_receipts(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, RECEIPTS, "the responses to idempotency keys are not kept")
 }
 
 fn all_support(cluster: &Cluster, protocol: u32, what: &str) -> Result<(), Error> {

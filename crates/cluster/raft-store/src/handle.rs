@@ -8,6 +8,7 @@ mod fraud;
 mod logins;
 mod mail;
 mod money;
+mod receipts;
 mod tokens;
 mod undo;
 
@@ -18,10 +19,10 @@ use crate::ask::Ask;
 use crate::blocking::blocking;
 use crate::history::RevisionInfo;
 use crate::outcome::{Answer, Outcome};
-use crate::plan::change_of;
+use crate::plan::{change_of, lines};
 use crate::proposal::{Applied, Apply, Proposal};
 use crate::replica::Replica;
-use crate::shared::Shared;
+use crate::shared::{CUSTOMERS, Shared};
 use crate::store::Engine;
 use crate::{EditReply, EditRequest, IdempotencyKey};
 use crate::{Error, Options, Transport, client, compatibility, identity, limits, overtaken};
@@ -30,12 +31,13 @@ use futures_util::future::BoxFuture;
 use placement::Cluster;
 use ractor::{Actor, ActorCell};
 use routing::View;
+use schema::resource::Code;
 use schema::{Document, Row, Withheld};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
+use supervise::Slot;
 
-/// Timeout for this node to catch up with a revision that the leader has.
+/// Timeout for this node to catch up with a revision that the leader has, and for a customer's turn in the queue.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle for reading the published view of the tables and proposing changes. Cheap to clone.
@@ -94,6 +96,11 @@ impl Handle {
             let (actor, _) = Actor::spawn_linked(None, service, (), supervisor).await.map_err(|_| Error::Stopped)?;
             Ok(actor.get_cell())
         })
+    }
+
+    /// Sets the IP addresses of this node's SIP listeners, which no customer may list as its own.
+    pub fn set_listeners(&self, addresses: Vec<std::net::IpAddr>) {
+        *self.shared.core.replica.listeners.write() = addresses;
     }
 
     /// The current view: an immutable in-memory snapshot of the tables. Never waits.
@@ -168,7 +175,14 @@ impl Handle {
     pub async fn edit(&self, request: EditRequest, key: Option<IdempotencyKey>) -> Result<EditReply, Error> {
         compatibility::all_know_edits(&self.cluster())?;
         let key = key.filter(|_| !request.dry_run);
-        client::ask_as(&self.shared, key, Ask::Edit(request), Some(self.place()?)).await?.edited()
+        let ask = Ask::Edit(request);
+        let place = match ask.customer() {
+            None => self.place()?,
+            account => tokio::time::timeout(TIMEOUT, self.shared.queue.acquire(account))
+                .await
+                .map_err(|_| self.shared.refuse())?,
+        };
+        client::ask_as(&self.shared, key, ask, Some(place)).await?.edited()
     }
 
     /// Applies a document as one revision, or reports the diff in a dry run.
@@ -192,6 +206,7 @@ impl Handle {
         key.map_or(Ok(()), |_| compatibility::all_know_edits(&self.cluster()))?;
         let Apply { prune, dry_run, by, expect, since } = apply;
         let (mut document, since, replica) = (document, Arc::new(since), &self.shared.core.replica);
+        let mut was_overtaken = false;
         loop {
             // Report a full queue before doing any work.
             let place = (!dry_run).then(|| self.place()).transpose()?;
@@ -199,14 +214,16 @@ impl Handle {
             let (seen, digests, history) = (view.revision, Arc::clone(&since), Arc::clone(replica));
             let look = move || {
                 may_write(&cluster, document.rows(), Some(&document))?;
+                let mut rows = None;
                 if !digests.is_empty() {
                     let change = change_of(view.tables(), &document, prune)?;
                     overtaken::check(&history, &view, &change, &digests)?;
+                    rows = was_overtaken.then(|| (lines(&change, view.tables()), change));
                 }
                 let would = dry_run.then(|| would_apply(&view, &document, prune, expect)).transpose()?;
-                Ok((document, would))
+                Ok((document, would, rows))
             };
-            let (looked_at, would) = blocking(replica, look).await?;
+            let (looked_at, would, rows) = blocking(replica, look).await?;
             if let Some(would) = would {
                 return Ok(would);
             }
@@ -214,15 +231,23 @@ impl Handle {
                 let ask = Ask::Apply { document: looked_at, prune, by, expect };
                 return client::ask_as(&self.shared, key, ask, place).await?.applied();
             }
-            // The change must apply to the revision that was checked.
-            let ask = Ask::Apply { document: looked_at.clone(), prune, by: by.clone(), expect: expect.or(Some(seen)) };
-            match client::ask_as(&self.shared, key, ask, place).await {
-                Err(Error::Moved { found, .. }) if expect.is_none() => {
-                    document = looked_at;
-                    self.reach(found).await?;
+            // The change must apply to the revision that was checked. A stream of customers' changes would overtake
+            // every such attempt, so a further one requires only that its own rows are unchanged.
+            let (by, at) = (by.clone(), expect.or(Some(seen)));
+            let (ask, diff) = match rows {
+                Some((diff, change)) => {
+                    (Ask::Propose { change, by, expect: at, rebase: Some(crate::Rebase::default()) }, Some(diff))
                 }
-                done => return done.and_then(Outcome::applied),
-            }
+                None => (Ask::Apply { document: looked_at.clone(), prune, by, expect: at }, None),
+            };
+            let newer = match client::ask_as(&self.shared, key, ask, place).await.and_then(Outcome::applied) {
+                Err(Error::Moved { found, .. }) if expect.is_none() => found,
+                Err(Error::Edit(refusals)) if refusals.iter().any(|refusal| refusal.code == Code::Stale) => seen + 1,
+                Err(error) => return Err(error),
+                Ok(Applied { revision, lines }) => return Ok(Applied { revision, lines: diff.unwrap_or(lines) }),
+            };
+            (document, was_overtaken) = (looked_at, true);
+            self.reach(newer).await?;
         }
     }
 
@@ -301,7 +326,7 @@ impl Handle {
     /// The changes that were proposed on this node and are not finished.
     #[must_use]
     pub fn queued(&self) -> usize {
-        self.shared.options.queue.saturating_sub(self.shared.queue.available_permits())
+        (self.shared.options.queue + CUSTOMERS).saturating_sub(self.shared.queue.free())
     }
 
     /// Reserves a slot in this node's queue of proposed changes, and sends the request to the leader.
@@ -319,11 +344,11 @@ impl Handle {
     }
 
     /// Reserves a slot in this node's queue of proposed changes.
-    fn place(&self) -> Result<OwnedSemaphorePermit, Error> {
+    fn place(&self) -> Result<Slot, Error> {
         if self.shared.actor.load().is_none() {
             return Err(Error::Stopped);
         }
-        self.shared.queue.clone().try_acquire_owned().map_err(|_| self.shared.refuse())
+        self.shared.queue.try_acquire(None).ok_or_else(|| self.shared.refuse())
     }
 }
 

@@ -5,8 +5,8 @@ use crate::ask::Ask;
 use crate::blocking::blocking;
 use crate::command::{ChangeEntry, Command, Made, RequestId};
 use crate::compatibility::{
-    all_can_apply, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_tokens, may_join_with,
-    may_join_with_blocks, may_join_with_logins,
+    all_can_apply, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_receipts, all_keep_tokens,
+    may_join_with, may_join_with_blocks, may_join_with_logins,
 };
 use crate::limits::ENTRY;
 use crate::outcome::{Outcome, Reply};
@@ -22,7 +22,8 @@ use schema::{Change, Withheld};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use supervise::Slot;
+use tokio::sync::watch;
 
 /// How long a requester waits before it gets a "pending" reply.
 const PENDING: Duration = Duration::from_secs(2);
@@ -36,7 +37,7 @@ pub(crate) fn serve(
     shared: &Shared,
     id: RequestId,
     ask: Arc<Ask>,
-    place: Option<OwnedSemaphorePermit>,
+    place: Option<Slot>,
 ) -> BoxFuture<'_, Result<Reply, Error>> {
     Box::pin(async move {
         let running = shared.running().map_err(Error::for_wire)?;
@@ -77,12 +78,7 @@ async fn wait(mut answer: watch::Receiver<Answered>) -> Result<Reply, Error> {
 
 /// Waits for the result of a change in the leader's queue of proposed changes. A retry of the same request waits for
 /// the same result.
-async fn queued(
-    shared: &Shared,
-    id: RequestId,
-    ask: Arc<Ask>,
-    place: Option<OwnedSemaphorePermit>,
-) -> Result<Reply, Error> {
+async fn queued(shared: &Shared, id: RequestId, ask: Arc<Ask>, place: Option<Slot>) -> Result<Reply, Error> {
     let answer = {
         let mut waiting = shared.waiting.lock();
         match waiting.get(&id) {
@@ -90,7 +86,7 @@ async fn queued(
             None => {
                 let place = match place {
                     Some(place) => place,
-                    None => shared.forwarded.clone().try_acquire_owned().map_err(|_| shared.refuse())?,
+                    None => shared.forwarded.try_acquire(ask.customer()).ok_or_else(|| shared.refuse())?,
                 };
                 let (to, answer) = watch::channel(None);
                 let actor = shared.actor.load_full().ok_or(Error::Stopped)?;
@@ -130,12 +126,16 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
             return beside_rows(ChangeEntry { fraud: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Logins(change) => {
-            all_keep_logins(&cluster())?;
+            all_keep_logins(&cluster(), change)?;
             return beside_rows(ChangeEntry { logins: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Mail(change) => {
             all_keep_mail(&cluster())?;
             return beside_rows(ChangeEntry { mail: Some(change.clone()), ..ChangeEntry::default() }).await;
+        }
+        Ask::Receipts(change) => {
+            all_keep_receipts(&cluster())?;
+            return beside_rows(ChangeEntry { receipts: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await?,
         Ask::Discard { import } => running.write(Command::Discard { import: *import }).await?.0,

@@ -16,8 +16,8 @@ use crate::proposal::Applied;
 use crate::rebase::Rebase;
 use crate::replica::{Replica, filled, heads};
 use primitives::clock::Wall;
-use schema::resource::{Code, Edited, Refusal};
-use schema::{Change, Document, Row, RowKey, Scope, Tables, Withheld};
+use schema::resource::{Code, Edited, Nodes, Refusal};
+use schema::{Change, Document, Row, RowKey, Scope, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -87,8 +87,7 @@ struct Draft<'r> {
     replica: &'r Replica,
     tables: Tables,
     revision: Revision,
-    /// Features that not all members support yet.
-    withheld: Withheld,
+    nodes: Nodes,
 }
 
 /// Validates as many proposed changes as fit in one log entry, and plans their revisions.
@@ -98,8 +97,8 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<
         let answer =
             |id| if state.answers.is_reused(id) { Some(Err(key_reused())) } else { state.answers.get(id).map(Ok) };
         let known: Vec<Option<Answer>> = asks.iter().map(|(id, _)| answer(*id)).collect();
-        let withheld = Withheld::from(&state.cluster);
-        let draft = Draft { replica, tables: state.tables.clone(), revision: state.revision, withheld };
+        let nodes = Nodes::of(&state.cluster, &replica.listeners.read());
+        let draft = Draft { replica, tables: state.tables.clone(), revision: state.revision, nodes };
         (draft, state.applied.map_or(0, |id| id.index), known)
     };
     let base = draft.revision;
@@ -195,6 +194,7 @@ impl Draft<'_> {
             | Ask::Tokens(_)
             | Ask::Logins(_)
             | Ask::Mail(_)
+            | Ask::Receipts(_)
             | Ask::Fraud(_) => Err(misplaced()),
             Ask::AddLearner { .. } | Ask::SetVoters(_) | Ask::RemoveLearner(_) | Ask::Money(_) => Err(misplaced()),
         }
@@ -202,7 +202,7 @@ impl Draft<'_> {
 
     fn edit(&mut self, id: RequestId, request: &EditRequest) -> Result<Planned, Error> {
         let EditRequest { edits, dry_run, by } = request;
-        let Edited { change, after, mut losses } = edits.apply(&self.tables).map_err(Error::Edit)?;
+        let Edited { change, after, mut losses } = edits.apply_on(&self.tables, &self.nodes).map_err(Error::Edit)?;
         losses.extend(balance_losses(&self.tables, &after, &self.replica.money.read()));
         if !losses.is_empty() && !edits.permits.losses {
             let refusal = |loss| Refusal::new(Code::Unconfirmed, loss, "if that is intended, add `confirm=true`");
@@ -249,7 +249,8 @@ impl Draft<'_> {
         limits::check_rows(&change.put, None)?;
         let before = self.tables.clone();
         let delta = delta::make(&mut self.tables, change);
-        if let Err(errors) = self.withheld.check(delta.rows(), None).and_then(|()| self.tables.validate_since(&before))
+        if let Err(errors) =
+            self.nodes.withheld.check(delta.rows(), None).and_then(|()| self.tables.validate_since(&before))
         {
             self.tables = before;
             return Err(Error::Refused(errors));
@@ -288,7 +289,7 @@ impl Draft<'_> {
             give_way();
             counts.add(&step);
             if newer.is_ok() {
-                newer = self.withheld.check(step.row(), None);
+                newer = self.nodes.withheld.check(step.row(), None);
             }
         });
         newer.map_err(Error::Refused)?;
@@ -362,7 +363,7 @@ fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Chang
 }
 
 /// The diff of a change, truncated to fit one reply.
-fn lines(change: &Change, before: &Tables) -> Vec<String> {
+pub(crate) fn lines(change: &Change, before: &Tables) -> Vec<String> {
     change.first_lines(before, LINES, LINES_BYTES)
 }
 

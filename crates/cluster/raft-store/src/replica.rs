@@ -12,6 +12,7 @@ mod imports;
 mod logins;
 mod mail;
 mod money;
+mod receipts;
 mod snapshot;
 pub(crate) mod spool;
 mod tokens;
@@ -57,10 +58,13 @@ pub(crate) const RENEWING_KEY: &[u8] = b"astray";
 pub(crate) struct Replica {
     pub(crate) engine: Arc<Engine>,
     pub(crate) publisher: Publisher,
+    /// The IP addresses of this node's SIP listeners. They are not replicated.
+    pub(crate) listeners: RwLock<Vec<std::net::IpAddr>>,
     pub(crate) money: Money,
     pub(crate) tokens: RwLock<Tokens>,
     pub(crate) logins: RwLock<access::logins::Store>,
     pub(crate) mail: RwLock<mail_queue::Queue>,
+    pub(crate) receipts: RwLock<access::receipts::Receipts>,
     pub(crate) fraud: RwLock<::fraud::Store>,
     /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
@@ -121,9 +125,24 @@ impl Replica {
         let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
         let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
         let (logins, fraud, state) = (RwLock::new(logins::load(&engine)?), RwLock::new(fraud), Mutex::new(state));
-        let mail = RwLock::new(mail::load(&engine)?);
-        let replica =
-            Self { engine, publisher, money, tokens, logins, mail, fraud, applied, past, whole, summary, state, kept };
+        let (mail, receipts) = (RwLock::new(mail::load(&engine)?), RwLock::new(receipts::load(&engine)?));
+        let replica = Self {
+            engine,
+            publisher,
+            listeners: RwLock::default(),
+            money,
+            tokens,
+            logins,
+            mail,
+            receipts,
+            fraud,
+            applied,
+            past,
+            whole,
+            summary,
+            state,
+            kept,
+        };
         replica.settle(&replica.state());
         Ok(replica)
     }
@@ -137,6 +156,7 @@ impl Replica {
         *self.tokens.write() = tokens::load(&self.engine)?;
         *self.logins.write() = logins::load(&self.engine)?;
         *self.mail.write() = mail::load(&self.engine)?;
+        *self.receipts.write() = receipts::load(&self.engine)?;
         *self.fraud.write() = fraud::load(&self.engine)?;
         if self.publisher.guard().revision != state.revision {
             let view = View::build(&state.tables, state.revision).with_blocks(self.fraud.read().blocks());

@@ -18,13 +18,21 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use supervise::{Slot, Slots};
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 /// How long after an import is abandoned a chunk may still arrive.
 const LATE: Duration = Duration::from_secs(60);
 /// Queue capacity for proposals forwarded by other nodes.
 const FORWARDED: usize = 1024;
+/// A node's separate queue capacity for customers' changes. It is small, because the provider's next change waits
+/// for those that are queued.
+pub(crate) const CUSTOMERS: usize = 16;
+/// The part of [`CUSTOMERS`] that one account may use.
+const PER_CUSTOMER: usize = 2;
+/// The number of other nodes whose full queues of customers' changes the leader accepts at once.
+const NODES: usize = 8;
 
 /// State shared by the service and its handles.
 pub(crate) struct Shared {
@@ -34,8 +42,8 @@ pub(crate) struct Shared {
     pub(crate) actor: ArcSwapOption<ActorRef<Message>>,
     /// The free slots in the queue of changes proposed on this node. `forwarded` has those for changes from other
     /// nodes.
-    pub(crate) queue: Arc<Semaphore>,
-    pub(crate) forwarded: Arc<Semaphore>,
+    pub(crate) queue: Slots,
+    pub(crate) forwarded: Slots,
     /// Pending requests by ID.
     pub(crate) waiting: Mutex<HashMap<RequestId, watch::Receiver<Answered>>>,
     pub(crate) parts: Parts,
@@ -57,7 +65,7 @@ pub(crate) struct Queued {
     pub(crate) ask: Arc<Ask>,
     pub(crate) to: watch::Sender<Answered>,
     /// The change's slot in the queue of proposed changes, released before the reply is sent.
-    pub(crate) place: Option<OwnedSemaphorePermit>,
+    pub(crate) place: Option<Slot>,
 }
 
 /// A message to the actor that runs Raft for the tables. Only a `Handle` can create one.
@@ -102,8 +110,8 @@ impl Shared {
             core: Core { replica, transport, leadership: watch::channel(Leadership::default()).0 },
             running: ArcSwapOption::empty(),
             actor: ArcSwapOption::empty(),
-            queue: Arc::new(Semaphore::new(options.queue.max(1))),
-            forwarded: Arc::new(Semaphore::new(FORWARDED)),
+            queue: Slots::new(options.queue.max(1), CUSTOMERS, PER_CUSTOMER),
+            forwarded: Slots::new(FORWARDED, NODES * CUSTOMERS, NODES * PER_CUSTOMER),
             waiting: Mutex::default(),
             parts: Parts::default(),
             abandoned: Mutex::default(),

@@ -103,11 +103,11 @@ async fn show(cx: Cx) -> Reply {
 
 async fn undo(cx: Cx) -> Reply {
     let (revision, is_rollback, tables) = (requested(&cx)?.revision, cx.value("all").is_some(), cx.tables());
-    // The change must apply to the very tables that the confirmed diff was made from.
+    // A rollback must apply to the very tables that the confirmed diff was made from. An undo checks its own rows.
     let seen = tables.revision();
     let run = async |by, dry_run| match is_rollback {
         true => tables.rollback_from(Some(seen), revision, by, dry_run).await,
-        false => tables.undo(revision, Some(seen), by, dry_run).await,
+        false => tables.undo(revision, None, by, dry_run).await,
     };
     let lines = run(cx.sign(""), true).await.map_err(reworded)?.lines;
     if lines.is_empty() {

@@ -228,7 +228,8 @@ impl Handle {
     /// # Errors
     /// [`Error::NoQuorum`].
     pub async fn read_index(&self) -> Result<(), Error> {
-        self.ask(Ask::ReadIndex).await.map(drop)
+        // Customers' reads cause this too, so it must not take a slot of the provider's changes.
+        client::ask(&self.shared, Ask::ReadIndex, None).await.map(drop)
     }
 
     /// Transfers leadership to this voter. Returns whether another node then leads.

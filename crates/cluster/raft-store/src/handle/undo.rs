@@ -6,7 +6,7 @@ use crate::Signature;
 use crate::blocking::blocking;
 use crate::proposal::{Applied, Proposal};
 use crate::replica::Replica;
-use crate::{Error, limits, overtaken};
+use crate::{Error, Rebase, limits, overtaken};
 use routing::View;
 use schema::Change;
 use std::sync::Arc;
@@ -53,9 +53,14 @@ impl Handle {
         if dry_run || change.is_empty() {
             return Ok(Applied { revision: seen, lines });
         }
-        // The change must apply to the revision that was checked.
-        let revision = self.propose(Proposal { change, by, expect: Some(seen) }).await?;
-        Ok(Applied { revision, lines })
+        // The rows must still be as they were checked. Customers may keep changing others.
+        let rebase = expect.is_none().then(Rebase::default);
+        match self.propose_rebased(Proposal { change, by, expect: Some(seen) }, rebase).await {
+            Err(Error::Edit(refusals)) => {
+                Err(Error::Entangled { revision, why: refusals.into_iter().map(|refusal| refusal.what).collect() })
+            }
+            made => made.map(|revision| Applied { revision, lines }),
+        }
     }
 }
 

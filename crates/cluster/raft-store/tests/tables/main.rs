@@ -20,3 +20,4 @@ mod readers;
 mod refusals;
 mod released;
 mod rollback;
+mod shares;
