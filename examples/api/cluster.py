@@ -51,7 +51,7 @@ class Cluster:
             else:
                 if not isinstance(response.parsed, Problem):
                     return response
-                if response.status_code not in (503, 504):
+                if response.status_code not in (429, 503, 504):
                     raise RefusedError(response.status_code, response.parsed)
                 failure = response.parsed.error
             if time.monotonic() > deadline:

@@ -69,6 +69,18 @@ fn logins_sessions_and_the_audit_log_survive_a_crash() {
     assert_eq!(Session { cookie: "tandem_session=anna:guessed".to_owned(), ..before }.get("/audit").status(), 303);
 }
 
+#[test]
+fn portal_session_over_its_accounts_rate_gets_429() {
+    let lab = Lab::shared();
+    let node = Node::start(&lab, &Tables::default());
+    let row = r#"{"name": "slow", "currency": "EUR", "api_rate": 1}"#;
+    ureq::post(format!("{}/api/v1/accounts", node.url())).content_type("application/json").send(row).expect("created");
+    let customer = Session::of_new_login(&node, &["carl", "--role", "customer", "--account", "slow"]);
+    let refused = (0..100).map(|_| customer.get("/profile")).find(|page| page.status() != 200).expect("a limit");
+    assert_eq!(refused.status(), 429, "{}", refused.body());
+    assert_eq!(refused.headers()["retry-after"], "1");
+}
+
 /// Each customer and vendor has one trunk.
 const CUSTOMERS: u64 = 900;
 const VENDORS: u64 = 100;

@@ -48,14 +48,24 @@ fn idempotency_key_holds_on_another_node_after_the_leader_dies(cluster: &mut Clu
     let (leader, row) = (cluster.leader().expect("a leader"), json!({ "name": "new", "currency": "EUR" }));
     let first = send(cluster.member(&leader), "POST accounts", Some("order-1"), &row);
     assert_eq!(first.0, 201, "{first:?}");
+    // It changes nothing, so only its receipt can stop the retry.
+    let resume = |at: &Member| send(at, "POST accounts/new/resume", Some("paid-1"), &json!({}));
+    let resumed = resume(cluster.member(&leader));
+    expect(200, cluster.member(&leader), "POST accounts/new/suspend", json!({}));
     cluster.kill(&leader);
     let (survivor, mut again) = (cluster.other_than(&leader), (0, Value::Null));
-    wait_until("a new leader answers", 3 * WAIT, || {
+    wait_until("another node answers", 3 * WAIT, || {
         again = send(survivor, "POST accounts", Some("order-1"), &row);
         again.0 != 503
     });
     assert_eq!(again, first);
-    assert_eq!(send(survivor, "POST accounts", Some("order-2"), &row).0, 409);
+    wait_until("a new key is executed", 3 * WAIT, || {
+        again = send(survivor, "POST accounts", Some("order-2"), &row);
+        again.0 != 503
+    });
+    assert_eq!((again.0, &again.1["code"]), (409, &json!("already_exists")));
+    assert_eq!((resumed.0, resume(survivor)), (200, resumed));
+    assert_eq!(expect(200, survivor, "GET accounts/new", Value::Null)["suspended"], true);
 }
 
 fn import_takes_no_row_of_another_account_unless_asked_to(lab: &Lab, cluster: &Cluster<'_>) {

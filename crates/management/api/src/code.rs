@@ -34,6 +34,12 @@ pub enum Code {
     ConfirmationRequired,
     /// The `Idempotency-Key` was used for a different request.
     IdempotencyKeyReused,
+    /// The request with this `Idempotency-Key` has succeeded, but its response was not kept.
+    AlreadyDone,
+    /// The request with this `Idempotency-Key` was interrupted, and may have taken effect.
+    OutcomeUnknown,
+    /// The client has too many requests. Retry after the seconds in `Retry-After`.
+    TooManyRequests,
     /// The tables are not at the revision in `expect`.
     RevisionMismatch,
     /// The files would undo changes that were made after their export.
@@ -76,6 +82,7 @@ impl Code {
             413 => Self::TooLarge,
             415 => Self::UnsupportedMediaType,
             422 => Self::Invalid,
+            429 => Self::TooManyRequests,
             503 => Self::Unavailable,
             504 => Self::Timeout,
             507 => Self::StorageFailed,

@@ -55,7 +55,7 @@ pub struct Changed {
     pub dry_run: bool,
     /// The result of each change, in order.
     pub results: Vec<ChangedRow>,
-    /// The differences, one line per row. Empty when an `Idempotency-Key` is replayed.
+    /// The differences, one line per row. May be empty when an `Idempotency-Key` is replayed.
     pub changes: Vec<String>,
     /// The limits and prices that are removed.
     pub losses: Vec<String>,

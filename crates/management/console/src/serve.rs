@@ -4,6 +4,7 @@ use crate::access::Access;
 use crate::app::{App, Options};
 use crate::context::{Cx, Halt, Reply};
 use crate::form::{self, Uploads};
+use crate::oidc::Provider;
 use crate::page::Page;
 use crate::session;
 use crate::{assets, links, ui};
@@ -16,19 +17,19 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
 use control::logins::random_secret;
-use http_server::Peer;
+use http_server::{Peer, Share};
 use jiff::tz::TimeZone;
 use maud::html;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
+use supervise::Slots;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// Limits the threads that render pages. Further requests wait.
-static RENDERING: Semaphore = Semaphore::const_new(16);
+static RENDERING: LazyLock<Slots> = LazyLock::new(|| Slots::new(16, 16, 4));
 /// How long a client may take to send a form, and a form with a file.
 const FORM_TIMEOUT: Duration = Duration::from_secs(15);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
@@ -57,6 +58,7 @@ struct Endpoint {
 pub(crate) fn router(options: Options, pages: Vec<Page>) -> Router {
     let menu = pages.iter().filter_map(Page::menu_entry).collect();
     let app = Arc::new(App {
+        provider: options.oidc.clone().map(Provider::new),
         options,
         menu,
         uploads: Uploads::default(),
@@ -64,6 +66,7 @@ pub(crate) fn router(options: Options, pages: Vec<Page>) -> Router {
         local_csrf: random_secret(),
         local_logins: Mutex::default(),
         throttle: Mutex::default(),
+        portal_throttle: Mutex::default(),
     });
     let mut endpoints = BTreeMap::<&str, Endpoint>::new();
     for page in pages {
@@ -102,7 +105,7 @@ async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Resp
         ids: Arc::default(),
     };
     let is_post = parts.method == Method::POST;
-    let reply = match admit(&mut cx, &endpoint, &parts.method, body).await {
+    let reply = match admit(&mut cx, &endpoint, &parts.method, parts.extensions.get(), body).await {
         Ok(()) => run(cx.clone(), endpoint, is_post).await,
         Err(halt) => Err(halt),
     };
@@ -112,16 +115,34 @@ async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Resp
 }
 
 /// Checks that the user may make this request, and reads its form.
-async fn admit(cx: &mut Cx, endpoint: &Endpoint, method: &Method, body: Body) -> Result<(), Halt> {
+async fn admit(
+    cx: &mut Cx,
+    endpoint: &Endpoint,
+    method: &Method,
+    share: Option<&Share>,
+    body: Body,
+) -> Result<(), Halt> {
+    if let Some(Err(problem)) = share.map(|share| share.charge(cx.principal(), &cx.view())) {
+        let page = ([(header::RETRY_AFTER, "1")], respond(cx, Err(problem.into())));
+        return Err(Halt::Response(Box::new(page.into_response())));
+    }
     let page = match *method {
         Method::GET | Method::HEAD => endpoint.get.as_ref(),
         Method::POST => endpoint.post.as_ref(),
         _ => None,
     };
+    if cx.peer.is_portal && cx.path == "/" {
+        return Err(cx.redirect("/portal", "").into());
+    }
+    let page = page.filter(|page| !(cx.peer.is_portal && matches!(page.access, Access::Staff(_))));
     let page = page.ok_or_else(|| Problem::new(404, "there is no such page").hint("use the menu or the search"))?;
     if page.access != Access::Public && cx.principal().role.is_none() {
         let next = if page.is_post || cx.path == "/" { String::new() } else { cx.url_with(&[]) };
         return Err(cx.redirect(links::url("/login", &[("next", &next)]), "").into());
+    }
+    if cx.user.lacks_second_factor && page.access != Access::Public && !matches!(page.path, "/profile/totp" | "/logout")
+    {
+        return Err(cx.redirect("/profile/totp", "").into());
     }
     if !page.access.admits(cx.principal()) {
         return Err(match cx.path == "/" {
@@ -136,7 +157,8 @@ async fn admit(cx: &mut Cx, endpoint: &Endpoint, method: &Method, body: Body) ->
     if !is_same_origin(&cx.headers) {
         return Err(forged().into());
     }
-    let uploader = cx.may(Scope::Tables).then_some((&cx.app.uploads, cx.user.principal.token.as_str()));
+    let may_upload = cx.may(Scope::Tables) && cx.principal().account.is_none();
+    let uploader = may_upload.then_some((&cx.app.uploads, cx.user.principal.token.as_str()));
     let limit = if uploader.is_some() { UPLOAD_TIMEOUT } else { FORM_TIMEOUT };
     let read = timeout(limit, form::read(&cx.headers, body, uploader)).await;
     cx.form = read.map_err(|_| Problem::new(408, "the form took too long to arrive").hint("send it again"))??;
@@ -161,7 +183,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 
 /// Runs the handler on a blocking thread.
 async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
-    let (permit, runtime) = (RENDERING.acquire().await, Handle::current());
+    let (permit, runtime) = (RENDERING.acquire(cx.principal().account.as_deref()).await, Handle::current());
     let job = supervise::blocking(move || {
         let _permit = permit;
         // This thread continues if the client disconnects, so no action escapes the audit log.

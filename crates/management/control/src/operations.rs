@@ -1,14 +1,16 @@
 //! An operator's interventions. Each is one revision that patches a column, so the history records it and a rollback
 //! undoes it. Callers check the principal's scope.
 
+mod addresses;
 mod hangup;
 
+pub use addresses::{customer_addresses, decide_addresses};
 pub use hangup::hangup;
 
 use crate::ControlPlane;
 use api::{Operation, Problem, show_time};
 use primitives::clock::Wall;
-use raft_store::{EditRequest, Handle, Signature};
+use raft_store::{EditRequest, Handle, IdempotencyKey, Signature};
 use routing::{Origin, Query, View};
 use schema::resource::{Action, Edit, Edits, Permits};
 use schema::tables::Term;
@@ -21,6 +23,22 @@ use std::time::Duration;
 const SPREAD: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
 
+/// Who asks for an intervention, and on what conditions.
+pub struct Requester {
+    /// The author and comment of the revision.
+    pub signature: Signature,
+    /// Makes a repetition return the first revision.
+    pub key: Option<IdempotencyKey>,
+    /// An If-Match value that the account or trunk must satisfy.
+    pub if_match: Option<String>,
+}
+
+impl From<Signature> for Requester {
+    fn from(signature: Signature) -> Self {
+        Self { signature, key: None, if_match: None }
+    }
+}
+
 /// Rejects all calls from and to an account, except emergency calls. With `hangup`, also ends those that are up.
 ///
 /// # Errors
@@ -28,16 +46,18 @@ const POLL: Duration = Duration::from_millis(20);
 pub async fn suspend(
     tables: &Handle,
     plane: &dyn ControlPlane,
-    by: Signature,
+    by: Requester,
     account: &str,
     hangup: bool,
 ) -> Result<Operation, Problem> {
     let mut operation = patch(tables, by, RowKey::Account(account.into()), json!({ "suspended": true })).await?;
     let view = tables.view();
+    // A repetition must not end the calls of an account that was resumed since.
+    let is_resumed = view.revision > operation.revision && !view.is_suspended(Some(&account.into()));
     if view.tables().trunks().find(Term::Account(account)).any(|trunk| trunk.egress.is_some()) {
         operation.warnings = supervise::blocking(move || dead_routes(&view)).await;
     }
-    if hangup {
+    if hangup && !is_resumed {
         // A node that lacks the revision could still admit a call after its calls were listed.
         let _ = tokio::time::timeout(SPREAD, spread(plane, operation.revision)).await;
         let calls = api::Hangup { account: Some(account.to_owned()), ..api::Hangup::default() };
@@ -50,7 +70,7 @@ pub async fn suspend(
 ///
 /// # Errors
 /// The account is unknown, or the cluster has no quorum.
-pub async fn resume(tables: &Handle, by: Signature, account: &str) -> Result<Operation, Problem> {
+pub async fn resume(tables: &Handle, by: Requester, account: &str) -> Result<Operation, Problem> {
     patch(tables, by, RowKey::Account(account.into()), json!({ "suspended": null })).await
 }
 
@@ -58,7 +78,7 @@ pub async fn resume(tables: &Handle, by: Signature, account: &str) -> Result<Ope
 ///
 /// # Errors
 /// The trunk is unknown, the time has passed, a node runs an older release, or the cluster has no quorum.
-pub async fn disable(tables: &Handle, by: Signature, trunk: &str, until: Option<Wall>) -> Result<Operation, Problem> {
+pub async fn disable(tables: &Handle, by: Requester, trunk: &str, until: Option<Wall>) -> Result<Operation, Problem> {
     if until.is_some_and(|until| until <= supervise::now().wall) {
         return Err(Problem::new(422, "the time has passed").field("until").hint("give a time in the future"));
     }
@@ -72,7 +92,7 @@ pub async fn disable(tables: &Handle, by: Signature, trunk: &str, until: Option<
 ///
 /// # Errors
 /// The trunk is unknown, or the cluster has no quorum.
-pub async fn enable(tables: &Handle, by: Signature, trunk: &str) -> Result<Operation, Problem> {
+pub async fn enable(tables: &Handle, by: Requester, trunk: &str) -> Result<Operation, Problem> {
     patch(tables, by, RowKey::Trunk(trunk.into()), json!({ "disabled": null, "disabled_until": null })).await
 }
 
@@ -80,7 +100,7 @@ pub async fn enable(tables: &Handle, by: Signature, trunk: &str) -> Result<Opera
 ///
 /// # Errors
 /// The account or the destination is unknown, a node runs an older release, or the cluster has no quorum.
-pub async fn divert(tables: &Handle, by: Signature, account: &str, to: Option<&str>) -> Result<Operation, Problem> {
+pub async fn divert(tables: &Handle, by: Requester, account: &str, to: Option<&str>) -> Result<Operation, Problem> {
     let is_number = |to: &str| to.starts_with(|sign: char| sign == '+' || sign.is_ascii_digit());
     let to = to.map(|to| match schema::phone::read(to) {
         Some(number) => Ok(format!("number:{number}")),
@@ -98,14 +118,15 @@ pub(crate) fn not_international(text: &str, field: &str) -> Problem {
     Problem::new(422, what).field(field).hint("write it like +442071230000")
 }
 
-/// Patches one row. Ending a suspension counts as a loss, but it is the very purpose of the request.
-async fn patch(tables: &Handle, by: Signature, key: RowKey, fields: Value) -> Result<Operation, Problem> {
-    let edits = Edits {
-        edits: vec![Edit { action: Action::Patch(key, fields), if_match: None }],
-        permits: Permits { losses: true, ..Permits::default() },
-        ..Edits::default()
-    };
-    let reply = tables.edit(EditRequest { edits, dry_run: false, by }, None).await?;
+async fn patch(tables: &Handle, by: Requester, key: RowKey, fields: Value) -> Result<Operation, Problem> {
+    submit(tables, by, Edit { action: Action::Patch(key, fields), if_match: None }).await
+}
+
+/// Ending a suspension counts as a loss, and a vendor's trunk as foreign, but they are the very purpose of a request.
+async fn submit(tables: &Handle, by: Signature, edit: Edit) -> Result<Operation, Problem> {
+    let permits = Permits { losses: true, foreign: true, moves: false };
+    let edits = Edits { edits: vec![edit], permits, ..Edits::default() };
+    let reply = tables.edit(EditRequest { edits, dry_run: false, by: by.signature }, by.key).await?;
     Ok(Operation { revision: reply.revision, changes: reply.lines, ..Operation::default() })
 }
 

@@ -21,6 +21,7 @@ mod route;
 mod routes;
 mod row_schema;
 mod server;
+mod shares;
 mod upload;
 
 pub use auth::Token;
@@ -28,4 +29,5 @@ pub use error::Error;
 pub use https::{ClusterCertificate, Tls};
 pub use peer::Peer;
 pub use recorder::Recorder;
-pub use server::{Access, Listener, Options, PendingServer, Server};
+pub use server::{Access, Listener, Options, PendingServer, Portal, Server};
+pub use shares::Share;

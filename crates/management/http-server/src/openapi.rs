@@ -2,7 +2,7 @@
 
 pub(crate) mod page;
 
-use crate::route::{ACCOUNT_HEADER, Content, Header, Route};
+use crate::route::{ACCOUNT_HEADER, Content, Header, IDEMPOTENCY_KEY, Route};
 use api::Problem;
 use axum::http::StatusCode;
 use schemars::generate::SchemaSettings;
@@ -141,7 +141,11 @@ fn parameters<S>(route: &Route<S>) -> Vec<Value> {
     let segments = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let in_path = segments.map(|name| json!({ "name": name, "in": "path", "required": true, "schema": text }));
     let header = |(name, description): &Header| json!({ "name": name, "in": "header", "description": description, "schema": text });
-    let headers = route.headers.iter().chain(route.for_accounts.then_some(&ACCOUNT_HEADER));
+    let headers = route
+        .headers
+        .iter()
+        .chain(route.has_effect.then_some(&IDEMPOTENCY_KEY))
+        .chain(route.for_accounts.then_some(&ACCOUNT_HEADER));
     in_path.chain(query_parameters(route)).chain(headers.map(header)).collect()
 }
 

@@ -84,6 +84,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_dns_failures_total", "DNS queries that no server answered; cached records are used meanwhile"),
     ("tandem_dns_withdrawn_total", "Times that cached DNS records ceased to exist; they are used for one more hour"),
     ("tandem_http_evicted_total", "Idle API connections closed to make room for new ones"),
+    ("tandem_http_throttled_total", "API and portal requests rejected because an account exceeded its share"),
     ("tandem_queue_full_total", "Entries dropped because an internal queue or table was full"),
     ("tandem_ladders_evicted_total", "SIP traces of ended calls that were evicted, by reason"),
     ("tandem_ladders_saved_total", "SIP traces selected for the disk, by whether they were written or lost"),

@@ -1,11 +1,12 @@
 //! Extractors for a request's parameters and body, with a uniform error format.
 
 use api::Problem;
-use axum::body::Bytes;
+use axum::body::{BodyDataStream, Bytes};
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
-use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::http::header::{ACCEPT, CONTENT_TYPE, IF_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
+use futures_util::TryStreamExt as _;
 use serde::de::DeserializeOwned;
 
 /// The query parameters.
@@ -52,6 +53,36 @@ pub(crate) fn negotiate(headers: &HeaderMap, usual: &'static str, alternative: &
 pub(crate) fn is_json(request: &Request) -> bool {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     kind.split(';').next().unwrap_or_default().trim() == "application/json"
+}
+
+/// The entity tags of all `If-Match` headers, separated by commas.
+pub(crate) fn if_match(headers: &HeaderMap) -> Option<String> {
+    let tags: Vec<_> = headers.get_all(IF_MATCH).iter().map(|tag| String::from_utf8_lossy(tag.as_bytes())).collect();
+    (!tags.is_empty()).then(|| tags.join(","))
+}
+
+/// Reads a body until it ends or more than `most` bytes have arrived.
+pub(crate) async fn read_beyond(body: &mut BodyDataStream, most: usize) -> Result<Vec<u8>, Problem> {
+    let mut bytes = Vec::new();
+    while bytes.len() <= most {
+        let Some(piece) = next_piece(body).await? else { break };
+        bytes.extend_from_slice(&piece);
+    }
+    Ok(bytes)
+}
+
+/// Like [`read_beyond`], but keeps nothing.
+pub(crate) async fn discard(mut body: BodyDataStream, most: usize) -> Result<(), Problem> {
+    let mut bytes = 0;
+    while bytes <= most {
+        let Some(piece) = next_piece(&mut body).await? else { break };
+        bytes += piece.len();
+    }
+    Ok(())
+}
+
+async fn next_piece(body: &mut BodyDataStream) -> Result<Option<Bytes>, Problem> {
+    body.try_next().await.map_err(|error| Problem::new(400, error.to_string()).at("the body"))
 }
 
 /// A JSON body. A cross-origin page cannot send one without a CORS preflight, which we never allow.

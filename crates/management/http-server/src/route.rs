@@ -51,6 +51,12 @@ pub(crate) const ACCOUNT_HEADER: Header = (
     "Limit this request to what a `customer` token of this account may see and do. It never adds a permission",
 );
 
+/// The request header of every operation that [has an effect](Route::has_effect).
+pub(crate) const IDEMPOTENCY_KEY: Header =
+    ("Idempotency-Key", "A unique string. Repeating the request with it, on any node, returns the first result");
+/// The precondition of an operation that changes rows.
+pub(crate) const IF_MATCH: Header = ("If-Match", "Fail with 412 unless the row has this ETag");
+
 /// One operation of a server whose handlers share the state `S`.
 pub(crate) struct Route<S> {
     pub(crate) method: Method,
@@ -62,6 +68,10 @@ pub(crate) struct Route<S> {
     pub(crate) for_accounts: bool,
     /// Whether the role `customer` may use the route without having its scope.
     pub(crate) for_customers: bool,
+    /// Whether the operation changes something on behalf of a token, and so honours [`IDEMPOTENCY_KEY`].
+    pub(crate) has_effect: bool,
+    /// Whether the handler is [safe to run again](Route::repeatable).
+    pub(crate) is_repeatable: bool,
     /// Object schemas whose properties are the query parameters.
     pub(crate) query: Vec<MakeSchema>,
     /// Optional request headers.
@@ -93,6 +103,8 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     fn with_router(method: Method, path: String, summary: String, handler: MethodRouter<S>) -> Self {
         Self {
             statuses: vec![if method == Method::DELETE { StatusCode::NO_CONTENT } else { StatusCode::OK }],
+            has_effect: method != Method::GET,
+            is_repeatable: false,
             method,
             path,
             summary,
@@ -111,7 +123,18 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     }
 
     pub(crate) fn public(self) -> Self {
-        Self { scope: None, ..self }
+        Self { scope: None, has_effect: false, ..self }
+    }
+
+    /// Marks a POST that only computes its response.
+    pub(crate) fn without_effect(self) -> Self {
+        Self { has_effect: false, ..self }
+    }
+
+    /// Declares that the handler commits its effect together with a key or reference, by which it recognises a
+    /// repetition. A retry can then complete an interrupted request, instead of getting `outcome_unknown`.
+    pub(crate) fn repeatable(self) -> Self {
+        Self { is_repeatable: true, ..self }
     }
 
     pub(crate) fn scope(self, scope: Scope) -> Self {

@@ -10,6 +10,7 @@ mod enrolment;
 mod events;
 mod gate;
 mod health;
+mod idempotency;
 mod imports;
 mod incidents;
 mod invoice_files;
@@ -61,6 +62,8 @@ pub(crate) struct AppState {
     pub(crate) guard: Arc<Guard>,
     pub(crate) imports: Imports,
     pub(crate) streams: Streams,
+    /// `[http.portal] url`.
+    pub(crate) portal_url: Option<Arc<str>>,
 }
 
 type Route = crate::route::Route<AppState>;
@@ -94,10 +97,11 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes
 }
 
-/// Builds the router for all routes.
+/// Builds the router of one listener. The portal's has only the routes for accounts, and the public ones that read.
 pub(crate) fn router(state: AppState) -> Router {
     let mut router = Router::new();
-    for route in routes() {
+    let is_for_portal = |route: &Route| route.for_accounts || route.scope.is_none() && route.method.is_safe();
+    for route in routes().into_iter().filter(|route| !state.guard.is_portal() || is_for_portal(route)) {
         let gate = from_fn_with_state(gate::Gate::new(&route, state.clone()), gate::pass);
         let handler = route.handler.layer(DefaultBodyLimit::max(route.body_max)).layer(gate);
         router = router.route(&route.path, handler);

@@ -7,6 +7,7 @@ use crate::https::{Https, Tls};
 use crate::peer::Peer;
 use crate::recorder::Recorder;
 use crate::routes::{ALIVE, AppState, Streams, TIMEOUT_IMPORT, router};
+use crate::shares::{ACCOUNTS, Share, Shares};
 use api::Problem;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
@@ -43,6 +44,7 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 /// health checks always get through.
 const REQUESTS: usize = 192;
 const _: () = assert!(REQUESTS + STREAMS < CONNECTIONS, "there must be some that can be given up");
+const _: () = assert!(ACCOUNTS < REQUESTS, "some must be left for the provider");
 /// The idle timeout of a connection. It is longer than the slowest response may take.
 const IDLE: Duration = Duration::from_secs(TIMEOUT_IMPORT.as_secs() + 30);
 
@@ -139,7 +141,7 @@ impl Listener {
         }
         let (opened, open) = watch::channel(None);
         let opening = PendingServer { opened, recorder: recorder.clone(), guard: Arc::clone(&guard) };
-        let front = Front { open, guard, https, requests: Arc::new(Semaphore::new(REQUESTS)) };
+        let front = Front { open, guard, https, requests: Arc::new(Semaphore::new(REQUESTS)), shares: Arc::default() };
         let listening = Some(Listening {
             listener: BoundedListener::new(listener, IDLE),
             connections: JoinSet::new(),
@@ -237,6 +239,7 @@ struct Front {
     guard: Arc<Guard>,
     https: Option<Arc<Https>>,
     requests: Arc<Semaphore>,
+    shares: Arc<Shares>,
 }
 
 impl Front {
@@ -305,7 +308,8 @@ impl Front {
             let many = Problem::new(503, format!("{REQUESTS} requests are already in progress")).hint("try again soon");
             return (many.into_response(), None);
         }
-        let mut held = place.map(|place| Held { asking: guest.asks(), place: Some(place) });
+        let share = Share::new(Arc::clone(&self.shares));
+        let mut held = place.map(|place| Held { asking: guest.asks(), place: Some((place, share.clone())) });
         guest.rests();
         let router = self.open.borrow_and_update().clone();
         let router = match (router, path) {
@@ -317,6 +321,7 @@ impl Front {
         let is_api = is_health || matches!(path, "/metrics" | "/api") || path.starts_with("/api/");
         let (address, is_trusted) = (guest.address(), self.guard.trusts(request.headers()));
         request.extensions_mut().insert(Peer { address, is_https: self.https.is_some(), is_trusted });
+        request.extensions_mut().insert(share);
         let response = match router.map(|Routers { api, pages }| pages.filter(|_| !is_api).unwrap_or(api)) {
             Some(router) => match supervise::catch_panic("http", router.oneshot(request)).await {
                 Some(Ok(response)) => response,
@@ -336,7 +341,7 @@ struct Held {
     #[allow(dead_code, reason = "held as long as there is something to send")]
     asking: Asking,
     #[allow(dead_code, reason = "as above")]
-    place: Option<OwnedSemaphorePermit>,
+    place: Option<(OwnedSemaphorePermit, Share)>,
 }
 
 /// A response body that holds its guard until it is sent.

@@ -326,7 +326,7 @@ pub(super) async fn suspend(cx: Cx) -> Reply {
     let mut lines = vec![format!("~ account {name}: reject all calls from and to it, except emergency calls")];
     lines.extend(hangup.then(|| format!("end all live calls of {name}, except emergency calls")));
     let by = Review::new(format!("Suspend {name}")).lines(lines).button("Suspend").confirm(&cx)?;
-    let done = operations::suspend(cx.tables(), cx.control(), by, &name, hangup).await?;
+    let done = operations::suspend(cx.tables(), cx.control(), by.into(), &name, hangup).await?;
     cx.redirect(
         spending_url(&name),
         &format!("{name} is suspended. {}", done.hangup.as_ref().map(ended).unwrap_or_default()),

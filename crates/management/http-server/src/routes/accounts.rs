@@ -44,6 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
             pay,
         )
         .scope(Scope::Accounts)
+        .repeatable()
         .body::<Pay>()
         .response::<Paid>(),
         Route::new(
@@ -62,6 +63,7 @@ pub(super) fn routes() -> Vec<Route> {
             pay_vendor,
         )
         .scope(Scope::Accounts)
+        .repeatable()
         .body::<Pay>()
         .response::<Paid>(),
     ]

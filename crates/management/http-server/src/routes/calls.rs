@@ -4,17 +4,20 @@ use super::{AppState, Route, blocking, paging};
 use crate::request::{Body, Parameters, negotiate};
 use crate::route::{Content, FILE};
 use api::{Call, CallFilter, CallQuery, Calls, Cdr, CdrFilter, Cdrs, Principal, Problem, Scope, parse_time, show_time};
-use api::{CdrErasure, CdrPage, CdrSearch, CdrsErased};
+use api::{CdrErasure, CdrPage, CdrSearch, CdrsErased, SinkReplay, SinkReplayed};
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
 use control::{cdr_search, visible};
+use std::time::Duration;
 
 type Answered<T> = Result<Json<T>, Problem>;
 
 const PCAP: &str = "application/vnd.tcpdump.pcap";
+/// A step of a replay may wait for the timeouts of another node and of the sink.
+const TIMEOUT_REPLAY: Duration = Duration::from_secs(150);
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -46,6 +49,11 @@ pub(super) fn routes() -> Vec<Route> {
             .scope(Scope::Secrets)
             .body::<CdrErasure>()
             .response::<CdrsErased>(),
+        Route::new(Method::POST, "/api/v1/sinks/{name}/replay", "Sends CDRs to a sink again", replay_sink)
+            .scope(Scope::Secrets)
+            .timeout(TIMEOUT_REPLAY)
+            .body::<SinkReplay>()
+            .response::<SinkReplayed>(),
     ]
 }
 
@@ -145,14 +153,23 @@ async fn search_cdrs(
     blocking(move || cdr_search::page(&*store, &search, limit, principal.account.as_deref())).await.map(Json)
 }
 
+async fn replay_sink(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    Body(asked): Body<SinkReplay>,
+) -> Answered<SinkReplayed> {
+    state.control.replay_sink(name, asked).await.map(Json)
+}
+
 async fn erase_cdrs(
     State(state): State<AppState>,
     principal: Principal,
     Body(erasure): Body<CdrErasure>,
-) -> Answered<CdrsErased> {
+) -> Result<impl IntoResponse, Problem> {
     let cdrs = state.control.erase_cdrs(erasure.number.clone()).await?;
     tracing::info!(token = principal.token, "history: a subscriber's number is being erased from the CDRs");
-    Ok(Json(CdrsErased { number: erasure.number, cdrs }))
+    // The receipt of an idempotency key must not keep the number.
+    Ok(([(CACHE_CONTROL, "no-store")], Json(CdrsErased { number: erasure.number, cdrs })))
 }
 
 /// Whether the number is in a CDR column that the client may see. A match in a hidden column would confirm a withheld

@@ -1,10 +1,13 @@
 //! The middleware in front of every handler. It enforces what the route table declares: scope, access for an account's
-//! token, parameters, body size and timeout.
+//! token, parameters, body size and timeout. It also applies the account's share and the idempotency key.
 
+use super::idempotency::{Key, Once};
 use super::parameters::Declared;
 use super::{AppState, Route};
 use crate::auth::{has_stored_form, is_proxied};
-use crate::route::ACCOUNT_HEADER;
+use crate::request::{discard, if_match, read_beyond};
+use crate::route::{ACCOUNT_HEADER, IF_MATCH};
+use crate::shares::Share;
 use api::{Code, Principal, Problem, Scope, now};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
@@ -21,6 +24,10 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 /// Limits how many requests with an unknown token wait for this node to catch up with the Raft leader, because a client
 /// needs no valid token to cause such a wait.
 static CATCHING_UP: Semaphore = Semaphore::const_new(4);
+/// The body size limit for an account's requests, in bytes.
+const ACCOUNT_BODY_MAX: usize = 64 << 10;
+/// How long the rest of a longer body is read. A client that is disconnected while sending may not see the response.
+const DISCARD: Duration = Duration::from_secs(1);
 
 /// The middleware's state for one route.
 pub(super) struct Gate {
@@ -33,17 +40,33 @@ pub(super) struct Gate {
     parameters: Option<Declared>,
     body_max: usize,
     timeout: Duration,
+    /// `None` for a route without an effect.
+    once: Option<Once>,
+    rejects_if_match: bool,
 }
 
 impl Gate {
     pub(super) fn new(route: &Route, state: AppState) -> Arc<Self> {
         let Route { scope, for_accounts, for_customers, body_max, timeout, .. } = *route;
         let parameters = route.path.starts_with("/api/").then(|| Declared::of(route));
-        Arc::new(Self { state, scope, for_accounts, for_customers, parameters, body_max, timeout })
+        let once = route.has_effect.then(|| Once::new(route, state.tables.clone()));
+        let rejects_if_match = route.has_effect && !route.headers.contains(&IF_MATCH);
+        Arc::new(Self {
+            state,
+            scope,
+            for_accounts,
+            for_customers,
+            parameters,
+            body_max,
+            timeout,
+            once,
+            rejects_if_match,
+        })
     }
 }
 
 pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, next: Next) -> Result<Response, Problem> {
+    let (mut key, mut share) = (None, None);
     if let Some(scope) = gate.scope {
         let principal = authenticate(&gate.state, request.headers()).await?;
         if !gate.for_accounts {
@@ -52,10 +75,21 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
         if !(gate.for_customers && principal.role == Some(api::Role::Customer)) {
             principal.require(scope)?;
         }
+        share = request.extensions().get::<Share>().filter(|_| principal.account.is_some()).cloned();
+        if let Some(share) = &share {
+            share.charge(&principal, &gate.state.tables.load())?;
+        }
+        if gate.once.is_some() {
+            key = Key::of(request.headers(), &principal)?;
+        }
         request.extensions_mut().insert(principal);
     }
     if let Some(parameters) = &gate.parameters {
         *request.uri_mut() = parameters.check(request.uri())?;
+    }
+    if gate.rejects_if_match && if_match(request.headers()).is_some_and(|tags| tags != "*") {
+        let hint = "remove the header; operations on all tables take the parameter `expect`";
+        return Err(Problem::new(400, "this operation has no ETag to compare").field(IF_MATCH.0).hint(hint));
     }
     let length = request.headers().get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     if length.is_some_and(|length| length > gate.body_max) {
@@ -66,11 +100,50 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
         true => "try again, or request less data",
         false => "the change may still be applied: check before you retry",
     };
-    let response = timeout(gate.timeout, next.run(request)).await;
+    let (once, body_max) = (key.and_then(|key| Some((gate.once.clone()?, key))), gate.body_max);
+    let is_account = share.is_some();
+    let work = async move {
+        let request = if is_account { with_short_body(request, body_max).await? } else { request };
+        match once {
+            Some((once, key)) => once.run(key, request, next).await,
+            None => Ok(next.run(request).await),
+        }
+    };
+    let work = timeout(gate.timeout, work);
+    let response = match share {
+        Some(share) => holding(share, work).await?,
+        None => work.await,
+    };
     response.map_err(|_| {
         Problem::new(504, format!("the node did not complete the request within {} s", gate.timeout.as_secs()))
             .hint(hint)
-    })
+    })?
+}
+
+/// Completes an account's request even if its client disconnects. Cancelling it would free its slot, but not the
+/// threads that still work for it.
+async fn holding<T: Send + 'static>(
+    share: Share,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Problem> {
+    let task = supervise::spawn(async move {
+        let _share = share;
+        supervise::catch_panic("http", work).await
+    });
+    task.await.ok().flatten().ok_or_else(|| Problem::new(500, "internal error").hint("see the node's log"))
+}
+
+/// Enforces [`ACCOUNT_BODY_MAX`] before anything is parsed, also on a body of undeclared length.
+async fn with_short_body(request: Request, route_max: usize) -> Result<Request, Problem> {
+    let (parts, body) = request.into_parts();
+    let mut body = body.into_data_stream();
+    let bytes = read_beyond(&mut body, ACCOUNT_BODY_MAX).await?;
+    if bytes.len() <= ACCOUNT_BODY_MAX {
+        return Ok(Request::from_parts(parts, bytes.into()));
+    }
+    let _ = timeout(DISCARD, discard(body, route_max)).await;
+    let what = format!("the body of an account's request is longer than {ACCOUNT_BODY_MAX} bytes");
+    Err(Problem::new(413, what).hint("send only the fields that change"))
 }
 
 /// The sender of a request, limited to the account in [`ACCOUNT_HEADER`] if there is one.

@@ -50,6 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Closes a period and issues its invoices, at most once",
             close,
         ))
+        .repeatable()
         .body::<ClosePeriod>()
         .response::<ClosedPeriod>(),
         posting(Route::new(
@@ -61,9 +62,11 @@ pub(super) fn routes() -> Vec<Route> {
         .body::<Rerate>()
         .response::<Rerated>(),
         posting(Route::new(Method::POST, "/api/v1/accounts/{name}/charges", "Posts a one-off charge", charge))
+            .repeatable()
             .body::<OneOffCharge>()
             .response::<Charged>(),
         posting(Route::new(Method::POST, "/api/v1/invoices/{number}/credit", "Refunds a part of an invoice", credit))
+            .repeatable()
             .body::<CreditInvoice>()
             .response::<AmendedInvoice>(),
         posting(Route::new(Method::POST, "/api/v1/invoices/{number}/cancel", "Cancels an invoice", cancel))

@@ -1,14 +1,17 @@
 //! Routes for an operator's interventions, and for test calls.
 
+use super::idempotency::Key;
 use super::{AppState, Route};
-use crate::request::Body;
+use crate::request::{Body, if_match};
+use crate::route::IF_MATCH;
+use api::{AddressDecision, CustomerAddresses, TestCall, TestCallReport};
 use api::{Disabling, Diversion, Hangup, HungUp, Intervention, Operation, Principal, Problem, Scope, Suspension};
-use api::{TestCall, TestCallReport};
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::{FromRequestParts, Path, State};
 use axum::http::Method;
-use control::operations;
-use raft_store::Signature;
+use axum::http::request::Parts;
+use control::operations::{self, Requester};
+use schema::resource::Decision;
 use std::time::Duration;
 
 type Answered<T> = Result<Json<T>, Problem>;
@@ -19,7 +22,7 @@ const TIMEOUT_HANGUP: Duration = Duration::from_secs(120);
 const TIMEOUT_TEST: Duration = Duration::from_secs(2 * TestCall::MAX_SECONDS as u64 + 30);
 
 pub(super) fn routes() -> Vec<Route> {
-    let change = |route: Route| route.scope(Scope::Tables).response::<Operation>();
+    let change = |route: Route| route.scope(Scope::Tables).repeatable().header(IF_MATCH).response::<Operation>();
     let undo = |route: Route| change(route).body::<Intervention>();
     let (account, trunk) =
         (|verb| format!("/api/v1/accounts/{{name}}/{verb}"), |verb| format!("/api/v1/trunks/{{name}}/{verb}"));
@@ -34,6 +37,12 @@ pub(super) fn routes() -> Vec<Route> {
         change(Route::new(Method::POST, trunk("disable"), "Takes a trunk out of all routing", disable))
             .body::<Disabling>(),
         undo(Route::new(Method::POST, trunk("enable"), "Returns a disabled trunk to service", enable)),
+        Route::new(Method::GET, "/api/v1/addresses", "Customers' unapproved source addresses", unapproved)
+            .response::<CustomerAddresses>(),
+        change(Route::new(Method::POST, trunk("approve"), "Approves a customer's source addresses", approve))
+            .body::<AddressDecision>(),
+        change(Route::new(Method::POST, trunk("reject"), "Rejects a customer's source addresses", reject))
+            .body::<AddressDecision>(),
         Route::new(Method::POST, trunk("test"), "Places a test call through a trunk; also needs `calls`", test_call)
             .scope(Scope::Tables)
             .body::<TestCall>()
@@ -48,52 +57,80 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-fn sign(principal: &Principal, who: Option<String>, comment: Option<String>) -> Signature {
-    principal.sign(who.unwrap_or_default(), comment.unwrap_or_default())
+/// The sender of an intervention, with the conditions in its headers.
+struct Operator {
+    principal: Principal,
+    path: String,
+    key: Option<Key>,
+    if_match: Option<String>,
+}
+
+impl FromRequestParts<AppState> for Operator {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
+        let principal = Principal::from_request_parts(parts, state).await?;
+        let key = Key::of(&parts.headers, &principal)?;
+        Ok(Self { principal, path: parts.uri.path().to_owned(), key, if_match: if_match(&parts.headers) })
+    }
+}
+
+impl Operator {
+    /// `value` is what the intervention sets, if the path does not imply it.
+    fn sign(self, who: Option<String>, comment: Option<String>, value: Option<&str>) -> Requester {
+        let signature = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
+        Requester {
+            signature,
+            key: self.key.map(|key| key.for_revision(&(&self.path, value))),
+            if_match: self.if_match,
+        }
+    }
 }
 
 async fn suspend(
     State(state): State<AppState>,
-    principal: Principal,
+    operator: Operator,
     Path(name): Path<String>,
     Body(Suspension { hangup, who, comment }): Body<Suspension>,
 ) -> Answered<Operation> {
     if hangup {
-        principal.require(Scope::Calls)?;
+        operator.principal.require(Scope::Calls)?;
     }
-    operations::suspend(&state.tables, &*state.control, sign(&principal, who, comment), &name, hangup).await.map(Json)
+    operations::suspend(&state.tables, &*state.control, operator.sign(who, comment, None), &name, hangup)
+        .await
+        .map(Json)
 }
 
 async fn resume(
     State(state): State<AppState>,
-    principal: Principal,
+    operator: Operator,
     Path(name): Path<String>,
     Body(Intervention { who, comment }): Body<Intervention>,
 ) -> Answered<Operation> {
-    operations::resume(&state.tables, sign(&principal, who, comment), &name).await.map(Json)
+    operations::resume(&state.tables, operator.sign(who, comment, None), &name).await.map(Json)
 }
 
 async fn divert(
     State(state): State<AppState>,
-    principal: Principal,
+    operator: Operator,
     Path(name): Path<String>,
     Body(Diversion { to, who, comment }): Body<Diversion>,
 ) -> Answered<Operation> {
-    operations::divert(&state.tables, sign(&principal, who, comment), &name, Some(&to)).await.map(Json)
+    operations::divert(&state.tables, operator.sign(who, comment, Some(&to)), &name, Some(&to)).await.map(Json)
 }
 
 async fn undivert(
     State(state): State<AppState>,
-    principal: Principal,
+    operator: Operator,
     Path(name): Path<String>,
     Body(Intervention { who, comment }): Body<Intervention>,
 ) -> Answered<Operation> {
-    operations::divert(&state.tables, sign(&principal, who, comment), &name, None).await.map(Json)
+    operations::divert(&state.tables, operator.sign(who, comment, None), &name, None).await.map(Json)
 }
 
 async fn disable(
     State(state): State<AppState>,
-    principal: Principal,
+    operator: Operator,
     Path(name): Path<String>,
     Body(Disabling { until, who, comment }): Body<Disabling>,
 ) -> Answered<Operation> {
@@ -104,17 +141,43 @@ async fn disable(
         };
         api::parse_future(&text, api::now()).ok_or_else(|| wrong().hint("write it as 2h or 2027-01-31T07:00:00Z"))
     };
+    let by = operator.sign(who, comment, until.as_deref());
     let until = until.map(read).transpose()?;
-    operations::disable(&state.tables, sign(&principal, who, comment), &name, until).await.map(Json)
+    operations::disable(&state.tables, by, &name, until).await.map(Json)
 }
 
 async fn enable(
     State(state): State<AppState>,
-    principal: Principal,
+    operator: Operator,
     Path(name): Path<String>,
     Body(Intervention { who, comment }): Body<Intervention>,
 ) -> Answered<Operation> {
-    operations::enable(&state.tables, sign(&principal, who, comment), &name).await.map(Json)
+    operations::enable(&state.tables, operator.sign(who, comment, None), &name).await.map(Json)
+}
+
+async fn unapproved(State(state): State<AppState>) -> Json<CustomerAddresses> {
+    let addresses = state.tables.view().trunks().flat_map(|trunk| operations::customer_addresses(trunk)).collect();
+    Json(CustomerAddresses { addresses })
+}
+
+async fn approve(
+    State(state): State<AppState>,
+    operator: Operator,
+    Path(name): Path<String>,
+    Body(AddressDecision { addresses, who, comment }): Body<AddressDecision>,
+) -> Answered<Operation> {
+    let by = operator.sign(who, comment, None);
+    operations::decide_addresses(&state.tables, by, &name, &addresses, Decision::Approve).await.map(Json)
+}
+
+async fn reject(
+    State(state): State<AppState>,
+    operator: Operator,
+    Path(name): Path<String>,
+    Body(AddressDecision { addresses, who, comment }): Body<AddressDecision>,
+) -> Answered<Operation> {
+    let by = operator.sign(who, comment, None);
+    operations::decide_addresses(&state.tables, by, &name, &addresses, Decision::Reject).await.map(Json)
 }
 
 async fn hangup(State(state): State<AppState>, principal: Principal, Body(asked): Body<Hangup>) -> Answered<HungUp> {

@@ -51,6 +51,7 @@ pub(super) fn routes() -> Vec<Route> {
         route(Kind::Profit, "profit", "Revenue, cost, profit and margin of calls"),
         route(Kind::Availability, "availability", "The availability of each egress trunk"),
         Route::new(Method::POST, "/api/v1/reconcile", "Compares a partner's CDR file with our CDRs", reconcile)
+            .without_effect()
             .scope(Scope::Accounts)
             .timeout(TIMEOUT_IMPORT)
             .body_max(FILE_MAX)

@@ -4,10 +4,9 @@ mod read;
 mod write;
 
 pub(super) use read::{RowOptions, rows_in_schema};
-pub(super) use write::{IDEMPOTENCY_KEY, idempotency_key};
 
 use super::{AppState, Route};
-use crate::route::Content;
+use crate::route::{Content, IF_MATCH};
 use crate::row_schema::{Form, schema};
 use api::{Changed, Changes, Entries, Listing, Principal, Problem, Scope};
 use axum::Extension;
@@ -25,7 +24,6 @@ const MERGE_PATCH: &str = "application/merge-patch+json";
 const ROWS_MAX: usize = 4 << 20;
 
 const ETAG: (&str, &str) = ("ETag", "The value for `If-Match`");
-const IF_MATCH: (&str, &str) = ("If-Match", "Fail with 412 unless the row has this ETag");
 
 /// A table as a resource.
 #[derive(Clone, Copy)]
@@ -105,7 +103,7 @@ fn not_found(key: &RowKey) -> Problem {
 pub(super) fn routes(others: &[Route]) -> Vec<Route> {
     let is_new = |route: &Route| !others.iter().any(|other| other.method == route.method && other.path == route.path);
     let batch = Route::new(Method::POST, "/api/v1/changes", "Changes several rows as one revision", write::batch);
-    let batch = writing(batch).body::<Changes>().response::<Changed>();
+    let batch = writing(batch).header(IF_MATCH).body::<Changes>().response::<Changed>();
     Table::all().flat_map(of_table).filter(is_new).chain([batch]).collect()
 }
 
@@ -151,7 +149,7 @@ fn of_table(table: Table) -> Vec<Route> {
 }
 
 fn writing(route: Route) -> Route {
-    let route = route.header(IDEMPOTENCY_KEY).scope(Scope::Tables).body_max(ROWS_MAX).query::<write::Options>();
+    let route = route.repeatable().scope(Scope::Tables).body_max(ROWS_MAX).query::<write::Options>();
     route
         .response_header(write::REVISION, "The resulting revision of the tables")
         .response_header(write::WARNING, "A warning about the change; repeated for each")

@@ -1,6 +1,6 @@
 //! Routes for exporting and changing the tables, and for their history.
 
-use super::rows::{IDEMPOTENCY_KEY, idempotency_key};
+use super::idempotency::Key;
 use super::{AppState, Route, TABLES_MAX, TIMEOUT_IMPORT, TIMEOUT_TABLES, blocking, paging};
 use crate::preview;
 use crate::request::{Body, Parameters, negotiate};
@@ -56,7 +56,7 @@ pub(super) fn routes() -> Vec<Route> {
             .timeout(TIMEOUT_IMPORT)
             .body_max(TABLES_MAX)
             .query::<ApplyOptions>()
-            .header(IDEMPOTENCY_KEY)
+            .repeatable()
             .body::<Apply>()
             .response::<Applied>(),
         Route::new(Method::GET, "/api/v1/history", "The configuration revisions", history)
@@ -140,9 +140,9 @@ async fn apply(
     };
     // Take the permit before reading the body, if its length is declared.
     let early = preview::is_large(&request).then(place).transpose()?;
-    let (headers, query) = (request.headers().clone(), request.uri().query().map(str::to_owned));
+    let (key, query) = (Key::of(request.headers(), &principal)?, request.uri().query().map(str::to_owned));
     let Body(asked) = Body::<Apply>::from_request(preview::look(request, TABLES_MAX).await?, &()).await?;
-    let key = idempotency_key(&headers, &principal, &(query, &asked.files))?;
+    let key = key.map(|key| key.for_revision(&(query, &asked.files)));
     let Apply { files, who, comment } = asked;
     let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
     let is_large = bytes >= LARGE;

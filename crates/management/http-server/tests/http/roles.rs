@@ -9,10 +9,12 @@ use serde_json::{Value, json};
 const TABLES: &str = r#"
 [[account]]
 name = "acme"
+api_rate = 100000
 currency = "EUR"
 plan = "carrier-plan"
 [[account]]
 name = "rival"
+api_rate = 100000
 currency = "EUR"
 [[account]]
 name = "carrier"

@@ -5,32 +5,32 @@ use serde_json::{Value, json};
 
 const PASSWORD: &str = "a \"quoted\" password";
 
-struct Reply {
-    status: u16,
-    body: Value,
+pub(crate) struct Reply {
+    pub(crate) status: u16,
+    pub(crate) body: Value,
     headers: ureq::http::HeaderMap,
 }
 
 impl Reply {
-    fn header(&self, name: &str) -> &str {
+    pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
 
     #[track_caller]
-    fn is(self, status: u16) -> Self {
+    pub(crate) fn is(self, status: u16) -> Self {
         assert_eq!(self.status, status, "{}", self.body);
         self
     }
 
     #[track_caller]
-    fn fails(&self, status: u16, code: &str, field: &str) {
+    pub(crate) fn fails(&self, status: u16, code: &str, field: &str) {
         let found = (self.status, self.body["code"].as_str(), self.body["field"].as_str().unwrap_or_default());
         assert_eq!(found, (status, Some(code), field), "{}", self.body);
     }
 }
 
 /// `request` is a method and a path below `/api/v1/`. A string `body` is sent as it is.
-fn send_with(server: &TestServer, request: &str, headers: &[(&str, &str)], body: &Value) -> Reply {
+pub(crate) fn send_with(server: &TestServer, request: &str, headers: &[(&str, &str)], body: &Value) -> Reply {
     let (method, path) = request.split_once(' ').unwrap();
     let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
     let mut builder =
@@ -54,16 +54,16 @@ fn send_with(server: &TestServer, request: &str, headers: &[(&str, &str)], body:
     Reply { status: parts.status.as_u16(), body, headers: parts.headers }
 }
 
-fn send(server: &TestServer, request: &str, body: Value) -> Reply {
+pub(crate) fn send(server: &TestServer, request: &str, body: Value) -> Reply {
     send_with(server, request, &[], &body)
 }
 
-fn ask(server: &TestServer, request: &str) -> Reply {
+pub(crate) fn ask(server: &TestServer, request: &str) -> Reply {
     send(server, request, Value::Null)
 }
 
 /// A server with a carrier, and the customers `a` and `b` with a PBX, a user and a DID each.
-fn two_customers() -> TestServer {
+pub(crate) fn two_customers() -> TestServer {
     let server = TestServer::new();
     let create = |table: &str, row: Value| json!({ "action": "create", "table": table, "row": row });
     let register = json!({ "registrar": "carrier.test", "username": "us", "password": "short" });
@@ -372,6 +372,25 @@ fn a_customer_changes_only_its_forwarding_addresses_and_passwords() {
 }
 
 #[test]
+fn provider_approves_or_rejects_the_addresses_that_a_customer_requests() {
+    let server = two_customers();
+    server.tables.set_listeners(vec!["10.0.9.1".parse().unwrap()]);
+    send(&server, "PATCH accounts/a", json!({ "approve_addresses": true })).is(200);
+    let as_customer = |request: &str, body: Value| send_with(&server, request, &[("tandem-account", "a")], &body);
+    as_customer("PATCH trunks/pbx-a", json!({ "ingress": { "from": ["10.0.9.1"] } })).is(403);
+    as_customer("PATCH trunks/pbx-a", json!({ "ingress": { "from": ["10.0.5.1", "10.0.6.1"] } })).is(200);
+    let first = json!({ "trunk": "pbx-a", "account": "a", "address": "10.0.5.1/32", "state": "requested" });
+    assert_eq!(ask(&server, "GET addresses").is(200).body["addresses"][0], first);
+    let naming = |address: &str| json!({ "addresses": [address] });
+    as_customer("POST trunks/pbx-a/approve", naming("10.0.5.1")).is(403);
+    send(&server, "POST trunks/pbx-a/approve", naming("10.0.7.1")).is(422);
+    send(&server, "POST trunks/pbx-a/approve", naming("10.0.5.1")).is(200);
+    send(&server, "POST trunks/pbx-a/reject", naming("10.0.6.1")).is(200);
+    assert_eq!(ask(&server, "GET trunks/pbx-a").body["ingress"]["from"], json!(["10.0.1.0/24", "10.0.5.1/32"]));
+    assert_eq!(ask(&server, "GET addresses").body["addresses"], json!([]));
+}
+
+#[test]
 fn every_way_of_making_a_change_gives_the_same_warnings() {
     let server = two_customers();
     let row = json!({ "name": "nord", "currency": "SEK", "sell_deck": "sell", "credit_limit": "1.000" });
@@ -453,4 +472,22 @@ fn edit_warns_of_its_own_consequences_only() {
     assert_eq!(warnings("PATCH trunks/carrier", json!({ "channels": 30 })), "");
     assert!(warnings("PATCH trunks/carrier", json!({ "disabled": true })).contains("plan p has no trunk in service"));
     assert!(warnings("PATCH accounts/c", json!({ "divert": "user:c1" })).contains("no DID has"));
+}
+
+#[test]
+fn if_match_is_never_ignored_and_survives_a_compressing_proxy() {
+    let server = two_customers();
+    let batch = json!({ "changes": [{ "action": "patch", "table": "accounts", "key": "a", "row": { "cps": 7 } }] });
+    for (request, body, form) in [
+        ("POST changes", batch, "\"other\", \"TAG\""),
+        ("PATCH accounts/a", json!({ "cps": 6 }), "W/\"TAG\""),
+        ("POST accounts/a/suspend", json!({}), "\"TAG-gzip\""),
+    ] {
+        let tag = form.replace("TAG", ask(&server, "GET accounts/a").header("etag").trim_matches('"'));
+        send_with(&server, request, &[("if-match", &tag)], &body).is(200);
+        send_with(&server, request, &[("if-match", &tag)], &body).is(412);
+    }
+    for (request, body) in [("POST changes", json!({ "changes": [] })), ("POST rollback", json!({ "revision": 1 }))] {
+        send_with(&server, request, &[("if-match", "\"1\"")], &body).fails(400, "bad_request", "If-Match");
+    }
 }

@@ -208,7 +208,7 @@ pub(crate) struct TestServer {
     pub(crate) account: Option<&'static str>,
     pub(crate) access: Access,
     service: ActorCell,
-    runtime: Runtime,
+    pub(crate) runtime: Runtime,
     _dir: tempfile::TempDir,
 }
 

@@ -1,31 +1,26 @@
 //! Turns requests into edits for the leader, and its replies into responses.
 
 use super::{JSON, MERGE_PATCH, Table, Target, audience};
-use crate::request::{Body, Parameters};
-use crate::route::Header;
+use crate::request::{Body, Parameters, if_match};
 use crate::routes::AppState;
+use crate::routes::idempotency::{Key, REPLAYED};
 use api::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, Principal, Problem, RowAction, RowChange};
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
-use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, LOCATION};
+use axum::http::header::{CONTENT_TYPE, ETAG, LOCATION};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use raft_store::{EditReply, EditRequest, IdempotencyKey};
+use raft_store::{EditReply, EditRequest};
 use schema::Kind;
 use schema::resource::{Action, Edit, Edits, Permits, Shown};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 
-pub(in crate::routes) const IDEMPOTENCY_KEY: Header =
-    ("Idempotency-Key", "A unique string. Repeating the request with it, on any node, returns the first result");
 pub(super) const REVISION: &str = "x-tandem-revision";
 pub(super) const WARNING: &str = "x-tandem-warning";
-const REPLAYED: &str = "idempotent-replayed";
 
-/// The longest idempotency key, in bytes.
-const KEY_MAX: usize = 255;
 /// The most bytes of warnings in headers. By default, nginx rejects a response with more than 4 KB of headers.
 const WARNINGS_MAX: usize = 2_048;
 
@@ -82,22 +77,6 @@ impl FromRequestParts<AppState> for Writer {
     }
 }
 
-/// The request's idempotency key. Keys of different tokens are unrelated. A repeated request with the same key must
-/// have the same `request` value.
-pub(in crate::routes) fn idempotency_key(
-    headers: &HeaderMap,
-    principal: &Principal,
-    request: &impl Serialize,
-) -> Result<Option<IdempotencyKey>, Problem> {
-    let Some(key) = headers.get(IDEMPOTENCY_KEY.0) else { return Ok(None) };
-    let hint = format!("send 1 to {KEY_MAX} ASCII characters, such as a UUID");
-    let key = key.to_str().ok().filter(|key| (1..=KEY_MAX).contains(&key.len()));
-    let key =
-        key.ok_or_else(|| Problem::new(400, "the idempotency key is not valid").field(IDEMPOTENCY_KEY.0).hint(hint))?;
-    let client = format!("{} {}", principal.token, principal.account.as_deref().unwrap_or_default());
-    Ok(Some(IdempotencyKey::new(&client, key, &serde_json::to_vec(request).unwrap_or_default())))
-}
-
 impl Writer {
     async fn submit(self, state: &AppState, edits: Vec<Edit>) -> Result<Submitted, Problem> {
         let Options { dry_run, confirm, moves, allow_foreign, account, who, comment } = self.options;
@@ -106,7 +85,7 @@ impl Writer {
         }
         let permits = Permits { losses: confirm, moves, foreign: allow_foreign };
         let mut edits = Edits { edits, audience: audience(&self.principal, account)?, permits };
-        let key = idempotency_key(&self.headers, &self.principal, &edits)?;
+        let key = Key::of(&self.headers, &self.principal)?.map(|key| key.for_revision(&edits));
         control::rows::add_defaults(&mut edits, &state.tables);
         let by = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
         Ok(control::advice::edit(&state.tables, EditRequest { edits, dry_run, by }, key).await)
@@ -120,9 +99,7 @@ impl Writer {
         action: Action,
         status: StatusCode,
     ) -> Result<Response, Problem> {
-        let tags: Vec<_> =
-            self.headers.get_all(IF_MATCH).iter().map(|tag| String::from_utf8_lossy(tag.as_bytes())).collect();
-        let if_match = (!tags.is_empty()).then(|| tags.join(","));
+        let if_match = if_match(&self.headers);
         let (mut reply, warnings) = self.submit(state, vec![Edit { action, if_match }]).await??;
         let mut headers = headers_of(&reply, &warnings);
         let shown = reply.rows.pop().flatten();
@@ -235,7 +212,10 @@ pub(super) async fn batch(
         return Err(Problem::new(422, what).field("changes").hint("send them in parts, or import a file"));
     }
     let edits = changes.into_iter().enumerate().map(|(index, change)| edit_of(change, &format!("changes[{index}]")));
-    let (edits, dry_run) = (edits.collect::<Result<_, _>>()?, writer.options.dry_run);
+    let (mut edits, dry_run) = (edits.collect::<Result<Vec<_>, _>>()?, writer.options.dry_run);
+    if let Some(tags) = if_match(&writer.headers) {
+        require_match(&mut edits, &tags)?;
+    }
     let (reply, warnings) = writer.submit(&state, edits).await?.map_err(|mut error| {
         if let raft_store::Error::Edit(refusals) = &mut error {
             for refusal in refusals {
@@ -254,6 +234,16 @@ pub(super) async fn batch(
     let changed =
         Changed { revision: reply.revision, dry_run, results, changes: reply.lines, losses: reply.losses, warnings };
     Ok((headers, Json(changed)).into_response())
+}
+
+/// Applies the header `If-Match` to the patches and deletions that have no `if_match` of their own.
+fn require_match(edits: &mut [Edit], tags: &str) -> Result<(), Problem> {
+    let is_open = |edit: &Edit| edit.if_match.is_none() && !matches!(edit.action, Action::Create { .. });
+    if tags != "*" && !edits.iter().any(is_open) {
+        return Err(Problem::new(400, "`If-Match` applies to none of the changes").field("If-Match").hint("remove it"));
+    }
+    edits.iter_mut().filter(|edit| is_open(edit)).for_each(|edit| edit.if_match = Some(tags.to_owned()));
+    Ok(())
 }
 
 fn edit_of(change: RowChange, path: &str) -> Result<Edit, Problem> {
