@@ -48,6 +48,30 @@ fn erased_number_leaves_files_searches_events_traces_and_recordings() {
 }
 
 #[test]
+fn erasure_covers_the_recording_of_a_party_that_joined_the_call() {
+    let lab = Lab::shared();
+    let tables = tables(&lab, "", &[(10, ""), (20, ""), (26, "record = true")]);
+    let node = Node::start_with(&lab, &tables, "[recording]\nreserve_mb = 0");
+    let [caller, callee, third] = [10, 20, 26].map(|host| party(&lab, host, Pcma));
+    assert_eq!(caller.call(&node.sip(), &number_of(20)), 200, "{}", node.log());
+    hear_each_other([(&caller, 10), (&callee, 20)]);
+    assert_eq!(third.join(&node.sip(), &caller), 200);
+    wait_until("the third party records", WAIT, || lab.path("data/recordings").exists());
+    assert_eq!(third.hang_up(), 200);
+    let call = node.wait_cdrs(1)[0].call_id.clone();
+    assert_eq!(caller.hang_up(), 200);
+
+    let get = |path: &str| send("GET", &format!("{}/api/v1/{path}", node.url()), "", "");
+    let status = || get(&format!("calls/{call}/recording")).0;
+    wait_until("both calls are stored", WAIT, || get("cdrs/search").1.contains(&number_of(20)) && status() == 200);
+    assert_eq!(node.cli(&["cdr", "--erase", &number_of(20)]).0, Some(0));
+    assert_eq!(status(), 404);
+    wait_until("the recording is marked", WAIT, || {
+        lab.path("data/recordings").join(&call).join("party.erased").exists()
+    });
+}
+
+#[test]
 fn erased_number_leaves_queued_webhooks_and_the_backlog_of_a_sink() {
     let lab = Lab::shared();
     let receiver = Receiver::start(&lab);

@@ -195,6 +195,7 @@ impl Line {
         self.text(findings.map_or("", |findings| &findings.address));
         self.some(row.extension.is_recorded.then(|| format!("/api/v1/calls/{}/recording/audio", row.call)));
         self.decks_and_terms(row);
+        self.text(&findings.map(|findings| findings.linked_calls.join(" ")).unwrap_or_default());
         &self.columns
     }
 

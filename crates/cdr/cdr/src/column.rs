@@ -121,6 +121,7 @@ columns! {
     BuyDeck "buy_deck" Text,
     SellTerms "sell_terms" Json,
     BuyTerms "buy_terms" Json,
+    LinkedCalls "linked_calls" Text,
 }
 
 impl Column {

@@ -4,6 +4,7 @@
 mod amount;
 mod charge;
 mod column;
+mod conversation;
 mod error;
 mod facts;
 mod privacy;
@@ -16,6 +17,7 @@ mod wire;
 pub use amount::Amount;
 pub use charge::{Charge, Conversion, Terms};
 pub use column::{COLUMNS, COUNT, Column, Kind};
+pub use conversation::{Conversation, erased_recordings};
 pub use error::Error;
 pub use facts::{Fact, Key, Measures};
 pub use privacy::{ERASED, digits_to_erase};

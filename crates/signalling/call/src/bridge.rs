@@ -16,6 +16,7 @@ use crate::id::CallId;
 use crate::inquiry::Reply;
 use crate::media::{Member, dismissal};
 use crate::records::answered::Connected;
+use crate::records::linked_calls;
 use crate::transfer::refer;
 use proto::BridgeReport;
 use routing::Plan;
@@ -25,6 +26,8 @@ use std::sync::Arc;
 
 /// The most calls that join one call. A single thread mixes them.
 const MAX_MEMBERS: usize = 64;
+/// The same over its whole duration. Its checkpoints and CDRs name them all.
+const MAX_LINKED: usize = 256;
 const UNKNOWN: (u16, &str) = (481, "no call to join");
 
 /// The caller's Join header. It never keeps a call from reaching an emergency number.
@@ -100,7 +103,8 @@ fn admit(
     let side = SIDES[path.legs.iter().position(is_named).ok_or(UNKNOWN)?];
     core.party(side).filter(|party| *party.account() == request.account).ok_or((403, "not allowed to join"))?;
     call.filter(|_| is_stable(core)).ok_or((491, "joined call is changing"))?;
-    if core.media.members().len() >= MAX_MEMBERS || env.settings.engine_budget.is_spent() {
+    let is_full = core.media.members().len() >= MAX_MEMBERS || linked_calls::of(core).len() >= MAX_LINKED;
+    if is_full || env.settings.engine_budget.is_spent() {
         return Err((486, "no capacity to mix"));
     }
     let (member, maker) = (Member::new([core.id, from], side, request.clone(), env.now.mono), core.key_maker(env));

@@ -10,9 +10,10 @@ use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Input;
 use crate::media::NOT_RECORDED;
-use crate::record::{ENDED_ELSEWHERE, EndedBy, FRAUD, NO_CREDIT, UNREADABLE};
+use crate::record::{ENDED_ELSEWHERE, EndedBy, FRAUD, NO_CREDIT, Record, UNREADABLE};
 use crate::records::answered::{Connected, answered_legs};
 use crate::records::charging::Ending;
+use crate::records::linked_calls;
 use crate::state::{Clearing, State, Transferring};
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
@@ -301,6 +302,13 @@ impl Call {
     /// The next event that the call has raised itself.
     fn next_event(&mut self, env: &Env<'_>) -> Option<Event> {
         let (is_ready, core) = (self.is_ready(), &mut self.core);
+        if let Some(call) = self.state.answered()
+            && linked_calls::update(core)
+            && self.moving.is_none()
+        {
+            // The open rows become the CDRs if the call is lost with its node. A takeover revises them when it ends.
+            call.write_rows(core, env, "", Record::Revise);
+        }
         if core.events.is_empty() && self.state.answered().is_some() {
             siprec::update(core, env);
             linked_pause::update(core, env);

@@ -5,4 +5,5 @@ pub(crate) mod answered;
 pub(crate) mod charging;
 pub(crate) mod credit_control;
 mod extra_rows;
+pub(crate) mod linked_calls;
 pub(crate) mod meter;

@@ -1,4 +1,4 @@
-//! What was found out about a call before it was routed, as stored in the extension blocks of checkpoints and CDRs.
+//! The details that only some calls have, as stored in the extension blocks of checkpoints and CDRs.
 
 pub use crate::stored::{EmergencyRole, Findings};
 use schema::E164;
@@ -35,6 +35,13 @@ impl Findings {
     /// A copy with only the fields that are CDR columns.
     pub(crate) fn for_cdr(&self) -> Self {
         let (lookups, caller_name, address) = (self.lookups.clone(), self.caller_name.clone(), self.address.clone());
-        Self { lookups, caller_name, address, emergency: self.emergency, ..Self::default() }
+        Self {
+            lookups,
+            caller_name,
+            address,
+            emergency: self.emergency,
+            linked_calls: self.linked_calls.clone(),
+            ..Self::default()
+        }
     }
 }

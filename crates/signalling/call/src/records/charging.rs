@@ -308,7 +308,10 @@ pub(crate) fn row(
     let [unrated_sell_destination, unrated_buy_destination] = callee.unrated.map(|name| name.as_str().to_owned());
     let findings = caller.findings.as_deref();
     let findings = findings.and_then(|own| own.of_transfer(callee.attempt).or(callee.payer.is_none().then_some(own)));
-    let findings = findings.map(|known| known.for_cdr().into());
+    let mut findings = findings.map(|known| Box::new(known.for_cdr()));
+    if let linked @ [_, ..] = super::linked_calls::of(core) {
+        findings.get_or_insert_default().linked_calls = linked.to_vec();
+    }
     Row {
         call: core.id,
         attempt: callee.attempt.max(1),

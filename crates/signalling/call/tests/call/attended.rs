@@ -64,6 +64,23 @@ fn assert_joined(world: &World) {
     }
 }
 
+#[test]
+fn open_and_final_rows_name_the_other_call_also_after_a_takeover() {
+    let assert_linked = |rows: &[call::record::Row]| {
+        let [one, other] = rows else { panic!("{rows:?}") };
+        for (row, other) in [(one, other), (other, one)] {
+            assert_eq!(row.extension.findings.as_ref().expect("a link").linked_calls, [other.call.to_string()]);
+        }
+    };
+    let mut world = consulting();
+    refer(&mut world, BOB, LINE_TWO);
+    world.run_for(SECOND * 5);
+    assert_linked(&world.node.revised);
+    world.fail_over(SECOND / 10);
+    world.run_for(SECOND * 10);
+    assert_linked(&end(world, ALICE).node.rows);
+}
+
 fn end(mut world: World, who: usize) -> World {
     world.act(who, testkit::Agent::hang_up);
     world.run_for(SECOND * 150);
