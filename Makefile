@@ -29,7 +29,7 @@ help:
 	@echo 'make sinks         test the ClickHouse and Kafka sinks, and a database outage of minutes'
 	@echo 'make siprec        record a call with Kamailio and rtpengine while its site is killed'
 	@echo 'make incidents     replay a night of incidents against Prometheus, and print what was reported and how soon'
-	@echo 'make cluster       run the long cluster tests: 100 rounds at a trunk limit, rolling restarts'
+	@echo 'make cluster       run the long cluster tests: 100 rounds at a trunk limit, rolling restarts, S3 with MinIO'
 	@echo 'make week          keep pjsua2, baresip and Linphone calls on hold for ten minutes'
 	@echo 'make soak          check that memory and descriptors level off in MINUTES=60 of mixed traffic'
 	@echo 'make figures       measure changes, imports and cross-site requests on three release-build nodes'
@@ -162,15 +162,15 @@ siprec:
 
 # The cluster tests that are too long for `make test`. `--test start` builds the executable.
 cluster:
-	@scripts/install build test
+	@scripts/install build test s3
 	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test cluster -- --ignored --nocapture --test-threads 1 --skip figure_ $(ARGS)
 
 # All tasks of the console in Chromium. TASKS=a,b selects tasks by part of their name.
 console:
-	@scripts/install build test
+	@scripts/install build test console
 	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
-	cargo test --workspace --test start --test console -- --ignored --nocapture daily_tasks $(ARGS)
+	cargo test --workspace --test start --test console -- --ignored --nocapture --test-threads 1 daily_tasks $(if $(TASKS),,deployment::) $(ARGS)
 
 # TANDEM_PICTURES=DIR keeps pictures of the dashboards.
 incidents:

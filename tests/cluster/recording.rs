@@ -125,6 +125,22 @@ fn recording_has_each_leg_through_notice_pause_hold_and_transfer() {
 }
 
 #[test]
+fn recording_on_disk_is_served_while_the_bucket_fails() {
+    let lab = Lab::shared();
+    // Nothing listens at this address of the test.
+    let bucket = format!("url = 'http://{}:9000/calls'\naccess_key = 'a'\nsecret_key = 's'", lab.host(30));
+    let tables = tables(&lab, "", &[(10, "record = true"), (20, "")]);
+    let node = Node::start_with(&lab, &tables, &format!("[recording]\nreserve_mb = 0\n[recording.s3]\n{bucket}"));
+    let [caller, callee] = [10, 20].map(|host| party(&lab, host, Pcma));
+    assert_eq!(caller.call(&node.sip(), &number_of(20)), 200);
+    let recording = Recording::of_live_call(&node.url());
+    hear_each_other([(&caller, 10), (&callee, 20)]);
+    assert_eq!(caller.hang_up(), 200);
+    wait_until("the audio is served", WAIT, || recording.tones() == [[tone_of(10)], [tone_of(20)]]);
+    assert!(String::from_utf8_lossy(&recording.get("", &[]).1).contains(r#""missing":[{"node":"bucket""#));
+}
+
+#[test]
 fn failed_storage_ends_only_calls_whose_recording_is_required() {
     let lab = Lab::shared();
     // A bucket that never answers, and a disk that has less room than the reserve.

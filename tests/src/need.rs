@@ -48,6 +48,10 @@ pub enum Tool {
     Postgres,
     /// The ClickHouse engine and a mock Kafka broker, as Python packages.
     SinkPeers,
+    /// An S3 server.
+    Minio,
+    /// nginx, curl and an OpenID provider.
+    WebPeers,
     /// Receives mail.
     Smtp,
 }
@@ -70,6 +74,8 @@ impl Tool {
             Self::Namespaces => "network namespaces (ip, nft, /dev/net/tun), and root for them",
             Self::Keepalived => "keepalived",
             Self::Nsd => "nsd",
+            Self::WebPeers => "nginx, curl and oidc-provider",
+            Self::Minio => "minio",
             Self::Smtp => "aiosmtpd",
             Self::Postgres => "postgresql",
             Self::SinkPeers => "chdb-core and confluent-kafka",
@@ -80,10 +86,14 @@ impl Tool {
     fn parts(self) -> &'static str {
         if self == Self::Linphone {
             "week"
+        } else if self == Self::WebPeers {
+            "test console"
         } else if matches!(self, Self::Keepalived | Self::Nsd) {
             "network"
         } else if self == Self::SinkPeers {
             "sinks"
+        } else if self == Self::Minio {
+            "s3"
         } else {
             USUAL
         }
@@ -99,8 +109,13 @@ impl Tool {
                 program("chromium").is_some()
                     && ["sip.js", "axe-core"].iter().all(|name| browser::npm_package(name).is_dir())
             }
+            Self::WebPeers => {
+                ["/usr/sbin/nginx", "curl"].iter().all(|name| program(name).is_some())
+                    && browser::npm_package("oidc-provider").is_dir()
+            }
             Self::Wire => program("tshark").is_some() && is_root(),
             Self::Dpkg => program("dpkg-deb").is_some() && is_root(),
+            Self::Minio => minio().is_some(),
             Self::Mount => Volume::can_be_mounted(),
             Self::World => page::has_world(),
             Self::Namespaces => network::is_available(),
@@ -165,6 +180,13 @@ pub fn program(name: &str) -> Option<PathBuf> {
 pub fn postgres_programs() -> Option<PathBuf> {
     let versions = std::fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
     versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").is_file()).max()
+}
+
+/// The MinIO server that `scripts/install s3` has installed, or else one on the path.
+#[must_use]
+pub fn minio() -> Option<PathBuf> {
+    let installed = std::env::var_os("TANDEM_MINIO").map(|folder| PathBuf::from(folder).join("bin/minio"));
+    installed.filter(|file| file.is_file()).or_else(|| program("minio"))
 }
 
 /// The Python interpreter of the tests' virtual environment.

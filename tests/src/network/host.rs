@@ -32,6 +32,18 @@ impl Host {
         host
     }
 
+    /// Runs `work` on a new host that has only its loopback interface, and this file as `/etc/hosts`.
+    pub fn isolated(hosts: &std::path::Path, work: impl FnOnce() + Send) {
+        let host = Self::create();
+        host.enter(|| {
+            // SAFETY: takes no pointer and affects only this thread, which ends with `work`.
+            let status = unsafe { libc::unshare(libc::CLONE_NEWNS) };
+            assert_eq!(status, 0, "unshare: {}", Error::last_os_error());
+            host.run(&format!("mount --make-rprivate /\nmount --bind '{}' /etc/hosts", hosts.display()));
+            work();
+        });
+    }
+
     /// Runs `work` on this host and returns its result.
     pub fn enter<R: Send>(&self, work: impl FnOnce() -> R + Send) -> R {
         let inside = || {

@@ -16,7 +16,7 @@ pub struct Recording {
     pub duration_ms: u64,
     /// The parts that are silent because they were not recorded, in order.
     pub gaps: Vec<RecordingGap>,
-    /// The nodes that did not respond, and may have parts of it.
+    /// The nodes, or the `bucket`, that did not respond and may have parts of it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<Missing>,
 }

@@ -4,10 +4,6 @@ use crate::destination::Destination;
 use recordings::{Bucket, S3Config};
 use serde::Deserialize;
 use std::path::PathBuf;
-use std::time::Duration;
-
-/// The longest wait for the upload of a chunk.
-const PUT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where and how often a node backs up its cluster.
 #[derive(Clone, Debug, Deserialize)]
@@ -42,8 +38,9 @@ impl Config {
             (Some(path), None) if path.is_absolute() => Ok(Destination::Directory(path.clone())),
             (Some(_), None) => Err(("backup.directory", "must be an absolute path".to_owned())),
             (None, Some(s3)) => match Bucket::new(s3) {
-                Ok(bucket) => Ok(Destination::Bucket(Box::new(bucket.with_put_timeout(PUT_TIMEOUT)))),
+                Ok(bucket) => Ok(Destination::Bucket(Box::new(bucket))),
                 Err(("recording.s3.ca", what)) => Err(("backup.s3.ca", what)),
+                Err(("recording.s3.access_key", what)) => Err(("backup.s3.access_key", what)),
                 Err((_, what)) => Err(("backup.s3.url", what)),
             },
             (Some(_), Some(_)) | (None, None) => {

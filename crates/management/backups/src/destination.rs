@@ -1,6 +1,7 @@
 //! The objects of a directory or bucket, by key. Every error names its object.
 
-use recordings::Bucket;
+use recordings::{Bucket, Removal};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -25,10 +26,31 @@ impl Destination {
         self.access(key, |path| fs::read(path), |bucket| bucket.read(key))
     }
 
-    pub(crate) fn remove(&self, key: &str) -> io::Result<()> {
-        // Removing the directory fails unless it is empty.
-        let remove = |path: &Path| fs::remove_file(path).map(|()| drop(path.parent().map(fs::remove_dir)));
-        self.access(key, remove, |bucket| bucket.remove(key))
+    /// Deletes the objects of a folder whose names are `unwanted`, with all their versions.
+    pub(crate) fn remove(&self, folder: &str, unwanted: impl Fn(&str) -> bool) -> io::Result<Removal> {
+        let start = format!("{folder}/");
+        match self {
+            Self::Directory(root) => {
+                for name in self.list(folder)?.iter().filter(|name| unwanted(name)) {
+                    let key = format!("{start}{name}");
+                    fs::remove_file(root.join(&key)).map_err(|error| self.error(&key, error))?;
+                }
+                // This fails unless the directory is empty.
+                let _ = fs::remove_dir(root.join(folder));
+                Ok(Removal::Complete)
+            }
+            Self::Bucket(bucket) => {
+                let mut versions = bucket.versions(&start, |_| true).map_err(|error| self.error(folder, error))?;
+                versions.retain(|it| it.key.strip_prefix(&start).is_some_and(&unwanted));
+                bucket.remove(&versions).map_err(|error| self.error(folder, error))
+            }
+        }
+    }
+
+    /// The keys below a folder that have a delete marker.
+    pub(crate) fn hidden(&self, folder: &str) -> io::Result<BTreeSet<String>> {
+        let versions = self.access(folder, |_| Ok(Vec::new()), |it| it.versions(&format!("{folder}/"), |_| true))?;
+        Ok(versions.into_iter().filter(|it| it.is_marker).map(|it| it.key).collect())
     }
 
     /// The names in a folder; none if it does not exist.
@@ -44,12 +66,11 @@ impl Destination {
         &self,
         key: &str,
         on_disk: impl FnOnce(&Path) -> io::Result<T>,
-        in_bucket: impl Fn(&Bucket) -> io::Result<T>,
+        in_bucket: impl FnOnce(&Bucket) -> io::Result<T>,
     ) -> io::Result<T> {
         let result = match self {
             Self::Directory(root) => on_disk(&root.join(key)),
-            // S3 fails a small share of all requests, and a backup makes thousands.
-            Self::Bucket(bucket) => in_bucket(bucket).or_else(|_| in_bucket(bucket)).or_else(|_| in_bucket(bucket)),
+            Self::Bucket(bucket) => in_bucket(bucket),
         };
         result.map_err(|error| self.error(key, error))
     }

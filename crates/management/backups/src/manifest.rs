@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 pub(crate) const FORMAT: u32 = 1;
-const FOLDER: &str = "manifests";
+pub(crate) const FOLDER: &str = "manifests";
 
 /// The list of a backup's files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -113,10 +113,6 @@ impl Manifest {
         let json = serde_json::to_string(self)? + "\n";
         destination
             .write(&format!("{FOLDER}/{}", self.id()), format!("{}\n{json}", checksum(json.as_bytes())).as_bytes())
-    }
-
-    pub(crate) fn remove(destination: &Destination, id: &str) -> io::Result<()> {
-        destination.remove(&format!("{FOLDER}/{id}"))
     }
 
     /// The backup's ID, such as `3f9a01c2-fra-1-000042`.

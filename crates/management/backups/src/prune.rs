@@ -2,14 +2,16 @@
 
 use crate::chunks::is_chunk;
 use crate::destination::Destination;
-use crate::manifest::{Day, Manifest};
+use crate::manifest::{Day, FOLDER, Manifest, parse_id};
+use recordings::Removal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 /// Keeps the last `keep` backups of a series. It must not run while a backup of that series is made.
 ///
 /// # Errors
-/// The destination has failed, or a kept backup is unreadable, so that it is unknown which chunks it needs.
+/// The destination has failed, or a kept backup is unreadable, so that it is unknown which chunks it needs. Or a
+/// bucket has only hidden what it protects, which a later run deletes.
 pub fn prune(destination: &Destination, series: &str, keep: usize) -> io::Result<()> {
     let ids = Manifest::ids(destination, Some(series))?;
     let (dropped, kept) = ids.split_at(ids.len().saturating_sub(keep.max(1)));
@@ -19,30 +21,37 @@ pub fn prune(destination: &Destination, series: &str, keep: usize) -> io::Result
     let kept = kept.iter().map(|id| Manifest::load(destination, id)).collect::<io::Result<Vec<_>>>()?;
     let days: BTreeMap<_, &Day> =
         kept.iter().flat_map(|it| &it.days).map(|day| ((day.start, day.index.clone()), day)).collect();
-    let mut changed = BTreeMap::new();
+    let mut changed = BTreeSet::new();
     for id in dropped {
         let old = Manifest::load(destination, id).unwrap_or_default().days.into_iter();
         changed.extend(
-            old.filter(|day| !days.contains_key(&(day.start, day.index.clone())))
-                .map(|day| (day.start, day.folder(series))),
+            old.filter(|day| !days.contains_key(&(day.start, day.index.clone()))).map(|day| day.folder(series)),
         );
-        Manifest::remove(destination, id)?;
     }
-    for (start, folder) in changed {
+    let is_dropped = |id: &str| parse_id(id).is_some_and(|(of, number)| of == series && number < kept[0].number);
+    // A manifest is written after its chunks, so its lock ends last.
+    if destination.hidden(FOLDER)?.iter().any(|key| key.rsplit('/').next().is_some_and(is_dropped)) {
+        changed.extend(destination.hidden(series)?.iter().filter_map(|key| Some(key.rsplit_once('/')?.0.to_owned())));
+        changed.retain(|folder| is_day(&folder[series.len()..]));
+    }
+    let mut removal = destination.remove(FOLDER, is_dropped)?;
+    for folder in changed {
         let mut needed = BTreeSet::new();
-        for day in days.values().filter(|day| day.start == start) {
+        for day in days.values().filter(|day| day.folder(series) == folder) {
             needed.extend(
                 day.load_index(destination, series)?.files().chain([&day.index]).flat_map(|file| file.0.clone()),
             );
         }
-        sweep(destination, &folder, &needed)?;
+        removal = removal.max(sweep(destination, &folder, &needed)?);
     }
     let needed = kept.iter().flat_map(|it| it.tables.0.iter().chain(&it.access.0)).cloned().collect();
-    sweep(destination, &kept[0].folder(), &needed)
+    removal.max(sweep(destination, &kept[0].folder(), &needed)?).ensure_complete()
 }
 
-fn sweep(destination: &Destination, folder: &str, needed: &BTreeSet<String>) -> io::Result<()> {
-    let names = destination.list(folder)?;
-    let mut unused = names.iter().filter(|name| is_chunk(name.trim_end_matches(".part")) && !needed.contains(*name));
-    unused.try_for_each(|name| destination.remove(&format!("{folder}/{name}")))
+fn is_day(folder: &str) -> bool {
+    folder.trim_start_matches('/').parse::<jiff::civil::Date>().is_ok()
+}
+
+fn sweep(destination: &Destination, folder: &str, needed: &BTreeSet<String>) -> io::Result<Removal> {
+    destination.remove(folder, |name| is_chunk(name.trim_end_matches(".part")) && !needed.contains(name))
 }

@@ -94,8 +94,10 @@ fn bucket_of(tables: &Tables) -> Option<S3Config> {
     Some(S3Config {
         url: row.s3_url.as_deref()?.to_owned(),
         region: row.s3_region.as_deref().unwrap_or(S3Config::REGION).to_owned(),
-        access_key: row.s3_access_key.as_deref()?.to_owned(),
-        secret_key: row.s3_secret_key.as_deref()?.to_owned(),
+        access_key: Some(row.s3_access_key.as_deref()?.to_owned()),
+        secret_key: Some(row.s3_secret_key.as_deref()?.to_owned()),
+        session_token: row.s3_session_token.as_deref().map(str::to_owned),
+        credentials_file: None,
         ca: None,
     })
 }

@@ -25,18 +25,22 @@ impl Default for Config {
 }
 
 /// An S3-compatible bucket.
-#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct S3Config {
-    /// `https://HOST/BUCKET`, optionally followed by a key prefix.
+    /// `https://HOST/BUCKET` or `https://BUCKET.HOST`, optionally followed by a key prefix.
     pub url: String,
     /// The region for which requests are signed.
     #[serde(default = "default_region")]
     pub region: String,
     /// The access key ID.
-    pub access_key: String,
+    pub access_key: Option<String>,
     /// The secret access key.
-    pub secret_key: String,
+    pub secret_key: Option<String>,
+    /// The session token of temporary keys.
+    pub session_token: Option<String>,
+    /// A JSON file with those three, instead. It is read for every request, so that they can be renewed.
+    pub credentials_file: Option<PathBuf>,
     /// A PEM file with the CAs of the server's certificate, instead of the system's.
     pub ca: Option<PathBuf>,
 }

@@ -1,5 +1,6 @@
 //! Recordings on this node's disk, as `CALL/NAME`. All methods block.
 
+use crate::bucket::for_each_call;
 use crate::object::is_call;
 use crate::{Name, Object};
 use primitives::clock::Wall;
@@ -64,15 +65,15 @@ impl Directory {
     /// Deletes the recordings that ended before `cutoff`. Files that are not ours are left alone.
     pub(crate) fn expire(&self, cutoff: Wall) -> io::Result<()> {
         let is_old = |time| time < UNIX_EPOCH + Duration::from_millis(cutoff.0);
-        for call in self.calls()? {
+        for_each_call(self.calls()?, |call| {
             // The files of a repaired or restored copy are younger than the recording.
-            let (folder, ended) = (self.root.join(&call), self.names(&call)?.iter().filter_map(Name::time).max());
+            let (folder, ended) = (self.root.join(call), self.names(call)?.iter().filter_map(Name::time).max());
             let is_abandoned = || fs::metadata(&folder).and_then(|it| it.modified()).is_ok_and(is_old);
             if ended.map_or_else(is_abandoned, |ended| ended < cutoff) {
-                self.delete(&call)?;
+                self.delete(call)?;
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Deletes a call's objects, including those that are written in part.

@@ -9,13 +9,13 @@ mod config;
 mod directory;
 mod object;
 mod recorder;
-mod signature;
+mod s3;
 mod store;
 mod timeline;
 
-pub use bucket::Bucket;
 pub use config::{Config, S3Config};
 pub use object::{Name, Object};
 pub use recorder::{Recorder, SEGMENT_MS};
+pub use s3::{Bucket, Removal, Version};
 pub use store::{Copier, Store};
 pub use timeline::{Gap, GapReason, Timeline};

@@ -1,8 +1,9 @@
 //! Decides where each object goes: to the bucket or else to two nodes' disks. It never blocks a call.
 
-use crate::bucket::{Bucket, CONNECTIONS};
+use crate::bucket::for_each_call;
 use crate::directory::Directory;
 use crate::object::is_call;
+use crate::s3::{Bucket, CONNECTIONS, Patience};
 use crate::{Config, Name, Object, Recorder, S3Config};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -34,7 +35,7 @@ pub type Copier = Box<dyn Fn(Object) -> BoxFuture<'static, Option<bool>> + Send 
 /// The recordings of one node, and its access to the bucket.
 pub struct Store {
     directory: Directory,
-    bucket: RwLock<Option<Arc<Bucket>>>,
+    bucket: RwLock<Option<Bucket>>,
     copier: Copier,
     /// The last upload failed, so new objects do not wait for the bucket.
     is_bucket_down: AtomicBool,
@@ -70,7 +71,7 @@ impl Store {
         let root = config.directory.clone().unwrap_or_else(|| data_dir.join("recordings"));
         Ok(Arc::new(Self {
             directory: Directory { root, reserve_mb: config.reserve_mb },
-            bucket: RwLock::new(config.s3.as_ref().map(Bucket::new).transpose()?.map(Arc::new)),
+            bucket: RwLock::new(config.s3.as_ref().map(Bucket::new).transpose()?),
             copier,
             is_bucket_down: AtomicBool::new(false),
             waiting: Arc::new(Semaphore::new(WAITING)),
@@ -85,15 +86,15 @@ impl Store {
     /// # Errors
     /// As [`Config::check`].
     pub fn set_bucket(&self, config: Option<&S3Config>) -> Result<(), (&'static str, String)> {
-        let bucket = config.map(Bucket::new).transpose()?.map(Arc::new);
+        let bucket = config.map(Bucket::new).transpose()?;
         // It is probed before calls depend on it.
         self.is_bucket_down.store(true, Ordering::Relaxed);
         *self.bucket.write() = bucket;
         Ok(())
     }
 
-    fn bucket(&self) -> Option<Arc<Bucket>> {
-        self.bucket.read().clone()
+    fn bucket(&self) -> Option<Bucket> {
+        self.bucket.read().as_ref().map(|bucket| bucket.with(Patience::USUAL))
     }
 
     /// Creates the recorder of a call, which may run on any thread. `on_loss` is called whenever an object could not be
@@ -232,12 +233,13 @@ impl Store {
 
     /// Deletes the recordings from before `cutoff`.
     pub async fn expire(self: &Arc<Self>, cutoff: Wall) {
-        if let Err(error) = self.blocking(move |store| store.directory.expire(cutoff)).await {
-            self.note_failure("disk", &error);
-        }
-        if let Err(error) = self.blocking(move |store| store.bucket().iter().try_for_each(|it| it.expire(cutoff))).await
-        {
-            self.note_failure("bucket", &error);
+        let on_disk = self.blocking(move |store| store.directory.expire(cutoff)).await;
+        let in_bucket = self.blocking(move |store| store.bucket().map_or(Ok(()), |it| it.expire(cutoff))).await;
+        for (storage, result) in [("disk", on_disk), ("bucket", in_bucket)] {
+            if let Err(error) = result {
+                metrics::counter!("tandem_recording_failures_total", "storage" => storage).increment(1);
+                tracing::warn!(storage, %error, "recording: failed to delete expired recordings; retrying later");
+            }
         }
     }
 
@@ -246,29 +248,28 @@ impl Store {
         self.bucket().is_none() && self.directory.calls().is_ok_and(|mut calls| calls.next().is_none())
     }
 
-    /// Deletes a call's recording from this node's disk and from the bucket. It blocks.
+    /// Erases recordings on this node's disk and in the bucket. Each gets [`Name::Erased`], unless this `deletes` them
+    /// and the storage allows that. It blocks.
     ///
     /// # Errors
-    /// The disk or the bucket fails.
-    pub fn delete(&self, call: &str) -> io::Result<()> {
-        self.directory.delete(call)?;
-        self.bucket().map_or(Ok(()), |bucket| bucket.delete_call(call))
-    }
-
-    /// Adds [`Name::Erased`] to a call's objects on this node's disk and in the bucket, if it has any. It blocks.
-    ///
-    /// # Errors
-    /// The disk or the bucket fails.
-    pub fn mark_erased(&self, call: &str) -> io::Result<()> {
-        let marker = Object { call: call.to_owned(), name: Name::Erased, content: Bytes::new() };
-        let lacks_marker = |names: Vec<Name>| !names.is_empty() && !names.contains(&Name::Erased);
-        if lacks_marker(self.directory.names(call)?) {
-            self.directory.put(&marker)?;
-        }
-        match self.bucket() {
-            Some(bucket) if lacks_marker(bucket.names(call)?) => bucket.put(&marker),
-            Some(_) | None => Ok(()),
-        }
+    /// The first failure. The other recordings have been erased, unless their storage is down.
+    pub fn erase(&self, calls: &BTreeSet<String>, deletes: bool) -> io::Result<()> {
+        let mark = |call: &str| Object { call: call.to_owned(), name: Name::Erased, content: Bytes::new() };
+        let lacks_mark = |names: Vec<Name>| !names.is_empty() && !names.contains(&Name::Erased);
+        let erase = |delete: &dyn Fn(&str) -> io::Result<()>, add_mark: &dyn Fn(&str) -> io::Result<()>| {
+            for_each_call(calls.iter().filter(|call| is_call(call)), |call| match deletes {
+                true => delete(call).or_else(|error| add_mark(call).and(Err(error))),
+                false => add_mark(call),
+            })
+        };
+        let disk = &self.directory;
+        let on_disk = erase(&|call| disk.delete(call), &|call| {
+            if lacks_mark(disk.names(call)?) { disk.put(&mark(call)) } else { Ok(()) }
+        });
+        let Some(bucket) = self.bucket() else { return on_disk };
+        on_disk.and(erase(&|call| bucket.delete_call(call), &|call| {
+            if lacks_mark(bucket.names(call)?) { bucket.put(&mark(call)) } else { Ok(()) }
+        }))
     }
 
     async fn upload_backlog(self: &Arc<Self>) -> io::Result<()> {
@@ -290,7 +291,7 @@ impl Store {
     }
 
     async fn upload(self: &Arc<Self>, job: impl FnOnce(&Bucket) -> io::Result<()> + Send + 'static) -> io::Result<()> {
-        let result = self.blocking(|store| job(store.bucket().as_deref().ok_or(ErrorKind::NotFound)?)).await;
+        let result = self.blocking(|store| job(store.bucket().as_ref().ok_or(ErrorKind::NotFound)?)).await;
         result.inspect_err(|error| {
             self.is_bucket_down.store(true, Ordering::Relaxed);
             self.note_failure("bucket", error);

@@ -1,13 +1,12 @@
 //! Recordings from frames to a WAV file, on disk and in a bucket.
 //!
-//! The bucket is a stand-in. To test a real server, set `TANDEM_TEST_BUCKET` to the URL of an empty bucket that accepts
-//! the access key `tandem` with the secret `tandem-secret`.
+//! The bucket is a stand-in. `tests/cluster/buckets.rs` tests a real server.
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use primitives::clock::Wall;
 use recordings::{Config, Gap, GapReason, Name, Object, Recorder, S3Config, Store, Timeline};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::ops::Range;
@@ -119,11 +118,17 @@ async fn paused_audio_is_missing_only_for_the_account_that_paused() {
     }
 }
 
-/// A stand-in for S3 that lists two keys per page.
+/// A stand-in for S3 that lists two keys per page, and no versions. Like Object Lock, it requires checksums.
 #[derive(Default)]
 struct Bucket {
     objects: Mutex<BTreeMap<String, Vec<u8>>>,
     is_down: AtomicBool,
+    /// The next requests fail with these statuses; 0 closes the connection.
+    failures: Mutex<Vec<u16>>,
+    /// The keys that contain this cannot be deleted.
+    held: Option<&'static str>,
+    /// The target of the last request.
+    target: Mutex<String>,
 }
 
 impl Bucket {
@@ -143,36 +148,51 @@ impl Bucket {
         reader.read_exact(&mut body).ok()?;
         let mut words = head.first()?.split(' ');
         let (method, target) = (words.next()?, words.next()?.replace("%2F", "/"));
-        let is_up = !self.is_down.load(Ordering::Relaxed);
-        let content = is_up.then(|| self.perform(method, target.strip_prefix("/bucket")?, body)).flatten();
-        let (status, content) = content.map_or((503, Vec::new()), |content| (200, content));
+        self.target.lock().ok()?.clone_from(&target);
+        let (path, query) = target.strip_prefix("/bucket/")?.split_once('?')?;
+        let (status, content) = match self.failures.lock().ok()?.pop() {
+            Some(0) => return None,
+            Some(status) => (status, format!("<Error><Code>No</Code><Message>{query}</Message></Error>").into()),
+            None if self.is_down.load(Ordering::Relaxed) => (503, Vec::new()),
+            None if query.contains("versions=") => (403, Vec::new()),
+            None if method != "GET" && !head.iter().any(|line| line.starts_with("content-md5:")) => (400, Vec::new()),
+            None => self.perform(method, path, query, body).map_or((404, Vec::new()), |content| (200, content)),
+        };
         write!(stream, "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", content.len()).ok()?;
         stream.write_all(&content).ok()
     }
 
-    fn perform(&self, method: &str, target: &str, body: Vec<u8>) -> Option<Vec<u8>> {
+    fn perform(&self, method: &str, key: &str, query: &str, body: Vec<u8>) -> Option<Vec<u8>> {
         let mut objects = self.objects.lock().ok()?;
-        match (method, target.split_at(1)) {
-            ("GET", ("/", key)) => return objects.get(key).cloned(),
-            ("GET", (_, query)) => {
+        match (method, key) {
+            ("GET", "") => {
                 let value = |name| query.split('&').find_map(|pair| pair.strip_prefix(name)).unwrap_or_default();
-                let keys =
-                    objects.keys().filter(|key| key.starts_with(value("prefix=")) && ***key > *value("start-after="));
-                let keys: Vec<_> = keys.map(|key| format!("<Key>{key}</Key>")).collect();
-                let page = keys[..keys.len().min(2)].concat();
-                return Some(format!("<IsTruncated>{}</IsTruncated>{page}", keys.len() > 2).into());
+                let (prefix, after) = (value("prefix="), value("continuation-token="));
+                let keys = objects.keys().filter(|key| key.starts_with(prefix) && ***key > *after);
+                let keys: Vec<_> = keys.take(2).collect();
+                let page: Vec<_> = keys.iter().map(|key| format!("<Contents><Key>{key}</Key></Contents>")).collect();
+                let next = keys.get(1).map(|key| format!("<NextContinuationToken>{key}</NextContinuationToken>"));
+                let (has_more, rest) = (next.is_some(), next.unwrap_or_default() + &page.concat());
+                return Some(format!("<R><IsTruncated>{has_more}</IsTruncated>{rest}</R>").into());
             }
-            ("PUT", (_, key)) => drop(objects.insert(key.to_owned(), body)),
-            ("DELETE", (_, key)) => drop(objects.remove(key)),
+            ("GET", _) => return objects.get(key).cloned(),
+            ("PUT", _) => drop(objects.insert(key.to_owned(), body)),
+            _ if self.held.is_some_and(|held| String::from_utf8_lossy(&body).contains(held)) => {
+                return Some("<R><Error><Code>AccessDenied</Code></Error></R>".into());
+            }
             _ => objects.retain(|key, _| !String::from_utf8_lossy(&body).contains(&format!("<Key>{key}</Key>"))),
         }
         Some(Vec::new())
     }
 }
 
+fn settings(url: String) -> S3Config {
+    let (access_key, secret_key) = (Some("tandem".into()), Some("tandem-secret".into()));
+    S3Config { url, region: S3Config::REGION.into(), access_key, secret_key, ..S3Config::default() }
+}
+
 fn store(folder: &tempfile::TempDir, url: Option<String>, reserve_mb: u32) -> Arc<Store> {
-    let (access_key, secret_key) = ("tandem".into(), "tandem-secret".into());
-    let s3 = url.map(|url| S3Config { url, region: "us-east-1".into(), access_key, secret_key, ca: None });
+    let s3 = url.map(settings);
     let config = Config { s3, reserve_mb, keep_days: None, directory: None };
     Store::new(&config, folder.path(), Box::new(|_| Box::pin(async { None }))).expect("valid settings")
 }
@@ -212,7 +232,7 @@ async fn wait_for(store: &Arc<Store>, call: &str, wanted: [usize; 2]) {
 #[tokio::test]
 async fn bucket_keeps_recordings_until_they_expire() {
     let (folder, now) = (tempfile::tempdir().expect("a folder"), supervise::now().wall);
-    let url = std::env::var("TANDEM_TEST_BUCKET").unwrap_or_else(|_| Arc::new(Bucket::default()).serve());
+    let url = Arc::new(Bucket::default()).serve();
     let store = store(&folder, Some(url), 0);
     for (call, age_days) in [("1.1.1", 3), ("1.1.11", 2)] {
         record(&store, call, now.0 - age_days * DAY_MS);
@@ -234,11 +254,12 @@ async fn erased_recording_is_marked_or_deleted_on_disk_and_in_the_bucket() {
             record(&store, call, supervise::now().wall.0);
             wait_for(&store, call, objects(5)).await;
         }
-        store.mark_erased("1.1.1").expect("marked");
+        let erased = BTreeSet::from(["1.1.1".to_owned()]);
+        store.erase(&erased, false).expect("marked");
         wait_for(&store, "1.1.1", objects(6)).await;
         let names = [store.names_here("1.1.1".into()).await, store.names_in_bucket("1.1.1".into()).await];
         assert!(Timeline::new(names.into_iter().flat_map(|names| names.expect("listed"))).is_none());
-        store.delete("1.1.1").and_then(|()| store.mark_erased("1.1.1")).expect("deleted");
+        store.erase(&erased, true).and_then(|()| store.erase(&erased, false)).expect("deleted");
         wait_for(&store, "1.1.1", [0, 0]).await;
         wait_for(&store, "1.1.11", objects(5)).await;
     }
@@ -278,9 +299,51 @@ async fn disk_keeps_recordings_until_they_expire_and_other_files_for_ever() {
 #[test]
 fn invalid_bucket_url_is_refused_without_repeating_it() {
     for url in ["s3://bucket", "https://host", "https://key:hidden@host/b", "https://host/b?x", "https://host/b/../c"] {
-        let (region, access_key, secret_key) = Default::default();
-        let s3 = Some(S3Config { url: url.into(), region, access_key, secret_key, ca: None });
+        let s3 = Some(settings(url.into()));
         let (key, what) = Config { s3, ..Config::default() }.check().expect_err(url);
         assert!(key == "recording.s3.url" && !what.contains("hidden"), "{what}");
+    }
+}
+
+#[tokio::test]
+async fn protected_recording_holds_up_neither_expiry_nor_erasure_of_others() {
+    let (folder, now) = (tempfile::tempdir().expect("a folder"), supervise::now().wall);
+    let store = store(&folder, Some(Arc::new(Bucket { held: Some("1.1.1/"), ..Bucket::default() }).serve()), 0);
+    for (call, age_days) in [("1.1.1", 3), ("1.1.2", 3), ("1.1.3", 0)] {
+        record(&store, call, now.0 - age_days * DAY_MS);
+        wait_for(&store, call, [0, 5]).await;
+    }
+    store.expire(Wall(now.0 - DAY_MS)).await;
+    let error = store.erase(&["1.1.1", "1.1.3"].map(String::from).into(), true).expect_err("one is held");
+    assert_eq!(error.to_string(), "call 1.1.1: the bucket did not delete an object: AccessDenied");
+    wait_for(&store, "1.1.2", [0, 0]).await;
+    wait_for(&store, "1.1.3", [0, 0]).await;
+    assert!(store.names_in_bucket("1.1.1".into()).await.expect("listed").contains(&Name::Erased));
+}
+
+#[test]
+fn outages_are_retried_and_refusals_are_reported_without_the_signature() {
+    let server = Arc::new(Bucket::default());
+    let bucket = recordings::Bucket::new(&settings(server.serve())).expect("valid settings");
+    bucket.write("a", b"audio").expect("stored");
+    *server.failures.lock().unwrap() = vec![503, 0, 429];
+    assert_eq!(bucket.read("a").expect("the fourth attempt"), b"audio");
+    *server.failures.lock().unwrap() = vec![403];
+    let error = bucket.read("a").expect_err("one attempt").to_string();
+    assert!(error.contains("403") && !error.contains("X-Amz"), "{error}");
+}
+
+#[test]
+fn credentials_file_may_appear_later_and_is_read_for_each_request() {
+    let (folder, server) = (tempfile::tempdir().expect("a folder"), Arc::new(Bucket::default()));
+    let file = folder.path().join("keys.json");
+    let both = S3Config { credentials_file: Some(file.clone()), ..settings(server.serve()) };
+    assert!(matches!(recordings::Bucket::new(&both), Err(("recording.s3.access_key", _))));
+    let bucket = recordings::Bucket::new(&S3Config { access_key: None, secret_key: None, ..both }).expect("valid");
+    for token in ["first", "second"] {
+        let keys = format!(r#"{{"Version":1,"AccessKeyId":"a","SecretAccessKey":"s","SessionToken":"{token}"}}"#);
+        std::fs::write(&file, keys).expect("written");
+        bucket.write("a", b"").expect("stored");
+        assert!(server.target.lock().unwrap().contains(&format!("X-Amz-Security-Token={token}&")));
     }
 }

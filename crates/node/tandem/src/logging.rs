@@ -28,8 +28,8 @@ const USUAL: &str = "info";
 /// Maximum log levels of libraries, unless they are named explicitly. ractor opens an unused span around every actor
 /// poll. openraft reports an unreachable peer several times per second, which the mesh logs once. stun_types and
 /// rtc_dtls warn about any packet from unknown senders. rskafka logs every connection attempt, and the sink reports
-/// the failure itself. The gRPC stack logs every frame at DEBUG.
-const LIBRARIES: [(&str, LevelFilter); 10] = [
+/// the failure itself. The gRPC stack logs every frame at DEBUG. ureq logs URLs and bytes with credentials at TRACE.
+const LIBRARIES: [(&str, LevelFilter); 11] = [
     ("h2", LevelFilter::WARN),
     ("hyper", LevelFilter::WARN),
     ("tonic", LevelFilter::WARN),
@@ -39,6 +39,7 @@ const LIBRARIES: [(&str, LevelFilter); 10] = [
     ("openraft", LevelFilter::ERROR),
     ("stun_types", LevelFilter::ERROR),
     ("rtc_dtls", LevelFilter::ERROR),
+    ("ureq", LevelFilter::WARN),
     ("rskafka", LevelFilter::OFF),
 ];
 
@@ -119,6 +120,7 @@ mod tests {
             assert!(is_logged(wanted, "ractor", tracing::Level::WARN), "{wanted}");
         }
         assert!(is_logged("info,openraft=debug", "openraft::core", tracing::Level::DEBUG));
+        assert!(["ureq::run", "ureq_proto::util"].iter().all(|it| !is_logged("trace", it, tracing::Level::TRACE)));
         assert!(!is_logged("off", "openraft::core", tracing::Level::ERROR));
         assert!(!is_logged("error", "ractor", tracing::Level::WARN));
     }

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 const DAYS: Syntax<u32> = number(0..=36_500).called("days").unit("days");
 /// The most bytes in a sink's name.
 const SINK_NAME: usize = 32;
+/// The most bytes in a session token. Those of Amazon are usually below 4,096.
+const SESSION_TOKEN: usize = 8192;
 
 table! {
     /// The [retention and storage](../operate/retention.md) of CDRs and recordings on all nodes. There can be only one.
@@ -26,7 +28,7 @@ table! {
         cdr_mask_days: Option<u32> = DAYS.optional(),
         /// Recordings are deleted after this many days. 0 keeps them for ever.
         recording_keep_days: Option<u32> = DAYS.optional(),
-        /// The S3 bucket for recordings: `https://HOST/BUCKET`, optionally followed by a key prefix.
+        /// The S3 bucket for recordings: `https://HOST/BUCKET` or `https://BUCKET.HOST`, optionally followed by a key prefix.
         s3_url: Option<Name> = TEXT.read_by(bucket_url).optional(),
         /// The bucket's region, if it is not `us-east-1`.
         s3_region: Option<Name> = TEXT.optional(),
@@ -38,6 +40,9 @@ table! {
         /// those erased earlier. Otherwise they are kept until they expire, but not served.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         delete_erased_recordings: bool = FLAG.or(false).since(16),
+        /// The session token of temporary keys. Change it together with both keys before it expires.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        s3_session_token: Option<Name> = PASSWORD.read_by(session_token).optional().since(17),
     }
 }
 
@@ -61,10 +66,18 @@ fn check_storage(row: &Storage, fields: &Fields<'_, '_>) {
         );
     }
     let needed = ["s3_url", "s3_access_key", "s3_secret_key"];
-    let given = needed.into_iter().chain(["s3_region"]).find(|key| fields.has(key));
+    let given = needed.into_iter().chain(["s3_region", "s3_session_token"]).find(|key| fields.has(key));
     if let Some((given, missing)) = given.zip(needed.into_iter().find(|key| !fields.has(key))) {
         fields.wrong(given, &format!("`{given}` needs `{missing}`"), "write the bucket's URL and both of its keys");
     }
+}
+
+fn session_token(value: &Value<'_>) -> Read<Name> {
+    let token = text(value)?;
+    if (1..=SESSION_TOKEN).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Ok(token.into());
+    }
+    problem(value, "it is not a session token", "write up to 8,192 characters, without spaces or line breaks")
 }
 
 fn bucket_url(value: &Value<'_>) -> Read<Name> {
@@ -74,13 +87,15 @@ fn bucket_url(value: &Value<'_>) -> Read<Name> {
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
     };
     let is_valid = |(host, path): (&str, &str)| {
-        !host.contains('@') && split_host_port(host).is_some() && path.trim_end_matches('/').split('/').all(is_plain)
+        let is_domain = host.contains('.') && host.contains(|sign: char| sign.is_ascii_alphabetic());
+        let has_bucket = if path.is_empty() { is_domain } else { path.trim_end_matches('/').split('/').all(is_plain) };
+        !host.contains('@') && split_host_port(host).is_some() && has_bucket
     };
     let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
-    if url.len() <= 256 && rest.and_then(|rest| rest.split_once('/')).is_some_and(is_valid) {
+    if url.len() <= 256 && rest.map(|rest| rest.split_once('/').unwrap_or((rest, ""))).is_some_and(is_valid) {
         return Ok(url.into());
     }
-    problem(value, "it is not the URL of a bucket", "write https://HOST/BUCKET or https://HOST/BUCKET/PREFIX")
+    problem(value, "it is not the URL of a bucket", "write https://HOST/BUCKET or https://BUCKET.HOST, and any /PREFIX")
 }
 
 words! {

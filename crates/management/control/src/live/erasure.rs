@@ -57,18 +57,8 @@ fn sweep(history: &dyn cdr::Store, store: &recordings::Store, since: Wall, delet
     if store.is_unused() {
         return Ok(());
     }
-    cdr::scan(
-        history,
-        Filter { number: Some(cdr::ERASED.to_owned()), since: Some(since), ..Filter::default() },
-        |row| {
-            if row.get(Column::Recording).is_empty() || !row.has_erased_party() {
-                return Ok(());
-            }
-            let call = row.get(Column::CallId);
-            let result = if deletes { store.delete(call) } else { store.mark_erased(call) };
-            result.map_err(|error| cdr::Error::Unavailable(format!("call {call}: {error}")))
-        },
-    )
+    let calls = cdr::erased_recordings(history, since)?;
+    store.erase(&calls, deletes).map_err(|error| cdr::Error::Unavailable(error.to_string()))
 }
 
 impl Control {
@@ -96,22 +86,13 @@ impl Control {
         redaction.has_erasures() && redaction.is_mentioned(&serde_json::json!(call).to_string(), started)
     }
 
-    /// Whether a party has been erased from a call's CDRs.
+    /// Whether a party has been erased from the CDRs of a call, or of one that shared its audio.
     pub(super) async fn has_erased_party(&self, call: &str) -> Result<bool, Problem> {
         if !self.local.history.redaction().has_erasures() {
             return Ok(false);
         }
-        let (history, filter) =
-            (self.local.history.clone(), Filter { call_id: Some(call.to_owned()), ..Filter::default() });
-        blocking(move || {
-            let mut is_erased = false;
-            let scanned = cdr::scan(&history, filter, |row| {
-                is_erased |= row.has_erased_party();
-                Ok(())
-            });
-            scanned.map(|()| is_erased).map_err(problem)
-        })
-        .await
+        let (history, call) = (self.local.history.clone(), call.to_owned());
+        blocking(move || Ok(cdr::Conversation::of(&history, &call).map_err(problem)?.has_erased_party)).await
     }
 }
 

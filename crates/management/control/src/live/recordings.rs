@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use supervise::Service;
 use switch::{Parts, PauseOutcome};
 
@@ -20,6 +21,9 @@ use switch::{Parts, PauseOutcome};
 const COPY_ATTEMPTS: usize = 2;
 /// The most objects of a recording that are listed from one node: three days of audio.
 const OBJECTS: usize = 100_000;
+/// How long a request waits for the bucket's listing, and how long if the disks have the recording too.
+const BUCKET_WAIT: Duration = Duration::from_secs(12);
+const SHORT_BUCKET_WAIT: Duration = Duration::from_secs(3);
 
 impl Control {
     /// Sets up this node's storage of recordings. The returned service uploads them.
@@ -44,16 +48,28 @@ impl Control {
         let question = |after, _| Question::RecordingNames { call: call.clone(), after };
         let read = |reply| if let Answer::RecordingNames(page) = reply { Some(page) } else { None };
         // The disks first, because objects move from there to the bucket.
-        let Heard { replies, missing } = self.gather(OBJECTS, question, read).await?;
-        let in_bucket = store.names_in_bucket(call.clone()).await.map_err(|error| {
-            Problem::new(503, format!("the bucket of recordings cannot be read: {error}")).hint("check [recording.s3]")
-        })?;
-        let mut holders: BTreeMap<Name, Vec<NodeId>> = in_bucket.into_iter().map(|name| (name, Vec::new())).collect();
+        let Heard { replies, mut missing } = self.gather(OBJECTS, question, read).await?;
+        let mut holders = BTreeMap::<Name, Vec<NodeId>>::new();
         for (node, page) in replies {
             page.rows
                 .iter()
                 .filter_map(|name| Name::parse(name))
                 .for_each(|it| holders.entry(it).or_default().push(node));
+        }
+        let is_on_disk = holders.keys().any(|name| matches!(name, Name::Start(_)));
+        let wait = if is_on_disk { SHORT_BUCKET_WAIT } else { BUCKET_WAIT };
+        // A task of its own keeps its place among the store's threads after the timeout.
+        let (lister, listed) = (Arc::clone(store), call.clone());
+        let listing = tokio::time::timeout(wait, supervise::spawn(async move { lister.names_in_bucket(listed).await }));
+        match listing.await.ok().and_then(Result::ok).unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(names) => names.into_iter().for_each(|name| _ = holders.entry(name).or_default()),
+            Err(_) if is_on_disk => {
+                missing.push(api::Missing { node: "bucket".to_owned(), site: String::new(), why: "down".to_owned() });
+            }
+            Err(error) => {
+                let what = format!("the bucket of recordings cannot be read: {error}");
+                return Err(Problem::new(503, what).hint("check [recording.s3]"));
+            }
         }
         let Some(timeline) = Timeline::new(holders.keys().cloned()) else {
             return self.not_found(&call, self.numbered(missing)).map(|()| None);
