@@ -119,6 +119,9 @@ impl List for NumberList {
                     _ => {}
                 }
             }
+            if row.to == was.to && row.account == was.account {
+                row.original_to.clone_from(&was.original_to);
+            }
         }
     }
 
@@ -262,6 +265,7 @@ impl NumberForm {
             emergency_address: emergency_address?,
             location: None,
             recording: None,
+            original_to: None,
             by_reason: (by_reason != ByReason::default()).then(|| by_reason.into()),
         })
     }

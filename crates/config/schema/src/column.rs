@@ -75,12 +75,27 @@ pub struct ValueType {
     pub unit: Option<&'static str>,
     /// The table whose rows the value names.
     pub table: Option<&'static str>,
+    /// How the value names a row whose owner must be that of its own row.
+    pub refers: Option<Refers>,
     /// Whether the value may contain commas and spaces.
     pub is_free_text: bool,
     /// Whether the API never returns the value.
     pub is_secret: bool,
     /// Whether the value is or may contain a secret.
     pub is_sensitive: bool,
+}
+
+/// How a value names another row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Refers {
+    /// It is the name of a row of this table.
+    Table(&'static str),
+    /// It is a destination. Anyone may call a `number:`, so that names no row.
+    Destination,
+    /// It is a caller ID, which must be a DID.
+    CallerId,
+    /// It is a phone number, which may be a DID.
+    Number,
 }
 
 /// The JSON type of a column, or of the items of a list.
@@ -182,6 +197,7 @@ impl ValueType {
             format: None,
             unit: None,
             table: None,
+            refers: None,
             is_free_text: false,
             is_secret: false,
             is_sensitive: false,

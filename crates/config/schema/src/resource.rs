@@ -3,16 +3,24 @@
 //! Rows are read by the TOML readers and written by the TOML exporter, so a new table or column needs no code here.
 
 mod address;
+mod customer;
 mod edit;
 mod ownership;
 mod patch;
+mod reference;
 mod shown;
+mod sources;
 
+pub use customer::Nodes;
 pub use edit::{Action, Edit, Edited, Edits, MIN_PASSWORD};
 pub use ownership::{Audience, Permits};
 pub use shown::{INLINE_ROWS, Shown};
+pub use sources::Decision;
 
 use serde::{Deserialize, Serialize};
+
+/// What a customer sees of a destination outside its account.
+pub const MASKED: &str = "other";
 
 /// Why an edit is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

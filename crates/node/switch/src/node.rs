@@ -396,6 +396,7 @@ fn assemble(
     let contexts = Arc::new(Contexts::new(tables.clone(), Arc::clone(&locals)));
     let listeners: Vec<_> =
         transports.locals().into_iter().flat_map(|(_, bound, advertised)| [bound, advertised]).collect();
+    tables.set_listeners(listeners.iter().map(std::net::SocketAddr::ip).collect());
     let guard = Arc::new(Guard::new(options.destinations.clone(), &listeners, &options.media));
     let outlet = Arc::new(Outlet {
         guard: Arc::clone(&guard),

@@ -78,6 +78,11 @@ impl<T: Stored> Field<T> {
         }
     }
 
+    /// Stores a rarely set value on the heap.
+    pub(crate) fn boxed(self) -> Field<Box<T>> {
+        self.convert::<Box<T>>(|value, _| Some(Box::new(value)), |value| T::clone(value))
+    }
+
     /// Reads the key only if `applies`, so that two fields can share it.
     pub(crate) fn only_if(self, applies: fn(&Fields<'_, '_>) -> bool) -> Self {
         let read = self.read;

@@ -1,6 +1,7 @@
-//! Collects the keys of a row as TOML, and the protocol versions that they need.
+//! Collects the keys of a row as TOML, the protocol versions that they need, and the rows that they name.
 
-use super::{Column, Exported};
+use super::{Column, Exported, Refers};
+use std::borrow::Cow;
 use std::fmt::Write;
 
 /// The keys of a row.
@@ -8,6 +9,8 @@ use std::fmt::Write;
 pub(crate) struct Output {
     pub(crate) entries: Vec<Entry>,
     pub(crate) additions: Vec<Addition>,
+    /// The field and the text of each value that names another row.
+    pub(crate) references: Vec<(Cow<'static, str>, Refers, String)>,
 }
 
 /// A key and its value as TOML.

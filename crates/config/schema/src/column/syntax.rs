@@ -3,7 +3,7 @@
 use super::field::{Field, Stored};
 use super::output::{Output, masked_url, quote};
 use super::value::{self, Read, Value};
-use super::{Column, Type, ValueType};
+use super::{Column, Refers, Type, ValueType};
 use crate::country::Country;
 use crate::digits::{E164, Prefix};
 use crate::hours::Hours;
@@ -95,7 +95,7 @@ pub(crate) fn linked_keyword<T: Keyword + Display>(link: &'static str) -> Syntax
 
 /// The name of a row of another table. The console links to that row; `validate` must check that it exists.
 pub(crate) const fn name_of(table: &'static str) -> Syntax<Name> {
-    Syntax { value: ValueType { table: Some(table), ..NAME.value }, ..NAME }
+    Syntax { value: ValueType { table: Some(table), ..NAME.value }, ..NAME }.refers(Refers::Table(table))
 }
 
 impl<T> Syntax<T> {
@@ -120,6 +120,12 @@ impl<T> Syntax<T> {
     /// Replaces the parser, and keeps the description.
     pub(crate) const fn read_by(self, read: fn(&Value<'_>) -> Read<T>) -> Self {
         Self { read: Parser::Plain(read), ..self }
+    }
+
+    /// The value names another row, which must not be another account's.
+    pub(crate) const fn refers(mut self, how: Refers) -> Self {
+        self.value.refers = Some(how);
+        self
     }
 
     /// Sets the JSON Schema format.
@@ -220,6 +226,7 @@ impl<T: Stored> Syntax<T> {
 }
 
 fn put(output: &mut Output, column: &Column, text: String, masked: Option<String>) {
+    output.references.extend(column.value.refers.map(|how| (column.key.into(), how, text.clone())));
     output.put(column, if matches!(column.kind(), Type::Text) { quote(&text) } else { text }, masked);
 }
 

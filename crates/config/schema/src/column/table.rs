@@ -179,8 +179,11 @@ pub(crate) fn nested<T: Declared>() -> Field<T> {
 }
 
 fn write_table<T: Declared>(column: &Column, row: &T, output: &mut Output) {
-    let start = output.entries.len();
+    let (start, known) = (output.entries.len(), output.references.len());
     row.write(output);
+    for (field, ..) in &mut output.references[known..] {
+        *field = if column.is_list { column.key.into() } else { format!("{}.{field}", column.key).into() };
+    }
     output.put_table(column, start);
 }
 

@@ -260,10 +260,8 @@ impl Edits {
             }
         }
         if self.audience.is_customer() {
-            self.check_before_parsing(kind, old.clone(), new.clone())?;
-        }
-        if self.audience.is_customer() {
             tables.unmask(was, &self.audience, &mut new);
+            self.check_before_parsing(kind, old.clone(), new.clone())?;
         }
         let mut rows = read(tables, kind, key.parent(), new)?;
         let Some(now) = rows.first_mut().filter(|now| now.key() == key) else {

@@ -1,22 +1,16 @@
 //! What belongs to an account, and what its customer may see and change.
 
-use super::{Code, Refusal};
-use crate::column::CustomerAccess;
+use super::reference::{Reference, target_of};
+use super::{Code, MASKED, Refusal};
+use crate::column::{CustomerAccess, Refers};
 use crate::digits::E164;
 use crate::row::{Kind, Row, RowKey, all_columns};
-use crate::rows::{Cidr, Destination, Name, Trunk};
+use crate::rows::{Destination, Name};
 use crate::tables::{Tables, Term};
 use crate::validate::MAX_FAULTS;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::LazyLock;
-
-/// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
-const WIDEST_BLOCK: (u8, u8) = (24, 48);
-const MOST_BLOCKS: usize = 64;
-
-/// The fewest digits of a number that a customer may forward to. Shorter ones are emergency or service numbers.
-const FEWEST_DIGITS: usize = 7;
 
 /// The party on whose behalf rows are read or edited.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -108,14 +102,15 @@ pub(super) fn hide(audience: &Audience, row: &mut Value) {
 
 impl Tables {
     /// Checks that the change to `after` takes no row from its account, and adds no reference to another account's
-    /// numbers, users or trunks. With `hosted_callers`, a new caller ID must also be one of the account's DIDs.
+    /// rows. With `hosted_callers`, a new caller ID must also be one of the account's DIDs.
     ///
     /// # Errors
     /// Returns up to a hundred violations.
     pub fn check_ownership(&self, after: &Self, permits: Permits, hosted_callers: bool) -> Result<(), Vec<Refusal>> {
         let mut check = Check { before: self, after, permits, hosted_callers, found: Vec::new() };
         self.steps(after, |step| {
-            if let Some(row) = step.row().filter(|row| row.account().is_some() || caller(row).is_some()) {
+            let is_checked = |row: &&Row| row.account().is_some() || matches!(row, Row::User(_) | Row::Trunk(_));
+            if let Some(row) = step.row().filter(is_checked) {
                 check.row(row);
             }
         });
@@ -128,7 +123,8 @@ impl Tables {
         let users = self.users().find(term).cloned().map(Row::User);
         let rows = users.chain(self.trunks().find(term).cloned().map(Row::Trunk));
         let refusal = |row: Row| {
-            let (key, (field, _)) = (row.key(), caller(&row)?);
+            let (key, references) = (row.key(), row.references());
+            let field = references.into_iter().find(|reference| reference.how == Refers::CallerId)?.field;
             let what = format!("`{number}` is still used by `{field}` of {key}");
             let hint = "change that row first, or add `allow_foreign=true` to keep the caller ID";
             Some(Refusal::new(Code::InUse, what, hint).field(field).of_row(&key))
@@ -137,77 +133,21 @@ impl Tables {
         if found.is_empty() { Ok(()) } else { Err(found) }
     }
 
-    /// Checks the values that a customer sets. A row that does not exist gets the same answer as another account's.
-    pub(super) fn check_customer(&self, was: &Row, now: &Row) -> Result<(), Vec<Refusal>> {
-        let refusal = match (was, now) {
-            (Row::Number(was), Row::Number(now)) => {
-                let is_own = |to: &Destination| {
-                    matches!(to, Destination::Number(_)) || self.owner_of(to) == now.account.as_ref()
-                };
-                let mut added = now.destinations().filter(|new| !was.destinations().any(|old| old == *new));
-                added.find_map(|(field, to)| {
-                    if matches!(to, Destination::Number(number) if number.digits().len() < FEWEST_DIGITS) {
-                        let what = format!("a customer may not forward to a short or emergency number such as `{to}`");
-                        return Some(forbidden(what).field(field));
-                    }
-                    let what = format!("`{to}` is not a user or trunk of your account");
-                    let hint = "name one of your own, or `number:+…`";
-                    (!is_own(to)).then(|| Refusal::new(Code::Foreign, what, hint).field(field))
-                })
-            }
-            (Row::Trunk(was), Row::Trunk(now)) => {
-                self.source_problem(was, now).map(|refusal| refusal.field("ingress.from"))
-            }
-            _ => None,
-        };
-        refusal.map_or(Ok(()), |refusal| Err(vec![refusal]))
-    }
-
-    /// Rejects a source address block that overlaps another trunk's. The most specific block identifies a caller, so
-    /// such a block could take the other trunk's calls.
-    fn source_problem(&self, was: &Trunk, now: &Trunk) -> Option<Refusal> {
-        fn blocks(trunk: &Trunk) -> &[Cidr] {
-            trunk.ingress.as_ref().map_or(&[], |ingress| &ingress.from)
-        }
-        if blocks(now).is_empty() && !blocks(was).is_empty() {
-            return Some(forbidden("a customer may not remove all source addresses, which would allow any address"));
-        }
-        if blocks(now).len() > MOST_BLOCKS.max(blocks(was).len()) {
-            return Some(forbidden(format!("a customer may list at most {MOST_BLOCKS} blocks of addresses")));
-        }
-        let others =
-            self.trunks().values().filter(|other| other.account != now.account).flat_map(|other| blocks(other));
-        blocks(now).iter().filter(|block| !blocks(was).contains(block)).find_map(|block| {
-            let (widest, is_mapped) = match block.network() {
-                std::net::IpAddr::V4(_) => (WIDEST_BLOCK.0, false),
-                // `::/48` contains the IPv4-mapped addresses.
-                std::net::IpAddr::V6(address) => (WIDEST_BLOCK.1, address.segments()[0] == 0 && !address.is_loopback()),
-            };
-            if block.length() < widest {
-                return Some(forbidden(format!("{block} is wider than /{widest}")));
-            }
-            let overlaps = others.clone().any(|other| other.holds(block.network()) || block.holds(other.network()));
-            (overlaps || is_mapped).then(|| forbidden(format!("{block} is not available to your account")))
-        })
-    }
-
-    /// The row's fields as `audience` may see them, never including secrets. A customer's DID shows a destination
+    /// The row's fields as `audience` may see them, never including secrets. A customer's row shows a destination
     /// outside the account as `other`, because its name may be a carrier's or another customer's.
     #[must_use]
     pub fn to_json(&self, row: &Row, audience: &Audience) -> Value {
         let mut fields = row.to_public_json();
         hide(audience, &mut fields);
-        if let (Row::Number(number), Audience::Customer(account)) = (row, audience) {
-            let named = number.destinations().filter(|(_, to)| !matches!(to, Destination::Number(_)));
-            named
-                .filter(|(_, to)| self.owner_of(to) != Some(account))
-                .for_each(|(key, _)| fields[key] = "other".into());
-        }
-        if let (Row::Account(row), Audience::Customer(account)) = (row, audience)
-            && let Some(to) = row.divert.as_ref().filter(|to| !matches!(to, Destination::Number(_)))
-            && self.owner_of(to) != Some(account)
-        {
-            fields["divert"] = "other".into();
+        if let Audience::Customer(account) = audience {
+            for column in
+                row.key().kind().section().columns.iter().filter(|it| it.value.refers == Some(Refers::Destination))
+            {
+                let named = fields[column.key].as_str().and_then(|text| target_of(Refers::Destination, text));
+                if named.is_some_and(|named| self.account_of(&named).as_ref() != Some(account)) {
+                    fields[column.key] = MASKED.into();
+                }
+            }
         }
         if let (Row::Rate(rate), Audience::Customer(_), Value::Object(fields)) = (row, audience, &mut fields) {
             let conditions = rate.qualifier.conditions();
@@ -232,6 +172,34 @@ impl Tables {
         owners.any(|owner| owner != deck && (self.decks().contains_key(owner) || self.trunks().contains_key(owner)))
     }
 
+    pub(super) fn account_of(&self, key: &RowKey) -> Option<Name> {
+        self.get(key)?.account().cloned()
+    }
+
+    /// The rows that refer to a DID, user, trunk, group or menu.
+    fn referring_to(&self, key: &RowKey) -> Vec<Row> {
+        let mut rows = Vec::new();
+        let mut find = |term: Term<'_>| {
+            rows.extend(self.users().find(term).cloned().map(Row::User));
+            rows.extend(self.trunks().find(term).cloned().map(Row::Trunk));
+            rows.extend(self.numbers().find(term).cloned().map(Row::Number));
+            rows.extend(self.accounts().find(term).cloned().map(Row::Account));
+        };
+        if let RowKey::Trunk(name) = key {
+            find(Term::Recorder(name));
+        }
+        if let RowKey::Number(number) = key {
+            find(Term::Caller(*number));
+            find(Term::Callback(*number));
+        } else if let Ok(here) = format!("{}:{}", key.kind(), key.id()).parse::<Destination>() {
+            find(Term::LeadsTo(&here));
+            let (groups, menus) = (self.groups().values(), self.menus().values());
+            rows.extend(groups.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Group));
+            rows.extend(menus.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Menu));
+        }
+        rows
+    }
+
     /// The account of the user, trunk, group or menu that a destination names.
     #[must_use]
     pub fn owner_of(&self, to: &Destination) -> Option<&Name> {
@@ -244,26 +212,6 @@ impl Tables {
                 None
             }
         }
-    }
-}
-
-/// The caller ID that a row presents, with its field.
-fn caller(row: &Row) -> Option<(&'static str, E164)> {
-    if let Row::User(user) = row {
-        return Some(("caller", user.caller?));
-    }
-    let Row::Trunk(trunk) = row else { return None };
-    Some(("ingress.default_caller", trunk.ingress.as_ref()?.default_caller?))
-}
-
-/// The destinations to which a row sends calls, with their fields.
-#[allow(clippy::wildcard_enum_match_arm, reason = "only these rows belong to an account and receive calls")]
-fn destinations(row: &Row) -> Vec<(&'static str, &Destination)> {
-    match row {
-        Row::Number(row) => row.destinations().collect(),
-        Row::Group(row) => row.destinations().collect(),
-        Row::Menu(row) => row.destinations().collect(),
-        _ => Vec::new(),
     }
 }
 
@@ -291,48 +239,33 @@ impl Check<'_> {
                     .field("account"),
             );
         }
-        if has_new_owner || was.as_ref().and_then(caller) != caller(row) {
-            self.caller(row);
-        }
-        let kept = was.as_ref().filter(|_| !has_new_owner).map(destinations).unwrap_or_default();
-        self.destinations(row, |to| kept.iter().all(|(_, old)| *old != to));
-        if let Row::Number(number) = row {
-            if has_new_owner {
-                let term = Term::Caller(number.number);
-                after.users().find(term).for_each(|user| self.caller(&Row::User(user.clone())));
-                after.trunks().find(term).for_each(|trunk| self.caller(&Row::Trunk(trunk.clone())));
+        let kept = was.as_ref().filter(|_| !has_new_owner).map(Row::references).unwrap_or_default();
+        self.references(row, |new| !kept.iter().any(|old| old.how == new.how && old.target == new.target));
+        if has_new_owner {
+            for other in after.referring_to(&key) {
+                self.references(&other, |reference| reference.target == key);
             }
-        } else if has_new_owner && let Ok(here) = format!("{}:{}", key.kind(), key.id()).parse::<Destination>() {
-            let numbers = after.numbers().find(Term::LeadsTo(&here)).cloned().map(Row::Number);
-            let (groups, menus) = (after.groups().values(), after.menus().values());
-            let groups = groups.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Group);
-            let menus = menus.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Menu);
-            numbers.chain(groups).chain(menus).for_each(|row| self.destinations(&row, |to| *to == here));
         }
     }
 
-    fn caller(&mut self, row: &Row) {
-        let Some((field, number)) = caller(row) else { return };
-        let what = match (self.after.numbers().get(&number).and_then(|did| did.account.as_ref()), row.account()) {
-            (Some(owner), account) if Some(owner) != account => {
-                format!("caller ID {number} is a number of account `{owner}`")
-            }
-            (None, Some(account)) if self.hosted_callers => {
-                format!("caller ID {number} is not a number of account `{account}`")
-            }
-            _ => return,
-        };
-        self.foreign(&row.key(), field, what);
-    }
-
-    fn destinations(&mut self, row: &Row, is_new: impl Fn(&Destination) -> bool) {
-        let Some(account) = row.account() else { return };
-        for (field, to) in destinations(row).into_iter().filter(|(_, to)| is_new(to)) {
-            if let Some(owner) = self.after.owner_of(to).filter(|owner| *owner != account) {
-                let key = row.key();
-                let what = format!("{} of account `{account}` would lead to `{to}` of account `{owner}`", key.id());
-                self.foreign(&key, field, what);
-            }
+    fn references(&mut self, row: &Row, is_new: impl Fn(&Reference) -> bool) {
+        let key = row.key();
+        for Reference { field, how, target } in row.references().into_iter().filter(is_new) {
+            let what = match (how, row.account(), self.after.account_of(&target)) {
+                (_, account, owner) if account == owner.as_ref() => continue,
+                (Refers::CallerId | Refers::Number, _, Some(owner)) => {
+                    format!("caller ID {} is a number of account `{owner}`", target.id())
+                }
+                (Refers::CallerId, Some(account), None) if self.hosted_callers => {
+                    format!("caller ID {} is not a number of account `{account}`", target.id())
+                }
+                (_, Some(account), Some(owner)) => {
+                    let to = format!("{}:{}", target.kind(), target.id());
+                    format!("{} of account `{account}` would lead to `{to}` of account `{owner}`", key.id())
+                }
+                _ => continue,
+            };
+            self.foreign(&key, &field, what);
         }
     }
 

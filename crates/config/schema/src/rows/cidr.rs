@@ -62,6 +62,12 @@ impl Cidr {
     pub fn holds(&self, address: IpAddr) -> bool {
         address.is_ipv4() == self.network.is_ipv4() && Self::holding(address, self.length) == Some(*self)
     }
+
+    /// Whether the blocks have an address in common.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.holds(other.network) || other.holds(self.network)
+    }
 }
 
 impl FromStr for Cidr {

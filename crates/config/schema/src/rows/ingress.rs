@@ -4,6 +4,7 @@ use super::cidr::ADDRESSES;
 use super::password::{Password, check_digest};
 use super::rule::trunk_rules;
 use super::{Cidr, Name, words};
+use crate::column::Refers;
 use crate::column::fields::Fields;
 use crate::column::syntax::{FLAG, PHONE_NUMBER, PREFIXES, Syntax, TECH_PREFIX, USERNAME, keyword, name_of};
 use crate::column::table::{flattened, table};
@@ -69,7 +70,7 @@ table! {
         /// have `pass` and do not register.
         caller_policy: CallerPolicy = keyword().or(CallerPolicy::Pass).always_exported(),
         /// Replacement caller ID used by `caller_policy`. If unset, no number is presented in that case.
-        default_caller: Option<E164> = PHONE_NUMBER.optional(),
+        default_caller: Option<E164> = PHONE_NUMBER.refers(Refers::CallerId).optional(),
         /// Destination prefixes that the trunk may call. An empty list allows all.
         allow: Vec<Prefix> = PREFIXES.set(),
         /// Destination prefixes that the trunk may not call. Overrides `allow`.
@@ -77,6 +78,31 @@ table! {
         /// Header, number and response rules for calls from this trunk.
         #[serde(default)]
         rules: Rules = trunk_rules().since(12).provider_only(),
+        /// The entries of `from` that [the customer has added](../operate/customer-addresses.md) and you have not
+        /// approved. They do not identify a call that may be another account's.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        unverified: Vec<Cidr> = ADDRESSES.set().since(17),
+        /// Addresses that the customer wants in `from`. They have no effect until you approve them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        requested: Vec<Cidr> = ADDRESSES.set().since(17).customer_may_change(),
+    }
+}
+
+impl Ingress {
+    /// Whether the peer needs neither a password nor a certificate.
+    #[must_use]
+    pub const fn trusts_address(&self) -> bool {
+        self.username.is_none() && self.certificate.is_none()
+    }
+
+    /// The source addresses that the provider has set or approved.
+    pub fn verified(&self) -> impl Iterator<Item = &Cidr> {
+        self.from.iter().filter(|block| !self.unverified.contains(block))
+    }
+
+    /// The addresses that the provider can approve or reject: the requested ones, then the unverified ones.
+    pub fn unapproved(&self) -> impl Iterator<Item = &Cidr> {
+        self.requested.iter().chain(self.unverified.iter().filter(|block| self.from.contains(block)))
     }
 }
 

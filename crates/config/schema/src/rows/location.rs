@@ -1,6 +1,7 @@
 //! `location` of DIDs and SIP users: the civic address (RFC 5139) that is sent with emergency calls.
 
 use super::{Name, words};
+use crate::column::Refers;
 use crate::column::field::Field;
 use crate::column::fields::Fields;
 use crate::column::syntax::{COUNTRY, PHONE_NUMBER, TEXT};
@@ -83,7 +84,7 @@ table! {
         /// The other parts of the address.
         parts: BTreeMap<CivicPart, Name> = civic_parts(),
         /// The caller ID of emergency calls. If unset, the usual caller ID is sent.
-        callback: Option<E164> = PHONE_NUMBER.optional(),
+        callback: Option<E164> = PHONE_NUMBER.refers(Refers::Number).optional(),
     }
 }
 

@@ -49,7 +49,7 @@ table! {
         account: Option<Name> = name_of("account").optional(),
         /// 1 to 20 destinations to call.
         members: Vec<Destination> =
-            Syntax::text(r#"`"user:NAME"`, `"trunk:NAME"` or `"number:+…"`"#, member).set().required(),
+            DESTINATION.called(r#"`"user:NAME"`, `"trunk:NAME"` or `"number:+…"`"#).read_by(member).set().required(),
         /// Whether the members ring at once or one after the other.
         ring: Ring = keyword().or(Ring::All),
         /// How long each member may ring.

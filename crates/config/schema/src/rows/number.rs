@@ -1,13 +1,13 @@
 //! `[[number]]`: DIDs. `[[ported]]`: numbers ported to another network.
 
 use super::{Location, Name, Recording, is_name};
-use crate::column::Section;
 use crate::column::field::Field;
 use crate::column::fields::Fields;
 use crate::column::output::Output;
 use crate::column::syntax::{PHONE_NUMBER, STRING, Syntax, TEXT, name_of, seconds};
 use crate::column::table::{Declared, flattened, nested, table};
 use crate::column::value::{Read, Value, problem, text, words};
+use crate::column::{Refers, Section};
 use crate::digits::{E164, serde_by_text};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -115,6 +115,10 @@ table! {
         #[serde(default)]
         recording: Option<Box<Recording>> =
             flattened().if_any_set().describe("record", "[Records](../operate/recording.md) calls to this DID"),
+        /// A `to` outside the account, such as a stream, that the customer has replaced and
+        /// [may restore](resources.md#tokens-of-an-account). Tandem maintains it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        original_to: Option<Box<Destination>> = DESTINATION.field().boxed().optional().since(17),
     }
 }
 
@@ -170,7 +174,8 @@ table! {
     }
 }
 
-pub(super) const DESTINATION: Syntax<Destination> = Syntax::text("destination", destination);
+pub(super) const DESTINATION: Syntax<Destination> =
+    Syntax::text("destination", destination).refers(Refers::Destination);
 const DESTINATION_FORMS: &str = concat!(
     r#"`"trunk:NAME"`, `"user:NAME"`, `"number:+…"`, `"plan:NAME"`, `"group:NAME"`, "#,
     r#"`"menu:NAME"`, `"stream:NAME"` or `"announcement:NAME"`"#

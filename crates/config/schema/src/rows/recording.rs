@@ -1,6 +1,7 @@
 //! The recording keys of trunks, SIP users and DIDs.
 
 use super::Name;
+use crate::column::Refers;
 use crate::column::fields::Fields;
 use crate::column::syntax::{FLAG, NAME};
 use crate::column::table::table;
@@ -15,7 +16,7 @@ table! {
         /// [Records](../operate/recording.md) the trunk's calls, in both directions.
         record: bool = FLAG.or(false).since(13),
         /// The trunk of an external recorder that receives these calls by [SIPREC](../operate/siprec.md).
-        siprec: Option<Name> = NAME.optional().since(13),
+        siprec: Option<Name> = NAME.refers(Refers::Table("trunk")).optional().since(13),
         /// Ends a call that cannot be recorded, except an emergency call.
         record_required: bool = FLAG.or(false),
         /// The announcement that both parties hear when recording starts.

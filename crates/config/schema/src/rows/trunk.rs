@@ -13,6 +13,7 @@ use primitives::clock::Wall;
 use primitives::codec::{CONVERTIBLE, NAMES, NO_DIGITS, codec_name};
 use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 words! {
@@ -203,6 +204,15 @@ impl Trunk {
     #[must_use]
     pub fn is_trusted(&self) -> bool {
         self.ingress.as_ref().is_none_or(|ingress| !ingress.registers && ingress.caller_policy == CallerPolicy::Pass)
+    }
+
+    /// Whether only an entry that the customer has added lists `source` as this trunk's address.
+    #[must_use]
+    pub fn is_unverified_at(&self, source: IpAddr) -> bool {
+        let holds = |block: &Cidr| block.holds(source.to_canonical());
+        self.ingress
+            .as_ref()
+            .is_some_and(|ingress| ingress.unverified.iter().any(holds) && !ingress.verified().any(holds))
     }
 
     /// Creates a trunk with default settings, which neither sends nor receives calls.

@@ -2,6 +2,7 @@
 
 use super::password::{Password, check_digest};
 use super::{Extension, Location, Name, Numbering, Recording, Srtp};
+use crate::column::Refers;
 use crate::column::fields::Fields;
 use crate::column::syntax::{COUNT, PHONE_NUMBER, Syntax, TEXT, keyword, name_of};
 use crate::column::table::{flattened, nested, table};
@@ -50,7 +51,7 @@ table! {
         #[serde(default)]
         digest: Algorithm = keyword().or(Algorithm::Md5).since(4),
         /// The user's caller ID. The user may also present any other DID of its account.
-        caller: Option<E164> = PHONE_NUMBER.optional(),
+        caller: Option<E164> = PHONE_NUMBER.refers(Refers::CallerId).optional(),
         /// Routing plan for the user's calls. Defaults to the account's plan.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
         /// Maximum concurrent outbound calls, counted separately on each node. 0 means unlimited. This limits the

@@ -2,7 +2,7 @@
 
 use crate::cow_map::CowMap;
 use crate::digits::E164;
-use crate::rows::{Account, Destination, Number, Trunk, User};
+use crate::rows::{Account, Destination, Location, Number, Recording, Trunk, User};
 use rustc_hash::FxBuildHasher;
 use smallvec::SmallVec;
 use std::hash::BuildHasher;
@@ -19,6 +19,10 @@ pub enum Term<'r> {
     LeadsTo(&'r Destination),
     /// The user or trunk presents this caller ID.
     Caller(E164),
+    /// The row's emergency calls present this number.
+    Callback(E164),
+    /// The row's calls are sent to this trunk by SIPREC.
+    Recorder(&'r str),
     /// The account has this SIP domain.
     Domain(&'r str),
     /// The account is suspended.
@@ -100,31 +104,46 @@ fn common<'r>(account: Option<&'r str>, external_id: Option<&'r str>) -> impl It
     account.map(Term::Account).into_iter().chain(external_id.map(Term::ExternalId))
 }
 
+fn services<'r>(
+    location: Option<&Location>,
+    recording: Option<&'r Recording>,
+) -> impl Iterator<Item = Term<'r>> + use<'r> {
+    let callback = location.and_then(|location| location.callback).map(Term::Callback);
+    callback.into_iter().chain(recording.and_then(|recording| recording.siprec.as_deref()).map(Term::Recorder))
+}
+
 impl Indexed for Account {
     fn terms(&self) -> impl Iterator<Item = Term<'_>> {
         common(Some(&self.name), self.external_id.as_deref())
             .chain(self.domain.as_deref().map(Term::Domain))
             .chain(self.divert.as_ref().map(Term::LeadsTo))
             .chain(self.suspended.then_some(Term::Suspended))
+            .chain(services(self.location.as_deref(), None))
     }
 }
 
 impl Indexed for Trunk {
     fn terms(&self) -> impl Iterator<Item = Term<'_>> {
         let caller = self.ingress.as_ref().and_then(|ingress| ingress.default_caller);
-        common(self.account.as_deref(), self.external_id.as_deref()).chain(caller.map(Term::Caller))
+        common(self.account.as_deref(), self.external_id.as_deref())
+            .chain(caller.map(Term::Caller))
+            .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }
 
 impl Indexed for User {
     fn terms(&self) -> impl Iterator<Item = Term<'_>> {
-        common(self.account.as_deref(), self.external_id.as_deref()).chain(self.caller.map(Term::Caller))
+        common(self.account.as_deref(), self.external_id.as_deref())
+            .chain(self.caller.map(Term::Caller))
+            .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }
 
 impl Indexed for Number {
     fn terms(&self) -> impl Iterator<Item = Term<'_>> {
         let destinations = self.destinations().map(|(_, to)| Term::LeadsTo(to));
-        common(self.account.as_deref(), self.external_id.as_deref()).chain(destinations)
+        common(self.account.as_deref(), self.external_id.as_deref())
+            .chain(destinations)
+            .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }

@@ -190,6 +190,7 @@ fn of_account(was: &Account, now: &Account) -> Vec<&'static str> {
         (has_fraud_limits(was) && !has_fraud_limits(now), "the fraud limits are removed"),
         (was.suspended && !now.suspended, "it is no longer suspended"),
         (was.divert.is_some() && now.divert.is_none(), "its numbers are no longer diverted"),
+        (was.approve_addresses && !now.approve_addresses, "its source addresses no longer need approval"),
         (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
     ])
 }

@@ -60,14 +60,10 @@ impl Focus {
                 self.leading_to(after, &Destination::Trunk(name.clone()));
                 self.plans.extend(after.plans().keys().cloned());
             }
-            // Rows are not indexed by their `siprec`.
             let has_gateways = |tables: &Tables| tables.trunks().get(name).is_some_and(|trunk| trunk.has_gateways());
             if has_gateways(before) && !has_gateways(after) {
-                let uses = |row: Option<&crate::Recording>| row.is_some_and(|row| row.siprec.as_ref() == Some(name));
-                let users = after.users().values().filter(|row| uses(row.recording.as_deref()));
-                self.users.extend(users.map(|row| row.name.clone()));
-                let numbers = after.numbers().values().filter(|row| uses(row.recording.as_deref()));
-                self.numbers.extend(numbers.map(|row| row.number));
+                self.users.extend(after.users().find(Term::Recorder(name)).map(|row| row.name.clone()));
+                self.numbers.extend(after.numbers().find(Term::Recorder(name)).map(|row| row.number));
             }
         } else if let RowKey::Number(number) = key {
             self.forwarders(after, *number);

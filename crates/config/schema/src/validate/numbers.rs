@@ -30,16 +30,21 @@ impl Rules<'_> {
         }
     }
 
-    /// Follows a chain of DIDs that forward to each other, and reports a loop or a chain that is too long.
+    /// Follows a chain of DIDs that forward to each other, and reports a loop or a chain that is too long. The length
+    /// of a chain into another account is checked only for each call, or it would restrict that account's forwarding.
     fn chain(&mut self, key: &RowKey, first: &Number) {
-        let mut row = first;
+        let (mut row, mut leaves_account) = (first, false);
         for _ in 0..MAX_CHAIN {
             let Destination::Number(next) = &row.to else { return };
-            match self.tables.numbers().get(next) {
-                None => return,
-                Some(next) if next.number == first.number => break,
-                Some(next) => row = next,
+            let Some(next) = self.tables.numbers().get(next) else { return };
+            row = next;
+            leaves_account |= row.account != first.account;
+            if row.number == first.number {
+                break;
             }
+        }
+        if leaves_account && row.number != first.number {
+            return;
         }
         let what = format!("`to` forwards through more than {MAX_CHAIN} numbers or in a loop");
         self.fault(key.clone(), "to", what, "end the chain at a trunk, a user or a plan");

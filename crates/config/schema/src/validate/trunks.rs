@@ -9,6 +9,7 @@ impl Rules<'_> {
     pub(super) fn trunks(&mut self) {
         let mut usernames: FxHashMap<Name, RowKey> = FxHashMap::default();
         let mut sources: FxHashMap<(Cidr, &str), &Name> = FxHashMap::default();
+        let mut of_accounts: FxHashMap<(Cidr, &str, Option<&Name>), &Name> = FxHashMap::default();
         let mut certificates: FxHashMap<(&Name, Option<&Name>), &Name> = FxHashMap::default();
         for trunk in self.trunk_rows() {
             let key = RowKey::Trunk(trunk.name.clone());
@@ -33,9 +34,15 @@ impl Rules<'_> {
                     "give each trunk its own certificate name, or its own `tenant`",
                 );
             }
-            if ingress.username.is_none() && ingress.certificate.is_none() {
+            if ingress.trusts_address() {
                 for block in &ingress.from {
-                    if let Some(other) = sources.insert((*block, &ingress.tech_prefix), &trunk.name) {
+                    let mut other =
+                        of_accounts.insert((*block, &ingress.tech_prefix, trunk.account.as_ref()), &trunk.name);
+                    // An unverified address yields to the trunks of other accounts.
+                    if !ingress.unverified.contains(block) {
+                        other = sources.insert((*block, &ingress.tech_prefix), &trunk.name).or(other);
+                    }
+                    if let Some(other) = other {
                         let what = format!(
                             "`from` contains {block}, as trunk `{other}` does, so their calls cannot be distinguished"
                         );

@@ -7,6 +7,7 @@ mod documented;
 mod fees;
 mod lookups;
 mod mailers;
+mod ownership;
 mod pieces;
 mod released;
 mod resources;

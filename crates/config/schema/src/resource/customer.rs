@@ -1,0 +1,139 @@
+//! Judges a customer's change to a permitted column by its effect, and records what the customer has replaced.
+
+use super::ownership::forbidden;
+use super::{Audience, Code, MASKED, Refusal};
+use crate::additions::Withheld;
+use crate::column::value::split_host_port;
+use crate::row::Row;
+use crate::rows::{Destination, Number};
+use crate::tables::Tables;
+use placement::Cluster;
+use rustc_hash::FxHashSet;
+use serde_json::Value;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The fewest digits of a number that a customer may forward to. Shorter ones are emergency or service numbers.
+const FEWEST_DIGITS: usize = 7;
+
+/// What a customer's edits depend on besides the tables.
+#[derive(Clone, Debug, Default)]
+pub struct Nodes {
+    /// The IP addresses of the nodes.
+    pub addresses: Vec<IpAddr>,
+    /// The columns that some node cannot store yet.
+    pub withheld: Withheld,
+}
+
+impl Nodes {
+    /// Describes a cluster. `local` are this node's addresses, which a standalone node does not store as a member.
+    #[must_use]
+    pub fn of(cluster: &Cluster, local: &[IpAddr]) -> Self {
+        let hosts = cluster.members().values().flat_map(|member| member.sip.iter().chain([&member.mesh]));
+        let addresses = hosts.filter_map(|host| split_host_port(host)?.0.parse::<IpAddr>().ok());
+        Self { addresses: addresses.chain(local.iter().copied()).collect(), withheld: Withheld::from(cluster) }
+    }
+}
+
+impl Tables {
+    /// Replaces each [`MASKED`] that a customer sends back in `new` with the destination that it stands for.
+    pub(super) fn unmask(&self, was: &Row, audience: &Audience, new: &mut Value) {
+        let (shown, old) = (self.to_json(was, audience), was.to_public_json());
+        for (key, value) in new.as_object_mut().into_iter().flatten() {
+            let source = if key == "to" && shown["to"] != MASKED { "original_to" } else { key.as_str() };
+            if *value == MASKED && shown[source] == MASKED {
+                *value = old[source].clone();
+            }
+        }
+    }
+
+    /// The row to store when a customer changes `was` to `now`.
+    pub(super) fn changed_by_customer(&self, was: &Row, now: &Row, nodes: &Nodes) -> Result<Row, Vec<Refusal>> {
+        let kept = was.references();
+        for new in now.references().into_iter().filter(|new| !kept.contains(new)) {
+            let is_restored =
+                new.field == "to" && kept.iter().any(|old| old.field == "original_to" && old.target == new.target);
+            // A row that does not exist gets the same answer as another account's.
+            if !self.account_of(&new.target).map_or(is_restored, |owner| Some(&owner) == now.account()) {
+                let what = match is_restored {
+                    true => "the original destination is no longer available".to_owned(),
+                    false => format!("your account has no {}", new.target),
+                };
+                let refusal = Refusal::new(Code::Foreign, what, "name one of your own, or `number:+…`");
+                return Err(vec![refusal.field(new.field)]);
+            }
+        }
+        match (was, now) {
+            (Row::Number(was), Row::Number(now)) => Ok(Row::Number(self.forwarded(was, now, nodes)?.into())),
+            (Row::Trunk(was), Row::Trunk(now)) => Ok(Row::Trunk(self.with_sources(was, now, nodes)?.into())),
+            _ => Ok(now.clone()),
+        }
+    }
+
+    fn forwarded(&self, was: &Number, now: &Number, nodes: &Nodes) -> Result<Number, Vec<Refusal>> {
+        let is_restored = was.original_to.as_deref() == Some(&now.to);
+        for (field, to) in now.destinations().filter(|new| !was.destinations().any(|old| old == *new)) {
+            let what = if matches!(to, Destination::Number(number) if number.digits().len() < FEWEST_DIGITS) {
+                format!("a customer may not forward to a short or emergency number such as `{to}`")
+            } else if now.account.as_ref().is_some_and(|account| self.pays_vendor(to, account)) {
+                "a customer may not send its calls to a trunk on which it sells termination".to_owned()
+            } else {
+                continue;
+            };
+            return Err(vec![forbidden(what).field(field)]);
+        }
+        let is_providers = !matches!(was.to, Destination::Number(_)) && self.owner_of(&was.to).is_none();
+        let original_to = match is_providers && was.to != now.to && !nodes.withheld.has("original_to") {
+            true => Some(Box::new(was.to.clone())),
+            false => was.original_to.clone().filter(|_| !is_restored),
+        };
+        Ok(Number { original_to, ..now.clone() })
+    }
+
+    /// Whether a call to a destination can reach a trunk for which `account` is paid, without dialling a number.
+    #[must_use]
+    pub fn pays_vendor(&self, to: &Destination, account: &str) -> bool {
+        let (mut open, mut seen) = (vec![to], FxHashSet::default());
+        while let Some(to) = open.pop() {
+            match to {
+                _ if !seen.insert(to) => {}
+                Destination::Trunk(name) => {
+                    let own = self.trunks().get(name).filter(|trunk| trunk.account.as_deref() == Some(account));
+                    if own.and_then(|trunk| trunk.egress.as_ref()).is_some_and(|egress| egress.buy_deck.is_some()) {
+                        return true;
+                    }
+                }
+                Destination::Group(name) => {
+                    open.extend(self.groups().get(name).into_iter().flat_map(|row| row.destinations()).map(|it| it.1));
+                }
+                Destination::Menu(name) => {
+                    open.extend(self.menus().get(name).into_iter().flat_map(|row| row.destinations()).map(|it| it.1));
+                }
+                Destination::User(_)
+                | Destination::Number(_)
+                | Destination::Plan(_)
+                | Destination::Announcement(_)
+                | Destination::Stream(_) => {}
+            }
+        }
+        false
+    }
+}
+
+/// The row to store when the provider changes `was` to `now`: without the customer's records that this makes obsolete.
+pub(super) fn changed_by_provider(was: &Row, now: &Row) -> Row {
+    let mut row = now.clone();
+    if let (Row::Number(was), Row::Number(now)) = (was, &mut row)
+        && was.original_to == now.original_to
+        && (was.to != now.to || was.account != now.account)
+    {
+        Arc::make_mut(now).original_to = None;
+    }
+    if let Row::Trunk(now) = &mut row
+        && let Some(ingress) = &mut Arc::make_mut(now).ingress
+    {
+        ingress.unverified.retain(|block| ingress.from.contains(block));
+        ingress.requested.retain(|block| !ingress.from.contains(block));
+    }
+    row
+}

@@ -1,0 +1,31 @@
+//! The references from a row to other rows, as its columns declare them.
+
+use crate::column::Refers;
+use crate::row::{Kind, Row, RowKey};
+use std::borrow::Cow;
+
+/// A value that names another row, which need not exist.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct Reference {
+    /// The dotted path of the column, or of the list of tables that contains it.
+    pub(super) field: Cow<'static, str>,
+    pub(super) how: Refers,
+    pub(super) target: RowKey,
+}
+
+/// The row that the value `text` names, if any.
+pub(super) fn target_of(how: Refers, text: &str) -> Option<RowKey> {
+    let (table, id) = match how {
+        Refers::Table(table) => (table, text),
+        Refers::Destination => text.split_once(':').filter(|(table, _)| *table != "number")?,
+        Refers::CallerId | Refers::Number => ("number", text),
+    };
+    RowKey::of_id(Kind::of_word(table)?, None, id)
+}
+
+impl Row {
+    pub(super) fn references(&self) -> Vec<Reference> {
+        let named = self.output().references.into_iter();
+        named.filter_map(|(field, how, text)| Some(Reference { field, how, target: target_of(how, &text)? })).collect()
+    }
+}

@@ -1,0 +1,143 @@
+//! The source addresses that customers add to their trunks, and the provider's decision on them.
+//!
+//! A customer cannot prove that an address is its own. A new one is therefore either `unverified`, and yields to all
+//! other parties when a call arrives, or only `requested`.
+
+use super::ownership::forbidden;
+use super::{Action, Audience, Code, Edit, Nodes, Refusal};
+use crate::row::RowKey;
+use crate::rows::{Cidr, Egress, Ingress, Trunk};
+use crate::tables::Tables;
+use serde_json::json;
+use std::net::IpAddr;
+
+/// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
+const WIDEST_BLOCK: (u8, u8) = (24, 48);
+const MOST_BLOCKS: usize = 64;
+
+/// The provider's decision on a customer's source address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Decision {
+    /// The address counts like one that the provider has set.
+    Approve,
+    /// The address is removed.
+    Reject,
+}
+
+impl Tables {
+    /// The trunk to store when a customer changes `was` to `now`.
+    pub(super) fn with_sources(&self, was: &Trunk, now: &Trunk, nodes: &Nodes) -> Result<Trunk, Vec<Refusal>> {
+        let (Some(old), Some(wanted)) = (&was.ingress, &now.ingress) else { return Ok(now.clone()) };
+        let field = if old.from == wanted.from { "ingress.requested" } else { "ingress.from" };
+        let ingress = self.sources(now, old, wanted, nodes).map_err(|what| vec![forbidden(what).field(field)])?;
+        Ok(Trunk { ingress: Some(ingress), ..now.clone() })
+    }
+
+    fn sources(&self, trunk: &Trunk, old: &Ingress, wanted: &Ingress, nodes: &Nodes) -> Result<Ingress, String> {
+        if wanted.from.is_empty() && !old.from.is_empty() {
+            return Err("a customer may not remove all source addresses, which would allow any address".into());
+        }
+        let mut new = wanted.clone();
+        new.requested.retain(|block| !wanted.from.contains(block));
+        if new.from.len() + new.requested.len() > MOST_BLOCKS.max(old.from.len() + old.requested.len()) {
+            return Err(format!("a customer may list at most {MOST_BLOCKS} blocks of addresses"));
+        }
+        for block in new.requested.iter().filter(|block| !old.requested.contains(block)) {
+            self.check_available(trunk, block, nodes)?;
+        }
+        let account = trunk.account.as_ref().and_then(|name| self.accounts().get(name));
+        for block in wanted.from.iter().filter(|block| !old.from.contains(block)) {
+            self.check_available(trunk, block, nodes)?;
+            // Only the provider can tell which of two customers has an address that both list.
+            if account.is_some_and(|row| row.approve_addresses) || self.other_trunk_at(trunk, block).is_some() {
+                new.from.retain(|listed| listed != block);
+                new.requested.push(*block);
+            } else if !new.unverified.contains(block) {
+                new.unverified.push(*block);
+            }
+        }
+        if new.from.is_empty() {
+            new.from.clone_from(&old.from);
+        }
+        new.unverified.retain(|block| new.from.contains(block));
+        new.requested.retain(|block| !new.from.contains(block));
+        // The customer's calls from a removed address must not become those of a trunk with a wider block.
+        for block in old.verified().filter(|block| !new.from.contains(block)) {
+            let open = self.others(trunk).filter_map(|other| other.ingress.as_ref()).filter(|it| it.trusts_address());
+            if open.flat_map(|it| &it.from).any(|wide| wide.length() <= block.length() && wide.overlaps(block)) {
+                return Err(format!("a customer may not remove {block}, which is part of a shared network"));
+            }
+        }
+        Ok(new)
+    }
+
+    fn check_available(&self, trunk: &Trunk, block: &Cidr, nodes: &Nodes) -> Result<(), String> {
+        let (widest, is_mapped) = match block.network() {
+            IpAddr::V4(_) => (WIDEST_BLOCK.0, false),
+            // `::/48` contains the IPv4-mapped addresses.
+            IpAddr::V6(address) => (WIDEST_BLOCK.1, address.segments()[0] == 0 && !address.is_loopback()),
+        };
+        if block.length() < widest {
+            return Err(format!("{block} is wider than /{widest}"));
+        }
+        let is_there = |other: &Trunk| {
+            other.ingress.iter().flat_map(Ingress::verified).any(|it| it.overlaps(block)) || is_called_at(other, block)
+        };
+        if is_mapped || nodes.addresses.iter().any(|node| block.holds(*node)) || self.others(trunk).any(is_there) {
+            return Err(format!("{block} is not available to your account"));
+        }
+        if nodes.withheld.has("unverified") {
+            return Err("a customer may not add source addresses while the switch is being upgraded".into());
+        }
+        Ok(())
+    }
+
+    fn others<'t>(&'t self, trunk: &'t Trunk) -> impl Iterator<Item = &'t Trunk> {
+        self.trunks().values().map(|other| &**other).filter(move |other| other.account != trunk.account)
+    }
+
+    /// A trunk outside the account of `trunk` that has a source address or gateway in `block`.
+    #[must_use]
+    pub fn other_trunk_at<'t>(&'t self, trunk: &'t Trunk, block: &Cidr) -> Option<&'t Trunk> {
+        self.others(trunk).find(|other| {
+            other.ingress.iter().flat_map(|it| &it.from).any(|it| it.overlaps(block)) || is_called_at(other, block)
+        })
+    }
+
+    /// The edit that approves or rejects addresses of a trunk. It fails if the trunk changes in the meantime.
+    ///
+    /// # Errors
+    /// The trunk is unknown, an address needs no decision, or the trunk would lose its last address.
+    pub fn decide_sources(&self, trunk: &str, addresses: &[&str], decision: Decision) -> Result<Edit, Vec<Refusal>> {
+        let key = RowKey::Trunk(trunk.into());
+        let invalid = |what: String, hint: &str| vec![Refusal::new(Code::Invalid, what, hint).field("addresses")];
+        let row = self.trunks().get(trunk).ok_or_else(|| vec![Refusal::not_found(&key)])?;
+        if addresses.is_empty() {
+            return Err(invalid("no address is given".into(), "name each address that you have checked"));
+        }
+        let old = row.ingress.clone().unwrap_or_default();
+        let Ingress { mut from, mut unverified, mut requested, .. } = old.clone();
+        for text in addresses {
+            let block = text.parse::<Cidr>().ok().filter(|block| old.unapproved().any(|it| it == block));
+            let hint = "name an entry of its `ingress.requested` or `ingress.unverified`";
+            let block = block.ok_or_else(|| invalid(format!("{key} has no unapproved address `{text}`"), hint))?;
+            unverified.retain(|it| *it != block);
+            requested.retain(|it| *it != block);
+            match decision {
+                Decision::Approve if from.contains(&block) => {}
+                Decision::Approve => from.push(block),
+                Decision::Reject => from.retain(|it| *it != block),
+            }
+        }
+        if from.is_empty() && !old.from.is_empty() {
+            return Err(invalid(format!("{key} would have no source address"), "replace it in `ingress.from` instead"));
+        }
+        let patch = json!({ "ingress": { "from": from, "unverified": unverified, "requested": requested } });
+        let if_match = self.show(&key, &Audience::Provider).map(|shown| shown.etag);
+        Ok(Edit { action: Action::Patch(key, patch), if_match })
+    }
+}
+
+fn is_called_at(trunk: &Trunk, block: &Cidr) -> bool {
+    trunk.egress.iter().flat_map(Egress::addresses).any(|address| block.holds(address))
+}

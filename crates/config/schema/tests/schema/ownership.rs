@@ -1,0 +1,194 @@
+//! What an account's rows may refer to, and what becomes of a customer's changes.
+
+use crate::tables_of;
+use schema::column::{Column, Refers, Section};
+use schema::resource::{Action, Audience, Code, Decision, Edit, Edits, Nodes, Permits, Refusal};
+use schema::{Kind, RowKey, Tables, Withheld};
+use serde_json::{Value, json};
+
+const TABLES: &str = "
+account = [{ name = 'a', currency = 'EUR', LOCATION }, { name = 'b', currency = 'EUR' }]
+stream = [{ name = 'agent', url = 'wss://agent.test' }]
+user = [{ name = 'a', account = 'a', password = 'p', LOCATION }]
+group = [{ name = 'a', account = 'a', members = ['user:a'], HOURS }]
+menu = [{ name = 'a', account = 'a', prompt = 'hold-music', HOURS }]
+trunk = [
+  { name = 'a', account = 'a', ingress.from = ['10.0.1.1'], LOCATION },
+  { name = 'b', account = 'b', ingress.from = ['10.0.2.1'], egress.gateways = ['10.0.3.1'] },
+  { name = 'spare', account = 'a', egress.gateways = ['10.0.4.1'] },
+]
+number = [
+  { number = '+442071230001', account = 'a', to = 'stream:agent', LOCATION },
+  { number = '+442071230002', account = 'b', to = 'trunk:b' },
+  { number = '+442071230003', account = 'a', to = 'stream:agent' },
+  { number = '+442071230004', account = 'b', to = 'trunk:b' },
+]
+";
+const DID: &str = "number:+442071230001";
+const ROWS: [&str; 6] = ["account:a", "trunk:a", "user:a", "group:a", "menu:a", DID];
+
+fn tables() -> Tables {
+    let location = "location = { country = 'GB', city = 'London', street = 'Strand', house_number = '1', postal_code = 'WC2N 5HR' }";
+    tables_of(
+        &TABLES.replace("LOCATION", location).replace("HOURS", "hours = 'daily 08:00-18:00 UTC', on_closed = 'user:a'"),
+    )
+}
+
+fn key(row: &str) -> RowKey {
+    let (table, id) = row.split_once(':').expect(row);
+    RowKey::of_id(Kind::of_word(table).expect(row), None, id).expect(row)
+}
+
+/// A patch by a customer, or by the provider if `customer` is empty.
+fn edits(customer: &str, row: &str, fields: Value) -> Edits {
+    let audience = if customer.is_empty() { Audience::Provider } else { Audience::Customer(customer.into()) };
+    let edits = vec![Edit { action: Action::Patch(key(row), fields), if_match: None }];
+    Edits { edits, audience, permits: Permits { moves: true, ..Permits::default() } }
+}
+
+fn patch(tables: &Tables, customer: &str, row: &str, fields: Value) -> Result<Tables, Vec<Refusal>> {
+    Ok(edits(customer, row, fields).apply(tables)?.after)
+}
+
+/// For each column to which `value` applies, a patch that sets it.
+fn patches(section: &Section, value: &dyn Fn(&Column) -> Option<String>) -> Vec<Value> {
+    let mut all = Vec::new();
+    for column in &section.columns {
+        let own = || Vec::from_iter(value(column).map(Value::from));
+        for mut item in column.nested().map_or_else(own, |inner| patches(inner, value)) {
+            if column.key == "options" {
+                item["digits"] = json!("1");
+            }
+            let item = if column.is_list { json!([item]) } else { item };
+            all.push(Value::from_iter([(column.key, item)]));
+        }
+    }
+    all
+}
+
+#[test]
+fn every_declared_reference_stays_within_its_account() {
+    let naming = |trunk: &'static str, number: &'static str| {
+        move |column: &Column| match column.value.refers? {
+            Refers::Table("trunk") => Some(trunk.to_owned()),
+            Refers::Table("account" | "deck" | "plan" | "announcement") => None,
+            Refers::Table(table) => panic!("add a {table} of each account to this test"),
+            Refers::Destination => Some(format!("trunk:{trunk}")),
+            Refers::CallerId | Refers::Number => Some(number.to_owned()),
+        }
+    };
+    let (tables, mut count) = (tables(), 0);
+    for row in ROWS {
+        let section = key(row).kind().section();
+        for foreign in patches(section, &naming("b", "+442071230002")) {
+            let refusals = patch(&tables, "", row, foreign.clone()).map(drop).expect_err(&foreign.to_string());
+            assert_eq!(refusals[0].code, Code::Foreign, "{row} {foreign}: {refusals:?}");
+            count += 1;
+        }
+        // `original_to` routes no call, and is checked when it is restored.
+        for own in patches(section, &naming("spare", "+442071230003")).iter().filter(|it| it["original_to"].is_null()) {
+            let using = patch(&tables, "", row, own.clone()).unwrap();
+            let stays = |target: &str| patch(&using, "", target, json!({ "account": "b" })).is_err();
+            assert!(stays("trunk:spare") != stays("number:+442071230003"), "{row} {own}: add it to `referring_to`");
+        }
+    }
+    assert!(count >= 22, "only {count} references");
+}
+
+#[test]
+fn names_and_numbers_in_an_accounts_rows_declare_what_they_refer_to() {
+    // Keys, announcements, zones and signing keys have no owner, and a seller is another account by design.
+    let exempt = "name number no_credit unknown_number not_allowed low_balance ringback hold record_notice group sign \
+                  seller series";
+    for column in ROWS.into_iter().flat_map(|row| key(row).kind().section().all_columns()) {
+        let may_refer =
+            column.label == "name" || column.label.ends_with(" names") || column.value.format == Some("e164");
+        let is_exempt = exempt.split(' ').any(|key| key == column.key);
+        assert!(!may_refer || is_exempt || column.value.refers.is_some(), "`{}` needs `refers`", column.key);
+    }
+}
+
+#[test]
+fn customer_restores_only_the_destination_that_it_replaced() {
+    let (before, to) = (tables(), |to: &str| json!({ "to": to }));
+    let away = patch(&before, "a", DID, to("number:+447700900123")).unwrap();
+    let away = patch(&away, "a", DID, to("user:a")).unwrap();
+    let shown = away.show(&key(DID), &Audience::Customer("a".into())).unwrap().row;
+    assert_eq!(shown["original_to"], "other");
+    assert!(away.diff(&patch(&away, "a", DID, shown).unwrap()).is_empty());
+    for name in ["other", "stream:agent"] {
+        assert!(before.diff(&patch(&away, "a", DID, to(name)).unwrap()).is_empty());
+        assert!(patch(&away, "b", "number:+442071230002", to(name)).is_err());
+        assert!(patch(&patch(&away, "", DID, to("group:a")).unwrap(), "a", DID, to(name)).is_err());
+    }
+    assert!(patch(&away, "a", DID, json!({ "original_to": "announcement:hold-music" })).is_err());
+}
+
+#[test]
+fn chain_into_another_account_does_not_restrict_its_forwarding() {
+    let link = |at: u8| {
+        let to = if at == 7 { "+442071230002".to_owned() } else { format!("+44207123010{}", at + 1) };
+        format!("[[number]]\nnumber = '+44207123010{at}'\naccount = 'a'\nto = 'number:{to}'\n")
+    };
+    let chained = tables_of(&(tables().to_toml() + &(1..=7).map(link).collect::<String>()));
+    let forward = |to: &str| patch(&chained, "b", "number:+442071230002", json!({ "to": to }));
+    assert!(forward("number:+442071230004").unwrap().validate().is_ok());
+    assert!(forward("number:+442071230107").is_err(), "a loop");
+}
+
+fn from(blocks: &[&str]) -> Value {
+    json!({ "ingress": { "from": blocks } })
+}
+
+/// `from`, `unverified` and `requested` of a trunk.
+fn addresses(tables: &Tables, trunk: &str) -> String {
+    let ingress = tables.trunks().get(trunk).and_then(|trunk| trunk.ingress.as_ref()).expect(trunk);
+    format!("{:?} {:?} {:?}", ingress.from, ingress.unverified, ingress.requested).replace("/32", "")
+}
+
+fn decide(tables: &Tables, address: &str, decision: Decision) -> Result<String, Vec<Refusal>> {
+    let edits = vec![tables.decide_sources("a", &[address], decision)?];
+    Ok(addresses(&Edits { edits, ..Edits::default() }.apply(tables)?.after, "a"))
+}
+
+#[test]
+fn customers_address_is_unverified_until_the_provider_decides() {
+    let added = patch(&tables(), "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
+    assert_eq!(addresses(&added, "a"), "[10.0.1.1, 10.0.5.1] [10.0.5.1] []");
+    assert!(patch(&added, "a", "trunk:a", json!({ "ingress": { "unverified": null } })).is_err());
+    assert_eq!(decide(&added, "10.0.5.1", Decision::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
+    assert_eq!(decide(&added, "10.0.5.1", Decision::Reject).unwrap(), "[10.0.1.1] [] []");
+    assert!(decide(&added, "10.0.1.1", Decision::Reject).is_err());
+    let disputed = patch(&added, "b", "trunk:b", from(&["10.0.2.1", "10.0.5.1"])).unwrap();
+    assert_eq!(addresses(&disputed, "b"), "[10.0.2.1] [] [10.0.5.1]");
+    let assigned = patch(&disputed, "", "trunk:b", from(&["10.0.5.1"])).unwrap();
+    assert_eq!(addresses(&assigned, "b"), "[10.0.5.1] [] []");
+    let only = patch(&added, "a", "trunk:a", from(&["10.0.5.1"])).unwrap();
+    assert!(decide(&only, "10.0.5.1", Decision::Reject).unwrap_err()[0].what.contains("no source address"));
+}
+
+#[test]
+fn address_that_needs_approval_has_no_effect_until_then() {
+    let strict = patch(&tables(), "", "account:a", json!({ "approve_addresses": true })).unwrap();
+    let asked = patch(&strict, "a", "trunk:a", from(&["10.0.5.1"])).unwrap();
+    assert_eq!(addresses(&asked, "a"), "[10.0.1.1] [] [10.0.5.1]");
+    assert!(asked.diff(&patch(&asked, "a", "trunk:a", from(&["10.0.5.1"])).unwrap()).is_empty());
+    assert_eq!(decide(&asked, "10.0.5.1", Decision::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
+    let withdrawn = patch(&asked, "a", "trunk:a", json!({ "ingress": { "requested": [] } })).unwrap();
+    assert!(strict.diff(&withdrawn).is_empty());
+}
+
+#[test]
+fn customer_cannot_list_a_gateway_or_a_node() {
+    let nodes = Nodes { addresses: vec!["10.0.9.1".parse().unwrap()], ..Nodes::default() };
+    let lists = |block: &str| edits("a", "trunk:a", from(&[block])).apply_on(&tables(), &nodes).is_ok();
+    assert_eq!(["10.0.3.0/24", "10.0.9.0/24", "10.0.4.1"].map(lists), [false, false, true]);
+}
+
+#[test]
+fn during_an_upgrade_a_customer_can_forward_but_add_no_address() {
+    let nodes = Nodes { withheld: Withheld::from_node("old", 16), ..Nodes::default() };
+    let forwarded = edits("a", DID, json!({ "to": "user:a" })).apply_on(&tables(), &nodes).unwrap();
+    assert_eq!(nodes.withheld.check(&forwarded.change.put, None), Ok(()));
+    assert!(edits("a", "trunk:a", from(&["10.0.5.1"])).apply_on(&tables(), &nodes).is_err());
+}
