@@ -79,7 +79,7 @@ impl Guard {
 }
 
 /// Whether the address `to` is explicitly configured on `trunk`: as a gateway, proxy or registrar, or as a single-host
-/// source address.
+/// source address that the provider has set.
 fn names(trunk: &Trunk, to: SocketAddr) -> bool {
     let gateways = crate::hops::first_hops(trunk);
     let is_gateway = |gateway: schema::Gateway| {
@@ -87,7 +87,7 @@ fn names(trunk: &Trunk, to: SocketAddr) -> bool {
         let is_host = host.parse() == Ok(to.ip()) || host == "localhost" && to.ip().is_loopback();
         is_host && port.map_or(matches!(to.port(), 5060 | 5061), |port| port == to.port())
     };
-    let mut sources = trunk.ingress.iter().flat_map(|ingress| &ingress.from);
+    let mut sources = trunk.ingress.iter().flat_map(schema::Ingress::verified);
     gateways.chain(crate::hops::registrar(trunk)).any(is_gateway)
         || sources.any(|block| block.network() == to.ip() && block.length() >= if to.is_ipv4() { 32 } else { 128 })
 }

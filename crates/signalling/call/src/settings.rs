@@ -107,7 +107,8 @@ impl Settings {
         source: IpAddr,
         realm: &str,
     ) -> Exchange<'a> {
-        let is_trunk = !view.trunks_from(source).is_empty()
+        // A customer must not escape the bans for password guessing by listing its address.
+        let is_trunk = view.trunks_from(source).iter().any(|trunk| !trunk.is_unverified_at(source))
             || request.proven().iter().any(|name| view.trunk_by_certificate(name).is_some());
         let peer = Peer { address: source, is_trunk };
         let challenger = self.challenger.in_realm(realm);

@@ -197,6 +197,13 @@ impl Monitor {
         state.bans.applies(now, source, None) && state.trusted.get(trust_key(source, "")).is_none()
     }
 
+    /// Whether one of `users` has recently authenticated at this address, on any node; `None` if nobody has.
+    #[must_use]
+    pub fn has_authenticated<'u>(&self, address: IpAddr, mut users: impl Iterator<Item = &'u str>) -> Option<bool> {
+        let is_trusted = |user: &str| self.lock().trusted.get(trust_key(network(address), user)).is_some();
+        is_trusted("").then(|| users.any(is_trusted))
+    }
+
     /// Trusts a user at an address, as if it had just authenticated there.
     pub fn trust(&self, now: Instant, address: IpAddr, user: &str) {
         self.lock().trust(now, network(address), user);

@@ -86,6 +86,10 @@ struct TrunkIndex {
     by_username: FxHashMap<Name, Arc<Trunk>>,
     by_certificate: FxHashMap<Name, Vec<Arc<Trunk>>>,
     by_source: Sources,
+    /// The accounts of the trunks with a gateway at each address.
+    gateway_accounts: FxHashMap<IpAddr, FxHashSet<Option<Name>>>,
+    /// The accounts of the trunks that authenticate by password from any address, and do not register.
+    roaming_accounts: FxHashSet<Option<Name>>,
 }
 
 impl View {
@@ -179,6 +183,18 @@ impl View {
     #[must_use]
     pub fn trunks_from(&self, source: IpAddr) -> &[Arc<Trunk>] {
         self.trunks.by_source.holding(source)
+    }
+
+    /// Whether `address` is a gateway of a trunk outside the account of `trunk`.
+    #[must_use]
+    pub fn is_foreign_gateway(&self, trunk: &Trunk, address: IpAddr) -> bool {
+        self.trunks.gateway_accounts.get(&address).into_iter().flatten().any(|account| *account != trunk.account)
+    }
+
+    /// Whether a trunk outside the account of `trunk` may call from any address without registering there first.
+    #[must_use]
+    pub fn has_foreign_roamer(&self, trunk: &Trunk) -> bool {
+        self.trunks.roaming_accounts.iter().any(|account| *account != trunk.account)
     }
 
     /// The trunk whose ingress has this digest user name.
@@ -443,7 +459,17 @@ impl TrunkIndex {
         for (name, trunk) in trunks.values().filter_map(certificate) {
             by_certificate.entry(name).or_default().push(trunk);
         }
+        let mut gateway_accounts: FxHashMap<IpAddr, FxHashSet<Option<Name>>> = FxHashMap::default();
+        for trunk in trunks.values() {
+            for address in trunk.egress.iter().flat_map(schema::Egress::addresses) {
+                gateway_accounts.entry(address).or_default().insert(trunk.account.clone());
+            }
+        }
+        let roams = |it: &schema::Ingress| it.from.is_empty() && it.certificate.is_none() && !it.registers;
+        let roaming = trunks.values().filter(|trunk| trunk.ingress.as_ref().is_some_and(roams));
         Self {
+            gateway_accounts,
+            roaming_accounts: roaming.map(|trunk| trunk.account.clone()).collect(),
             by_name: trunks.iter().map(|(name, trunk)| (name.clone(), trunk.clone())).collect(),
             by_username: trunks.values().filter_map(username).collect(),
             by_certificate,

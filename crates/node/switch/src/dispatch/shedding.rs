@@ -80,11 +80,13 @@ impl Dispatcher {
         let names = self.calls.effects.outlet.transports.names(flow);
         let certified = names.and_then(|names| names.iter().find_map(|name| view.trunk_by_certificate(name)));
         let trunks = certified.map_or_else(|| view.trunks_from(flow.remote.ip()), std::slice::from_ref);
-        let prefixes = trunks.iter().filter_map(|trunk| Some(trunk.ingress.as_ref()?.tech_prefix.len()));
+        // Other parties may call from an address that a customer has listed, and must not share its overload.
+        let mut trunks = trunks.iter().filter(|trunk| certified.is_some() || !trunk.is_unverified_at(flow.remote.ip()));
+        let prefixes = trunks.clone().filter_map(|trunk| Some(trunk.ingress.as_ref()?.tech_prefix.len()));
         if may_be_emergency(&view, peek.uri(), prefixes.max()) {
             return None;
         }
-        Some(trunks.first().map_or(Source::Unidentified, |trunk| Source::Trunk(trunk.name.clone())))
+        Some(trunks.next().map_or(Source::Unidentified, |trunk| Source::Trunk(trunk.name.clone())))
     }
 }
 

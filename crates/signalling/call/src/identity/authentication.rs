@@ -3,6 +3,10 @@
 //! Responses must not reveal whether a user name exists. If any user or trunk may call from any address, every unknown
 //! address is challenged, and an unknown name is treated like a wrong password.
 
+#[cfg(test)]
+mod isolation_tests;
+mod unverified;
+
 use crate::context::Env;
 use crate::identity::numbers::{account_called, dialled, is_own, presented};
 use crate::identity::rejected;
@@ -42,6 +46,7 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
         return AuthOutcome::Known(Source::Trunk(origin), By::Address);
     }
     let trunks = without_other_accounts(env.view, invite, by_connection(env, invite, flow));
+    let trunks = without_unverified(env, invite, flow, trunks);
     let dialled = dialled(invite).unwrap_or_default();
     let fits = |trunk: &&Arc<Trunk>| {
         trunk.ingress.as_ref().is_some_and(|ingress| translate::has_tech_prefix(&dialled, &ingress.tech_prefix))
@@ -218,6 +223,27 @@ fn without_other_accounts<'v>(view: &View, invite: &Message, trunks: Cow<'v, [Ar
     };
     let stays = |trunk: &&Arc<Trunk>| trunk.account.as_ref() == Some(&owner.name) || needs_proof(trunk);
     Cow::Owned(trunks.iter().filter(stays).cloned().collect())
+}
+
+/// Drops the trunks whose customer has listed the source address itself if the request may be another party's. It is
+/// then treated like one from an unknown address.
+fn without_unverified<'v>(
+    env: &Env<'_>,
+    invite: &Message,
+    flow: &Flow,
+    trunks: Cow<'v, [Arc<Trunk>]>,
+) -> Cow<'v, [Arc<Trunk>]> {
+    let is_unverified = |trunk: &Arc<Trunk>| trunk.is_unverified_at(flow.remote.ip()) && !needs_certificate(trunk);
+    if !trunks.iter().any(is_unverified) {
+        return trunks;
+    }
+    // A trunk with a password would still select the realm and algorithm of another party's challenge.
+    let yields = |trunk: &Arc<Trunk>| {
+        is_unverified(trunk)
+            && (is_open(trunk) || knows_roamers(env))
+            && !unverified::identifies(env, trunk, invite, flow)
+    };
+    Cow::Owned(trunks.iter().filter(|trunk| !yields(trunk)).cloned().collect())
 }
 
 /// Whether a TLS certificate with the names `proven` belongs to a configured trunk.

@@ -1,4 +1,5 @@
-//! Finds trunks by a request's source address; the most specific CIDR block wins.
+//! Finds trunks by a request's source address; the most specific CIDR block wins. A customer's unverified block
+//! never wins against another account's.
 
 use rustc_hash::FxHashMap;
 use schema::{Cidr, Trunk};
@@ -18,11 +19,18 @@ type Blocks = FxHashMap<IpAddr, Vec<Arc<Trunk>>>;
 impl Sources {
     pub(super) fn build<'a>(trunks: impl Iterator<Item = &'a Arc<Trunk>>) -> Self {
         let mut sources = Self::default();
+        let mut unverified = Vec::new();
         for trunk in trunks {
-            for block in trunk.ingress.iter().flat_map(|ingress| &ingress.from) {
-                sources.add(*block, trunk);
+            let Some(ingress) = &trunk.ingress else { continue };
+            for block in &ingress.from {
+                match ingress.unverified.contains(block) {
+                    true => unverified.push((*block, trunk)),
+                    false => sources.add(*block, trunk),
+                }
             }
         }
+        unverified.retain(|(block, trunk)| sources.around(*block).all(|other| other.account == trunk.account));
+        unverified.into_iter().for_each(|(block, trunk)| sources.add(block, trunk));
         sources.v4.sort_by_key(|(length, _)| std::cmp::Reverse(*length));
         sources.v6.sort_by_key(|(length, _)| std::cmp::Reverse(*length));
         sources
@@ -34,6 +42,15 @@ impl Sources {
         let family = if source.is_ipv4() { &self.v4 } else { &self.v6 };
         let found = family.iter().find_map(|(length, blocks)| blocks.get(&Cidr::holding(source, *length)?.network()));
         found.map_or(&[], Vec::as_slice)
+    }
+
+    /// The trunks of all blocks that contain `block`.
+    fn around(&self, block: Cidr) -> impl Iterator<Item = &Arc<Trunk>> {
+        let family = if block.network().is_ipv4() { &self.v4 } else { &self.v6 };
+        let wider = family.iter().filter(move |(length, _)| *length <= block.length());
+        wider
+            .filter_map(move |(length, blocks)| blocks.get(&Cidr::holding(block.network(), *length)?.network()))
+            .flatten()
     }
 
     fn add(&mut self, block: Cidr, trunk: &Arc<Trunk>) {
