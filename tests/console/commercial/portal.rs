@@ -94,7 +94,7 @@ pub(super) fn change(demo: &Demo<'_>) {
     browser.fill("Source addresses", &format!("{own}\n192.0.2.77"));
     browser.click("Preview");
     browser.click("Apply");
-    browser.expect("192.0.2.77");
+    browser.expect("192.0.2.77/32 (unverified)");
 
     let before = demo.cli(&["export"]);
     browser.click("Change password of carol");
@@ -105,6 +105,15 @@ pub(super) fn change(demo: &Demo<'_>) {
     browser.click("Apply");
     browser.expect("The password of carol is changed");
     assert_ne!(demo.cli(&["export"]), before);
+
+    assert!(demo.cli(&["trunks", "addresses"]).contains("192.0.2.77/32"));
+    demo.sign_in_as("operator", None);
+    browser.open("/trunks/acme-pbx");
+    browser.check("trunk-addresses");
+    browser.click("Approve");
+    browser.click("Apply");
+    browser.expect("192.0.2.77/32 is approved");
+    assert!(!demo.cli(&["trunks", "addresses"]).contains("192.0.2.77"));
 }
 
 pub(super) fn new_account(demo: &Demo<'_>) {

@@ -59,7 +59,7 @@ pub use doctor::{Finding, Findings, Severity};
 pub use enrolment::{CreatedJoinToken, Enrolment, EnrolmentRequest, NewJoinToken};
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use fraud::{Incident, IncidentAction, IncidentChange, IncidentFilter, Incidents};
-pub use history::{CdrErasure, CdrPage, CdrSearch, CdrsErased};
+pub use history::{CdrErasure, CdrPage, CdrSearch, CdrsErased, SinkReplay, SinkReplayed};
 pub use imports::{
     ImportColumn, ImportOption, ImportPreview, ImportQuestion, ImportState, Imported, Imports, ProposedMapping,
     add_import_answer,
@@ -71,9 +71,12 @@ pub use live::{
     Numbers, Registration, Registrations, Share, Traffic, Trunk, Trunks,
 };
 
-pub use logins::{Invitation, Login, Logins, NewLogin};
+pub use logins::{Invitation, Login, LoginPolicy, Logins, NewLogin};
 pub use mail::{Mail, MailCancel, MailFilter, MailInvoice, MailNotice, MailRetry, MailTest, Mails};
-pub use operations::{Disabling, Diversion, Hangup, HungUp, Intervention, Operation, Suspension};
+pub use operations::{
+    AddressDecision, CustomerAddress, CustomerAddresses, Disabling, Diversion, Hangup, HungUp, Intervention, Operation,
+    Suspension,
+};
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
 pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifference, ReconciliationFinding};

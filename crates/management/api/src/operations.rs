@@ -51,6 +51,38 @@ pub struct Diversion {
     pub comment: Option<String>,
 }
 
+/// A request to approve or reject source addresses that a customer has added to its trunk.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddressDecision {
+    /// Entries of the trunk's `ingress.requested` or `ingress.unverified`.
+    pub addresses: Vec<String>,
+    /// The person on whose behalf the token acts.
+    pub who: Option<String>,
+    /// The reason.
+    pub comment: Option<String>,
+}
+
+/// The source addresses that customers have added and the provider has not approved.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CustomerAddresses {
+    /// The addresses, ordered by trunk.
+    pub addresses: Vec<CustomerAddress>,
+}
+
+/// A source address that a customer has added.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CustomerAddress {
+    /// The trunk.
+    pub trunk: String,
+    /// The trunk's account.
+    pub account: Option<String>,
+    /// The address, as a CIDR block.
+    pub address: String,
+    /// `requested` if it has no effect yet, or `unverified` if it works but yields to other accounts.
+    pub state: String,
+}
+
 /// The result of an intervention.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Operation {

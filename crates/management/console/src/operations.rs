@@ -1,6 +1,7 @@
 //! The operator's pages: the cluster, call quality, calls, trunks, routing, fraud and SIP access.
 
 mod access;
+mod addresses;
 mod call;
 mod calls;
 mod doctor;
@@ -40,6 +41,8 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/trunks/{name}/disable", outage::form).scope(Scope::Tables),
         Page::post("/trunks/{name}/disable", outage::disable),
         Page::post("/trunks/{name}/enable", outage::enable),
+        Page::post("/trunks/{name}/approve", addresses::approve),
+        Page::post("/trunks/{name}/reject", addresses::reject),
         Page::get("/route", route::page).menu(Menu::Monitor, "Route tester", icon::ROUTE),
         Page::get("/fraud", fraud::page).scope(Scope::Records).menu(Menu::Monitor, "Fraud", icon::SHIELD),
         Page::post("/fraud/incidents/{id}/stop", fraud::stop),

@@ -157,6 +157,12 @@ pub(crate) fn trunks(client: &Client, account: Option<&str>) -> anyhow::Result<E
     list(client, &path, &columns, "no trunk; apply a tables file", trunk_row)
 }
 
+/// `tandem trunks addresses`
+pub(super) fn customer_addresses(client: &Client) -> anyhow::Result<ExitCode> {
+    let columns = [("TRUNK", "trunk"), ("ACCOUNT", "account"), ("ADDRESS", "address"), ("STATE", "state")];
+    list(client, "addresses", &columns, "no address awaits approval", |_| {})
+}
+
 /// Condenses a trunk's lists: the nodes that use it, and each gateway with the sites that see a different state.
 fn trunk_row(trunk: &mut Value) {
     let Ok(read) = serde_json::from_value::<api::Trunk>(trunk.clone()) else { return };

@@ -62,8 +62,24 @@ pub(crate) enum TrunkAction {
     },
     /// Return a disabled trunk to service.
     Enable(Target),
+    /// List the source addresses that customers have added and that are not approved.
+    Addresses,
+    /// Approve source addresses that a customer has added to its trunk.
+    Approve(Decided),
+    /// Remove source addresses that a customer has added to its trunk.
+    Reject(Decided),
     /// Place a test call through a trunk, and report PDD, answer, audio and the SIP trace.
     Test(test_call::Arguments),
+}
+
+/// The addresses to approve or reject.
+#[derive(Args)]
+pub(crate) struct Decided {
+    #[command(flatten)]
+    trunk: Target,
+    /// The addresses, as shown by `tandem trunks addresses`.
+    #[arg(value_name = "ADDRESS", required = true)]
+    addresses: Vec<String>,
 }
 
 /// The calls to hang up.
@@ -110,6 +126,10 @@ pub(crate) fn on_account(client: &Client, action: &AccountAction) -> anyhow::Res
 /// # Errors
 /// The node is unreachable or rejects the request.
 pub(crate) fn on_trunk(client: &Client, action: &TrunkAction) -> anyhow::Result<ExitCode> {
+    let decide = |Decided { trunk, addresses }: &Decided, verb: &str, state: &str| {
+        let result = format!("{state} calls from {}", addresses.join(", "));
+        intervene(client, ("trunk", trunk), verb, json!({ "addresses": addresses }), &result)
+    };
     match action {
         TrunkAction::Disable { trunk, span, until } => {
             let end = span.as_ref().map(|span| format!(" for {span}"));
@@ -118,6 +138,9 @@ pub(crate) fn on_trunk(client: &Client, action: &TrunkAction) -> anyhow::Result<
             intervene(client, ("trunk", trunk), "disable", body, &format!("is disabled{end}"))
         }
         TrunkAction::Enable(trunk) => intervene(client, ("trunk", trunk), "enable", json!({}), "is in service"),
+        TrunkAction::Addresses => super::lists::customer_addresses(client),
+        TrunkAction::Approve(decided) => decide(decided, "approve", "accepts"),
+        TrunkAction::Reject(decided) => decide(decided, "reject", "does not accept"),
         TrunkAction::Test(arguments) => test_call::run(client, arguments),
     }
 }

@@ -25,6 +25,7 @@ pub(super) fn all(
         |found: &Degradation| found.until.is_none() && found.due_to.is_none() && !quality::is_blocked(found);
     let mut all = of_cluster(&status.cluster);
     all.extend(of_fraud(cx));
+    all.extend(super::addresses::troubles(cx));
     all.extend(status.trunks.iter().flat_map(|trunk| of_trunk(cx, trunk)));
     all.extend(survey.iter().flat_map(|survey| quality::troubles(cx, survey, is_current)));
     all.extend(customers.iter().flat_map(|customers| of_customers(cx, customers)));

@@ -131,6 +131,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
         @if !troubles.is_empty() {
             (ui::card(if is_urgent { "Needs attention" } else { "Notices" }, trouble::list(&troubles)))
         }
+        (super::addresses::card(&cx, &row))
         (ui::columns(html! {
             (ui::card("Now", now(&cx, &status, known(reading.as_ref()), &row, trunk)))
             @if !trunk.gateways.is_empty() { (ui::card("Gateways", gateways(trunk))) }

@@ -31,7 +31,12 @@ pub(super) async fn list(cx: Cx) -> Reply {
     };
     let trunks = view.tables().trunks().find(Term::Account(name)).filter_map(|trunk| {
         let ingress = trunk.ingress.as_ref()?;
-        let sources: Vec<_> = ingress.from.iter().map(ToString::to_string).collect();
+        let listed = ingress.from.iter().map(|block| match ingress.unverified.contains(block) {
+            true => format!("{block} (unverified)"),
+            false => block.to_string(),
+        });
+        let sources: Vec<_> =
+            listed.chain(ingress.requested.iter().map(|block| format!("{block} (awaits approval)"))).collect();
         Some(vec![
             Cell::text(format!("Trunk {}", trunk.name)),
             if sources.is_empty() { Cell::text("Any") } else { Cell::mono(sources.join(", ")) },
@@ -85,11 +90,17 @@ fn devices(cx: &Cx, registrations: &[Registration]) -> Result<Markup, Halt> {
 pub(super) async fn trunk_form(cx: Cx) -> Reply {
     let shown = own_row(&cx, Kind::Trunk, cx.param("name"))?;
     let ingress = &shown.row["ingress"];
-    let sources: Vec<&str> = ingress["from"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let lists = ["from", "requested"].into_iter().filter_map(|key| ingress[key].as_array());
+    let sources: Vec<&str> = lists.flatten().filter_map(Value::as_str).collect();
+    let note = match cx.view().account(cx.account()?).is_some_and(|account| account.approve_addresses) {
+        true => "A new address works once your provider has approved it. Keep the old one until then.",
+        false => "Until your provider approves a new address, calls from it may need one of your numbers as caller ID.",
+    };
     let hint = "One address or block per line, such as 192.0.2.10 or 192.0.2.0/28. Calls from elsewhere are refused.";
     let fields = html! {
         (ui::etag(&cx, &shown.key))
         (Field::area(&cx, "ingress.from", "Source addresses").value(sources.join("\n")).hint(hint))
+        p.muted { (note) }
         @if ingress["username"].is_string() {
             (Field::password(&cx, "ingress.password", "New password")
                 .hint("At least 12 characters. Leave it empty to keep the password."))
@@ -102,7 +113,7 @@ pub(super) async fn change_trunk(cx: Cx) -> Reply {
     let name = cx.param("name");
     let sources =
         cx.value("ingress.from").unwrap_or_default().split([',', ' ', '\r', '\n']).filter(|it| !it.is_empty());
-    let mut patch = json!({ "ingress": { "from": sources.collect::<Vec<_>>() } });
+    let mut patch = json!({ "ingress": { "from": sources.collect::<Vec<_>>(), "requested": [] } });
     if let Some(password) = cx.value("ingress.password") {
         patch["ingress"]["password"] = json!(password);
     }

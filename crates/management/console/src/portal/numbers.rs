@@ -7,8 +7,9 @@ use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
 use maud::html;
+use schema::resource::MASKED;
 use schema::tables::Term;
-use schema::{Kind, RowKey};
+use schema::{Destination, Kind, RowKey};
 use serde_json::{Map, Value, json};
 
 /// The DIDs that a page loads.
@@ -28,6 +29,8 @@ fn describe(destination: &str) -> String {
     match destination.split_once(':') {
         Some(("trunk", name)) => format!("Trunk {name}"),
         Some(("user", name)) => format!("Phone {name}"),
+        Some(("group", name)) => format!("Ring group {name}"),
+        Some(("menu", name)) => format!("Menu {name}"),
         Some(("number", number)) => number.to_owned(),
         _ => "Set by your provider".to_owned(),
     }
@@ -69,16 +72,16 @@ pub(super) async fn list(cx: Cx) -> Reply {
 pub(super) async fn form(cx: Cx) -> Reply {
     let (view, account) = (cx.view(), cx.account()?);
     let shown = own_row(&cx, Kind::Number, cx.param("number"))?;
-    let trunks = view.tables().trunks().find(Term::Account(account)).filter(|trunk| trunk.takes_calls());
-    let users = view.users_of_account(account).iter().map(|user| format!("user:{}", user.name));
-    let own: Vec<String> = trunks.map(|trunk| format!("trunk:{}", trunk.name)).chain(users).collect();
+    let own = own_destinations(view.tables(), account);
+    let original = (shown.row["original_to"] == MASKED).then(|| MASKED.to_owned());
+    let own_or_original: Vec<String> = own.iter().cloned().chain(original).collect();
     let ring_seconds = shown.row["ring_seconds"].as_u64().map(|seconds| seconds.to_string()).unwrap_or_default();
     let fields = html! {
         (ui::etag(&cx, &shown.key))
         @for (field, label) in DESTINATIONS {
             @let current = shown.row[field].as_str().unwrap_or_default();
             @let choices = match field {
-                "to" => choices(&own, current, None),
+                "to" => choices(&own_or_original, current, None),
                 _ if field == "on_failure" || shown.row["on_failure"].is_null() => {
                     choices(&own, current, Some("Do not forward"))
                 }
@@ -101,6 +104,16 @@ pub(super) async fn form(cx: Cx) -> Reply {
     cx.page(format!("Forwarding of {}", shown.key.id()), body)
 }
 
+fn own_destinations(tables: &schema::Tables, account: &str) -> Vec<String> {
+    let trunks = tables.trunks().find(Term::Account(account)).filter(|trunk| trunk.takes_calls());
+    let mut all: Vec<_> = trunks.map(|trunk| Destination::Trunk(trunk.name.clone())).collect();
+    all.extend(tables.users().find(Term::Account(account)).map(|user| Destination::User(user.name.clone())));
+    all.extend(tables.groups().keys().cloned().map(Destination::Group));
+    all.extend(tables.menus().keys().cloned().map(Destination::Menu));
+    all.retain(|to| tables.owner_of(to).is_some_and(|owner| **owner == *account) && !tables.pays_vendor(to, account));
+    all.iter().map(ToString::to_string).collect()
+}
+
 /// `none` is the label of the empty choice, if there is one.
 fn choices(own: &[String], current: &str, none: Option<&str>) -> Vec<(String, String)> {
     let mut choices = Vec::from_iter(none.map(|label| (String::new(), label.to_owned())));
@@ -116,7 +129,6 @@ pub(super) async fn forward(cx: Cx) -> Reply {
             None => cx.value(field).map(str::to_owned),
             Some(number) => Some(format!("number:{number}")),
         };
-        // A destination that the provider has set cannot be sent back.
         if wanted.as_deref() != shown.row[field].as_str() {
             patch.insert(field.to_owned(), json!(wanted));
         }
