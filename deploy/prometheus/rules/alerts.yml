@@ -766,7 +766,8 @@ groups:
         annotations:
           summary: "CDR sink {{ $labels.sink }} rejected CDRs of {{ $labels.node }} in {{ $labels.site }}"
           description: >-
-            The rows and the reasons are in data_dir/cdr-rejected on that node. They are not sent again.
+            The rows and the reasons are in data_dir/cdr-rejected on that node.
+            Remove the cause, and run `tandem sinks replay`.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrsinkrejects"
       - alert: StreamFailing
         # A series begins with its first failure, which `increase` does not see.

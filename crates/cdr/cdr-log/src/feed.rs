@@ -1,18 +1,17 @@
 //! Feeds a [`Sink`] from the CDR log, on its own thread and with its own cursor, so that a sink that is down or slow
 //! affects neither calls nor other sinks.
 
-use crate::csv_file::{self, Line};
+use crate::csv_file::Line;
 use crate::error::Error;
 use crate::finished::{Finished, Origin};
 use crate::outbox::Outbox;
 use crate::outbox::reader::Reader;
+use crate::rejected::RejectedFile;
 use crate::{Handle, count};
 use cdr::{Cdr, Rejected, Sink};
 use parking_lot::Mutex;
 use primitives::backoff::Backoff;
 use primitives::clock::Wall;
-use std::fs::{self, OpenOptions};
-use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -25,8 +24,6 @@ const FIRST_RETRY: Duration = Duration::from_millis(250);
 const LONGEST_RETRY: Duration = Duration::from_secs(10);
 /// How long a stopping feed may take to deliver its last rows.
 const LAST_ROWS: Duration = Duration::from_secs(2);
-/// The size limit of a sink's file of rejected rows, in bytes. At the limit, the sink stalls instead of losing rows.
-const REJECTED_BYTES: u64 = 256 << 20;
 
 /// How a sink is fed.
 #[derive(Clone, Debug)]
@@ -95,6 +92,12 @@ impl Handle {
         let service =
             Service::thread(&format!("sink:{}", progress.name), LAST_ROWS, move |sleeper| feeder.run(sleeper));
         Ok((service.with_queue(move || progress.lag_rows.load(Ordering::Relaxed)), feed))
+    }
+
+    /// The rows that a configured sink has rejected on this node.
+    #[must_use]
+    pub fn rejected(&self, sink: &str) -> RejectedFile {
+        RejectedFile::new(&self.outbox.options.data_dir, sink)
     }
 
     /// Deletes the cursors of the sinks whose names `is_removed` selects, so that no rows are kept for them.
@@ -236,25 +239,12 @@ impl Feeder {
         Ok(())
     }
 
-    /// Appends rejected rows to the sink's file, one JSON object per line, and syncs it.
     fn set_aside(&self, rows: &[Cdr], rejected: &[Rejected]) -> std::io::Result<()> {
-        let (folder, sink) = (self.outbox.options.data_dir.join("cdr-rejected"), &self.options.name);
-        let path = folder.join(format!("{sink}.jsonl"));
-        fs::create_dir_all(&folder)?;
-        let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
-        if file.metadata()?.len() >= REJECTED_BYTES {
-            return Err(std::io::Error::other(format!("{} is full; move it away", path.display())));
-        }
-        let (time, mut lines) = (csv_file::time_text(supervise::now().wall), Vec::new());
-        for Rejected { index, reason } in rejected {
-            let row = rows.get(*index).map(Cdr::to_map);
-            writeln!(lines, "{}", serde_json::json!({ "time": time, "reason": reason, "cdr": row }))?;
-        }
-        file.write_all(&lines)?;
-        file.sync_all()?;
-        csv_file::sync_folder(&folder)?;
+        let sink = &self.options.name;
+        let file = RejectedFile::new(&self.outbox.options.data_dir, sink);
+        file.append(rows, rejected)?;
         metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => sink.clone()).increment(rejected.len() as u64);
-        tracing::error!(sink, rows = rejected.len(), file = %path.display(), "cdr: a sink rejected CDRs; they are set aside");
+        tracing::error!(sink, rows = rejected.len(), file = %file.path.display(), "cdr: a sink rejected CDRs; they are set aside");
         Ok(())
     }
 }

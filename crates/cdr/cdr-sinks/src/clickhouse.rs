@@ -4,11 +4,12 @@
 //! has. If two nodes insert a row at once, the ReplacingMergeTree engine merges the copies, and `FINAL` hides them until
 //! then. For the same reason `cdr_totals` has one row per fact instead of sums.
 
-use crate::batch::{unavailable, write_isolating};
+use crate::batch::{Destination, unavailable};
 use crate::schema::{self, DIMENSIONS, MEASURES, list};
 use crate::store::{Database, OnRow};
+use crate::url::Options;
 use crate::web::{Response, Web};
-use cdr::{Cdr, Column, Error, Fact, Kind, Rejected, Sink};
+use cdr::{Cdr, Column, Error, Fact, Kind};
 use net::certificates::trust::Authorities;
 use primitives::secret::hex;
 use serde_json::Value;
@@ -18,11 +19,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(70);
-/// `wait_end_of_query` makes an error a status instead of a truncated result. `max_query_size` fits a batch's IDs.
-const SETTINGS: &str = "default_format=JSONCompactEachRow&date_time_output_format=iso&\
-    date_time_input_format=best_effort&wait_end_of_query=1&max_execution_time=60&max_query_size=4000000";
+/// The settings that a URL cannot change. With other values, results would be unreadable or truncated, or an insert
+/// would succeed without storing every row.
+const FIXED: [(&str, &str); 7] = [
+    ("default_format", "JSONCompactEachRow"),
+    ("date_time_output_format", "iso"),
+    ("date_time_input_format", "best_effort"),
+    ("wait_end_of_query", "1"),
+    ("wait_for_async_insert", "1"),
+    ("input_format_allow_errors_num", "0"),
+    ("input_format_allow_errors_ratio", "0"),
+];
+/// The settings that it can. `max_query_size` fits a batch's IDs, and the server need not collect rows into batches.
+const DEFAULTS: [(&str, &str); 3] =
+    [("max_execution_time", "60"), ("max_query_size", "4000000"), ("async_insert", "0")];
 const TIME: &str = "DateTime64(3, 'UTC')";
-/// The error codes that a row causes: it cannot be parsed (6, 26, 27, 38, 41, 72, 117), is out of range (69, 407), or
+/// The error codes that a row can cause: it cannot be parsed (6, 26, 27, 38, 41, 72, 117), is out of range (69, 407), or
 /// violates a constraint (469).
 const ROW_ERRORS: [u32; 10] = [6, 26, 27, 38, 41, 69, 72, 117, 407, 469];
 
@@ -39,11 +51,21 @@ pub(crate) struct ClickHouse {
 impl ClickHouse {
     pub(crate) fn new(url: &str, ca: Option<&Authorities>) -> Result<Self, String> {
         let web = Web::new(url, ca, TIMEOUT)?;
-        let database = web.target.trim_matches('/');
+        let (path, query) = web.target.split_once('?').unwrap_or((&web.target, ""));
+        let (database, mut settings) = (path.trim_matches('/'), Options::parse(query)?);
         if !database.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
             return Err("`url` must be http://USER:PASSWORD@HOST:8123/DATABASE, or the same with https".to_owned());
         }
-        let target = format!("/?database={}&{SETTINGS}", if database.is_empty() { "default" } else { database });
+        for (name, value) in FIXED.into_iter().chain((!database.is_empty()).then_some(("database", database))) {
+            if settings.take(name).is_some_and(|other| other != value) {
+                return Err(format!("Tandem needs {name}={value}; remove that setting from `url`"));
+            }
+            settings.set_default(name, value);
+        }
+        for (name, value) in DEFAULTS.into_iter().chain([("database", "default")]) {
+            settings.set_default(name, value);
+        }
+        let target = format!("/?{}", settings.encode());
         Ok(Self { web, target, is_migrated: AtomicBool::new(false) })
     }
 
@@ -81,7 +103,7 @@ impl ClickHouse {
             self.migrate().map_err(unavailable)?;
         }
         let result = work();
-        self.is_migrated.store(result.is_ok(), Ordering::Relaxed);
+        self.is_migrated.store(!matches!(result, Err(Error::Unavailable(_))), Ordering::Relaxed);
         result
     }
 
@@ -146,15 +168,17 @@ impl ClickHouse {
         let times = || rows.iter().map(time);
         let Some((first, last)) = times().min().zip(times().max()) else { return Ok(HashSet::new()) };
         let (first, last) = (self.time(first), self.time(last));
-        let ids = list(rows.iter().map(|row| format!("x'{}'", hex(row.id().as_bytes()))));
+        // The server splits one literal in a third of the time that it needs to parse thousands.
+        let ids = rows.iter().map(|row| hex(row.id().as_bytes())).collect::<Vec<_>>().join(",");
+        let ids = format!("SELECT unhex(arrayJoin(splitByChar(',', '{ids}')))");
         let sql = format!("SELECT id FROM {table} WHERE {column} BETWEEN {first} AND {last} AND id IN ({ids})");
         self.first_values(&sql).map_err(unavailable)
     }
 }
 
-impl Sink for ClickHouse {
-    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error> {
-        self.migrated(|| write_isolating(rows, |rows| self.insert(rows)))
+impl Destination for ClickHouse {
+    fn write(&mut self, rows: &[Cdr]) -> Result<(), Error> {
+        self.migrated(|| self.insert(rows))
     }
 }
 

@@ -1,19 +1,28 @@
 //! `[[records.sink]]` of node.toml. No message or `Debug` output contains a URL, because it can hold a password.
 
+use crate::batch::{Destination, Isolating, bisect, unavailable};
 use crate::clickhouse::ClickHouse;
 use crate::http::Endpoint;
 use crate::postgres::Postgres;
 use crate::store::{Members, SqlStore};
-use cdr::Sink;
+use crate::tls::read_authorities;
+use cdr::{Cdr, Sink};
+use cdr_log::Sent;
 use net::certificates::trust::Authorities;
 use serde::Deserialize;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// The most sinks of a node. Each has a thread and reads the whole CDR log.
 const MAX_SINKS: usize = 16;
 const MAX_NAME: usize = 32;
+/// Rows per batch. An HTTP batch is about 1 MB, and is halved if the endpoint refuses its size.
+const BATCH_ROWS: usize = 5_000;
+const HTTP_BATCH_ROWS: usize = 500;
+/// How long one step of a replay starts further requests.
+const REPLAY_TIME: Duration = Duration::from_secs(10);
 
 /// The protocol of a sink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
@@ -83,16 +92,37 @@ impl SinkConfig {
     /// # Errors
     /// The invalid setting, and how to correct it.
     pub fn open(&self) -> Result<Box<dyn Sink>, String> {
+        Ok(Box::new(Isolating::new(self.destination()?)))
+    }
+
+    /// Sends the first of `rows`, as many as fit in about ten seconds, on a connection of its own. `is_backfill` says that
+    /// the sink may have had them before. The caller keeps the refused rows, so a refusal of all is no error. Blocks.
+    ///
+    /// # Errors
+    /// The sink is down or its settings are invalid. Some rows may have been stored.
+    pub fn replay(&self, rows: &[Cdr], is_backfill: bool) -> Result<Sent, cdr::Error> {
+        let (mut destination, began) = (self.destination().map_err(unavailable)?, Instant::now());
+        if is_backfill {
+            destination.prepare_backfill(rows)?;
+        }
+        bisect(&mut *destination, rows, self.batch_rows(), || began.elapsed() > REPLAY_TIME)
+    }
+
+    pub(crate) fn batch_rows(&self) -> usize {
+        if self.kind == Kind::Http { HTTP_BATCH_ROWS } else { BATCH_ROWS }
+    }
+
+    fn destination(&self) -> Result<Box<dyn Destination>, String> {
         let ca = self.authorities()?;
         if self.secret.is_some() && self.kind != Kind::Http {
             return Err("`secret` is only for kind = \"http\"; put a password into `url`".to_owned());
         }
         Ok(match self.kind {
-            Kind::Postgres => Box::new(Postgres::new(&self.url, ca.as_ref(), false)?),
+            Kind::Postgres => Box::new(Postgres::new(&self.url, self.ca.as_deref(), false)?),
             Kind::ClickHouse => Box::new(ClickHouse::new(&self.url, ca.as_ref())?),
             Kind::Http => Box::new(Endpoint::new(&self.url, ca.as_ref(), self.secret.as_deref())?),
             #[cfg(feature = "kafka")]
-            Kind::Kafka => Box::new(crate::kafka::Kafka::new(&self.url, ca.as_ref())?),
+            Kind::Kafka => Box::new(crate::kafka::Kafka::new(&self.url, self.ca.as_deref())?),
             #[cfg(not(feature = "kafka"))]
             Kind::Kafka => {
                 return Err(
@@ -109,16 +139,14 @@ impl SinkConfig {
     pub fn open_store(&self, members: Members) -> Result<SqlStore, String> {
         let ca = self.authorities()?;
         match self.kind {
-            Kind::Postgres => Ok(SqlStore::new(Arc::new(Postgres::new(&self.url, ca.as_ref(), true)?), members)),
+            Kind::Postgres => Ok(SqlStore::new(Arc::new(Postgres::new(&self.url, self.ca.as_deref(), true)?), members)),
             Kind::ClickHouse => Ok(SqlStore::new(Arc::new(ClickHouse::new(&self.url, ca.as_ref())?), members)),
             Kind::Kafka | Kind::Http => Err("only a postgres or clickhouse sink can be searched".to_owned()),
         }
     }
 
     fn authorities(&self) -> Result<Option<Authorities>, String> {
-        let Some(path) = &self.ca else { return Ok(None) };
-        let read = std::fs::read(path).map_err(|error| error.to_string()).and_then(|pem| Authorities::from_pem(&pem));
-        read.map(Some).map_err(|error| format!("`ca` {}: {error}", path.display()))
+        self.ca.as_deref().map(|path| read_authorities("ca", path)).transpose()
     }
 }
 
@@ -171,6 +199,12 @@ mod tests {
             (vec![SinkConfig { ca: Some("/nonexistent".into()), ..good }], None, "`ca` /nonexistent"),
             (vec![sink(Kind::Postgres, "postgres://tandem:hunter2@db.example:x/cdr")], None, "postgres://USER"),
             (vec![sink(Kind::ClickHouse, "tcp://tandem:hunter2@db.example:9000")], None, "http:// or https://"),
+            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?sslmode=verify-ca")], None, "public CA"),
+            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?sslcert=/a")], None, "`sslkey`"),
+            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?sslrootcert=/")], None, "regular file"),
+            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?sslpassword=hunter2")], None, "`sslpassword`"),
+            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?gssencmode=require")], None, "can only be"),
+            (vec![sink(Kind::ClickHouse, "http://u:hunter2@db.example/?wait_for_async_insert=0")], None, "remove"),
             (vec![sink(Kind::Http, "https://tandem:hunter2@billing.example/")], None, "whsec_"),
         ] {
             let (_, what) = check(&sinks, searched).expect_err(expected);

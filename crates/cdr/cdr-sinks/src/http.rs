@@ -1,12 +1,11 @@
 //! Posts CDRs in JSON batches, signed like webhooks (Standard Webhooks 1.0).
 
-use crate::batch::{Json, unavailable, write_isolating};
+use crate::batch::{Destination, unavailable, write_json};
 use crate::web::Web;
-use cdr::{Cdr, Error, Rejected, Sink};
+use cdr::{Cdr, Error};
 use net::certificates::trust::Authorities;
 use ring::digest;
 use schema::WebhookSecret;
-use serde::Serialize;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,14 +16,6 @@ pub(crate) struct Endpoint {
     secret: WebhookSecret,
 }
 
-#[derive(Serialize)]
-struct Body<'r> {
-    id: &'r str,
-    #[serde(rename = "type")]
-    kind: &'r str,
-    cdrs: Vec<Json<'r>>,
-}
-
 impl Endpoint {
     pub(crate) fn new(url: &str, ca: Option<&Authorities>, secret: Option<&str>) -> Result<Self, String> {
         let secret = secret.and_then(WebhookSecret::parse).ok_or(
@@ -33,11 +24,18 @@ impl Endpoint {
         )?;
         Ok(Self { web: Web::new(url, ca, TIMEOUT)?, secret })
     }
+}
 
-    fn post(&self, rows: &[Cdr]) -> Result<(), Error> {
+impl Destination for Endpoint {
+    fn write(&mut self, rows: &[Cdr]) -> Result<(), Error> {
         let (id, kind) = (batch_id(rows), "cdr.batch".to_owned());
-        let body = serde_json::to_string(&Body { id: &id, kind: &kind, cdrs: rows.iter().map(Json).collect() });
-        let message = events::Message { id, kind, body: body.map_err(unavailable)? };
+        let mut body = format!(r#"{{"id":"{id}","type":"{kind}","cdrs":["#).into_bytes();
+        for (index, row) in rows.iter().enumerate() {
+            body.extend((index > 0).then_some(b','));
+            write_json(row, &mut body)?;
+        }
+        body.extend(b"]}");
+        let message = events::Message { id, kind, body: String::from_utf8(body).map_err(unavailable)? };
         let mut headers = events::signed_headers(self.secret.key(), &message, supervise::now().wall.0 / 1_000);
         headers.push(("content-type", "application/json".to_owned()));
         let response = self.web.post(&self.web.target, &headers, message.body.as_bytes())?;
@@ -48,12 +46,6 @@ impl Endpoint {
             400 | 413 | 422 => Err(Error::Invalid(reason)),
             _ => Err(Error::Unavailable(reason)),
         }
-    }
-}
-
-impl Sink for Endpoint {
-    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error> {
-        write_isolating(rows, |rows| self.post(rows))
     }
 }
 

@@ -12,6 +12,8 @@ mod running;
 mod runtime;
 mod schema;
 mod store;
+mod tls;
+mod url;
 mod web;
 
 pub use config::{Kind, SinkConfig, check};

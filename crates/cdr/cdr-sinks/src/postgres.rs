@@ -3,60 +3,128 @@
 
 mod connection;
 mod error;
+mod settings;
 mod tables;
 
-use crate::batch::write_isolating;
-use crate::schema::{self, DIMENSIONS, MEASURES, list};
+use crate::batch::{Destination, unavailable};
+use crate::schema::{self, DIMENSIONS, MEASURES, QUARTER, list};
 use crate::store::{Database, OnRow};
-use cdr::{Cdr, Column, Error, Fact, Key, Kind, Measures, Rejected, Sink};
+use cdr::{Cdr, Column, Error, Fact, Key, Kind, Measures};
 use connection::Pool;
 use error::failed;
 use futures_util::TryStreamExt as _;
-use net::certificates::trust::Authorities;
+use primitives::clock::DAY_MS;
 use primitives::secret::hex;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::path::Path;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, SimpleQueryMessage, Transaction};
 
 type Parameter<'a> = &'a (dyn ToSql + Sync);
+
+/// Additions to `cdr_totals` by quarter of an hour. They are in key order, so that the transactions of several nodes
+/// cannot deadlock.
+type Totals = BTreeMap<(u64, Key), Measures>;
 
 /// A PostgreSQL database.
 pub(crate) struct Postgres(Pool);
 
 impl Postgres {
     /// If `is_searched`, the first connection also builds the search index.
-    pub(crate) fn new(url: &str, ca: Option<&Authorities>, is_searched: bool) -> Result<Self, String> {
+    pub(crate) fn new(url: &str, ca: Option<&Path>, is_searched: bool) -> Result<Self, String> {
         Pool::new(url, ca, is_searched).map(Self)
     }
-}
 
-impl Sink for Postgres {
-    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error> {
-        write_isolating(rows, |rows| self.0.with(async |client| insert(client, rows).await))
+    async fn insert(&self, client: &mut Client, rows: &[Cdr]) -> Result<(), Error> {
+        let transaction = client.transaction().await.map_err(failed)?;
+        let (written, key) = (tables::writable(&transaction).await?, tables::unique_key(&transaction).await?);
+        // After a double failure, two nodes can end one call at different times. A key with a time would admit both.
+        let mut known = if key.starts_with("id,") { self.stored(&transaction, rows).await? } else { HashSet::new() };
+        let rows: Vec<&Cdr> = rows.iter().filter(|row| known.insert(row.id().to_owned())).collect();
+        let new = insert_rows(&transaction, &written, &key, &rows).await.map_err(failed)?;
+        let mut totals = Totals::new();
+        rows.into_iter().filter(|row| new.contains(row.id())).for_each(|row| count(&mut totals, row));
+        add_totals(&transaction, &totals).await.map_err(failed)?;
+        transaction.commit().await.map_err(failed)
+    }
+
+    /// The IDs of those `rows` that the table has within a day of them, which spares the other partitions.
+    async fn stored(&self, transaction: &Transaction<'_>, rows: &[Cdr]) -> Result<HashSet<String>, Error> {
+        let (ids, times): (Vec<&str>, Vec<u64>) = rows.iter().map(|row| (row.id(), row.ended().0)).unzip();
+        let Some((first, last)) = times.iter().min().zip(times.iter().max()) else { return Ok(HashSet::new()) };
+        let (first, last) = (self.time(first.saturating_sub(DAY_MS)), self.time(last + DAY_MS));
+        let sql = format!("SELECT id FROM cdr WHERE id = ANY ($1::text[]) AND ended BETWEEN {first} AND {last}");
+        let found = transaction.query(&sql, &[&ids]).await.map_err(failed)?;
+        found.iter().map(|row| row.try_get(0).map_err(failed)).collect()
+    }
+
+    /// Recomputes the totals of a quarter of an hour from the rows that the table has.
+    async fn repair_totals(&self, client: &mut Client, quarter: u64) -> Result<(), Error> {
+        let (start, end) = (self.time(quarter), self.time(quarter + QUARTER));
+        let (transaction, mut totals) = (client.transaction().await.map_err(failed)?, Totals::new());
+        // With the lock, another node's batch is either visible here, or adds its totals afterwards.
+        let sql = format!(
+            "LOCK cdr_totals IN EXCLUSIVE MODE; DELETE FROM cdr_totals WHERE quarter = {start}; \
+             SELECT {} FROM cdr WHERE ended >= {start} AND ended < {end}",
+            self.cdr_values()
+        );
+        query(transaction.client(), &sql, &mut |values| {
+            count(&mut totals, &Cdr::from_values(values));
+            Ok(())
+        })
+        .await?;
+        add_totals(&transaction, &totals).await.map_err(failed)?;
+        transaction.commit().await.map_err(failed)
     }
 }
 
-async fn insert(client: &mut Client, rows: &[Cdr]) -> Result<(), Error> {
-    let transaction = client.transaction().await.map_err(failed)?;
-    let written = tables::writable(&transaction).await?;
-    let mut new = insert_rows(&transaction, &written, rows).await.map_err(failed)?;
-    // In key order, so that the transactions of several nodes cannot deadlock.
-    let mut totals = BTreeMap::<(u64, Key), Measures>::new();
-    for row in rows.iter().filter(|row| new.remove(row.id())) {
-        let quarter = schema::quarter(row.ended());
-        for Fact { key, measures } in Fact::of(row) {
-            *totals.entry((quarter, key)).or_default() += measures;
+impl Destination for Postgres {
+    fn write(&mut self, rows: &[Cdr]) -> Result<(), Error> {
+        self.0.with(async |client| match self.insert(client, rows).await {
+            // The search for the bad rows keeps the connection. The empty statement waits for the rollback.
+            refused @ Err(Error::Invalid(_)) => client.batch_execute("").await.map(|()| refused).map_err(unavailable),
+            other => other.map(Ok),
+        })?
+    }
+
+    /// The totals may still count deleted rows, which would then count twice.
+    fn prepare_backfill(&mut self, rows: &[Cdr]) -> Result<(), Error> {
+        let quarters: BTreeSet<i64> = rows.iter().map(|row| schema::quarter(row.ended()).cast_signed()).collect();
+        let quarters = Vec::from_iter(quarters);
+        let sql = "SELECT ms FROM unnest($1::bigint[]) AS ms, to_timestamp(ms / 1000) AS since \
+            WHERE (SELECT count(*) FROM cdr WHERE ended >= since AND ended < since + interval '15 minutes') \
+            <> (SELECT coalesce(sum(attempts), 0) FROM cdr_totals WHERE quarter = since)";
+        for wrong in self.0.with(async |client| client.query(sql, &[&quarters]).await.map_err(failed))? {
+            let quarter = wrong.try_get::<_, i64>(0).map_err(failed)?.cast_unsigned();
+            self.0.with(async |client| self.repair_totals(client, quarter).await)?;
+        }
+        Ok(())
+    }
+}
+
+fn count(totals: &mut Totals, row: &Cdr) {
+    let quarter = schema::quarter(row.ended());
+    for Fact { key, measures } in Fact::of(row) {
+        *totals.entry((quarter, key)).or_default() += measures;
+    }
+}
+
+async fn query(client: &Client, sql: &str, on_row: OnRow<'_>) -> Result<(), Error> {
+    let mut messages = std::pin::pin!(client.simple_query_raw(sql).await.map_err(failed)?);
+    while let Some(message) = messages.try_next().await.map_err(failed)? {
+        if let SimpleQueryMessage::Row(row) = message {
+            on_row((0..row.len()).map(|index| row.get(index).unwrap_or_default().to_owned()).collect())?;
         }
     }
-    add_totals(&transaction, &totals).await.map_err(failed)?;
-    transaction.commit().await.map_err(failed)
+    Ok(())
 }
 
 /// Inserts rows from one array per column, and returns the IDs that were not stored before.
 async fn insert_rows(
     transaction: &Transaction<'_>,
     written: &[Column],
-    rows: &[Cdr],
+    key: &str,
+    rows: &[&Cdr],
 ) -> Result<HashSet<String>, tokio_postgres::Error> {
     let keys: Vec<String> = rows.iter().map(|row| format!("{{{}}}", list(schema::search_keys(row)))).collect();
     let columns: Vec<Vec<&str>> =
@@ -71,7 +139,7 @@ async fn insert_rows(
     });
     let sql = format!(
         "INSERT INTO cdr ({names}, search_keys) SELECT {typed}, search_keys::integer[] \
-         FROM unnest({arrays}) AS batch ({names}, search_keys) ON CONFLICT (id) DO NOTHING RETURNING id",
+         FROM unnest({arrays}) AS batch ({names}, search_keys) ON CONFLICT ({key}) DO NOTHING RETURNING id",
         names = list(written.iter().map(|column| format!("\"{}\"", column.name()))),
         typed = list(typed),
         arrays = list((1..=parameters.len()).map(|number| format!("${number}::text[]"))),
@@ -79,10 +147,7 @@ async fn insert_rows(
     transaction.query(&sql, &parameters).await?.iter().map(|row| row.try_get(0)).collect()
 }
 
-async fn add_totals(
-    transaction: &Transaction<'_>,
-    totals: &BTreeMap<(u64, Key), Measures>,
-) -> Result<(), tokio_postgres::Error> {
+async fn add_totals(transaction: &Transaction<'_>, totals: &Totals) -> Result<(), tokio_postgres::Error> {
     let quarters: Vec<i64> = totals.keys().map(|(quarter, _)| (quarter / 1_000).cast_signed()).collect();
     let keys = DIMENSIONS.map(|(dimension, _)| totals.keys().map(|(_, key)| key.get(dimension)).collect::<Vec<_>>());
     let values: Vec<Vec<i64>> = totals.values().copied().map(schema::measure_values).collect();
@@ -104,15 +169,7 @@ async fn add_totals(
 
 impl Database for Postgres {
     fn query(&self, sql: &str, on_row: OnRow<'_>) -> Result<(), Error> {
-        self.0.with(async |client| {
-            let mut messages = std::pin::pin!(client.simple_query_raw(sql).await.map_err(failed)?);
-            while let Some(message) = messages.try_next().await.map_err(failed)? {
-                if let SimpleQueryMessage::Row(row) = message {
-                    on_row((0..row.len()).map(|index| row.get(index).unwrap_or_default().to_owned()).collect())?;
-                }
-            }
-            Ok(())
-        })
+        self.0.with(async |client| query(client, sql, on_row).await)
     }
 
     fn cdr_values(&self) -> String {

@@ -1,9 +1,9 @@
 //! The configured sinks of a running node.
 
-use crate::config::{Kind, SinkConfig};
+use crate::config::SinkConfig;
 use crate::store::{Members, SqlStore};
 use cdr::{Cdr, Rejected, Sink};
-use cdr_log::{Feed, FeedOptions};
+use cdr_log::{Feed, FeedOptions, RejectedFile};
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +11,6 @@ use supervise::Service;
 
 /// How long rows are collected into a batch. ClickHouse recommends about one insert per second.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Rows per batch. An HTTP batch is about 1 MB, and is halved if the endpoint refuses its size.
-const BATCH_ROWS: usize = 5_000;
-const HTTP_BATCH_ROWS: usize = 500;
 /// The interval at which a node tells the searched database how far its CDRs are complete.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -57,7 +54,10 @@ impl Sinks {
             services.push(service);
             if let Some(StoreOptions { node, members, .. }) = searched {
                 let store = Arc::clone(store.insert(Arc::new(sink.open_store(members)?)));
-                services.push(Service::repeating("sink_progress", move || report_progress(&store, &node, &feed)));
+                let rejected = log.rejected(sink.name());
+                services.push(Service::repeating("sink_progress", move || {
+                    report_progress(&store, &node, &feed, &rejected)
+                }));
             }
         }
         Ok(Self { services, store })
@@ -70,7 +70,7 @@ impl Sinks {
 /// # Errors
 /// The CDR log cannot be written.
 pub fn feed(log: &cdr_log::Handle, sink: &SinkConfig, eraser: Eraser) -> Result<Service, cdr_log::Error> {
-    let opened = sink.open().unwrap_or_else(|why| Box::new(Unusable(why)));
+    let opened = Box::new(Lazy(sink.clone(), None));
     Ok(log.feed(feed_options(sink), Box::new(Erasing(opened, eraser)))?.0)
 }
 
@@ -84,24 +84,31 @@ impl Sink for Erasing {
     }
 }
 
-struct Unusable(String);
+/// A sink that is opened at each write until that succeeds, because a file that it names may appear later.
+struct Lazy(SinkConfig, Option<Box<dyn Sink>>);
 
-impl Sink for Unusable {
-    fn write(&mut self, _: &[Cdr]) -> Result<Vec<Rejected>, cdr::Error> {
-        Err(cdr::Error::Unavailable(self.0.clone()))
+impl Sink for Lazy {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, cdr::Error> {
+        let sink = self.1.take().map_or_else(|| self.0.open(), Ok).map_err(cdr::Error::Unavailable)?;
+        self.1.insert(sink).write(rows)
     }
 }
 
 fn feed_options(sink: &SinkConfig) -> FeedOptions {
-    let batch_rows = if sink.kind == Kind::Http { HTTP_BATCH_ROWS } else { BATCH_ROWS };
-    FeedOptions { name: sink.name().to_owned(), batch_rows, interval: INTERVAL }
+    FeedOptions { name: sink.name().to_owned(), batch_rows: sink.batch_rows(), interval: INTERVAL }
 }
 
-/// Reports the feed's progress to the database, and returns the pause until the next report.
-fn report_progress(store: &SqlStore, node: &str, feed: &Feed) -> Duration {
-    if let Some(Err(error)) = feed.complete_until().map(|until| store.report_progress(node, until)) {
+/// Reports the feed's progress to the database, and returns the pause until the next report. The progress stops at the
+/// first rejected row, so that no invoice is issued without it.
+fn report_progress(store: &SqlStore, node: &str, feed: &Feed, rejected: &RejectedFile) -> Duration {
+    let Some(until) = feed.complete_until() else { return PROGRESS_INTERVAL };
+    match rejected.first_ended().map(|first| store.report_progress(node, first.unwrap_or(until).min(until))) {
+        Ok(Ok(())) => {}
         // The feed itself reports an outage.
-        tracing::debug!(%error, "cdr: failed to report this node's progress to the CDR database");
+        Ok(Err(error)) => tracing::debug!(%error, "cdr: failed to report this node's progress to the CDR database"),
+        Err(error) => {
+            tracing::warn!(%error, "cdr: failed to read the rejected CDRs; the CDR database counts as incomplete")
+        }
     }
     PROGRESS_INTERVAL
 }

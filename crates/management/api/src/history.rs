@@ -1,6 +1,6 @@
-//! Searches in the CDR history, and erasures.
+//! Searches in the CDR history, erasures, and replays to sinks.
 
-use crate::Cdr;
+use crate::{Cdr, Missing};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -91,4 +91,37 @@ pub struct CdrsErased {
     pub number: String,
     /// How many stored CDRs had it.
     pub cdrs: u64,
+}
+
+/// A request to send CDRs to a sink again. Without a period, it sends those that the sink has rejected.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SinkReplay {
+    /// Send the CDRs of the history that ended at or after this time (RFC 3339, or a date in UTC).
+    pub since: Option<String>,
+    /// Only those that ended before this time. It needs `since`.
+    pub until: Option<String>,
+    /// Continue after this position, the `next` of the previous response.
+    pub after: Option<String>,
+}
+
+/// The result of one step of a replay.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SinkReplayed {
+    /// How many CDRs the sink has accepted, including those that it already had.
+    pub delivered: u64,
+    /// How many it has rejected. A later replay sends them again.
+    pub rejected: u64,
+    /// Why it rejected the first of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The position for `after`. Absent when the replay is finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The nodes that could not send their rejected CDRs.
+    pub missing: Vec<Missing>,
+    /// The history may lack CDRs of the period that ended after this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub incomplete_after: Option<String>,
 }

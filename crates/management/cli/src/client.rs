@@ -34,6 +34,7 @@ pub(crate) mod rejections;
 pub(crate) mod report;
 pub(crate) mod route;
 pub(crate) mod schedule;
+pub(crate) mod sinks;
 mod states;
 pub(crate) mod tables;
 mod test_call;

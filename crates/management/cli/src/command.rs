@@ -65,6 +65,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// Send CDRs to a sink again.
+    Sinks {
+        #[command(subcommand)]
+        action: client::sinks::Action,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List, send and retry mail to customers.
     Mail {
         #[command(flatten)]
@@ -278,6 +285,7 @@ impl Command {
                 Some(what) => client::accounts::run(&reach.client()?, &what),
             },
             Self::Invoices { arguments, reach } => client::invoices::run(&reach.client()?, arguments),
+            Self::Sinks { action, reach } => client::sinks::run(&reach.client()?, action),
             Self::Mail { arguments, reach } => client::mail::run(&reach.client()?, arguments),
             Self::Rerate { arguments, reach } => client::invoices::rerate(&reach.client()?, arguments),
             Self::Decks { action, reach } => client::decks::run(&reach.client()?, action),

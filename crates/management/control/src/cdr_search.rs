@@ -67,7 +67,7 @@ pub fn page(store: &dyn Store, asked: &CdrSearch, limit: usize, customer: Option
     Ok(CdrPage {
         cdrs: shown.into_iter().map(|(_, row)| row).collect(),
         more: next.is_some(),
-        next: next.map(|Position { ended, id }| format!("{}_{id}", ended.0)),
+        next: next.map(cursor),
         incomplete_after: (complete_until < needed)
             .then_some(complete_until)
             .into_iter()
@@ -109,14 +109,19 @@ fn count_to_erase(store: &dyn Store, number: &str) -> Result<u64, Problem> {
     }
 }
 
-fn position(text: &str) -> Result<Position, Problem> {
+/// The text that [`position`] reads.
+pub(crate) fn cursor(Position { ended, id }: Position) -> String {
+    format!("{}_{id}", ended.0)
+}
+
+pub(crate) fn position(text: &str) -> Result<Position, Problem> {
     let read = |(ended, id): (&str, &str)| Some(Position { ended: Wall(ended.parse().ok()?), id: id.to_owned() });
     text.split_once('_').and_then(read).ok_or_else(|| {
         Problem::parameter("after", "this is not a position in a search").hint("use `next` from the previous response")
     })
 }
 
-fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
+pub(crate) fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
     let time = |name: &str, text: &Option<String>| {
         let wrong = |text| Problem::parameter(name, format!("`{text}` is not a valid time"));
         let read = |text| parse_time(text).ok_or_else(|| wrong(text).hint("write it as 2026-01-31T12:00:00Z"));

@@ -24,6 +24,7 @@ mod records;
 mod recovery;
 mod registered;
 mod rejections;
+mod replay;
 mod restore;
 mod samples;
 mod services;
@@ -409,6 +410,10 @@ impl ControlPlane for Control {
 
     fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs> {
         Box::pin(self.records(filter))
+    }
+
+    fn replay_sink(&self, sink: String, asked: api::SinkReplay) -> Answer<'_, api::SinkReplayed> {
+        Box::pin(self.replay(sink, asked))
     }
 
     fn erase_cdrs(&self, number: String) -> Answer<'_, u64> {

@@ -179,6 +179,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Err(crate::cdr_search::switched_off()) })
     }
 
+    /// Runs one step of sending CDRs to a sink again.
+    fn replay_sink(&self, _sink: String, _asked: api::SinkReplay) -> Answer<'_, api::SinkReplayed> {
+        Box::pin(async { Err(api::Problem::new(404, "this node has no sinks")) })
+    }
+
     /// The node's backup jobs, if it has `[backup]`.
     fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>> {
         None

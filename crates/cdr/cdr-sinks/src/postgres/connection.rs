@@ -1,15 +1,15 @@
 //! Connections to PostgreSQL.
 
 use super::error::failed;
-use super::tables;
+use super::{settings, tables};
 use crate::batch::unavailable;
 use crate::runtime::Runtime;
+use crate::tls::Tls;
 use cdr::Error;
-use net::certificates::trust::{self, Authorities};
 use parking_lot::Mutex;
-use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
-use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::config::SslNegotiation;
 use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -19,32 +19,21 @@ const SESSION: &str = "SET statement_timeout = '60s'; SET idle_in_transaction_se
 const TIMEOUT: Duration = Duration::from_secs(70);
 /// Indexing a table with existing rows takes long. TCP keepalives detect a dead server meanwhile.
 const MIGRATION_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
-const KEEPALIVE: Duration = Duration::from_secs(30);
 /// The most connections that stay open between requests.
 const IDLE: usize = 4;
 
 /// Opens connections on demand, and keeps a few for reuse.
 pub(super) struct Pool {
     config: Config,
-    tls: MakeRustlsConnect,
+    tls: Tls,
     is_searched: bool,
     idle: Mutex<Vec<(Client, Runtime)>>,
 }
 
 impl Pool {
-    pub(super) fn new(url: &str, ca: Option<&Authorities>, is_searched: bool) -> Result<Self, String> {
-        // The client does not know libpq's name for what it always does with TLS.
-        let parsed = url.replace("sslmode=verify-full", "sslmode=require").parse::<Config>();
-        let mut config = parsed.ok().filter(|config| !config.get_hosts().is_empty()).ok_or(
-            "`url` must be postgres://USER:PASSWORD@HOST:PORT/DATABASE, optionally with ?sslmode=require or \
-             ?sslmode=disable; percent-encode a password's symbols",
-        )?;
-        if config.get_ssl_mode() == SslMode::Prefer {
-            let is_plain = ca.is_none() && config.get_hosts().iter().all(is_local);
-            config.ssl_mode(if is_plain { SslMode::Disable } else { SslMode::Require });
-        }
-        config.application_name("tandem").connect_timeout(CONNECT_TIMEOUT / 2).keepalives_idle(KEEPALIVE);
-        Ok(Self { config, tls: MakeRustlsConnect::new(trust::rustls_config(ca)), is_searched, idle: Mutex::default() })
+    pub(super) fn new(url: &str, ca: Option<&Path>, is_searched: bool) -> Result<Self, String> {
+        let (config, tls) = settings::parse(url, ca)?;
+        Ok(Self { config, tls, is_searched, idle: Mutex::default() })
     }
 
     /// Runs `work` on a connection to a database whose tables are up to date.
@@ -65,26 +54,25 @@ impl Pool {
     }
 
     fn connect(&self) -> Result<(Client, Runtime), Error> {
-        let runtime = Runtime::new()?;
+        let (runtime, mut tls) = (Runtime::new()?, self.tls.load().map_err(unavailable)?);
+        if self.config.get_ssl_negotiation() == SslNegotiation::Direct {
+            tls.alpn_protocols = vec![b"postgresql".to_vec()];
+        }
         let connect = async {
-            let (client, connection) = self.config.connect(self.tls.clone()).await.map_err(failed)?;
+            let (client, connection) = self.config.connect(MakeRustlsConnect::new(tls)).await.map_err(failed)?;
             // The client's requests report the connection's failure.
             tokio::spawn(connection);
             Ok(client)
         };
-        let mut client = runtime.run(CONNECT_TIMEOUT * 2, connect).map_err(unavailable)?;
+        // The hosts are tried in turn.
+        let per_host = self.config.get_connect_timeout().copied().unwrap_or_default().min(TIMEOUT);
+        let limit = self.config.get_hosts().iter().fold(CONNECT_TIMEOUT * 2, |limit, _| limit + per_host);
+        let mut client = runtime.run(limit, connect).map_err(unavailable)?;
         let prepare = async {
             tables::migrate(&mut client, self.is_searched).await?;
             client.batch_execute(SESSION).await.map_err(failed)
         };
         runtime.run(MIGRATION_TIMEOUT, prepare).map_err(unavailable)?;
         Ok((client, runtime))
-    }
-}
-
-fn is_local(host: &Host) -> bool {
-    match host {
-        Host::Tcp(name) => name == "localhost" || name.parse().is_ok_and(|address: IpAddr| address.is_loopback()),
-        Host::Unix(_) => true,
     }
 }

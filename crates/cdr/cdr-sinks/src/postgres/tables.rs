@@ -70,6 +70,19 @@ pub(super) async fn writable(transaction: &Transaction<'_>) -> Result<Vec<Column
     Ok(Column::ALL[..count].to_vec())
 }
 
+/// The columns of the unique key by which `cdr` refuses a repeated row. That of a partitioned table includes a time.
+pub(super) async fn unique_key(transaction: &Transaction<'_>) -> Result<String, Error> {
+    let sql = "SELECT string_agg(attname, ', ' ORDER BY attnum <> indkey[0]) FROM pg_index JOIN pg_attribute \
+        ON attrelid = indrelid AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]) \
+        WHERE indrelid = 'cdr'::regclass AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL \
+        GROUP BY indexrelid HAVING bool_or(attname = 'id') AND bool_and(attname IN ('id', 'started', 'ended')) \
+        ORDER BY count(*) LIMIT 1";
+    let key = transaction.query_opt(sql, &[]).await.map_err(failed)?;
+    let key =
+        key.ok_or_else(|| unavailable("the table `cdr` needs the primary key (id), (id, ended) or (id, started)"))?;
+    key.try_get(0).map_err(failed)
+}
+
 async fn may_alter(transaction: &Transaction<'_>) -> Result<bool, Error> {
     let sql = "SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = to_regclass('cdr')";
     transaction.query_one(sql, &[]).await.and_then(|row| row.try_get(0)).map_err(failed)

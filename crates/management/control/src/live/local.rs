@@ -16,7 +16,7 @@ use cdr_log::read::{self, Budget, FileCursor};
 use futures_util::future::join_all;
 use placement::Liveness;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 pub(super) use supervise::blocking;
 use switch::Node;
@@ -56,6 +56,8 @@ pub(super) struct Local {
     pub(super) inventories: parking_lot::Mutex<Inventories>,
     /// The counts of fraud control for the whole cluster.
     pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
+    /// The sinks of node.toml, once they are open.
+    pub(super) own_sinks: OnceLock<Vec<cdr_sinks::SinkConfig>>,
     pub(super) tree: supervise::Tree,
     pub(super) name: String,
     pub(super) site: String,
@@ -82,6 +84,7 @@ impl Local {
             mirrors: Arc::new(Mirrors::new(&options.data_dir)),
             inventories: parking_lot::Mutex::default(),
             fraud: parking_lot::Mutex::default(),
+            own_sinks: OnceLock::new(),
             tree: node.tree().clone(),
             name: options.name.clone(),
             site: options.site.clone(),
@@ -137,6 +140,7 @@ impl Local {
                 }
                 None => Answer::PauseRecording { outcome: None },
             },
+            Question::ReplayRejected { sink, skip } => self.replay_rejected(&sink, skip).await,
             Question::Settings => Answer::Settings(self.policy.settings()),
             Question::Posted => Answer::Posted { written: self.parts.cdr.next_row(), posted: self.parts.cdr.posted() },
             Question::Inventories { of } => Answer::Inventories { inventories: self.inventories_with(of) },

@@ -42,6 +42,9 @@ pub(super) const COPIES: u32 = 15;
 /// The first inter-node protocol version with [`Question::Diagnose`].
 pub(super) const DIAGNOSE: u32 = 15;
 
+/// The first inter-node protocol version with [`Question::ReplayRejected`].
+const REPLAY: u32 = 17;
+
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -180,6 +183,13 @@ pub(super) enum Question {
         /// Only if it is this account's recording.
         account: Option<String>,
     },
+    /// Send some of the CDRs again that a sink has rejected on the node.
+    ReplayRejected {
+        /// The sink's name.
+        sink: String,
+        /// How many CDRs to pass over.
+        skip: u64,
+    },
     /// The node's storage settings.
     Settings,
     /// How far the node's CDRs are charged.
@@ -213,6 +223,7 @@ impl Question {
             | Self::StoreRecording { .. }
             | Self::PauseRecording { .. } => RECORDINGS,
             Self::Diagnose => DIAGNOSE,
+            Self::ReplayRejected { .. } => REPLAY,
             Self::Settings | Self::Posted => SETTINGS,
             Self::Inventories { .. } | Self::RecordingDigests { .. } | Self::Mirror(_) => COPIES,
             // A member that lacks one of these is reported as missing.
@@ -370,6 +381,17 @@ pub(super) enum Answer {
     PauseRecording {
         /// The result, if the node has the call.
         outcome: Option<switch::PauseOutcome>,
+    },
+    /// The reply to [`Question::ReplayRejected`].
+    ReplayRejected {
+        /// How many CDRs the sink has accepted.
+        delivered: u64,
+        /// How many it has rejected again.
+        rejected: u64,
+        /// Why it rejected the first.
+        reason: Option<String>,
+        /// The node has further CDRs to send.
+        more: bool,
     },
     /// The reply to [`Question::Settings`].
     Settings(crate::policy::Settings),

@@ -133,6 +133,7 @@ fn sinks(control: &Control, sinks: &[SinkConfig], search_sink: Option<&str>) -> 
     let node = control.local.name.clone();
     let searched = search_sink.map(|sink| StoreOptions { sink: sink.to_owned(), node, members });
     let Sinks { services, store } = Sinks::open(&control.parts.cdr, sinks, searched, &control.eraser())?;
+    control.local.own_sinks.get_or_init(|| sinks.to_vec());
     if let Some(store) = store {
         control.external_store.get_or_init(|| store);
     }
