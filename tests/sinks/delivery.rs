@@ -9,7 +9,7 @@ use std::time::Duration;
 use tests::process::wait_until;
 use tests::{Lab, Tool};
 
-fn rows(numbers: std::ops::Range<u64>) -> Vec<Cdr> {
+pub(crate) fn rows(numbers: std::ops::Range<u64>) -> Vec<Cdr> {
     numbers.map(|number| row(number, 20)).collect()
 }
 
@@ -18,7 +18,7 @@ fn indexes(rejected: &[Rejected]) -> Vec<usize> {
 }
 
 #[track_caller]
-fn assert_unavailable(config: &SinkConfig, expected: &str) {
+pub(crate) fn assert_unavailable(config: &SinkConfig, expected: &str) {
     let result = config.open().expect("valid").write(&rows(0..1));
     let Err(Error::Unavailable(reason)) = result else { panic!("{result:?}") };
     assert!(reason.contains(expected) && !reason.contains("p@ss") && !reason.contains("p%40ss"), "{reason}");
@@ -45,6 +45,18 @@ fn check_database(config: &SinkConfig, sql: impl Fn(&str) -> Result<String, Stri
     assert!(rejected[0].reason.contains("known_codec"), "{rejected:?}");
     assert_eq!(run("SELECT count(*), count(buy_connect_fee) FROM cdr"), "18|0");
     assert_eq!(run("SELECT sum(attempts) FROM cdr_totals"), "18");
+
+    // A constraint that refuses every row is an outage.
+    run("DELETE FROM cdr WHERE id <> ''");
+    run("ALTER TABLE cdr ADD CONSTRAINT broken CHECK (id = '')");
+    assert!(matches!(config.open().expect("valid").write(&rows(20..24)), Err(Error::Unavailable(_))));
+    run("ALTER TABLE cdr DROP CONSTRAINT broken");
+
+    // The totals still count the deleted rows.
+    for batch in [0..5, 5..20, 0..20] {
+        assert_eq!(config.replay(&rows(batch), true).expect("written").rejected, []);
+    }
+    assert_eq!(run("SELECT count(*), (SELECT sum(attempts) FROM cdr_totals) FROM cdr"), "20|20");
 
     run("ALTER TABLE cdr DROP COLUMN call_id");
     assert_unavailable(config, "not Tandem's");
@@ -77,6 +89,27 @@ fn clickhouse_stores_each_row_once_and_migrates_its_table() {
         let server = ClickHouse::start(&lab);
         check_database(&server.config(), |sql| server.sql(sql));
     }
+}
+
+#[test]
+#[ignore = "needs the ClickHouse engine: make sinks"]
+fn clickhouse_gets_the_settings_of_its_url_and_keeps_its_totals_despite_a_failing_view() {
+    if !tests::has(Tool::SinkPeers) {
+        return;
+    }
+    let lab = Lab::shared();
+    let server = ClickHouse::start(&lab);
+    let with = |settings: &str| SinkConfig { url: server.config().url + settings, ..server.config() };
+    assert_unavailable(&with("?no_such_setting=1"), "no_such_setting");
+    let mut sink = with("?select_sequential_consistency=1&max_execution_time=30").open().expect("valid");
+    assert_eq!(sink.write(&rows(0..1)), Ok(Vec::new()));
+    server
+        .sql("CREATE MATERIALIZED VIEW broken ENGINE = Memory AS SELECT toInt32(node) AS n FROM cdr")
+        .expect("created");
+    assert!(matches!(sink.write(&rows(1..2)), Err(Error::Unavailable(_))));
+    server.sql("DROP VIEW broken").expect("dropped");
+    assert_eq!(sink.write(&rows(1..2)), Ok(Vec::new()));
+    assert_eq!(server.sql("SELECT count(*), (SELECT sum(attempts) FROM cdr_totals) FROM cdr").as_deref(), Ok("2|2"));
 }
 
 #[test]

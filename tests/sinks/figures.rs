@@ -12,6 +12,8 @@ use tests::tables::Tables;
 use tests::{Cluster, Lab, Node, Tool};
 
 const WAIT: Duration = Duration::from_secs(60);
+/// The rows per second that each sink must reach, unless its server is the limit.
+const TARGET: f64 = 20_000.0;
 
 /// Places calls at the nodes for some seconds, and returns how many were answered.
 fn call(lab: &Lab, nodes: &[String], rate: f64, seconds: u64) -> u64 {
@@ -27,11 +29,18 @@ fn call(lab: &Lab, nodes: &[String], rate: f64, seconds: u64) -> u64 {
     load::run(&options, &load::Progress::default()).expect("the addresses are free").answered
 }
 
-/// The user and system time of a process, in microseconds.
+/// The user and system time of a process and its children, in microseconds. The test's own running children are left
+/// out, because the node is one.
 fn cpu_us(process: u32) -> u64 {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
-    let ticks = stat.rsplit(')').next().expect("a name").split_whitespace().skip(11).take(2);
-    ticks.map(|ticks| ticks.parse::<u64>().expect("a number") * 10_000).sum()
+    let id = process.to_string();
+    let ticks = |entry: std::fs::DirEntry| {
+        entry.file_name().to_str()?.parse::<u32>().ok()?;
+        let stat = std::fs::read_to_string(entry.path().join("stat")).ok()?;
+        let fields: Vec<&str> = stat.rsplit(')').next()?.split_whitespace().collect();
+        let is_counted = entry.file_name() == id.as_str() || (fields[1] == id && process != std::process::id());
+        is_counted.then(|| fields[11..15].iter().map(|ticks| ticks.parse::<u64>().expect("a number")).sum::<u64>())
+    };
+    std::fs::read_dir("/proc").expect("mounted").flatten().filter_map(ticks).sum::<u64>() * 10_000
 }
 
 /// The nodes that carry a lab's calls.
@@ -97,19 +106,24 @@ fn figure_cpu_per_call_of_the_history() {
     assert!(standalone <= 1.25 && clustered <= 1.25, "{standalone:.2} and {clustered:.2} times the CPU time");
 }
 
-/// The rows per second at which a sink that has just come back takes the rest of its backlog, after its first batch.
-fn catch_up(node: &Node<'_>, sink: &str, backlog: u64) -> f64 {
-    let (label, mut rows) = (format!("sink=\"{sink}\""), 0.0);
+/// Measures how a sink that has just come back takes the rest of its backlog, after its first batch. Returns whether it
+/// reaches the target, or else the node would on one core and the process `server` needs more CPU time than the node.
+fn catch_up(node: &Node<'_>, sink: &str, server: u32, backlog: u64) -> bool {
+    let (label, mut first) = (format!("sink=\"{sink}\""), 0.0);
     let delivered = || node.metric("tandem_cdr_sink_rows_total", &label);
     wait_until("the sink takes a batch", WAIT, || {
-        rows = delivered();
-        rows > 0.0
+        first = delivered();
+        first > 0.0
     });
-    let began = Instant::now();
+    let (began, before) = (Instant::now(), [node.id(), server].map(|process| (process, cpu_us(process))));
     wait_until("the sink has caught up", WAIT, || delivered() >= backlog as f64);
-    let rate = (backlog as f64 - rows) / began.elapsed().as_secs_f64();
-    report(&format!("{sink}: {rate:.0} rows per second, for a backlog of {backlog}"));
-    rate
+    let rows = backlog as f64 - first;
+    let rate = rows / began.elapsed().as_secs_f64();
+    let [own, server] = before.map(|(process, before)| cpu_us(process).saturating_sub(before) as f64 / rows);
+    report(&format!(
+        "{sink}: {rate:.0} rows per second for {rows} rows; CPU per row: node {own:.0} µs, server {server:.0} µs"
+    ));
+    rate >= TARGET || (own <= 1e6 / TARGET && server > own)
 }
 
 #[test]
@@ -130,21 +144,25 @@ fn figure_rows_per_second_of_each_sink() {
     let sinks = [postgres.config(), indexed, clickhouse, receiver.config(), kafka.config()];
     let sinks: String = sinks.iter().map(section).collect();
     let node = Node::start_with(&lab, &Tables::default().with(&tables(&lab)), &sinks);
-    let backlog = call(&lab, &[node.sip()], 2_000.0, 25);
+    let backlog = call(&lab, &[node.sip()], 2_000.0, 22);
     node.wait_idle();
 
     kafka.set_hung(false);
-    let mut rates = vec![catch_up(&node, "kafka", backlog)];
+    let mut passed = vec![catch_up(&node, "kafka", kafka.process_id(), backlog)];
     drop(kafka);
     receiver.discard();
     receiver.set_down(false);
-    rates.push(catch_up(&node, "http", backlog));
+    passed.push(catch_up(&node, "http", std::process::id(), backlog));
     for (name, server) in [("postgres", &mut postgres), ("postgres-indexed", &mut searched)] {
         server.start();
-        rates.push(catch_up(&node, name, backlog));
+        passed.push(catch_up(&node, name, server.process_id(), backlog));
         server.stop();
     }
-    let _clickhouse = ClickHouse::start(&lab);
-    rates.push(catch_up(&node, "clickhouse", backlog));
-    assert!(rates.iter().all(|rate| *rate >= 20_000.0), "{rates:.0?}");
+    let clickhouse = ClickHouse::start(&lab);
+    passed.push(catch_up(&node, "clickhouse", clickhouse.process_id(), backlog));
+    let (began, replayed) = (Instant::now(), node.json(&["sinks", "replay", "http", "--since", "1h"]));
+    let rows = replayed["delivered"].as_f64().expect("a number");
+    report(&format!("replay of the history to http: {:.0} rows per second", rows / began.elapsed().as_secs_f64()));
+    assert_eq!(rows, node.metric("tandem_cdr_sink_rows_total", "sink=\"http\""));
+    assert_eq!(passed, [true; 5]);
 }

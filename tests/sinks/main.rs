@@ -8,7 +8,9 @@ mod outage;
 // Only a debug build can inject panics.
 #[cfg(debug_assertions)]
 mod panics;
+mod postgres;
 mod receiver;
+mod replay;
 mod rows;
 mod servers;
 mod soak;

@@ -91,6 +91,17 @@ impl Postgres {
         self.dir.path().join("cert")
     }
 
+    pub(crate) fn process_id(&self) -> u32 {
+        self.process.as_ref().expect("it runs").id()
+    }
+
+    /// Replaces files in the server's directory, and restarts it.
+    pub(crate) fn restart_with(&mut self, files: &[(&str, &str)]) {
+        self.stop();
+        files.iter().for_each(|(name, text)| fs::write(self.dir.path().join(name), text).expect("written"));
+        self.start();
+    }
+
     /// Runs SQL with PostgreSQL's own client, and returns one line per row with `|` between the values.
     pub(crate) fn psql(&self, sql: &str) -> Result<String, String> {
         let output = self.command("psql").args(["-XAt", "-d", &self.config().url, "-c", sql]).output().expect("starts");
@@ -114,7 +125,7 @@ fn python(script: &str) -> Command {
 /// The ClickHouse engine behind `clickhouse.py`. Its data survives in the lab when it is dropped.
 pub(crate) struct ClickHouse {
     address: String,
-    _process: Process,
+    process: Process,
 }
 
 impl ClickHouse {
@@ -124,11 +135,15 @@ impl ClickHouse {
             Process::start(command.args([&host, "18123"]).arg(lab.path("clickhouse")), lab.dir(), "clickhouse");
         let address = format!("{host}:18123");
         assert!(holds_within(START, || TcpStream::connect(&address).is_ok()), "{}", process.output());
-        Self { address, _process: process }
+        Self { address, process }
     }
 
     pub(crate) fn config(&self) -> SinkConfig {
         config(Kind::ClickHouse, format!("http://tandem:p%40ss@{}/records", self.address))
+    }
+
+    pub(crate) fn process_id(&self) -> u32 {
+        self.process.id()
     }
 
     /// Like [`Postgres::psql`].
@@ -159,6 +174,22 @@ impl Kafka {
 
     pub(crate) fn config(&self) -> SinkConfig {
         config(Kind::Kafka, format!("kafka://{}/cdr", self.brokers))
+    }
+
+    pub(crate) fn process_id(&self) -> u32 {
+        self.process.id()
+    }
+
+    /// Starts `kafka_sasl.py` in front of the brokers, with the certificate `cert` of the lab. Returns its addresses too.
+    pub(crate) fn with_sasl(lab: &Lab) -> (Self, Process, String) {
+        let (kafka, identity) = (Self::start(lab), rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]));
+        let identity = identity.expect("a certificate");
+        lab.write("cert", &identity.cert.pem());
+        lab.write("key", &identity.signing_key.serialize_pem());
+        let proxy = Process::start(python("kafka_sasl.py").arg(lab.dir()), lab.dir(), "kafka-sasl");
+        let read = || fs::read_to_string(lab.path("sasl-brokers")).unwrap_or_default();
+        assert!(holds_within(START, || read().ends_with('\n')), "{}", proxy.output());
+        (kafka, proxy, read().trim().to_owned())
     }
 
     /// Freezes the brokers, or lets them continue. The mock keeps nothing over a restart.
