@@ -82,6 +82,13 @@ pub(crate) fn booked_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
     ledger.place(number_of(&ledger.replicated().id, node)).or_else(before_rescue).unwrap_or(0)
 }
 
+/// Whether this node's copy of the ledger has every posting of its earlier processes, which precede its own start in
+/// the Raft log. On a disk from an older image, the cursor is too low until then.
+pub(crate) fn has_caught_up(ledger: &dyn Ledger) -> bool {
+    let started = ledger.replicated().member(ledger.me()).map_or(0, |me| me.incarnation);
+    (1..=started).contains(&ledger.incarnation())
+}
+
 /// Whether a restore has charged a finished row from the log of `writer`; `None` if it found no call of the row's node.
 fn is_restored(until: &RestoredUntil, writer: &str, found: &Finished) -> Option<bool> {
     let node = found.origin.as_ref().map_or(writer, |origin| &*origin.node);
@@ -170,7 +177,7 @@ impl Progress {
             self.was_closed = true;
             return Ok(false);
         }
-        let Some(run) = ledger.run().filter(|_| ledger.is_settled()) else { return Ok(false) };
+        let Some(run) = ledger.run().filter(|_| ledger.is_settled() && has_caught_up(ledger)) else { return Ok(false) };
         let cluster = ledger.replicated();
         let number = number_of(&cluster.id, run.node);
         loop {

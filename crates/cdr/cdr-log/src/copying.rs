@@ -12,7 +12,7 @@ use super::outbox::reader::Reader;
 use super::outbox::replicas::ROWS_KEPT;
 use super::wire::{Mark, Message, Part};
 use super::{Handle, apart, count, recall, removed_nodes};
-use crate::booking::{Ledger, booked_of};
+use crate::booking::{Ledger, booked_of, has_caught_up};
 use crate::error::{Error, failed};
 use crate::wire;
 use bytes::Bytes;
@@ -162,8 +162,9 @@ impl State {
         if let Err(error) = settled {
             return tracing::error!(%error, "cdr: failed to write this node's cluster identity to the CDR log; CDRs are not replicated until this succeeds");
         }
-        let booked = booked_of(&*self.cluster, me);
-        recall::follow(self.outbox(), &*self.cluster, booked).await;
+        if has_caught_up(&*self.cluster) {
+            recall::follow(self.outbox(), &*self.cluster, booked_of(&*self.cluster, me)).await;
+        }
         self.choose();
         for _ in 0..IN_A_ROW {
             if self.send().await != BatchOutcome::Cut {

@@ -87,7 +87,7 @@ impl Cluster for Node {
     }
 
     fn incarnation(&self) -> u64 {
-        self.run
+        1
     }
 
     fn replicated(&self) -> Arc<placement::Cluster> {
