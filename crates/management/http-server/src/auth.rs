@@ -39,12 +39,33 @@ type Configured = HashMap<String, Principal>;
 pub(crate) struct Guard {
     listen: SocketAddr,
     configured: ArcSwap<Configured>,
+    /// Whether the node has trusted proxies, whose clients are never local ones.
+    has_proxies: bool,
+    is_portal: bool,
 }
 
 impl Guard {
     /// Validates the tokens. At least one is required unless the listener is on loopback.
     pub(crate) fn new(listen: SocketAddr, tokens: &[Token]) -> Result<Self, Error> {
-        Ok(Self { listen, configured: ArcSwap::from_pointee(Self::read(listen, tokens)?) })
+        Ok(Self {
+            listen,
+            configured: ArcSwap::from_pointee(Self::read(listen, tokens)?),
+            has_proxies: false,
+            is_portal: false,
+        })
+    }
+
+    /// The guard of the portal's listener, which accepts only tokens with the role `customer`.
+    pub(crate) fn portal(listen: SocketAddr) -> Self {
+        Self { listen, configured: ArcSwap::default(), has_proxies: false, is_portal: true }
+    }
+
+    pub(crate) fn behind_proxies(self, has_proxies: bool) -> Self {
+        Self { has_proxies, ..self }
+    }
+
+    pub(crate) const fn is_portal(&self) -> bool {
+        self.is_portal
     }
 
     /// Replaces all tokens of node.toml. Changes nothing if one of them is invalid.
@@ -73,7 +94,7 @@ impl Guard {
 
     /// Whether node.toml has no token, so that any local client has full access.
     pub(crate) fn is_open(&self) -> bool {
-        self.configured.load().is_empty()
+        !self.is_portal && self.configured.load().is_empty()
     }
 
     /// Whether a request comes directly from a local client of a node that requires no token.
@@ -93,17 +114,25 @@ impl Guard {
             if let Some(principal) = configured.get(&access::tokens::hash(secret)) {
                 return Ok(principal.clone());
             }
-            if let Some(token) = stored.find(secret) {
+            // The portal must not reveal that a staff token is valid.
+            if let Some(token) =
+                stored.find(secret).filter(|token| !self.is_portal || token.role == Role::Customer.as_str())
+            {
                 return principal_of(token, now);
             }
         }
         // Once the cluster has tokens, a mistyped one, or a request that a proxy forwards without one, must not get the
         // full access of a local client.
         let needs_token = !configured.is_empty()
+            || self.is_portal
+            || self.has_proxies && is_proxied(headers)
             || has_stored_form(headers)
             || !stored.is_empty() && (is_proxied(headers) || headers.contains_key(AUTHORIZATION));
         match secret {
             _ if !needs_token => local_host(headers).map(|()| local_client()),
+            Some(_) if self.is_portal => {
+                Err(Problem::new(401, "unknown token").hint("this port accepts only tokens with the role `customer`"))
+            }
             Some(_) => Err(unauthorized("unknown token")),
             None => Err(Problem::new(401, "no token").hint("send `Authorization: Bearer TOKEN`")),
         }

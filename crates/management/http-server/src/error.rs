@@ -31,8 +31,10 @@ pub enum Error {
         known: String,
     },
     /// The port cannot be bound.
-    #[error("[http] listen = \"{listen}\": {source}")]
+    #[error("[{section}] listen = \"{listen}\": {source}")]
     Bind {
+        /// The section of node.toml.
+        section: &'static str,
         /// The address.
         listen: SocketAddr,
         /// The operating system's error.

@@ -51,18 +51,20 @@ impl ResolvesServerCert for ByServerName {
 
 /// The listener's reloadable TLS configuration.
 pub(crate) struct Https {
+    /// The section of node.toml, for errors.
+    section: &'static str,
     files: Tls,
     now: ArcSwap<ServerConfig>,
 }
 
 impl Https {
-    pub(crate) fn load(files: &Tls) -> Result<Self, Error> {
-        Ok(Self { now: ArcSwap::from(read(files)?), files: files.clone() })
+    pub(crate) fn load(section: &'static str, files: &Tls) -> Result<Self, Error> {
+        Ok(Self { section, now: ArcSwap::from(read(section, files)?), files: files.clone() })
     }
 
     /// Reloads the files. Open connections are unaffected.
     pub(crate) fn renew(&self) -> Result<(), Error> {
-        self.now.store(read(&self.files)?);
+        self.now.store(read(self.section, &self.files)?);
         Ok(())
     }
 
@@ -71,11 +73,11 @@ impl Https {
     }
 }
 
-fn read(files: &Tls) -> Result<Arc<ServerConfig>, Error> {
+fn read(section: &'static str, files: &Tls) -> Result<Arc<ServerConfig>, Error> {
     let load = |section, cert: &Path, key: &Path| {
         pair(Named { section, key: "cert", path: cert }, Named { section, key: "key", path: key })
     };
-    let mut certificates = ByServerName { default: load("http.tls", &files.cert, &files.key)?, named: None };
+    let mut certificates = ByServerName { default: load(section, &files.cert, &files.key)?, named: None };
     if let Some(ClusterCertificate { server_name, cert, key }) = &files.cluster {
         certificates.named = Some((server_name.clone(), load("cluster.tls", cert, key)?));
     }

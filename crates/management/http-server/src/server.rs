@@ -4,23 +4,25 @@ use crate::Error;
 use crate::auth::{Guard, Token};
 use crate::connection::{Asking, BoundedListener, CONNECTIONS, ClientActivity, Connection, HEAD, LongLived, STREAMS};
 use crate::https::{Https, Tls};
-use crate::peer::Peer;
+use crate::peer::{Peer, client_address, is_forwarded_https};
 use crate::recorder::Recorder;
 use crate::routes::{ALIVE, AppState, Streams, TIMEOUT_IMPORT, router};
 use crate::shares::{ACCOUNTS, Share, Shares};
 use api::Problem;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::Request;
+use axum::http::{HeaderMap, Request};
 use axum::response::{IntoResponse, Response};
 use control::ControlPlane;
 use control::Imports;
+use futures_util::future::join_all;
 use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use primitives::ip::Network;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -57,17 +59,46 @@ pub struct Options {
     pub tokens: Vec<Token>,
     /// The certificate, if the server uses HTTPS.
     pub tls: Option<Tls>,
+    /// The reverse proxies whose `X-Forwarded-For` names the client.
+    pub trusted_proxies: Vec<Network>,
+    /// A second listener, for customers only.
+    pub portal: Option<Portal>,
+}
+
+/// `[http.portal]` of node.toml.
+#[derive(Clone, Debug)]
+pub struct Portal {
+    /// Where to listen.
+    pub listen: SocketAddr,
+    /// The address that customers open, for their invitations.
+    pub url: Option<String>,
+    /// The certificate, if this listener uses HTTPS.
+    pub tls: Option<Tls>,
 }
 
 impl Options {
+    /// Plain HTTP without tokens, proxies or a second listener.
+    #[must_use]
+    pub const fn new(listen: SocketAddr) -> Self {
+        Self { listen, tokens: Vec::new(), tls: None, trusted_proxies: Vec::new(), portal: None }
+    }
+
     /// Validates everything that can be checked before binding.
     ///
     /// # Errors
     /// Fails for a non-loopback listener without a token, a token that is too short or has invalid scopes, or an
     /// unusable certificate.
     pub fn check(&self) -> Result<(), Error> {
-        self.tls.as_ref().map(Https::load).transpose()?;
-        Guard::new(self.listen, &self.tokens).map(drop)
+        self.access().map(drop)
+    }
+
+    fn access(&self) -> Result<Access, Error> {
+        let load = |section, tls: Option<&Tls>| tls.map(|tls| Https::load(section, tls).map(Arc::new)).transpose();
+        Ok(Access {
+            https: load("http.tls", self.tls.as_ref())?,
+            portal_https: load("http.portal.tls", self.portal.as_ref().and_then(|portal| portal.tls.as_ref()))?,
+            guard: Arc::new(Guard::new(self.listen, &self.tokens)?.behind_proxies(!self.trusted_proxies.is_empty())),
+        })
     }
 }
 
@@ -76,6 +107,9 @@ pub struct Listener {
     listener: TcpListener,
     listen: SocketAddr,
     access: Access,
+    portal: Option<TcpListener>,
+    portal_url: Option<Arc<str>>,
+    proxies: Arc<[Network]>,
 }
 
 /// A handle for reloading the tokens and the certificate while the server runs.
@@ -83,6 +117,7 @@ pub struct Listener {
 pub struct Access {
     guard: Arc<Guard>,
     https: Option<Arc<Https>>,
+    portal_https: Option<Arc<Https>>,
 }
 
 impl Access {
@@ -101,6 +136,20 @@ impl Access {
     pub fn renew_certificate(&self) -> Result<(), Error> {
         self.https.as_ref().map_or(Ok(()), |https| https.renew())
     }
+
+    /// The same for the portal's listener.
+    ///
+    /// # Errors
+    /// As [`Access::renew_certificate`].
+    pub fn renew_portal_certificate(&self) -> Result<(), Error> {
+        self.portal_https.as_ref().map_or(Ok(()), |https| https.renew())
+    }
+}
+
+/// Also returns the address, with the assigned port if 0 was requested.
+async fn bind(section: &'static str, listen: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
+    let bound = TcpListener::bind(listen).await.and_then(|listener| listener.local_addr().map(|at| (listener, at)));
+    bound.map_err(|source| Error::Bind { section, listen, source })
 }
 
 impl Listener {
@@ -109,12 +158,13 @@ impl Listener {
     /// # Errors
     /// As [`Options::check`], or if the port is in use.
     pub async fn bind(options: &Options) -> Result<Self, Error> {
-        let guard = Arc::new(Guard::new(options.listen, &options.tokens)?);
-        let https = options.tls.as_ref().map(Https::load).transpose()?.map(Arc::new);
-        let bind = |source| Error::Bind { listen: options.listen, source };
-        let listener = TcpListener::bind(options.listen).await.map_err(bind)?;
-        let listen = listener.local_addr().map_err(bind)?;
-        Ok(Self { listener, listen, access: Access { guard, https } })
+        let access = options.access()?;
+        let (listener, listen) = bind("http", options.listen).await?;
+        let (portal, portal_url) = match &options.portal {
+            Some(portal) => (Some(bind("http.portal", portal.listen).await?.0), portal.url.as_deref().map(Arc::from)),
+            None => (None, None),
+        };
+        Ok(Self { listener, listen, access, portal, portal_url, proxies: options.trusted_proxies.as_slice().into() })
     }
 
     /// The handle for later reloads.
@@ -135,19 +185,29 @@ impl Listener {
     /// may have to wait for its cluster, and must not be killed meanwhile.
     #[must_use]
     pub fn early(self, recorder: Recorder) -> (Server, PendingServer) {
-        let Self { listener, listen, access: Access { guard, https } } = self;
+        let Self { listener, listen, access: Access { guard, https, portal_https }, portal, portal_url, proxies } =
+            self;
         if guard.is_open() {
             tracing::warn!(%listen, "http: no token is set, so every local user has full access to the API");
         }
         let (opened, open) = watch::channel(None);
-        let opening = PendingServer { opened, recorder: recorder.clone(), guard: Arc::clone(&guard) };
-        let front = Front { open, guard, https, requests: Arc::new(Semaphore::new(REQUESTS)), shares: Arc::default() };
-        let listening = Some(Listening {
-            listener: BoundedListener::new(listener, IDLE),
-            connections: JoinSet::new(),
-            ending: GracefulShutdown::new(),
+        let portal_guard = portal.as_ref().map(|_| Arc::new(Guard::portal(listen)));
+        let opening = PendingServer {
+            opened,
+            portal_guard: portal_guard.clone(),
+            portal_url,
+            recorder: recorder.clone(),
+            guard: Arc::clone(&guard),
+        };
+        let front =
+            Front { open, guard, https, proxies, requests: Arc::new(Semaphore::new(REQUESTS)), shares: Arc::default() };
+        // Its own connections and request slots keep a flood of customers from locking staff out.
+        let portal = portal.zip(portal_guard).map(|(listener, guard)| {
+            let requests = Arc::new(Semaphore::new(REQUESTS));
+            Port::new(listener, Front { guard, https: portal_https, requests, ..front.clone() })
         });
-        (Server { listening, listen, front, recorder }, opening)
+        let ports = std::iter::once(Port::new(listener, front)).chain(portal).collect();
+        (Server { listening: Some(Listening { ports, ending: GracefulShutdown::new() }), listen, recorder }, opening)
     }
 }
 
@@ -156,6 +216,8 @@ pub struct PendingServer {
     opened: watch::Sender<Option<Routers>>,
     recorder: Recorder,
     guard: Arc<Guard>,
+    portal_guard: Option<Arc<Guard>>,
+    portal_url: Option<Arc<str>>,
 }
 
 impl PendingServer {
@@ -168,16 +230,18 @@ impl PendingServer {
         imports: Imports,
         pages: Option<Router>,
     ) {
-        let Self { opened, recorder, guard } = self;
-        let api = router(AppState { control, tables, recorder, guard, imports, streams: Streams::default() });
+        let Self { opened, recorder, guard, portal_guard, portal_url } = self;
+        let state = AppState { control, tables, recorder, guard, imports, streams: Streams::default(), portal_url };
+        let portal_api = portal_guard.map(|guard| router(AppState { guard, ..state.clone() })).unwrap_or_default();
         // Sending fails only if the server has already stopped.
-        let _ = opened.send(Some(Routers { api, pages }));
+        let _ = opened.send(Some(Routers { api: router(state), portal_api, pages }));
     }
 }
 
 #[derive(Clone)]
 struct Routers {
     api: Router,
+    portal_api: Router,
     pages: Option<Router>,
 }
 
@@ -186,15 +250,25 @@ pub struct Server {
     /// `None` once the server has stopped.
     listening: Option<Listening>,
     listen: SocketAddr,
-    front: Front,
     recorder: Recorder,
 }
 
-/// The port and the open connections.
 struct Listening {
+    ports: Vec<Port>,
+    ending: GracefulShutdown,
+}
+
+/// One listener and its open connections.
+struct Port {
     listener: BoundedListener,
     connections: JoinSet<()>,
-    ending: GracefulShutdown,
+    front: Front,
+}
+
+impl Port {
+    fn new(listener: TcpListener, front: Front) -> Self {
+        Self { listener: BoundedListener::new(listener, IDLE), connections: JoinSet::new(), front }
+    }
 }
 
 impl Server {
@@ -208,14 +282,15 @@ impl Server {
     ///
     /// After a panic it can be called again: the port stays bound, and open connections are served meanwhile.
     pub async fn serve(&mut self, stop: impl Future<Output = ()> + Send + 'static) {
-        let Some(Listening { listener, connections, ending }) = &mut self.listening else { return };
+        let Some(Listening { ports, ending }) = &mut self.listening else { return };
         tokio::select! {
-            () = welcome(listener, connections, &self.front, ending) => {}
+            _ = join_all(ports.iter_mut().map(|port| welcome(port, ending))) => {}
             () = upkeep(self.recorder.clone()) => {}
             () = stop => {}
         }
-        let Some(Listening { listener, connections, ending }) = self.listening.take() else { return };
-        drop(listener);
+        let Some(Listening { ports, ending }) = self.listening.take() else { return };
+        // Closes the listeners.
+        let connections: Vec<_> = ports.into_iter().map(|port| port.connections).collect();
         if timeout(LAST_ANSWERS, ending.shutdown()).await.is_err() {
             tracing::debug!("http: the node is shutting down; aborting the responses that are still in progress");
         }
@@ -224,7 +299,7 @@ impl Server {
 }
 
 /// The accept loop.
-async fn welcome(listener: &BoundedListener, connections: &mut JoinSet<()>, front: &Front, ending: &GracefulShutdown) {
+async fn welcome(Port { listener, connections, front }: &mut Port, ending: &GracefulShutdown) {
     loop {
         let connection = listener.accept().await;
         while connections.try_join_next().is_some() {}
@@ -238,6 +313,7 @@ struct Front {
     open: watch::Receiver<Option<Routers>>,
     guard: Arc<Guard>,
     https: Option<Arc<Https>>,
+    proxies: Arc<[Network]>,
     requests: Arc<Semaphore>,
     shares: Arc<Shares>,
 }
@@ -287,6 +363,15 @@ impl Front {
         }
     }
 
+    fn peer(&self, guest: &ClientActivity, headers: &HeaderMap) -> Peer {
+        Peer {
+            address: client_address(guest.address(), headers, &self.proxies),
+            is_https: self.https.is_some() || is_forwarded_https(headers),
+            is_trusted: self.guard.trusts(headers),
+            is_portal: self.guard.is_portal(),
+        }
+    }
+
     /// Returns the response and the guard to hold until it is sent. Health checks need no request slot, and a
     /// connection that sends only those is evicted like an idle one.
     async fn respond(
@@ -319,10 +404,12 @@ impl Front {
             (None, _) => self.open.wait_for(Option::is_some).await.ok().and_then(|router| router.clone()),
         };
         let is_api = is_health || matches!(path, "/metrics" | "/api") || path.starts_with("/api/");
-        let (address, is_trusted) = (guest.address(), self.guard.trusts(request.headers()));
-        request.extensions_mut().insert(Peer { address, is_https: self.https.is_some(), is_trusted });
-        request.extensions_mut().insert(share);
-        let response = match router.map(|Routers { api, pages }| pages.filter(|_| !is_api).unwrap_or(api)) {
+        let peer = self.peer(guest, request.headers());
+        request.extensions_mut().insert(peer);
+        let router = router.map(|Routers { api, portal_api, pages }| {
+            pages.filter(|_| !is_api).unwrap_or(if peer.is_portal { portal_api } else { api })
+        });
+        let response = match router {
             Some(router) => match supervise::catch_panic("http", router.oneshot(request)).await {
                 Some(Ok(response)) => response,
                 None => Problem::new(500, "internal error").hint("see the node's log").into_response(),

@@ -39,7 +39,7 @@ use reader::Reader;
 use schema::document::slips;
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use toml::de::DeTable;
 
@@ -213,8 +213,8 @@ impl Config {
     pub(crate) fn own_addresses(&self) -> BTreeSet<IpAddr> {
         let tls = self.sip.tls.table().into_iter().flat_map(|tls| &tls.listen);
         let sip = self.sip.udp.iter().chain(&self.sip.tcp).chain(tls).chain(&self.sip.ws).chain(self.sip.opened_wss());
-        let all = sip.chain(&self.cluster.listen).chain([&self.http.listen]).map(SocketAddr::ip);
-        all.chain(self.media.addresses()).collect()
+        let all = sip.chain(&self.cluster.listen).copied().chain([self.http.listen]).chain(self.http.portal_listen());
+        all.map(|at| at.ip()).chain(self.media.addresses()).collect()
     }
 
     /// Startup warnings about settings that cannot take effect.

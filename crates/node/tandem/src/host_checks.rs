@@ -41,6 +41,10 @@ pub(crate) fn run(path: &Path, config: &Config, key: Option<&str>) -> Diagnosis 
         let what = "the API and the console use plain HTTP, which exposes tokens and passwords";
         findings.push(Warning.finding("security", what, "add [http.tls] to node.toml"));
     }
+    if config.http.portal.as_ref().is_some_and(|portal| portal.tls.is_none() && !portal.listen.ip().is_loopback()) {
+        let what = "the portal uses plain HTTP, which exposes customers' tokens and passwords";
+        findings.push(Warning.finding("security", what, "add [http.portal.tls] to node.toml"));
+    }
     Diagnosis { findings, facts: facts(config, key) }
 }
 

@@ -133,7 +133,18 @@ fn http_options(config: &Config) -> http_server::Options {
         key: own.files.key,
     });
     let tls = config.http.tls.clone().map(|tls| http_server::Tls { cert: tls.cert, key: tls.key, cluster });
-    http_server::Options { listen: config.http.listen, tokens: tokens(config), tls }
+    let portal = config.http.portal.clone().map(|portal| http_server::Portal {
+        listen: portal.listen,
+        url: portal.url,
+        tls: portal.tls.map(|tls| http_server::Tls { cert: tls.cert, key: tls.key, cluster: None }),
+    });
+    http_server::Options {
+        listen: config.http.listen,
+        tokens: tokens(config),
+        tls,
+        trusted_proxies: config.trusted_proxies(),
+        portal,
+    }
 }
 
 /// The API tokens configured in `[http] tokens`.
@@ -364,6 +375,8 @@ fn open_http(opening: PendingServer, config: &Config, control: &Arc<Control>, ta
         control: Arc::clone(control) as _,
         tables: tables.clone(),
         imports: imports.clone(),
+        oidc: config.http.oidc.clone(),
+        portal_url: config.http.portal_url().map(str::to_owned),
         demo: std::env::var_os("TANDEM_DEMO_DIR").map(PathBuf::from),
     });
     opening.open(Arc::clone(control) as _, tables.clone(), imports, Some(pages));

@@ -123,6 +123,11 @@ impl Renewal {
             let for_joining = config.own_certificate().map(|own| own.files.cert).into_iter().collect();
             certificates.push(Certificates::new(vec![files.cert.clone(), files.key.clone()], for_joining, renew));
         }
+        if let Some(files) = config.http.portal_tls() {
+            let access = access.clone();
+            let renew = move || Ok(access.renew_portal_certificate()?);
+            certificates.push(Certificates::new(vec![files.cert.clone(), files.key.clone()], Vec::new(), renew));
+        }
         if let (Some(files), Some(sip)) = (config.sip.tls.table(), options.sip.certificates.clone()) {
             let renew = move || Ok(sip.renew()?);
             let own = vec![files.cert.clone(), files.key.clone()];

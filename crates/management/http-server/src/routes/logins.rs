@@ -3,14 +3,14 @@
 use super::{AppState, Route, paging};
 use crate::peer::Peer;
 use crate::request::{Body, Parameters};
-use api::{Invitation, Listing, Logins, NewLogin, Principal, Problem, Scope};
+use api::{Invitation, Listing, LoginPolicy, Logins, NewLogin, Principal, Problem, Scope};
 use axum::Json;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::header::CACHE_CONTROL;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use axum::response::IntoResponse;
-use control::logins::{Auditor, listed};
+use axum::response::{IntoResponse, Response};
+use control::logins::{Auditor, listed, policy, with_portal_url};
 
 pub(super) fn routes() -> Vec<Route> {
     let create = Route::new(Method::POST, "/api/v1/logins", "Creates a login and returns its invitation, once", create);
@@ -24,6 +24,11 @@ pub(super) fn routes() -> Vec<Route> {
             .body::<Reset>()
             .response::<Invitation>(),
         Route::new(Method::DELETE, "/api/v1/logins/{name}", "Deletes a login and ends its sessions", delete),
+        Route::new(Method::GET, "/api/v1/login-policy", "The roles that need a second factor", get_policy)
+            .response::<LoginPolicy>(),
+        Route::new(Method::PUT, "/api/v1/login-policy", "Sets the roles that need a second factor", set_policy)
+            .body::<LoginPolicy>()
+            .response::<LoginPolicy>(),
     ];
     routes.map(|route| route.scope(Scope::Tokens)).into()
 }
@@ -54,12 +59,35 @@ async fn list(
     Ok(Json(Logins { logins, more: next.is_some(), next }))
 }
 
-async fn create(auditor: Auditor, Body(request): Body<NewLogin>) -> Result<impl IntoResponse, Problem> {
-    Ok((StatusCode::CREATED, [(CACHE_CONTROL, "no-store")], Json(auditor.create(request).await?)))
+async fn create(
+    State(state): State<AppState>,
+    auditor: Auditor,
+    Body(request): Body<NewLogin>,
+) -> Result<impl IntoResponse, Problem> {
+    Ok((StatusCode::CREATED, invited(&state, auditor.create(request).await?)))
 }
 
-async fn reset(auditor: Auditor, Path(name): Path<String>, _: Body<Reset>) -> Result<impl IntoResponse, Problem> {
-    Ok(([(CACHE_CONTROL, "no-store")], Json(auditor.reset(&name).await?)))
+async fn reset(
+    State(state): State<AppState>,
+    auditor: Auditor,
+    Path(name): Path<String>,
+    _: Body<Reset>,
+) -> Result<Response, Problem> {
+    Ok(invited(&state, auditor.reset(&name).await?))
+}
+
+fn invited(state: &AppState, invitation: Invitation) -> Response {
+    let invitation = with_portal_url(invitation, &state.tables, state.portal_url.as_deref());
+    ([(CACHE_CONTROL, "no-store")], Json(invitation)).into_response()
+}
+
+async fn get_policy(State(state): State<AppState>) -> Json<LoginPolicy> {
+    Json(policy(&state.tables))
+}
+
+async fn set_policy(auditor: Auditor, Body(request): Body<LoginPolicy>) -> Result<Json<LoginPolicy>, Problem> {
+    auditor.set_policy(&request).await?;
+    Ok(Json(policy(&auditor.tables)))
 }
 
 async fn delete(auditor: Auditor, Path(name): Path<String>) -> Result<StatusCode, Problem> {

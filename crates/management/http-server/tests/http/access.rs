@@ -89,13 +89,13 @@ fn the_interface_that_was_promised_is_there() {
 #[test]
 fn secrets_do_not_show() {
     let token = Token { name: None, token: ADMIN.into(), scopes: vec!["admin".into()] };
-    let options = Options { listen: "127.0.0.1:0".parse().unwrap(), tokens: vec![token], tls: None };
+    let options = Options { tokens: vec![token], ..Options::new("127.0.0.1:0".parse().unwrap()) };
     assert!(!format!("{options:?}").contains(ADMIN));
 }
 
 #[test]
 fn a_console_that_anybody_could_reach_does_not_start() {
-    let options = Options { listen: "0.0.0.0:0".parse().unwrap(), tokens: vec![], tls: None };
+    let options = Options::new("0.0.0.0:0".parse().unwrap());
     assert!(matches!(options.check(), Err(Error::Open(_))));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let bound = runtime.block_on(Listener::bind(&options));

@@ -243,7 +243,7 @@ impl TestServer {
         let recorder = recorder();
         let (service, tables) =
             raft_store::Tables::open(&raft_store::Options::new(dir.path()), Arc::new(raft_store::Alone)).unwrap();
-        let options = Options { listen: "127.0.0.1:0".parse().unwrap(), tokens, tls };
+        let options = Options { tokens, tls, ..Options::new("127.0.0.1:0".parse().unwrap()) };
         let (service, access, mut server) = runtime.block_on(async {
             let (service, _) = Actor::spawn(None, service, ()).await.unwrap();
             let listener = Listener::bind(&options).await.unwrap();

@@ -10,7 +10,7 @@ use std::time::Duration;
 fn it_stops_with_a_client_that_never_ends_its_request() {
     let server = TestServer::new();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let options = Options { listen: "127.0.0.1:0".parse().unwrap(), tokens: vec![], tls: None };
+    let options = Options::new("127.0.0.1:0".parse().unwrap());
     let (stop, notify) = tokio::sync::oneshot::channel::<()>();
     runtime.block_on(async {
         let listener = Listener::bind(&options).await.unwrap();
@@ -26,7 +26,7 @@ fn it_stops_with_a_client_that_never_ends_its_request() {
         assert_eq!(&head, b"HTTP/1.1 100", "the answer is under way");
         stop.send(()).unwrap();
         tokio::time::timeout(Duration::from_secs(10), task).await.expect("it stops").unwrap();
-        let again = Options { listen: address, tokens: vec![], tls: None };
+        let again = Options::new(address);
         Listener::bind(&again).await.expect("the port is free");
     });
 }

@@ -35,7 +35,8 @@ impl Config {
         certificate.renew(api::now())?;
         let uses =
             [self.cluster.tls.as_mut().map(|tls| &mut tls.cert), self.http.tls.as_mut().map(|tls| &mut tls.cert)];
-        for path in uses.into_iter().flatten().filter(|path| **path == real) {
+        let portal = self.http.portal.as_mut().and_then(|portal| portal.tls.as_mut()).map(|tls| &mut tls.cert);
+        for path in uses.into_iter().flatten().chain(portal).filter(|path| **path == real) {
             path.clone_from(&certificate.files.cert);
         }
         Ok(Some(folder))

@@ -11,8 +11,9 @@ impl Config {
         let wss = self.sip.opened_wss().iter().map(|at| ("sip.wss", *at));
         let ws = self.sip.ws.iter().map(|at| ("sip.ws", *at)).chain(wss);
         let cluster = self.cluster.listen.iter().map(|at| ("cluster.listen", *at));
+        let portal = self.http.portal_listen().map(|at| ("http.portal.listen", at));
         let all: Vec<(&'static str, SocketAddr)> =
-            tcp.chain(tls).chain(ws).chain(cluster).chain([("http.listen", self.http.listen)]).collect();
+            tcp.chain(tls).chain(ws).chain(cluster).chain([("http.listen", self.http.listen)]).chain(portal).collect();
         let clash = |(at, (key, address)): (usize, &(&'static str, SocketAddr))| {
             let (first, _) = all[..at].iter().find(|(_, other)| is_one_port(*other, *address))?;
             let (section, name) = first.rsplit_once('.')?;

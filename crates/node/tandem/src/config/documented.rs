@@ -8,6 +8,8 @@ use std::path::Path;
 const LEAST: &str = "[node]\nname = 'a'\nsite = 'a'\ndata_dir = '/a'\n[sip]\nudp = ['127.0.0.1:5060']\n[sip.tls]\ncert = '/a'\nkey = '/a'\n[media]\naddress = '127.0.0.1'\n\
                      [cluster]\n[cluster.tls]\nca = '/a'\ncert = '/a'\nkey = '/a'\n[http]\n[http.tls]\ncert = '/a'\nkey = '/a'\n[ladder]\n[hep]\ncollector = 'a:1'\n[otlp]\n\
                      endpoint = 'http://a:1'\n[stir]\n[recording]\n[recording.s3]\nurl = 'http://a/b'\naccess_key = 'a'\nsecret_key = 'a'\n\
+                     [http.portal]\nlisten = '127.0.0.1:8061'\n[http.portal.tls]\ncert = '/a'\nkey = '/a'\n\
+                     [http.oidc]\nissuer = 'https://a'\nclient_id = 'a'\nroles = { admin = ['a'] }\n\
                      [backup]\n[backup.s3]\nurl = 'http://a/b'\naccess_key = 'a'\nsecret_key = 'a'\n";
 
 fn read(text: &str) -> Result<String, String> {

@@ -35,6 +35,7 @@ impl Config {
         let own = [
             cluster.map(|tls| ("cluster.tls", &tls.cert, &tls.key)),
             http.map(|tls| ("http.tls", &tls.cert, &tls.key)),
+            self.http.portal_tls().map(|tls| ("http.portal.tls", &tls.cert, &tls.key)),
             sip.map(|tls| ("sip.tls", &tls.cert, &tls.key)),
         ];
         let mut unfit: Vec<Unfit> = authorities.filter_map(|file| file.authorities().err()).collect();

@@ -14,6 +14,24 @@ pub(crate) struct Http {
     pub tokens: Vec<Token>,
     /// HTTPS in place of HTTP.
     pub tls: Option<Tls>,
+    /// The reverse proxies whose `X-Forwarded-For` names the client.
+    pub trusted_proxies: Vec<super::networks::Block>,
+    /// A second listener, for customers only.
+    pub portal: Option<Portal>,
+    /// Single sign-on for staff.
+    pub oidc: Option<console::OidcOptions>,
+}
+
+/// The `[http.portal]` section.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Portal {
+    /// The address to listen on.
+    pub listen: SocketAddr,
+    /// The address that customers open, for their invitations.
+    pub url: Option<String>,
+    /// HTTPS in place of HTTP.
+    pub tls: Option<Tls>,
 }
 
 /// The `[http.tls]` section: the certificate and key for HTTPS.
@@ -48,11 +66,30 @@ impl std::fmt::Debug for Token {
 
 impl Default for Http {
     fn default() -> Self {
-        Self { listen: SocketAddr::from(([127, 0, 0, 1], 8060)), tokens: Vec::new(), tls: None }
+        Self {
+            listen: SocketAddr::from(([127, 0, 0, 1], 8060)),
+            tokens: Vec::new(),
+            tls: None,
+            trusted_proxies: Vec::new(),
+            portal: None,
+            oidc: None,
+        }
     }
 }
 
 impl Http {
+    pub(crate) fn portal_listen(&self) -> Option<SocketAddr> {
+        self.portal.as_ref().map(|portal| portal.listen)
+    }
+
+    pub(crate) fn portal_url(&self) -> Option<&str> {
+        self.portal.as_ref()?.url.as_deref()
+    }
+
+    pub(crate) fn portal_tls(&self) -> Option<&Tls> {
+        self.portal.as_ref()?.tls.as_ref()
+    }
+
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if self.tokens.is_empty() && !self.listen.ip().is_loopback() {
             let text = format!(
@@ -64,6 +101,22 @@ impl Http {
         if self.tokens.iter().any(|token| token.token.len() < 16) {
             return Err(("http.tokens", "a token needs at least 16 characters".to_owned()));
         }
-        Ok(())
+        if self.trusted_proxies.iter().any(|block| block.0.length() == 0) {
+            let text = "would let every client choose its own address; list only the proxies";
+            return Err(("http.trusted_proxies", text.to_owned()));
+        }
+        if self.portal_url().is_some_and(|url| !is_origin(url)) {
+            return Err((
+                "http.portal.url",
+                "must be a URL without a path, such as https://portal.example.com".to_owned(),
+            ));
+        }
+        self.oidc.as_ref().map_or(Ok(()), console::OidcOptions::check)
     }
+}
+
+fn is_origin(url: &str) -> bool {
+    let host =
+        url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default().trim_end_matches('/');
+    !host.is_empty() && !host.contains(['/', '?', '#', '@', ' '])
 }

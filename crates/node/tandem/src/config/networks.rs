@@ -39,10 +39,15 @@ impl Config {
         self.sip.proxy_protocol_from.iter().copied().map(network).collect()
     }
 
+    /// The networks in `[http] trusted_proxies`.
+    pub(crate) fn trusted_proxies(&self) -> Vec<primitives::ip::Network> {
+        self.http.trusted_proxies.iter().copied().map(network).collect()
+    }
+
     /// The policy on where peers may direct SIP and media: not to this node's internal listeners, and to special
     /// networks only if `[node] allow_destinations` lists them.
     pub(crate) fn destinations(&self) -> switch::Destinations {
-        let listeners = [Some(self.http.listen), self.cluster.listen];
+        let listeners = [Some(self.http.listen), self.http.portal_listen(), self.cluster.listen];
         switch::Destinations {
             allowed: self.node.allow_destinations.iter().map(|block| block.0).collect(),
             closed: listeners.into_iter().flatten().chain(self.public_cluster_addresses()).collect(),
