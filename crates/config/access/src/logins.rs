@@ -8,7 +8,7 @@ mod tests;
 
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The most logins of a cluster.
@@ -41,6 +41,19 @@ pub struct Login {
     pub sessions: Vec<Ticket>,
     /// When its last session started.
     pub last_login: Option<Wall>,
+    /// For single sign-on: the identity provider's issuer, a space, and its ID of the user. Such a login never has a
+    /// password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+}
+
+impl Login {
+    fn start_session(&mut self, session: Ticket, now: Wall) {
+        self.sessions.retain(|session| now < session.expires);
+        self.sessions.push(session);
+        self.sessions.drain(..self.sessions.len().saturating_sub(SESSIONS_MAX));
+        self.last_login = Some(now);
+    }
 }
 
 /// Omits the credentials.
@@ -76,6 +89,21 @@ pub struct Totp {
     pub last_step: u64,
 }
 
+/// The rules for all logins.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Policy {
+    /// The names of the roles that need a second factor.
+    pub second_factor: BTreeSet<String>,
+}
+
+impl Policy {
+    /// Whether this login needs a second factor. With single sign-on, the identity provider decides that.
+    #[must_use]
+    pub fn requires_second_factor(&self, login: &Login) -> bool {
+        login.subject.is_none() && self.second_factor.contains(&login.role)
+    }
+}
+
 /// One entry of the audit log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Entry {
@@ -99,6 +127,9 @@ pub struct Change {
     pub entry: Entry,
     /// The name of a login and what happens to it.
     pub login: Option<(String, Operation)>,
+    /// Replaces the policy. Since inter-node protocol 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<Policy>,
 }
 
 /// Omits the credentials.
@@ -130,6 +161,9 @@ pub enum Operation {
     StartSession { version: u64, step: Option<u64>, session: Ticket },
     /// Ends the session with this hash.
     EndSession { hash: String },
+    /// Starts a session for a user whom the identity provider has authenticated, and sets its role. Adds the login if
+    /// the name is free. Since inter-node protocol 17.
+    SingleSignOn { subject: String, role: String, session: Ticket },
 }
 
 /// The result of a [`Change`].
@@ -156,6 +190,8 @@ pub enum Key {
     Login(String),
     /// The entry of the audit log with this sequence number.
     Entry(u64),
+    /// The policy.
+    Policy,
 }
 
 /// All logins of a cluster, and its audit log.
@@ -165,6 +201,8 @@ pub struct Store {
     pub logins: BTreeMap<String, Login>,
     /// The audit log by sequence number, each entry with its [`Change::id`].
     pub audit: BTreeMap<u64, (u64, Entry)>,
+    /// The rules for all logins.
+    pub policy: Policy,
 }
 
 impl Store {
@@ -180,6 +218,10 @@ impl Store {
             }
             keys.push(Key::Login(name.clone()));
         }
+        if let Some(policy) = &change.policy {
+            self.policy = policy.clone();
+            keys.push(Key::Policy);
+        }
         let number = self.audit.last_key_value().map_or(0, |(last, _)| last + 1);
         self.audit.insert(number, (change.id, change.entry.clone()));
         keys.push(Key::Entry(number));
@@ -189,6 +231,44 @@ impl Store {
         (Outcome::Done, keys)
     }
 
+    /// The login that an operation starts from; `None` if the operation is already in effect.
+    fn target(
+        &self,
+        name: &str,
+        operation: &Operation,
+        has_account: &dyn Fn(&str) -> bool,
+    ) -> Result<Option<Login>, Outcome> {
+        if let Operation::Create { account, .. } | Operation::SetRole { account, .. } = operation
+            && account.as_deref().is_some_and(|account| !has_account(account))
+        {
+            return Err(Outcome::NoAccount);
+        }
+        let adds =
+            matches!(operation, Operation::Create { .. } | Operation::Restore(_) | Operation::SingleSignOn { .. });
+        match (self.logins.get(name), operation) {
+            (Some(known), Operation::Restore(login)) if known.version == login.version => Ok(None),
+            (Some(known), Operation::Restore(_)) if known.password.is_some() || known.subject.is_some() => {
+                Err(Outcome::NameTaken)
+            }
+            (_, Operation::Restore(login)) if login.account.as_deref().is_some_and(|it| !has_account(it)) => {
+                Err(Outcome::NoAccount)
+            }
+            (Some(_), Operation::Create { .. }) => Err(Outcome::NameTaken),
+            // Users can often choose their name at the provider, so an equal name proves nothing.
+            (Some(known), Operation::SingleSignOn { subject, .. }) if known.subject.as_ref() != Some(subject) => {
+                Err(Outcome::NameTaken)
+            }
+            // A password would keep working after the provider has removed the user.
+            (Some(known), Operation::Reset { .. } | Operation::SetRole { .. }) if known.subject.is_some() => {
+                Err(Outcome::Stale)
+            }
+            (Some(known), _) => Ok(Some(known.clone())),
+            (None, _) if !adds => Err(Outcome::NoLogin),
+            (None, _) if self.logins.len() >= LOGINS_MAX => Err(Outcome::Full),
+            (None, _) => Ok(Some(Login { name: name.to_owned(), ..Login::default() })),
+        }
+    }
+
     fn operate(
         &mut self,
         change: &Change,
@@ -196,27 +276,7 @@ impl Store {
         operation: Operation,
         has_account: &dyn Fn(&str) -> bool,
     ) -> Result<(), Outcome> {
-        if let Operation::Create { account, .. } | Operation::SetRole { account, .. } = &operation
-            && account.as_deref().is_some_and(|account| !has_account(account))
-        {
-            return Err(Outcome::NoAccount);
-        }
-        let mut login = match (self.logins.get(name), &operation) {
-            (Some(known), Operation::Restore(login)) if known.version == login.version => return Ok(()),
-            (Some(known), Operation::Restore(_)) if known.password.is_some() => return Err(Outcome::NameTaken),
-            (_, Operation::Restore(login)) if login.account.as_deref().is_some_and(|it| !has_account(it)) => {
-                return Err(Outcome::NoAccount);
-            }
-            (Some(_), Operation::Create { .. }) => return Err(Outcome::NameTaken),
-            (None, Operation::Create { .. } | Operation::Restore(_)) if self.logins.len() >= LOGINS_MAX => {
-                return Err(Outcome::Full);
-            }
-            (None, Operation::Create { .. } | Operation::Restore(_)) => {
-                Login { name: name.to_owned(), ..Login::default() }
-            }
-            (None, _) => return Err(Outcome::NoLogin),
-            (Some(login), _) => login.clone(),
-        };
+        let Some(mut login) = self.target(name, &operation, has_account)? else { return Ok(()) };
         if let Operation::SetPassword { version, .. }
         | Operation::SetTotp { version, .. }
         | Operation::StartSession { version, .. } = &operation
@@ -250,10 +310,12 @@ impl Store {
                 if let Some(totp) = &mut login.totp {
                     totp.last_step = step.filter(|step| *step > totp.last_step).ok_or(Outcome::Stale)?;
                 }
-                login.sessions.retain(|session| now < session.expires);
-                login.sessions.push(session);
-                login.sessions.drain(..login.sessions.len().saturating_sub(SESSIONS_MAX));
-                login.last_login = Some(now);
+                login.start_session(session, now);
+            }
+            Operation::SingleSignOn { subject, role, session } => {
+                let version = if login.subject.is_some() { login.version } else { version };
+                login = Login { role, version, subject: Some(subject), ..login };
+                login.start_session(session, now);
             }
             Operation::EndSession { hash } => login.sessions.retain(|session| session.hash != hash),
         }

@@ -24,6 +24,9 @@ pub struct Invitation {
     pub name: String,
     /// The path and query of the link, to append to the address of any node. It cannot be shown again.
     pub path: String,
+    /// The whole link, for a customer on a node with `[http.portal] url`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
     /// When the link stops working (RFC 3339).
     #[schemars(extend("format" = "date-time"))]
     pub expires: String,
@@ -43,6 +46,9 @@ pub struct Login {
     pub state: String,
     /// Whether it has a second factor.
     pub totp: bool,
+    /// Whether its user signs in at the identity provider instead of with a password.
+    #[serde(default)]
+    pub sso: bool,
     /// When its last session started (RFC 3339).
     #[schemars(extend("format" = "date-time"))]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -59,4 +65,12 @@ pub struct Logins {
     /// The value of `after` for the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+}
+
+/// The rules for all logins.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoginPolicy {
+    /// The roles whose password logins must set up a second factor before they can do anything else.
+    pub second_factor: Vec<Role>,
 }

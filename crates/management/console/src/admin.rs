@@ -4,8 +4,8 @@ use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Menu, Page, Reply, icon, segment};
-use api::{Invitation, NewLogin, Problem, Role, Scope};
-use control::logins::listed;
+use api::{Invitation, LoginPolicy, NewLogin, Problem, Role, Scope};
+use control::logins::{listed, policy, with_portal_url};
 use maud::{Markup, html};
 
 pub(crate) fn pages() -> Vec<Page> {
@@ -14,6 +14,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::post("/logins", create),
         Page::get("/logins/{name}", show),
         Page::post("/logins/{name}", change),
+        Page::post("/login-policy", set_policy),
         Page::get("/audit", audit).menu(Menu::Administration, "Audit log", icon::LIST),
     ];
     pages.map(|page| page.scope(Scope::Tokens)).into()
@@ -56,7 +57,11 @@ async fn list(cx: Cx) -> Reply {
             Cell::text(&login.role),
             Cell::text(login.account.as_deref().unwrap_or_default()),
             Cell::badge(state(login), &login.state),
-            Cell::text(if login.totp { "on" } else { "" }),
+            Cell::text(match (login.sso, login.totp) {
+                (true, _) => "single sign-on",
+                (false, true) => "on",
+                (false, false) => "",
+            }),
             login.last_login.as_deref().and_then(api::parse_time).map_or_else(Cell::none, Cell::time),
         ]
     };
@@ -67,10 +72,31 @@ async fn list(cx: Cx) -> Reply {
     let name = Field::text(&cx, "name", "Name").placeholder("anna@example.com").required();
     let fields =
         html! { div.fields { (name) (role_fields(&cx, if logins.is_empty() { "admin" } else { "viewer" }, None)) } };
-    cx.page(
-        "Logins",
-        html! { div.card { (list) } (ui::card("Invite a user", ui::form(&cx, "", "Create login", fields))) },
-    )
+    let invite = ui::card("Invite a user", ui::form(&cx, "", "Create login", fields));
+    cx.page("Logins", html! { div.card { (list) } (invite) (policy_card(&cx)) })
+}
+
+fn policy_card(cx: &Cx) -> Markup {
+    let required = policy(cx.tables()).second_factor;
+    // The values of a rejected invitation must not clear these boxes.
+    let cx = &Cx { form: Vec::new(), query: Vec::new(), problem: None, ..cx.clone() };
+    let fields = html! {
+        p.muted {
+            "Users with these roles must set up an authenticator app before they can do anything else. "
+            "For single sign-on, require it at the identity provider."
+        }
+        div.fields {
+            @for role in Role::ALL { (Field::checkbox(cx, role.as_str(), role.as_str()).value(required.contains(&role))) }
+        }
+    };
+    ui::card("Require a second factor", ui::form(cx, "/login-policy", "Save requirement", fields))
+}
+
+async fn set_policy(cx: Cx) -> Reply {
+    let second_factor = Role::ALL.into_iter().filter(|role| cx.value(role.as_str()) == Some("true")).collect();
+    cx.auditor().set_policy(&LoginPolicy { second_factor }).await?;
+    cx.skip_audit();
+    cx.redirect("/logins", "Requirement saved.")
 }
 
 async fn create(cx: Cx) -> Reply {
@@ -79,17 +105,19 @@ async fn create(cx: Cx) -> Reply {
         let hint = "from then on the console requires a login, and only an admin can create more";
         return Err(Problem::new(422, "the first login must be an admin").field("role").hint(hint).into());
     }
-    invitation(&cx, &cx.auditor().create(NewLogin { name, role, account }).await?)
+    invitation(&cx, cx.auditor().create(NewLogin { name, role, account }).await?)
 }
 
-fn invitation(cx: &Cx, Invitation { name, path, expires }: &Invitation) -> Reply {
+fn invitation(cx: &Cx, invitation: Invitation) -> Reply {
+    let Invitation { name, path, url, expires } =
+        &with_portal_url(invitation, cx.tables(), cx.app.options.portal_url.as_deref());
     let origin = cx.headers.get("origin").and_then(|origin| origin.to_str().ok()).unwrap_or_default();
     let body = html! {
         p {
             "Send this link to " strong { (name) } " only. It sets the password, works once, and expires "
             @if let Some(expires) = api::parse_time(expires) { (ui::ago(cx, expires)) } ". It cannot be shown again."
         }
-        (ui::code(format!("{origin}{path}")))
+        (ui::code(url.clone().unwrap_or_else(|| format!("{origin}{path}"))))
         @if cx.user.session.is_none() {
             p { (ui::primary_link(path, "Choose the password now")) }
         } @else {
@@ -112,8 +140,16 @@ fn named(cx: &Cx) -> Result<api::Login, Problem> {
 async fn show(cx: Cx) -> Reply {
     let login = named(&cx)?;
     let action = |what: &str, label: &str, tone| ui::action(&cx, cx.url_with(&[("do", what)]), label, tone);
-    let actions = html! { (action("reset", "Reset password", Tone::Neutral)) (action("delete", "Delete", Tone::Bad)) };
-    let role = ui::form(&cx, cx.path(), "Change role", role_fields(&cx, &login.role, login.account.as_deref()));
+    let actions = html! {
+        @if !login.sso { (action("reset", "Reset password", Tone::Neutral)) }
+        (action("delete", "Delete", Tone::Bad))
+    };
+    let role = match login.sso {
+        true => {
+            html! { p { "The identity provider sets the role at each sign-in. It is now " strong { (login.role) } "." } }
+        }
+        false => ui::form(&cx, cx.path(), "Change role", role_fields(&cx, &login.role, login.account.as_deref())),
+    };
     let body = html! { (ui::card("Access", role)) (ui::card("Activity", audit_list(&cx, Some(&login.name))?)) };
     cx.page_with(&login.name, html! { (ui::badge(state(&login), &login.state)) (actions) }, body)
 }
@@ -133,7 +169,7 @@ async fn change(cx: Cx) -> Reply {
             review(format!("Reset {name}"), "its password, second factor and sessions stop working", "Reset")?;
             let link = auditor.reset(&name).await?;
             cx.skip_audit();
-            return invitation(&cx, &link);
+            return invitation(&cx, link);
         }
         Some("delete") => {
             review(format!("Delete {name}"), "its sessions end at once", "Delete")?;

@@ -2,6 +2,7 @@
 
 use crate::access::MenuEntry;
 use crate::form::Uploads;
+use crate::oidc::{OidcOptions, Provider};
 use crate::throttle::Throttle;
 use control::{ControlPlane, Imports};
 use parking_lot::Mutex;
@@ -20,6 +21,10 @@ pub struct Options {
     pub tables: raft_store::Handle,
     /// The node's imports, whose limit is shared with the API.
     pub imports: Imports,
+    /// Single sign-on for staff.
+    pub oidc: Option<OidcOptions>,
+    /// The address that customers open, if it differs from the console's.
+    pub portal_url: Option<String>,
     /// The directory of the `tandem demo` that runs this node, if one does.
     pub demo: Option<PathBuf>,
 }
@@ -35,4 +40,7 @@ pub(crate) struct App {
     /// The sessions that were started without a quorum.
     pub(crate) local_logins: Mutex<access::logins::Store>,
     pub(crate) throttle: Mutex<Throttle>,
+    /// For the portal's own listener, whose clients must not be able to lock staff out.
+    pub(crate) portal_throttle: Mutex<Throttle>,
+    pub(crate) provider: Option<Provider>,
 }

@@ -266,9 +266,7 @@ impl Cx {
 
     /// Sets a cookie that scripts cannot read. A lifetime of 0 removes it.
     pub(crate) fn set_cookie(&self, response: &mut Response, name: &str, value: &str, seconds: u64) {
-        let is_https =
-            self.peer.is_https || self.headers.get("x-forwarded-proto").is_some_and(|proto| proto == "https");
-        let secure = if is_https { "; Secure" } else { "" };
+        let secure = if self.peer.is_https { "; Secure" } else { "" };
         let line = format!("{name}={}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}", segment(value));
         if let Ok(line) = line.parse() {
             response.headers_mut().append(SET_COOKIE, line);

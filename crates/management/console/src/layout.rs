@@ -25,7 +25,7 @@ impl Cx {
                 @if let Some(notice) = &notice { div role="status" { (ui::notice(Tone::Good, notice)) } }
                 @match &self.problem {
                     // The details may name the provider's nodes.
-                    Some(problem) if problem.status >= 500 && self.principal().account.is_some() => {
+                    Some(problem) if problem.status >= 500 && (self.peer.is_portal || self.principal().account.is_some()) => {
                         (ui::problem(&Problem::new(503, "this is not available at the moment").hint("try again later")))
                     }
                     Some(problem) => { (ui::problem(problem)) }
@@ -40,7 +40,7 @@ impl Cx {
             (DOCTYPE)
             html lang="en" data-zone=[self.cookie("tandem_zone")] data-posted=[posted] {
                 (head(title.as_ref()))
-                @if self.principal().role.is_some() {
+                @if self.principal().role.is_some() && !self.user.lacks_second_factor {
                     body.framed {
                         a.skip href="#main" { "Skip to content" }
                         (menu(self))

@@ -19,6 +19,7 @@ mod icon;
 mod layout;
 mod links;
 mod list;
+mod oidc;
 mod operations;
 mod page;
 mod portal;
@@ -31,6 +32,7 @@ mod ui;
 
 pub use app::Options;
 pub use demo::kill_file;
+pub use oidc::OidcOptions;
 
 use access::Menu;
 use context::{Cx, Halt, Reply};

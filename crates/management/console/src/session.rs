@@ -6,7 +6,7 @@ use api::{Principal, Role};
 use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
 use http_server::Peer;
-use percent_encoding::percent_decode_str;
+use percent_encoding::percent_decode;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -29,20 +29,32 @@ pub(crate) struct User {
     pub(crate) csrf: String,
     /// The hash of the session's secret; `None` without a login.
     pub(crate) session: Option<String>,
+    /// Whether the user may do nothing but set up a required second factor.
+    pub(crate) lacks_second_factor: bool,
 }
 
 impl User {
     fn new(name: &str, role: Option<Role>, account: Option<String>, csrf: String) -> Self {
         let scopes = role.map_or(&[][..], Role::scopes).to_vec();
-        Self { principal: Principal { token: name.to_owned(), role, scopes, account }, csrf, session: None }
+        Self {
+            principal: Principal { token: name.to_owned(), role, scopes, account },
+            csrf,
+            session: None,
+            lacks_second_factor: false,
+        }
     }
 }
 
-/// The decoded value of a cookie.
+/// The decoded value of a cookie. Those of other sites of the domain are in the same header, and may have any bytes.
 pub(crate) fn cookie(headers: &HeaderMap, name: &str) -> Option<String> {
-    let pairs = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(';'));
-    let (_, value) = pairs.filter_map(|pair| pair.trim().split_once('=')).find(|(own, _)| *own == name)?;
-    Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
+    let mut pairs = headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let value = pairs.find_map(|pair| pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
+    Some(percent_decode(value).decode_utf8_lossy().into_owned())
+}
+
+/// The login of this name. For the portal's own listener, staff logins do not exist.
+pub(crate) fn find_login(app: &App, peer: Peer, name: &str) -> Option<Login> {
+    app.options.tables.logins().logins.get(name).filter(|login| !peer.is_portal || login.account.is_some()).cloned()
 }
 
 /// Identifies the user from this node's copy of the logins, so it needs no quorum.
@@ -54,21 +66,21 @@ pub(crate) async fn identify(app: &App, peer: Peer, headers: &HeaderMap) -> User
     }
     let anonymous = || User::new("", None, None, String::new());
     let Some(cookie) = cookie(headers, SESSION_COOKIE) else { return anonymous() };
-    if let Some(user) = of_cookie(app, &cookie) {
+    if let Some(user) = of_cookie(app, peer, &cookie) {
         return user;
     }
     // Another node may have just started the session.
     if let Ok(_permit) = CATCHING_UP.try_acquire() {
         let _ = tokio::time::timeout(CATCH_UP, tables.read_index()).await;
     }
-    of_cookie(app, &cookie).unwrap_or_else(anonymous)
+    of_cookie(app, peer, &cookie).unwrap_or_else(anonymous)
 }
 
-fn of_cookie(app: &App, cookie: &str) -> Option<User> {
+fn of_cookie(app: &App, peer: Peer, cookie: &str) -> Option<User> {
     let (name, secret) = cookie.split_once(':')?;
     let (hash, now) = (access::tokens::hash(secret.as_bytes()), api::now());
     let has_session = |login: &Login| login.sessions.iter().any(|session| session.admits(&hash, now));
-    let login = app.options.tables.logins().logins.get(name)?.clone();
+    let login = find_login(app, peer, name)?;
     let is_local = || {
         let local = app.local_logins.lock();
         local.logins.get(name).is_some_and(|local| local.version == login.version && has_session(local))
@@ -77,5 +89,22 @@ fn of_cookie(app: &App, cookie: &str) -> Option<User> {
         return None;
     }
     let csrf = access::tokens::hash(format!("csrf {secret}").as_bytes());
-    Some(User { session: Some(hash), ..User::new(name, Some(Role::named(&login.role)?), login.account, csrf) })
+    let lacks_second_factor = login.totp.is_none() && app.options.tables.logins().policy.requires_second_factor(&login);
+    Some(User {
+        session: Some(hash),
+        lacks_second_factor,
+        ..User::new(name, Some(Role::named(&login.role)?), login.account, csrf)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::http::HeaderValue;
+
+    #[test]
+    fn cookie_is_found_among_those_of_other_sites() {
+        let line = HeaderValue::from_bytes(b"city=Z\xfcrich; flag; own_old=1; q=\"; own=a%3Ab").unwrap();
+        assert_eq!(cookie(&HeaderMap::from_iter([(COOKIE, line)]), "own").as_deref(), Some("a:b"));
+    }
 }

@@ -2,11 +2,12 @@
 
 mod credentials;
 mod profile;
+mod single_sign_on;
 
 use crate::access::Access;
-use crate::session::{SESSION, SESSION_COOKIE};
+use crate::session::{SESSION, SESSION_COOKIE, find_login};
 use crate::ui::{self, Field};
-use crate::{Cx, Page, Reply};
+use crate::{Cx, Page, Reply, url};
 use access::logins::{Change, Entry, Login, Operation, Ticket};
 use api::{Code, Problem};
 use control::logins::ticket;
@@ -16,6 +17,8 @@ pub(crate) fn pages() -> Vec<Page> {
     let public = [
         Page::get("/login", form),
         Page::post("/login", sign_in),
+        Page::get(single_sign_on::START, single_sign_on::start),
+        Page::get(single_sign_on::CALLBACK, single_sign_on::finish),
         Page::get("/welcome", welcome),
         Page::post("/welcome", accept),
     ];
@@ -40,7 +43,8 @@ async fn form(cx: Cx) -> Reply {
     if cx.principal().role.is_some() && cx.problem.is_none() {
         return cx.redirect(next(&cx), "");
     }
-    if cx.tables().logins().logins.is_empty() {
+    let has_provider = single_sign_on::provider(&cx).is_ok();
+    if !has_provider && !cx.peer.is_portal && cx.tables().logins().logins.is_empty() {
         let body = html! {
             p { "This cluster has no login yet. Create the first one with the command line, and open the link that it prints:" }
             (ui::code("tandem logins create NAME --role admin"))
@@ -52,7 +56,15 @@ async fn form(cx: Cx) -> Reply {
         (Field::password(&cx, "password", "Password").autocomplete("current-password").required())
         (Field::number(&cx, "code", "Code").autocomplete("one-time-code").hint("Only if you use an authenticator app."))
     };
-    cx.page("Sign in", ui::form(&cx, "", "Sign in", fields))
+    let body = html! {
+        @if has_provider {
+            // A link, because the content security policy lets no form lead to another site.
+            (ui::link_button(url(single_sign_on::START, &[("next", next(&cx))]), "Continue with single sign-on"))
+            p.muted { "Or use a password:" }
+        }
+        (ui::form(&cx, "", "Sign in", fields))
+    };
+    cx.page("Sign in", body)
 }
 
 async fn sign_in(cx: Cx) -> Reply {
@@ -61,15 +73,25 @@ async fn sign_in(cx: Cx) -> Reply {
     let (login, step) = credentials::verify(&cx, &name, true).await?;
     let (secret, session) = ticket(SESSION);
     let operation = Operation::StartSession { version: login.version, step, session };
-    let notice = match cx.auditor_as(&name).change(&name, operation.clone(), "Signed in").await {
-        Ok(()) => "",
-        // An outage is when an operator needs the console most.
-        Err(problem) if problem.code == Code::NoQuorum && start_locally(&cx, login, operation) => {
-            "The cluster has no quorum, so you are signed in on this node only."
-        }
-        Err(problem) => return Err(problem.into()),
-    };
+    let notice = start_session(&cx, &name, Some(login), operation, "Signed in").await?;
     with_session(&cx, (&name, &secret), next(&cx), notice)
+}
+
+/// Applies an operation that starts a session, and returns a notice for the user. Without a quorum, only a `known`
+/// login can sign in.
+async fn start_session(
+    cx: &Cx,
+    name: &str,
+    known: Option<Login>,
+    operation: Operation,
+    action: &str,
+) -> Result<&'static str, Problem> {
+    let Err(problem) = cx.auditor_as(name).change(name, operation.clone(), action).await else { return Ok("") };
+    // An outage is when an operator needs the console most.
+    if problem.code == Code::NoQuorum && known.is_some_and(|login| start_locally(cx, login, operation)) {
+        return Ok("The cluster has no quorum, so you are signed in on this node only.");
+    }
+    Err(problem)
 }
 
 /// Starts a session in this node's memory only.
@@ -80,7 +102,7 @@ fn start_locally(cx: &Cx, login: Login, operation: Operation) -> bool {
         local.logins.insert(name.clone(), Login { sessions: Vec::new(), ..login });
     }
     let entry = Entry { at: api::now(), by: name.clone(), address: String::new(), action: String::new() };
-    let (outcome, _) = local.apply(&Change { id: 0, entry, login: Some((name, operation)) }, |_| true);
+    let (outcome, _) = local.apply(&Change { id: 0, entry, login: Some((name, operation)), policy: None }, |_| true);
     local.audit.clear();
     outcome == access::logins::Outcome::Done
 }
@@ -118,7 +140,7 @@ async fn sign_out(cx: Cx) -> Reply {
 /// The login whose invitation is in the parameter `code`.
 fn invited(cx: &Cx) -> Result<Login, Problem> {
     let (name, secret) = cx.value("code").and_then(|code| code.split_once(':')).unwrap_or_default();
-    let (hash, login) = (access::tokens::hash(secret.as_bytes()), cx.tables().logins().logins.get(name).cloned());
+    let (hash, login) = (access::tokens::hash(secret.as_bytes()), find_login(&cx.app, cx.peer, name));
     login.filter(|login| login.invitation.as_ref().is_some_and(|ticket| ticket.admits(&hash, api::now()))).ok_or_else(
         || {
             Problem::new(404, "this link has expired or was already used")

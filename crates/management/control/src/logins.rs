@@ -1,7 +1,7 @@
 //! Administration of the console's logins, and the audit log. The caller checks the scope.
 
-use access::logins::{Change, Entry, LOGINS_MAX, Login, Operation, Outcome, Ticket};
-use api::{Code, Invitation, NewLogin, Problem, Role, now, show_time};
+use access::logins::{Change, Entry, LOGINS_MAX, Login, Operation, Outcome, Policy, Ticket};
+use api::{Code, Invitation, LoginPolicy, NewLogin, Problem, Role, now, show_time};
 use primitives::clock::Wall;
 use raft_store::Handle;
 use rand::rngs::StdRng;
@@ -42,8 +42,25 @@ pub fn listed(login: &Login) -> api::Login {
         account: login.account.clone(),
         state: state.to_owned(),
         totp: login.totp.is_some(),
+        sso: login.subject.is_some(),
         last_login: login.last_login.map(show_time),
     }
+}
+
+/// The rules for all logins.
+#[must_use]
+pub fn policy(tables: &Handle) -> LoginPolicy {
+    let store = tables.logins();
+    let roles = Role::ALL.into_iter().filter(|role| store.policy.second_factor.contains(role.as_str()));
+    LoginPolicy { second_factor: roles.collect() }
+}
+
+/// Completes a customer's invitation with the portal's URL, since customers may be unable to reach the console's.
+#[must_use]
+pub fn with_portal_url(invitation: Invitation, tables: &Handle, portal: Option<&str>) -> Invitation {
+    let is_customer = tables.logins().logins.get(&invitation.name).is_some_and(|login| login.account.is_some());
+    let url = portal.filter(|_| is_customer).map(|url| format!("{}{}", url.trim_end_matches('/'), invitation.path));
+    Invitation { url, ..invitation }
 }
 
 /// Changes the logins on behalf of one client, and records that in the audit log.
@@ -75,8 +92,9 @@ impl Auditor {
     /// Removes the password, second factor and sessions of a login.
     ///
     /// # Errors
-    /// There is no such login, or the cluster has no quorum.
+    /// There is no such login, it uses single sign-on, or the cluster has no quorum.
     pub async fn reset(&self, name: &str) -> Result<Invitation, Problem> {
+        self.require_password_login(name)?;
         self.invite(name.to_owned(), &format!("Reset the login {name}"), |invitation| Operation::Reset { invitation })
             .await
     }
@@ -86,6 +104,7 @@ impl Auditor {
     /// # Errors
     /// As [`Auditor::create`] and [`Auditor::reset`].
     pub async fn set_role(&self, name: &str, role: Role, account: Option<String>) -> Result<(), Problem> {
+        self.require_password_login(name)?;
         let action = format!("Changed the login {name} to {}", described(role, account.as_deref())?);
         self.change(name, Operation::SetRole { role: role.as_str().to_owned(), account }, &action).await
     }
@@ -93,9 +112,32 @@ impl Auditor {
     /// Deletes a login, which ends its sessions.
     ///
     /// # Errors
-    /// As [`Auditor::reset`].
+    /// There is no such login, or the cluster has no quorum.
     pub async fn delete(&self, name: &str) -> Result<(), Problem> {
         self.change(name, Operation::Delete, &format!("Deleted the login {name}")).await
+    }
+
+    /// Replaces the rules for all logins, also for their open sessions.
+    ///
+    /// # Errors
+    /// A member runs an older release, or the cluster has no quorum.
+    pub async fn set_policy(&self, policy: &LoginPolicy) -> Result<(), Problem> {
+        let roles: Vec<&str> = policy.second_factor.iter().map(|role| role.as_str()).collect();
+        let action = match roles.is_empty() {
+            true => "Made the second factor optional".to_owned(),
+            false => format!("Required a second factor of {}", roles.join(", ")),
+        };
+        let policy = Policy { second_factor: roles.into_iter().map(str::to_owned).collect() };
+        self.submit(None, Some(policy), &action).await?;
+        Ok(())
+    }
+
+    fn require_password_login(&self, name: &str) -> Result<(), Problem> {
+        if self.tables.logins().logins.get(name).is_some_and(|login| login.subject.is_some()) {
+            let hint = "change its password or role at the identity provider; deleting the login ends its sessions";
+            return Err(Problem::new(409, format!("the login `{name}` uses single sign-on")).hint(hint));
+        }
+        Ok(())
     }
 
     async fn invite(
@@ -107,7 +149,7 @@ impl Auditor {
         let (code, invitation) = ticket(INVITATION);
         let expires = show_time(invitation.expires);
         self.change(&name, operation(invitation), action).await?;
-        Ok(Invitation { path: format!("/welcome?code={name}:{code}"), name, expires })
+        Ok(Invitation { path: format!("/welcome?code={name}:{code}"), url: None, name, expires })
     }
 
     /// Applies an operation to a login.
@@ -115,7 +157,7 @@ impl Auditor {
     /// # Errors
     /// The operation is refused, or the cluster has no quorum.
     pub async fn change(&self, name: &str, operation: Operation, action: &str) -> Result<(), Problem> {
-        Err(match self.submit(Some((name.to_owned(), operation)), action).await? {
+        Err(match self.submit(Some((name.to_owned(), operation)), None, action).await? {
             Outcome::Done => return Ok(()),
             Outcome::NameTaken => Problem::new(409, format!("the login `{name}` already exists"))
                 .code(Code::AlreadyExists)
@@ -136,15 +178,20 @@ impl Auditor {
     /// Appends to the audit log. If that fails, the action is only in this node's log.
     pub async fn record(&self, action: &str) {
         // `submit` has logged the action and the failure.
-        let _ = self.submit(None, action).await;
+        let _ = self.submit(None, None, action).await;
     }
 
-    async fn submit(&self, login: Option<(String, Operation)>, action: &str) -> Result<Outcome, raft_store::Error> {
+    async fn submit(
+        &self,
+        login: Option<(String, Operation)>,
+        policy: Option<Policy>,
+        action: &str,
+    ) -> Result<Outcome, raft_store::Error> {
         let action: String = action.chars().take(ACTION_MAX).collect();
         let (by, address) = (self.by.clone(), self.address.map(|ip| ip.to_string()).unwrap_or_default());
         let entry = Entry { at: now(), by: by.clone(), address: address.clone(), action: action.clone() };
         let id = StdRng::from_os_rng().random();
-        let result = self.tables.change_logins(Change { id, entry, login }).await;
+        let result = self.tables.change_logins(Change { id, entry, login, policy }).await;
         match &result {
             Ok(Outcome::Done) => tracing::info!(by, address, action, "audit: recorded an action"),
             Ok(_) => {}

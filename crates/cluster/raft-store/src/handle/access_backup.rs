@@ -3,7 +3,7 @@
 use super::Handle;
 use crate::Error;
 use crate::compatibility::all_can_recover;
-use access::logins::{self, Entry, Login, Operation};
+use access::logins::{self, Entry, Login, Operation, Policy};
 use access::tokens::{self, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -17,6 +17,8 @@ pub struct AccessBackup {
     tokens: Vec<Token>,
     logins: Vec<Login>,
     audit: Vec<(u64, Entry)>,
+    #[serde(default)]
+    policy: Policy,
 }
 
 impl Handle {
@@ -26,7 +28,8 @@ impl Handle {
         let tokens = self.tokens().after(None).filter(|token| token.revoked.is_none()).cloned().collect();
         let logins =
             self.logins().logins.values().map(|login| Login { sessions: Vec::new(), ..login.clone() }).collect();
-        let backup = AccessBackup { tokens, logins, audit: self.logins().audit.values().cloned().collect() };
+        let policy = self.logins().policy.clone();
+        let backup = AccessBackup { tokens, logins, policy, audit: self.logins().audit.values().cloned().collect() };
         self.keys().encrypt(CONTEXT, serde_json::to_vec(&backup).expect("it has no maps"))
     }
 
@@ -57,14 +60,21 @@ impl Handle {
         let known: BTreeSet<u64> = self.logins().audit.values().map(|(id, _)| *id).collect();
         for (id, entry) in backup.audit {
             if !known.contains(&id) {
-                self.change_logins(logins::Change { id, entry, login: None }).await?;
+                self.change_logins(logins::Change { id, entry, login: None, policy: None }).await?;
             }
+        }
+        let mut policy = self.logins().policy.clone();
+        if !policy.second_factor.is_superset(&backup.policy.second_factor) {
+            policy.second_factor.extend(backup.policy.second_factor);
+            let entry = Entry { action: format!("{} login policy", by.action), ..by.clone() };
+            self.change_logins(logins::Change { id: self.shared.draw(), entry, login: None, policy: Some(policy) })
+                .await?;
         }
         for login in backup.logins {
             let name = format!("login {}", login.name);
             let entry = Entry { action: format!("{} {name}", by.action), ..by.clone() };
             let login = Some((login.name.clone(), Operation::Restore(Box::new(login))));
-            if self.change_logins(logins::Change { id: self.shared.draw(), entry, login }).await?
+            if self.change_logins(logins::Change { id: self.shared.draw(), entry, login, policy: None }).await?
                 != logins::Outcome::Done
             {
                 skipped.push(name);

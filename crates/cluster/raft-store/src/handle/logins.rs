@@ -17,10 +17,10 @@ impl Handle {
     /// [`Handle::logins`] reflects it.
     ///
     /// # Errors
-    /// [`Error::Older`] while a member runs a release without logins: nothing has changed. [`Error::NoQuorum`],
+    /// [`Error::Older`] while a member runs a release without this change: nothing has changed. [`Error::NoQuorum`],
     /// [`Error::Write`]: the change may still be applied.
     pub async fn change_logins(&self, change: Change) -> Result<Outcome, Error> {
-        all_keep_logins(&self.cluster())?;
+        all_keep_logins(&self.cluster(), &change)?;
         client::ask(&self.shared, Ask::Logins(Box::new(change)), None).await?.of_logins()
     }
 }

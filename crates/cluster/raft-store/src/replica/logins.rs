@@ -9,11 +9,14 @@ use access::logins::{Change, Key, Store};
 
 /// The key prefix of the audit log in [`Family::Cluster`], followed by an entry's number in decimal digits.
 const AUDIT: &[u8] = b"$a";
+/// The key of the policy in [`Family::Cluster`].
+const POLICY: &[u8] = b"$g";
 
 pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
     let logins = store::read_all(engine, LOGINS)?.into_iter().collect();
     let number = |(number, entry): (String, _)| Some((number.parse().ok()?, entry));
-    Ok(Store { logins, audit: store::read_all(engine, AUDIT)?.into_iter().filter_map(number).collect() })
+    let policy = store::read_all(engine, POLICY)?.pop().map(|(_, policy)| policy).unwrap_or_default();
+    Ok(Store { logins, policy, audit: store::read_all(engine, AUDIT)?.into_iter().filter_map(number).collect() })
 }
 
 impl Replica {
@@ -42,6 +45,7 @@ fn write(logins: &Store, keys: &[Key], state: &mut State, batch: &mut Batch) -> 
     for key in keys {
         let (key, value) = match key {
             Key::Login(name) => ([LOGINS, name.as_bytes()].concat(), logins.logins.get(name).map(store::encode)),
+            Key::Policy => (POLICY.to_vec(), Some(store::encode(&logins.policy))),
             Key::Entry(number) => {
                 ([AUDIT, number.to_string().as_bytes()].concat(), logins.audit.get(number).map(store::encode))
             }

@@ -8,7 +8,7 @@ fn ticket(hash: &str) -> Ticket {
 
 fn change(id: u64, operation: Option<Operation>) -> Change {
     let entry = Entry { at: Wall(10), by: "anna".into(), address: String::new(), action: id.to_string() };
-    Change { id, entry, login: operation.map(|operation| ("anna".into(), operation)) }
+    Change { id, entry, login: operation.map(|operation| ("anna".into(), operation)), policy: None }
 }
 
 fn apply(store: &mut Store, id: u64, operation: Operation) -> Outcome {
@@ -87,4 +87,39 @@ fn full_audit_log_drops_its_oldest_entry() {
     store.audit.extend((0..AUDIT_MAX as u64).map(|number| (number, (0, change(0, None).entry))));
     assert_eq!(store.apply(&change(1, None), |_| true).1, [Key::Entry(AUDIT_MAX as u64), Key::Entry(0)]);
     assert_eq!(store.audit.len(), AUDIT_MAX);
+}
+
+fn sign_on(subject: &str, role: &str) -> Operation {
+    Operation::SingleSignOn { subject: subject.into(), role: role.into(), session: ticket("provider") }
+}
+
+#[test]
+fn single_sign_on_takes_over_no_other_login() {
+    let (mut invited, mut external) = (Store::default(), Store::default());
+    apply(&mut invited, 1, create("acme"));
+    apply(&mut external, 1, sign_on("other", "viewer"));
+    for mut store in [store(), invited, external] {
+        let before = store.logins.clone();
+        assert_eq!(apply(&mut store, 3, sign_on("anna", "admin")), Outcome::NameTaken);
+        assert_eq!(store.logins, before);
+    }
+}
+
+#[test]
+fn single_sign_on_follows_the_providers_role_and_gets_no_password() {
+    let mut store = Store::default();
+    assert_eq!(apply(&mut store, 1, sign_on("anna", "admin")), Outcome::Done);
+    assert_eq!(apply(&mut store, 2, sign_on("anna", "viewer")), Outcome::Done);
+    assert_eq!(apply(&mut store, 3, Operation::Reset { invitation: ticket("again") }), Outcome::Stale);
+    let login = &store.logins["anna"];
+    assert_eq!((login.role.as_str(), login.version, login.sessions.len()), ("viewer", 1, 2));
+}
+
+#[test]
+fn policy_applies_to_password_logins_of_its_roles() {
+    let (mut store, policy) = (store(), Policy { second_factor: ["customer".to_owned()].into() });
+    assert!(store.apply(&Change { policy: Some(policy), ..change(3, None) }, |_| true).1.contains(&Key::Policy));
+    let anna = || store.logins["anna"].clone();
+    let logins = [anna(), Login { role: "viewer".into(), ..anna() }, Login { subject: Some("s".into()), ..anna() }];
+    assert_eq!(logins.map(|login| store.policy.requires_second_factor(&login)), [true, false, false]);
 }

@@ -42,15 +42,25 @@ enum Action {
         /// The login's name.
         name: String,
     },
+    /// Show or set the roles that need a second factor.
+    Policy {
+        /// Require a second factor of exactly these roles, separated by commas.
+        #[arg(long, value_name = "ROLES", value_delimiter = ',', hide_possible_values = true, value_parser = role())]
+        second_factor: Vec<Role>,
+        /// Let each user decide.
+        #[arg(long, conflicts_with = "second_factor")]
+        no_second_factor: bool,
+    },
 }
 
-const COLUMNS: [text_table::Column; 6] = [
+const COLUMNS: [text_table::Column; 7] = [
     ("LOGIN", "name"),
     ("ROLE", "role"),
     ("ACCOUNT", "account"),
     ("STATE", "state"),
     ("TOTP", "totp"),
     ("LAST LOGIN", "last_login"),
+    ("SSO", "sso"),
 ];
 
 /// Runs the command.
@@ -68,6 +78,19 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             invite(client, "logins", &serde_json::to_value(request)?)?;
         }
         Some(Action::Reset { name }) => invite(client, &format!("logins/{}/reset", escape(name)), &json!({}))?,
+        Some(Action::Policy { second_factor, no_second_factor }) => {
+            let answer = match second_factor.is_empty() && !no_second_factor {
+                true => client.get("login-policy")?,
+                false => client.send("PUT", "login-policy", &json!({ "second_factor": second_factor }))?,
+            };
+            let roles: Vec<&str> =
+                answer["second_factor"].as_array().into_iter().flatten().filter_map(|role| role.as_str()).collect();
+            print_line(&match (client.json, roles.is_empty()) {
+                (true, _) => answer.to_string(),
+                (false, true) => "a second factor is optional".to_owned(),
+                (false, false) => format!("a second factor is required of: {}", roles.join(", ")),
+            });
+        }
         Some(Action::Delete { name }) => {
             client.delete(&format!("logins/{}", escape(name)))?;
             print_line(&if client.json {
@@ -87,9 +110,9 @@ fn invite(client: &Client, path: &str, request: &serde_json::Value) -> anyhow::R
         print_line(&answer.to_string());
         return Ok(());
     }
-    let api::Invitation { name, path, expires } = serde_json::from_value(answer)
+    let api::Invitation { name, path, url, expires } = serde_json::from_value(answer)
         .context("the node's response contains no link; check that the node runs the same release")?;
-    print_line(&format!("{}{path}", client.base));
+    print_line(&url.unwrap_or_else(|| format!("{}{path}", client.base)));
     remark(&format!("send this link to {name} only; it works once, until {expires}"));
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Passwords (Argon2id, RFC 9106) and one-time codes (TOTP, RFC 6238).
 
 use crate::context::Cx;
+use crate::session::find_login;
 use access::logins::Login;
 use api::Problem;
 use argon2::Argon2;
@@ -20,10 +21,13 @@ pub(super) const PASSWORD_MIN: usize = 12;
 static HASHING: Semaphore = Semaphore::const_new(1);
 /// Limits how many of the threads that render pages may wait for [`HASHING`].
 static WAITING: Semaphore = Semaphore::const_new(6);
+/// The same for the portal's own listener, whose clients must not take the places of staff.
+static PORTAL_WAITING: Semaphore = Semaphore::const_new(4);
 
-async fn turn() -> Result<[SemaphorePermit<'static>; 2], Problem> {
+async fn turn(cx: &Cx) -> Result<[SemaphorePermit<'static>; 2], Problem> {
     let busy = || Problem::new(503, "too many people are signing in").hint("try again in a moment");
-    Ok([WAITING.try_acquire().map_err(|_| busy())?, HASHING.acquire().await.map_err(|_| busy())?])
+    let waiting = if cx.peer.is_portal { &PORTAL_WAITING } else { &WAITING };
+    Ok([waiting.try_acquire().map_err(|_| busy())?, HASHING.acquire().await.map_err(|_| busy())?])
 }
 
 fn hash(password: &str) -> Result<String, Problem> {
@@ -42,7 +46,7 @@ pub(super) async fn new_password(cx: &Cx) -> Result<String, Problem> {
     if cx.raw("repeated") != Some(password) {
         return Err(Problem::new(422, "the two passwords differ").field("repeated").hint("type them again"));
     }
-    let _turn = turn().await?;
+    let _turn = turn(cx).await?;
     hash(password)
 }
 
@@ -50,16 +54,17 @@ pub(super) async fn new_password(cx: &Cx) -> Result<String, Problem> {
 /// login and the code's time step. Neither the error nor its delay shows whether the login exists.
 pub(super) async fn verify(cx: &Cx, name: &str, needs_code: bool) -> Result<(Login, Option<u64>), Problem> {
     let (address, password) = (cx.peer.address, cx.raw("password").unwrap_or_default());
-    let wait = || cx.app.throttle.lock().wait(name, address, Instant::now());
+    let throttle = if cx.peer.is_portal { &cx.app.portal_throttle } else { &cx.app.throttle };
+    let wait = || throttle.lock().wait(name, address, Instant::now());
     let check_throttle = || match wait().as_millis().div_ceil(1000) {
         0 => Ok(()),
         seconds => Err(Problem::new(429, "too many failed attempts").hint(format!("try again in {seconds} s"))),
     };
     check_throttle()?;
-    let turn = turn().await?;
+    let turn = turn(cx).await?;
     // Other attempts may have failed while this one was waiting.
     check_throttle()?;
-    let login = cx.tables().logins().logins.get(name).cloned();
+    let login = find_login(&cx.app, cx.peer, name);
     let is_right = match login.as_ref().and_then(|login| login.password.as_deref()) {
         Some(stored) => {
             PasswordVerifier::<str>::verify_password(&Argon2::default(), password.as_bytes(), stored).is_ok()
@@ -74,7 +79,7 @@ pub(super) async fn verify(cx: &Cx, name: &str, needs_code: bool) -> Result<(Log
     if let Some(login) = login.filter(|_| is_right && step != Some(None)) {
         return Ok((login, step.flatten()));
     }
-    cx.app.throttle.lock().count_failure(name, address, Instant::now());
+    throttle.lock().count_failure(name, address, Instant::now());
     drop(turn);
     // An unknown name may be a password that was typed into the wrong field.
     tracing::warn!(login = if exists { name } else { "(unknown)" }, %address, "console: rejected a password or code");

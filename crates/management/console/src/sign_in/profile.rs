@@ -22,13 +22,29 @@ fn own_login(cx: &Cx) -> Result<Login, Problem> {
     login.ok_or_else(|| Problem::new(404, "you are using the console without a login").hint("create one under Logins"))
 }
 
+/// The user's login, if it may turn its second factor on or off.
+fn totp_login(cx: &Cx) -> Result<Login, Problem> {
+    let login = own_login(cx)?;
+    if login.subject.is_some() {
+        return Err(Problem::new(409, "you use single sign-on").hint("set up a second factor at the identity provider"));
+    }
+    if login.totp.is_some() && cx.tables().logins().policy.requires_second_factor(&login) {
+        let hint = "to use another phone, ask an administrator to reset your login";
+        return Err(Problem::new(403, "your role requires a second factor").hint(hint));
+    }
+    Ok(login)
+}
+
 fn current_password(cx: &Cx) -> Field<'_> {
     Field::password(cx, "password", "Current password").autocomplete("current-password").required()
 }
 
 async fn show(cx: Cx) -> Reply {
     let login = own_login(&cx)?;
+    let is_required = cx.tables().logins().policy.requires_second_factor(&login);
     let second_factor = match login.totp {
+        _ if login.subject.is_some() => html! { "Managed by the identity provider" },
+        Some(_) if is_required => html! { (ui::badge(Tone::Good, "on")) " Required for your role" },
         Some(_) => html! { (ui::badge(Tone::Good, "on")) " " a href="/profile/totp" { "Turn off" } },
         None => html! { (ui::badge(Tone::Warn, "off")) " " a href="/profile/totp" { "Set up an authenticator app" } },
     };
@@ -39,6 +55,9 @@ async fn show(cx: Cx) -> Reply {
         ("Second factor", second_factor),
         ("Open sessions", html! { (sessions) }),
     ]);
+    if login.subject.is_some() {
+        return cx.page("Your profile", ui::card("Single sign-on", facts));
+    }
     let fields =
         html! { (current_password(&cx)) (new_password_fields(&cx)) p.muted { "This ends your other sessions." } };
     let password = ui::card("Password", ui::form(&cx, "", "Change password", fields));
@@ -53,7 +72,7 @@ async fn change_password(cx: Cx) -> Reply {
 }
 
 async fn totp_form(cx: Cx) -> Reply {
-    let login = own_login(&cx)?;
+    let login = totp_login(&cx)?;
     let code = Field::number(&cx, "code", "Code from the app").autocomplete("one-time-code").required();
     if login.totp.is_some() {
         let form = ui::form(&cx, "", "Turn off", html! { (current_password(&cx)) (code) });
@@ -66,12 +85,17 @@ async fn totp_form(cx: Cx) -> Reply {
         url(&format!("otpauth://totp/Tandem:{}", segment(&login.name)), &[("secret", &secret), ("issuer", "Tandem")]);
     let scan = html! { (qr_code(&uri)) p { "Or enter this key:" } (ui::code(&secret)) };
     let form = ui::form(&cx, "", "Turn on", html! { (ui::hidden("secret", &secret)) (code) (current_password(&cx)) });
+    if cx.user.lacks_second_factor {
+        let why = "Your role requires a second factor. Scan this code with an authenticator app to continue.";
+        let sign_out = ui::action(&cx, "/logout", "Sign out", Tone::Neutral);
+        return cx.page("Second factor", html! { (ui::notice(Tone::Info, why)) (scan) (form) (sign_out) });
+    }
     let steps = html! { (ui::card("1. Scan with an authenticator app", scan)) (ui::card("2. Confirm", form)) };
     cx.page("Second factor", ui::columns(steps))
 }
 
 async fn change_totp(cx: Cx) -> Reply {
-    let Login { name, totp: old, .. } = own_login(&cx)?;
+    let Login { name, totp: old, .. } = totp_login(&cx)?;
     let (Login { version, .. }, _) = credentials::verify(&cx, &name, old.is_some()).await?;
     let (totp, done) = if old.is_some() {
         (None, "Second factor turned off.")
