@@ -16,7 +16,7 @@ pub(crate) const TASKS: &[Task] = &[
 ];
 
 /// The code that an authenticator app shows for a key in base 32, this many steps from now (RFC 6238).
-fn code(key: &str, steps: u64) -> String {
+pub(crate) fn code(key: &str, steps: u64) -> String {
     let value = |sign: char| "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".find(sign).expect("base 32");
     let bits: Vec<bool> =
         key.chars().flat_map(|sign| (0..5).rev().map(move |bit| value(sign) >> bit & 1 == 1)).collect();

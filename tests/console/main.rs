@@ -8,6 +8,7 @@ mod browser;
 mod commercial;
 mod configuration;
 mod demo;
+mod deployment;
 mod devtools;
 mod logins;
 mod operations;
