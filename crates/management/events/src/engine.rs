@@ -79,6 +79,7 @@ impl Engine {
             Self::Disk(db) => {
                 let mut options = ReadOptions::default();
                 options.set_iterate_upper_bound(end);
+                options.fill_cache(false);
                 Box::new(db.iterator_opt(IteratorMode::From(first, Direction::Forward), options))
             }
             Self::Memory(memory) => {
@@ -104,10 +105,20 @@ impl Engine {
 }
 
 fn open_db(folder: &std::path::Path) -> Result<DB, Error> {
-    let mut options = store_memory::Store::Events.options();
+    let (mut options, mut table) = (store_memory::Store::Events.options(), store_memory::table_options());
+    // Nearly every ID that is looked up is new.
+    table.set_bloom_filter(10.0, false);
+    options.set_block_based_table_factory(&table);
+    // Every flush spans all keys, so each compaction rewrites the whole first level. It must be small.
+    options.set_max_bytes_for_level_base(16 << 20);
+    options.set_target_file_size_base(4 << 20);
+    options.set_target_file_size_multiplier(2);
     options.create_if_missing(true);
     options.set_max_background_jobs(1);
-    options.set_max_open_files(128);
+    // Only the files with IDs are read often, and each open file keeps its index in memory. With several shards, the
+    // limit would be rounded up to one file for each.
+    options.set_max_open_files(30);
+    options.set_table_cache_num_shard_bits(0);
     options.set_keep_log_file_num(1);
     // A RocksDB built with assertions, such as Debian's, aborts when it writes its info log after the disk was full.
     options.set_log_level(LogLevel::Header);
