@@ -125,6 +125,8 @@ fn refused_join_writes_nothing() {
     second.assert_refused(&join(text(&revoked["token"]), "lon-1"), "was revoked");
     second.assert_refused(&join(&text(&valid)[..200], "lon-1"), "not a complete join token");
     second.assert_refused(&join(text(&valid), "fra-1"), "already has the node fra-1");
+    let astray = format!("tandem join {} --name lon-1 --public-address {}", text(&valid), lab.host(3));
+    second.assert_refused(&astray, "fra-1 cannot reach this host");
 
     // Only a join token obtains the keys, and it obtains nothing else.
     let token = enrolment::JoinToken::decode(text(&valid)).expect("valid");

@@ -33,6 +33,9 @@ pub struct EnrolmentRequest {
     pub name: String,
     /// The host and port at which the other nodes will reach it.
     pub address: String,
+    /// The host accepts TCP connections there during this request, and is refused if the node cannot open one.
+    #[serde(default)]
+    pub is_listening: bool,
 }
 
 /// What all nodes of a cluster share.

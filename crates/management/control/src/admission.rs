@@ -11,10 +11,14 @@ use primitives::clock::Wall;
 use raft_store::Handle;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
+use tokio::net::TcpStream;
 
 const ROLE: &str = "join";
 /// The longest life of a join token: a week.
 const LIFETIME_MAX_MS: u64 = 7 * 86_400_000;
+/// The timeout for resolving a new host's name and connecting to it.
+const CONNECT: Duration = Duration::from_secs(4);
 
 /// What a node needs to admit others.
 #[derive(Clone, Debug)]
@@ -71,7 +75,7 @@ impl Admission {
     /// Returns the cluster's keys to the host at `from`, and records that in the audit log.
     ///
     /// # Errors
-    /// The token is not active, the name or address is in use, or the cluster has no quorum.
+    /// The token is not active, the name or address is in use, the host is unreachable, or the cluster has no quorum.
     pub async fn enrol(
         &self,
         tables: &Handle,
@@ -83,12 +87,26 @@ impl Admission {
         tables.read_index().await?;
         let (by, cluster) = (token_name(tables, &request.secret)?, tables.cluster());
         check_vacant(&cluster, &request)?;
+        if request.is_listening {
+            self.check_reachable(&request.address).await?;
+        }
         let (authority, secrets_key) = self.keys().await?;
         let action = format!("Gave the cluster's keys to the new node {} at {}", request.name, request.address);
         Auditor { tables: tables.clone(), by, address: from }.record(&action).await;
         let others = cluster.members().values().filter(|member| *member.name != *request.name);
         let members = others.map(|member| member.mesh.to_string()).collect();
         Ok(Enrolment { ca_key: authority.key_pem(), ca: authority.trusted, secrets_key, members })
+    }
+
+    /// A node that the others cannot reach would become a member that never gets the tables.
+    async fn check_reachable(&self, address: &str) -> Result<(), Problem> {
+        let why = match tokio::time::timeout(CONNECT, TcpStream::connect(address)).await {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "timed out".to_owned(),
+        };
+        let hint = "check --host-name and its DNS record, --public-address, and the firewall; nothing was installed";
+        Err(Problem::new(422, format!("{} cannot reach this host at {address}: {why}", self.node)).hint(hint))
     }
 
     /// The CA and the key file as they are now, since an operator may have replaced either.

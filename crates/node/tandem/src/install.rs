@@ -13,10 +13,11 @@ use clap::Args;
 use cli::Client;
 use cli::output::print_line;
 use enrolment::JoinToken;
-use host::{Host, HostArguments};
+use host::{Host, HostArguments, MESH_PORT};
 use net::certificates::trust::Authorities;
 use serde::Serialize;
 use serde_json::json;
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -88,7 +89,14 @@ pub(crate) fn join(Join { token, witness, host }: Join) -> anyhow::Result<ExitCo
 
 fn enrol(host: &Host, token: &JoinToken) -> anyhow::Result<Enrolment> {
     let (agent, base) = token.client()?;
-    let request = EnrolmentRequest { secret: token.secret.clone(), name: host.name.clone(), address: host.mesh() };
+    // A host that is only being prepared may not have its DNS record or firewall rules yet.
+    let listener = (!host.options.no_start).then(|| TcpListener::bind((host.address, MESH_PORT))).transpose()?;
+    let request = EnrolmentRequest {
+        secret: token.secret.clone(),
+        name: host.name.clone(),
+        address: host.mesh(),
+        is_listening: listener.is_some(),
+    };
     let mut response = agent.post(format!("{base}/api/v1/cluster/enrol")).send_json(&request).map_err(|error| {
         let hint = match error.to_string().contains("certificate") {
             true => "it is not the node that issued the token, or this host's clock is wrong",

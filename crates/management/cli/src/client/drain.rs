@@ -57,6 +57,9 @@ pub(crate) fn drain(
             if is_empty {
                 bail!("`{name}` is empty after {seconds} s, but {}", remaining(member.dependent_calls));
             }
+            if member.calls.is_none() {
+                bail!("`{name}` does not answer, so its calls are unknown; it continues to drain. Run `tandem doctor`");
+            }
             bail!("`{name}` still carries {left} calls after {seconds} s; it continues to drain");
         }
         std::thread::sleep(LOOK);

@@ -6,7 +6,8 @@ use super::question::{Answer, Question};
 use crate::machine::Diagnosis;
 use api::Finding;
 use api::Severity::{Critical, Notice, Warning};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use transcoder::Codec;
 
@@ -105,7 +106,8 @@ fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding
     for node in &cluster.nodes {
         if let Some(missing) = cluster.missing.iter().chain(unchecked).find(|missing| missing.node == node.name) {
             let what = format!("the node does not answer ({})", missing.why);
-            let fix = format!("run `tandem doctor` on its host, and allow TCP to {}", node.address);
+            let dns = if node.address.parse::<SocketAddr>().is_ok() { "" } else { " check its DNS record," };
+            let fix = format!("run `tandem doctor` on its host,{dns} and allow TCP to {}", node.address);
             all.push(Critical.finding("cluster", what, fix).on(&node.name));
         }
         if let Some(data) = node.data_at_risk().filter(|_| !node.sole_copies.is_empty()) {
@@ -124,7 +126,13 @@ fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding
 fn fragile_quorum(members: &[(&str, bool)]) -> Option<Finding> {
     let voters: Vec<&str> = members.iter().filter(|(_, votes)| *votes).map(|(site, _)| *site).collect();
     let site = voters.iter().find(|site| 2 * voters.iter().filter(|other| other == site).count() >= voters.len())?;
-    let (failure, fix) = if members.iter().any(|(other, _)| other != site) {
+    let sites = BTreeSet::from_iter(members.iter().map(|(site, _)| site)).len();
+    let (failure, fix) = if sites > 2 {
+        (
+            format!("site {site}"),
+            "start the nodes of the other sites; each gets its vote a few seconds after it has the tables",
+        )
+    } else if sites == 2 {
         (format!("site {site}"), "add a node or a witness at a third site")
     } else if members.len() == 2 {
         ("the leader".to_owned(), "add a third node or a witness")
