@@ -135,6 +135,9 @@ fn complete_backup_restores_calls_recordings_and_credentials_to_an_empty_node() 
         (cdrs, done(node.cli(&["export"])), node.json(&["logins"]), audio)
     };
     let before = state(&node);
+    let cursor = lab.path("cursor").display().to_string();
+    let collect = ["cdr", "--all", "--since", "1h", "--cursor-file", &cursor];
+    done(node.cli(&collect));
     node.stop();
     fs::remove_dir_all(lab.path("data")).expect("its disk is lost");
     assert!(done(tests::node::run(&["backup", "verify", &directory])).contains("1 CDRs, 1 recordings"));
@@ -144,6 +147,9 @@ fn complete_backup_restores_calls_recordings_and_credentials_to_an_empty_node() 
     assert_eq!(fresh.cli(&["backup", "now"]).0, Some(2), "an empty node must not make the newest backup");
     assert_eq!(fresh.json(&["backup", "restore"])["backup"], made);
     assert_eq!(state(&fresh), before);
+    let (status, output) = fresh.cli(&collect);
+    assert!(status == Some(1) && output.contains("the cluster was restored"), "{output}");
+    done(fresh.cli(&collect));
     done(fresh.cli(&["trunks", "--token", token["token"].as_str().expect("a token")]));
     done(fresh.cli(&["logins", "delete", "anna"]));
     done(fresh.cli(&["backup", "restore", made["id"].as_str().expect("an ID")]));

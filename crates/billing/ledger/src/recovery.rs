@@ -101,11 +101,21 @@ impl Ledger {
     /// charges the calls up to there, so a CDR log of the lost cluster must not post them too.
     #[must_use]
     pub fn restored_until(&self) -> BTreeMap<Name, Wall> {
-        let node = |(counter, ended): (&Counter, &u64)| {
+        self.times("until").map(|(node, ended)| (node.into(), ended)).collect()
+    }
+
+    /// When the newest of the restored backups was made.
+    #[must_use]
+    pub fn last_restored_backup(&self) -> Option<Wall> {
+        self.times("made").map(|(_, made)| made).max()
+    }
+
+    /// The counters of one kind, by their cluster or node.
+    fn times(&self, what: &'static str) -> impl Iterator<Item = (&str, Wall)> {
+        self.counters.range(counter(what, "")..).map_while(move |(counter, time)| {
             let Counter::Series(name) = counter else { return None };
-            Some((Name::from(name.strip_prefix("restore:until:")?), Wall(*ended)))
-        };
-        self.counters.range(counter("until", "")..).map_while(node).collect()
+            Some((name.strip_prefix("restore:")?.strip_prefix(what)?.strip_prefix(':')?, Wall(*time)))
+        })
     }
 
     /// Whether the restore of a cluster has come this far.

@@ -58,6 +58,12 @@ impl FileCursor {
     pub fn since(time: &str) -> Self {
         Self { file: csv_file::stamp(time), byte: 0 }
     }
+
+    /// When its file was written, in RFC 3339; `None` before the first file.
+    #[must_use]
+    pub fn time(&self) -> Option<String> {
+        time_of(&self.file)
+    }
 }
 
 impl fmt::Display for FileCursor {

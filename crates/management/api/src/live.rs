@@ -559,6 +559,11 @@ pub struct Cdrs {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "date-time"))]
     pub searched_since: Option<String>,
+    /// The cluster was restored from a backup, so the feed may lack CDRs that were written after this time. Read them
+    /// from `/api/v1/cdrs/search`. A reader gets this once per restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub gap_after: Option<String>,
     /// Nodes that did not respond. Their CDRs will follow `next` once they do.
     #[serde(default)]
     pub missing: Vec<Missing>,

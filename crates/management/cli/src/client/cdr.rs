@@ -222,7 +222,8 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     .map(|last| {
         rest(&last).iter().for_each(|line| if is_table { print_line(line) } else { remark(line) });
         let is_whole = last.get("missing").and_then(Value::as_array).is_none_or(Vec::is_empty)
-            && last.get("incomplete_after").is_none();
+            && last.get("incomplete_after").is_none()
+            && last["gap_after"].is_null();
         if is_whole || !arguments.all { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     })
 }
@@ -296,7 +297,7 @@ fn each(
     mut get: impl FnMut(Option<&str>) -> anyhow::Result<Value>,
     show: impl Fn(&[Value], bool) -> anyhow::Result<()>,
 ) -> anyhow::Result<Value> {
-    let (mut place, mut is_first) = (first_cursor(arguments)?, true);
+    let (mut place, mut is_first, mut gap) = (first_cursor(arguments)?, true, Value::Null);
     loop {
         let mut answer = get(place.as_deref())?;
         let shown = rows(answer.get_mut("cdrs").map(Value::take).unwrap_or_default(), "cdrs")?;
@@ -304,12 +305,22 @@ fn each(
             show(&shown, is_first)?;
         }
         is_first = false;
+        if let Some(time) = answer["gap_after"].as_str() {
+            remark(&format!(
+                "the cluster was restored, so CDRs after {time} may be missing here; \
+                 read them from the history with --since and --all, without a cursor"
+            ));
+            gap = time.into();
+        }
         let next = answer.get("next").and_then(Value::as_str);
         if let Some((file, next)) = arguments.cursor_file.as_deref().zip(next).filter(|_| next != place.as_deref()) {
             save_cursor(file, next)?;
         }
         let more = answer.get("more") == Some(&Value::Bool(true));
         if !(arguments.follow || arguments.all && more) {
+            if !gap.is_null() {
+                answer["gap_after"] = gap;
+            }
             return Ok(answer);
         }
         // When listing the newest rows, `more` refers to older ones, which were not requested.

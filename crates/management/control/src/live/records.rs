@@ -22,6 +22,8 @@ use tokio::time::Instant;
 const READING: Duration = Duration::from_secs(4);
 /// The timeout for one page, for which a node may search many files.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(9);
+/// The key in a cursor for the last restore that its reader knows of. No node or series has this name.
+const RESTORED: &str = "~restored";
 
 /// A series of CDR files, and where to read it.
 struct Source {
@@ -38,6 +40,21 @@ struct Cursor {
     /// The start position for nodes not in `places`, which were absent or unresponsive when reading began.
     begun: FileCursor,
     places: BTreeMap<String, FileCursor>,
+}
+
+impl Cursor {
+    /// Notes that the cluster was restored from a backup `made` at this time. If that is news to a reader that began
+    /// earlier, returns how far it had read.
+    fn pass_restore(&mut self, made: &str) -> Option<String> {
+        let restored = FileCursor::since(made);
+        if self.begun > restored || self.places.get(RESTORED) == Some(&restored) {
+            return None;
+        }
+        self.places.remove(RESTORED);
+        let reached = self.places.values().min().unwrap_or(&self.begun).max(&self.begun).time();
+        self.places.insert(RESTORED.to_owned(), restored);
+        reached
+    }
 }
 
 impl fmt::Display for Cursor {
@@ -72,6 +89,8 @@ impl Control {
         let is_newest = known.is_none() && filter.since.is_none();
         let begun = || FileCursor::since(&filter.since.clone().unwrap_or_else(|| show_time(supervise::now().wall)));
         let mut cursor = known.clone().unwrap_or_else(|| Cursor { begun: begun(), places: BTreeMap::new() });
+        let restored = self.parts.tables.ledger().last_restored_backup();
+        let gap_after = restored.and_then(|made| cursor.pass_restore(&show_time(made)));
         let (sources, mut reads) = (self.cdr_sources(), Vec::new());
         for source in &sources {
             // A mirror continues where its writer was read last.
@@ -118,7 +137,7 @@ impl Control {
             oldest(replies, limit, &mut cursor.places)
         };
         let more = more || searched_since.is_some();
-        Ok(api::Cdrs { cdrs: rows, more, next: cursor.to_string(), collected, searched_since, missing })
+        Ok(api::Cdrs { cdrs: rows, more, next: cursor.to_string(), collected, searched_since, gap_after, missing })
     }
 
     /// This node, the other members, and the best mirror of each node that is gone.
@@ -242,6 +261,16 @@ mod tests {
         assert_eq!((cursor.to_string().as_str(), cursor.places.len()), (text, 2));
         for text in ["", "x", "20260101T000000Z.0,", "20260101T000000Z.0,fra-1", "20260101T000000Z.0,fra-1:x"] {
             assert!(text.parse::<Cursor>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_reader_from_before_a_restore_gets_one_gap() {
+        let made = "2026-01-05T00:00:00.000Z";
+        let mut cursor: Cursor = "20260101T000000Z.0,a:20260103T000000Z-9.1,b:20260102T000000Z-4.1".parse().unwrap();
+        assert_eq!(cursor.pass_restore(made).as_deref(), Some("2026-01-02T00:00:00Z"));
+        for later in [cursor.to_string(), "20260106T000000Z.0".to_owned()] {
+            assert_eq!(later.parse::<Cursor>().unwrap().pass_restore(made), None);
         }
     }
 
