@@ -285,7 +285,7 @@ fn roll(cluster: &mut Cluster<'_>, executable: Option<&Path>) -> u64 {
     for name in names {
         moved += calls(cluster, &name);
         let other = cluster.other_than(&name).node().url();
-        let instead = [("http://198.51.100.11:8060", other.as_str()), ("ams-1", name.as_str())];
+        let instead = [("https://198.51.100.11:8060", other.as_str()), ("ams-1", name.as_str())];
         for command in &commands {
             // Behind the drain, as the page has it.
             if command.contains("--check") {

@@ -123,7 +123,7 @@ fn add(lab: &Lab, cluster: &mut Cluster<'_>, [sites, installing]: [&Page; 2], na
 fn remove(cluster: &mut Cluster<'_>, sites: &Page, name: &str, stays: &str) {
     let stays = cluster.member(stays).node().url();
     for command in sites.commands("Remove a site") {
-        let instead = [("http://198.51.100.11:8060", &*stays), ("ams-1", name)];
+        let instead = [("https://198.51.100.11:8060", &*stays), ("ams-1", name)];
         let output = cluster.type_at(name, &command, &instead);
         report(&format!("{command}: {}", output.lines().last().unwrap_or_default()));
     }

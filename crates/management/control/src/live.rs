@@ -422,6 +422,10 @@ impl ControlPlane for Control {
         Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
     }
 
+    fn backup_nodes(&self) -> Vec<String> {
+        self.local.policy.backup_nodes()
+    }
+
     fn backup_jobs(&self) -> Option<Arc<crate::BackupJobs>> {
         self.backup_jobs.get().cloned()
     }

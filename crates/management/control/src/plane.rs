@@ -189,6 +189,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         None
     }
 
+    /// The names of the members that schedule backups.
+    fn backup_nodes(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The erasures that a backup must carry. It may block.
     fn erasures(&self) -> Vec<cdr_store::Erasure> {
         Vec::new()

@@ -164,6 +164,12 @@ impl Policy {
         cluster.members().values().filter(|it| !it.witness).map(|it| (it.name.to_string(), settings(it.id))).collect()
     }
 
+    /// The names of the members that schedule backups.
+    pub(crate) fn backup_nodes(&self) -> Vec<String> {
+        let named = |(name, settings): (String, Option<Settings>)| settings?.is_backup_overdue.map(|_| name);
+        self.members().into_iter().filter_map(named).collect()
+    }
+
     /// Whether every member has reported for the current tables.
     pub(crate) fn is_current(&self) -> bool {
         let revision = self.parts.tables.revision();

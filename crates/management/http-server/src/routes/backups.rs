@@ -9,8 +9,6 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Method;
 
-const NO_DESTINATION: &str = "this node has no [backup] in its node.toml";
-
 pub(super) fn routes() -> Vec<Route> {
     let backups = [
         Route::new(Method::GET, "/api/v1/backups", "The complete backups in this node's destination", list)
@@ -30,9 +28,14 @@ pub(super) fn routes() -> Vec<Route> {
     routes
 }
 
+fn no_destination(state: &AppState) -> String {
+    let (what, others) = ("this node has no [backup] in its node.toml", state.control.backup_nodes());
+    if others.is_empty() { what.to_owned() } else { format!("{what}, unlike {}", others.join(", ")) }
+}
+
 async fn list(State(state): State<AppState>) -> Result<Json<Backups>, Problem> {
     let Some(jobs) = state.control.backup_jobs() else {
-        return Ok(Json(Backups { backups: Vec::new(), warnings: vec![NO_DESTINATION.to_owned()] }));
+        return Ok(Json(Backups { backups: Vec::new(), warnings: vec![no_destination(&state)] }));
     };
     let listed = tokio::task::spawn_blocking(move || jobs.backups()).await;
     listed.map_err(|error| Problem::new(500, format!("internal error: {error}")))?.map(Json)
@@ -50,7 +53,8 @@ async fn start(
     if !matches!(request.action, BackupAction::Create | BackupAction::Verify) {
         principal.require(Scope::Tokens)?;
     }
-    let missing = || Problem::new(409, NO_DESTINATION).hint("add it and restart the node, or use the node that has it");
+    let missing =
+        || Problem::new(409, no_destination(&state)).hint("add it and restart the node, or use the node that has it");
     state
         .control
         .backup_jobs()
