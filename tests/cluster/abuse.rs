@@ -124,7 +124,7 @@ async fn strangers(raw: &Raw, lon: &Identity) {
         is(&open(anonymous(), path).await.expect_err("of no cluster"), Code::FailedPrecondition, "no cluster");
     }
     for call in 0..8 {
-        let message = RaftMessage { from: Some(lon.clone()), call, body: garbage(u64::from(call), 5_000) };
+        let message = RaftMessage { to: 0, from: Some(lon.clone()), call, body: garbage(u64::from(call), 5_000) };
         raw.ask::<_, RaftReply>(RAFT, message).await.expect_err("garbage is no message of Raft");
     }
 }

@@ -58,7 +58,9 @@ async fn a_newer_peer_is_heard_as_far_as_it_is_understood() {
         incarnation: joined.incarnation,
         ..newer
     };
-    let strange = RaftMessage { from: Some(me.clone()), call: CALL, body: b"x".to_vec() };
+    let strange = RaftMessage { to: 0, from: Some(me.clone()), call: CALL, body: b"x".to_vec() };
+    let astray = raw.ask::<_, RaftReply>(RAFT, RaftMessage { to: 9, call: 1, ..strange.clone() }).await;
+    assert!(astray.expect_err("it is for another node").message().contains("no longer at this address"));
     let strange = raw.ask::<_, RaftReply>(RAFT, strange).await.expect_err("no such call");
     assert_eq!(strange.code(), tonic::Code::Unimplemented, "{strange}");
     wait_refused(node, "unknown_call", 1.0);

@@ -96,6 +96,8 @@ pub(crate) struct RaftMessage {
     pub(crate) call: u32,
     #[prost(bytes = "vec", tag = "3")]
     pub(crate) body: Vec<u8>,
+    #[prost(uint64, tag = "4")]
+    pub(crate) to: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]

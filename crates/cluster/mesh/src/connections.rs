@@ -373,7 +373,7 @@ impl Transport for Carrier {
         // A message of more than one frame is a chunk of an import, or the backlog of a node that is catching up.
         let is_bulk = call == RaftCall::Snapshot || body.len() > FRAME as usize;
         let connection = self.0.to(to, address, if is_bulk { Traffic::Bulk } else { Traffic::Urgent });
-        let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body };
+        let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body, to };
         Box::pin(async move {
             let mut connection = connection.map_err(|error| Unreachable(error.to_string()))?;
             let asked = tokio::time::timeout(timeout, connection.client.raft(request)).await;

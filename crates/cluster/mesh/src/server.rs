@@ -54,11 +54,15 @@ impl Mesh for Service {
 
     async fn raft(&self, request: Request<RaftRequest>) -> Result<Response<RaftReply>, Status> {
         let certificate = certificate(&request);
-        let RaftRequest { from, call, body } = request.into_inner();
+        let RaftRequest { from, call, body, to } = request.into_inner();
         let from = from.unwrap_or_default();
         // Raft messages go only to members, so the sender counts this node as one.
         self.note_claim(&from, certificate.as_deref());
         self.admit(&from, certificate.as_deref(), Purpose::Raft)?;
+        // A removed node stays in the Raft group for a while. Its successor at that address must not answer for it.
+        if to != 0 && to != self.0.connections.node() {
+            return Err(Status::unavailable(format!("node {to} is no longer at this address")));
+        }
         let Some(call) = u8::try_from(call).ok().and_then(RaftCall::of_code) else {
             count_refused("unknown_call");
             return Err(Status::unimplemented(format!("unknown Raft call {call}")));
