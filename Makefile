@@ -4,7 +4,7 @@ SHELL := /bin/sh
 ENV := . scripts/build-env
 ARGS ?=
 
-.PHONY: help soak console fuzz run test test-long variations timing kernel api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help soak console fuzz run test test-long variations timing kernel qemu api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -16,6 +16,7 @@ help:
 	@echo 'make console       perform all tasks of the web console in Chromium'
 	@echo 'make network       test the failover matrix and deployment guides in network namespaces (needs root)'
 	@echo 'make kernel        run the media and takeover tests with the kernel fast path (needs root)'
+	@echo 'make qemu          test kernel forwarding on Linux 6.1 and 6.12 under QEMU'
 	@echo 'make sim           run SEEDS=1000 simulated clusters, each with different faults'
 	@echo 'make fuzz          run each fuzz target RUNS=10000000 times under libFuzzer'
 	@echo 'make check         check formatting, crate layering and lints; changes no files'
@@ -60,7 +61,7 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = variations timing deploy-check kernel api console network sinks siprec incidents cluster week soak load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = variations timing deploy-check kernel qemu api console network sinks siprec incidents cluster week soak load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
@@ -85,6 +86,10 @@ KERNEL_TESTS = binary_id(tests::chaos) | binary_id(tests::cluster) & test(/^(cal
 kernel:
 	@scripts/install build test
 	@TANDEM_TEST_KERNEL=1 scripts/test --ignore-default-filter -E '$(KERNEL_TESTS)' $(ARGS)
+
+qemu: release
+	@scripts/install test qemu
+	@$(ENV); scripts/check-kernels "$$CARGO_TARGET_DIR/release/tandem" $(ARGS)
 
 api:
 	@scripts/install build kernel api

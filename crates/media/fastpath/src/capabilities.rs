@@ -2,7 +2,7 @@
 
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
-const NEEDED: CapabilitySet = CapabilitySet::BPF.union(CapabilitySet::NET_ADMIN);
+const NEEDED: CapabilitySet = CapabilitySet::BPF.union(CapabilitySet::NET_ADMIN).union(CapabilitySet::PERFMON);
 
 /// Makes them effective if they are only permitted, as in the container image. If this fails, so does loading.
 pub(crate) fn raise() {
@@ -11,8 +11,13 @@ pub(crate) fn raise() {
     });
 }
 
-/// Gives up `CAP_BPF` and `CAP_NET_ADMIN` for good, in this thread and in those that it starts. A loaded fast path
-/// needs neither.
+/// Whether this thread has `CAP_PERFMON`, for which the kernel also accepts `CAP_SYS_ADMIN`.
+pub(crate) fn has_perfmon() -> bool {
+    capabilities(None).is_ok_and(|held| held.effective.intersects(CapabilitySet::PERFMON | CapabilitySet::SYS_ADMIN))
+}
+
+/// Gives up `CAP_BPF`, `CAP_NET_ADMIN` and `CAP_PERFMON` for good, in this thread and in those that it starts. A loaded
+/// fast path needs none of them.
 pub fn drop_capabilities() {
     // Dropping needs no privilege.
     let _ = capabilities(None).and_then(|CapabilitySets { effective, permitted, inheritable }| {

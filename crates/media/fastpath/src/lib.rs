@@ -88,8 +88,8 @@ pub enum Error {
     /// The `ebpf` feature is off.
     #[error("this executable was built without it; use a package, or build with `--features kernel`")]
     NotBuilt,
-    /// The kernel rejected a request for lack of privileges.
-    #[error("the process lacks the capabilities CAP_BPF and CAP_NET_ADMIN, or may not call bpf()")]
+    /// The process has too few privileges.
+    #[error("the process lacks one of the capabilities CAP_BPF, CAP_NET_ADMIN and CAP_PERFMON, or may not call bpf()")]
     Denied,
     /// The kernel has no tcx.
     #[error("it needs Linux 6.6 or later")]

@@ -5,7 +5,8 @@ use crate::{Error, Forwarded, Rule, Settings, capabilities, interfaces};
 use aya::maps::{Array, ArrayOfMaps, HashMap, Map, MapData, MapError, RingBuf};
 use aya::programs::tc::{SchedClassifierLink, TcAttachOptions};
 use aya::programs::{LinkOrder, SchedClassifier, TcAttachType};
-use aya::{Ebpf, EbpfLoader};
+use aya::util::KernelVersion;
+use aya::{Ebpf, EbpfLoader, VerifierLogLevel};
 use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
 use nix::net::if_::if_nametoindex;
 use parking_lot::Mutex;
@@ -65,8 +66,7 @@ impl FastPath {
     /// Any [`Error`]. Nothing stays attached.
     pub fn load(settings: &Settings<'_>) -> Result<Self, Error> {
         capabilities::raise();
-        // The loader parses the kernel's BTF first, which would cost every unprivileged node a tenth of a second.
-        Array::<MapData, u32>::create(1, 0).map_err(explain)?;
+        check_support()?;
         if is_clock_shifted() {
             return Err(Error::ShiftedClock);
         }
@@ -76,13 +76,16 @@ impl FastPath {
         }
         let mut programs = EbpfLoader::new()
             .btf(None)
+            // The reason for a rejection, without the trace of every instruction.
+            .verifier_log_level(VerifierLogLevel::STATS)
             .map_max_entries("flows", settings.flows)
             .map_max_entries("exits", settings.flows)
             .map_max_entries("rings", settings.workers)
             .load(aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/forward.o")))
             .map_err(explain)?;
         for (name, _) in PROGRAMS {
-            classifier(&mut programs, name)?.load().map_err(explain)?;
+            let loaded = classifier(&mut programs, name)?.load();
+            loaded.map_err(|error| if capabilities::has_perfmon() { explain(error) } else { Error::Denied })?;
         }
         let mut rings = take(&mut programs, "rings")?;
         let workers = (0..settings.workers).map(|index| Worker::new(&mut rings, index)).collect::<Result<_, _>>();
@@ -179,12 +182,28 @@ impl Drop for Flow {
     }
 }
 
+/// Fails at once where loading would fail slowly, or with an obscure message from the verifier.
+fn check_support() -> Result<(), Error> {
+    let is_before = |major, minor| KernelVersion::current().is_ok_and(|it| it < KernelVersion::new(major, minor, 0));
+    // The version alone does not decide, because distributions backport tcx.
+    if is_before(6, 6) && SchedClassifier::query_tcx("lo", TcAttachType::Ingress).is_err() {
+        return Err(Error::OldKernel);
+    }
+    // The loader parses the kernel's BTF first, which would cost every unprivileged node a tenth of a second.
+    Array::<MapData, u32>::create(1, 0).map_err(explain)?;
+    // Without CAP_PERFMON the verifier also follows speculative paths, on which Linux 6.12 stalls. Since 6.17 it can
+    // end such a path with a barrier.
+    if is_before(6, 17) && !capabilities::has_perfmon() {
+        return Err(Error::Denied);
+    }
+    Ok(())
+}
+
 /// Attaches with tcx only. The older tc filters would outlive a killed process.
 fn link(program: &mut SchedClassifier, hook: TcAttachType, interface: &str) -> Result<SchedClassifierLink, Error> {
     // First, because a container network's own programs may give a final verdict.
     let id = program.attach_with_options(interface, hook, TcAttachOptions::TcxOrder(LinkOrder::first()));
-    let id = id.map_err(|error| if errno(&error) == Some(libc::EINVAL) { Error::OldKernel } else { explain(error) })?;
-    program.take_link(id).map_err(explain)
+    program.take_link(id.map_err(explain)?).map_err(explain)
 }
 
 fn classifier<'e>(programs: &'e mut Ebpf, name: &str) -> Result<&'e mut SchedClassifier, Error> {
@@ -217,7 +236,7 @@ fn explain(error: impl std::error::Error + 'static) -> Error {
         return Error::Denied;
     }
     let text = causes(&error).map(ToString::to_string).collect::<Vec<_>>().join(": ");
-    // The verifier's log has thousands of lines, and gives its reason near the end.
+    // The verifier gives its reason near the end of its log.
     let lines: Vec<_> = text.lines().collect();
     Error::Other(lines[lines.len().saturating_sub(8)..].join("; "))
 }
