@@ -1,5 +1,5 @@
 // Renders this chart like `helm template`, for checks on machines without Helm. Supports Go templates with sprig,
-// merged values, include, required and toYaml.
+// merged values, include, required, toYaml and fromYaml.
 //
 //	GO111MODULE=off GOPATH=/usr/share/gocode go run render.go RELEASE CHART [VALUES…]
 package main
@@ -50,8 +50,6 @@ func empty(value interface{}) bool {
 		return true
 	case string:
 		return value == ""
-	case []interface{}:
-		return len(value) == 0
 	}
 	return false
 }
@@ -85,6 +83,10 @@ func main() {
 	functions["toYaml"] = func(value interface{}) (string, error) {
 		text, err := yaml.Marshal(value)
 		return strings.TrimSuffix(string(text), "\n"), err
+	}
+	functions["fromYaml"] = func(text string) (map[string]interface{}, error) {
+		values := map[string]interface{}{}
+		return values, yaml.Unmarshal([]byte(text), &values)
 	}
 	all.Funcs(functions)
 

@@ -46,6 +46,13 @@ const NO_ROOM: &str = r#"
 "#;
 
 #[test]
+fn the_node_accepts_what_the_chart_writes_for_all_features() {
+    if program("go").is_some() || lacks("go, which renders the chart") {
+        passes(Path::new("deploy/helm/check.py"), &["--node", &tests::node::executable().to_string_lossy()]);
+    }
+}
+
+#[test]
 fn a_pod_reports_what_it_lacks_waits_for_what_may_come_and_stops_on_a_signal() {
     if !has(Tool::World) || (program("go").is_none() && !lacks("go, which renders the chart")) {
         return;

@@ -1,5 +1,4 @@
-# Template for each node's node.toml. The start script fills in @NAME@, @SITE@, @JOIN@, the tokens, @ADDRESS@, @HOST@
-# (the address in the form used before a port) and @ADVERTISE@ (a whole line).
+# A node.toml for each site, and for each pod that differs from its site. The start script fills in the variables.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -7,51 +6,63 @@ metadata:
   labels:
     {{- include "tandem.labels" . | nindent 4 }}
 data:
-  node.toml: |
-    [node]
-    name = "@NAME@"
-    site = "@SITE@"
-    data_dir = "/var/lib/tandem"
-    drain_seconds = {{ .Values.drainSeconds }}
-
-    [sip]
-    udp = ["@HOST@:{{ .Values.ports.sip }}"]
-    tcp = ["@HOST@:{{ .Values.ports.sip }}"]
-    @ADVERTISE@
-
-    [media]
-    address = "@ADDRESS@"
-    @ADVERTISE@
-    ports = [{{ join ", " .Values.ports.media }}]
-
-    [cluster]
-    listen = "@HOST@:{{ .Values.ports.cluster }}"
-    join = [@JOIN@]
-
-    [cluster.tls]
-    ca = "/etc/tandem/tls/ca.pem"
-    cert = "/etc/tandem/tls/@NAME@.pem"
-    key = "/etc/tandem/tls/@NAME@.key"
-
-    [http]
-    listen = "@HOST@:{{ .Values.ports.http }}"
-    tokens = [
-        { token = "@ADMIN@", scopes = ["admin"] },
-        { token = "@METRICS@", scopes = ["metrics"] },
-    ]
+  {{- $podConfig := default dict .Values.podConfig }}
+  {{- $special := append (keys $podConfig (default dict .Values.advertise)) .Values.founder | compact | uniq | sortAlpha }}
+  {{- $pods := list }}
+  {{- $founders := list }}
+  {{- range $site := .Values.sites }}
+  site.{{ $site.name }}.toml: |
+    {{- include "tandem.config" (list $.Values $site "") | fromYaml | include "tandem.toml" | trim | nindent 4 }}
+  {{- $prefix := printf "%s-%s-" $.Release.Name $site.name }}
+  {{- range $pod := $special }}
+  {{- if regexMatch (printf "^%s[0-9]+$" $prefix) $pod }}
+  pod.{{ $pod }}.toml: |
+    {{- include "tandem.config" (list $.Values $site $pod) | fromYaml | include "tandem.toml" | trim | nindent 4 }}
+  {{- end }}
+  {{- end }}
+  {{- range until (int $site.nodes) }}
+    {{- $pod := printf "%s%d" $prefix . }}
+    {{- $pods = append $pods $pod }}
+    {{- if not (include "tandem.config" (list $.Values $site $pod) | fromYaml).cluster.join }}
+      {{- $founders = append $founders $pod }}
+    {{- end }}
+  {{- end }}
+  {{- end }}
+  {{- if gt (len $founders) 1 }}
+    {{- fail (printf "join: name the addresses of some nodes, or each of %s creates its own cluster" (join ", " $founders)) }}
+  {{- end }}
+  {{- range keys $podConfig }}
+    {{- if not (has . $pods) }}{{ fail (printf "podConfig: %s is not one of the pods %s" . (join ", " $pods)) }}{{ end }}
+  {{- end }}
+  # Replaces each ${VARIABLE} with its value, escaped for a TOML string. A value is not searched for further variables.
+  expand.awk: |
+    BEGIN {
+        for (code = 1; code < 128; code++)
+            if (code < 32 || code == 34 || code == 92 || code == 127) escaped[sprintf("%c", code)] = sprintf("\\u%04x", code)
+    }
+    {
+        rest = $0
+        while (match(rest, /[$][{][A-Za-z_][A-Za-z0-9_]*[}]/)) {
+            printf "%s", substr(rest, 1, RSTART - 1)
+            name = substr(rest, RSTART + 2, RLENGTH - 3)
+            rest = substr(rest, RSTART + RLENGTH)
+            value = ENVIRON[name]
+            sub(/[\r\n]+$/, "", value)
+            if (value == "") {
+                print "tandem: the variable " name " is empty or not set: add it with extraEnv or extraEnvFrom, and replace the pod" >"/dev/stderr"
+                exit 2
+            }
+            for (at = 1; at <= length(value); at++) {
+                character = substr(value, at, 1)
+                printf "%s", (character in escaped) ? escaped[character] : character
+            }
+        }
+        print rest
+    }
   # Writes node.toml, then replaces itself with the node process.
   start: |
     set -eu
-    join='{{ range $index, $address := required "join: name the addresses of some nodes" .Values.join }}{{ if $index }}, {{ end }}"{{ $address }}"{{ end }}'
-    if [ "$NAME" = "{{ .Values.founder }}" ]; then join=; fi
-    case $ADDRESS in *:*) host="[$ADDRESS]" ;; *) host=$ADDRESS ;; esac
-    # The host address is internal. In most clouds, peers need a different, public address.
-    case $NAME in
-    {{- range $name, $address := .Values.advertise }}
-    {{ $name }}) advertise='advertise = "{{ $address }}"' ;;
-    {{- end }}
-    *) advertise= ;;
-    esac
+    case $ADDRESS in *:*) export HOST="[$ADDRESS]" ;; *) export HOST="$ADDRESS" ;; esac
     # Secrets created from a file or with echo end with a newline.
     token() {
         value=$(printf %s "$2" | tr -d '[:space:]')
@@ -65,9 +76,10 @@ data:
     }
     TANDEM_TOKEN=$(token admin "$TANDEM_TOKEN")
     METRICS_TOKEN=$(token metrics "$METRICS_TOKEN")
+    template=/etc/tandem/template/pod.$NAME.toml
+    [ -e "$template" ] || template=/etc/tandem/template/site.$SITE.toml
     umask 077
-    sed -e "s|@NAME@|$NAME|g; s|@SITE@|$SITE|; s|@ADDRESS@|$ADDRESS|g; s|@HOST@|$host|g; s|@JOIN@|$join|; s|@ADVERTISE@|$advertise|" \
-        -e "s|@ADMIN@|$TANDEM_TOKEN|; s|@METRICS@|$METRICS_TOKEN|" /etc/tandem/template/node.toml >/run/tandem/node.toml
+    awk -f /etc/tandem/template/expand.awk "$template" >/run/tandem/node.toml
     # A node cannot start on a full disk. Keep the container running, so that an operator can enter it and free space.
     trap 'exit 0' TERM
     until head -c 1048576 /dev/zero 2>/dev/null >/var/lib/tandem/room; do

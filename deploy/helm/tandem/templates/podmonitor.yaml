@@ -11,6 +11,11 @@ spec:
       {{- include "tandem.labels" . | nindent 6 }}
   podMetricsEndpoints:
     - port: http
+      scheme: {{ include "tandem.scheme" . }}
+      {{- with .Values.podMonitor.tlsConfig }}
+      tlsConfig:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       interval: 10s
       scrapeTimeout: 5s
       # As in deploy/prometheus/prometheus.yml, the node's own labels take priority. These two are for `up` and

@@ -12,3 +12,6 @@ spec:
     {{- include "tandem.labels" . | nindent 4 }}
   ports:
     - {name: http, port: {{ .Values.ports.http }}, targetPort: http}
+    {{- range .Values.extraPorts }}
+    - {name: {{ .name }}, port: {{ .containerPort }}, targetPort: {{ .name }}, protocol: {{ default "TCP" .protocol }}}
+    {{- end }}

@@ -1,4 +1,9 @@
-{{- range $site := required "sites: name at least one" .Values.sites }}
+{{- if not .Values.sites }}{{ fail "sites: name at least one" }}{{ end }}
+{{- range $site := .Values.sites }}
+{{- $values := dict }}
+{{- include "tandem.merge" (list $values $.Values) }}
+{{- include "tandem.merge" (list $values $site) }}
+{{- $config := include "tandem.config" (list $.Values $site "") | fromYaml }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -24,6 +29,10 @@ spec:
       labels:
         {{- include "tandem.labels" $ | nindent 8 }}
         tandem/site: {{ $site.name }}
+      {{- with $values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       # Peers need fixed addresses and thousands of media ports, so traffic does not go through a Service.
       hostNetwork: true
@@ -31,9 +40,16 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       # On termination, the node drains its calls for up to drainSeconds. Only an emergency call needs longer.
-      terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 3600 }}
-      {{- with $.Values.priorityClassName }}
+      terminationGracePeriodSeconds: {{ add $config.node.drain_seconds 3600 }}
+      {{- with $values.priorityClassName }}
       priorityClassName: {{ . }}
+      {{- end }}
+      {{- with $values.serviceAccountName }}
+      serviceAccountName: {{ . }}
+      {{- end }}
+      {{- with $values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
         runAsNonRoot: true
@@ -47,7 +63,7 @@ spec:
       nodeSelector:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with $.Values.tolerations }}
+      {{- with $values.tolerations }}
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -61,8 +77,8 @@ spec:
                   app.kubernetes.io/name: tandem
       containers:
         - name: tandem
-          image: "{{ $.Values.image.repository }}:{{ default $.Chart.AppVersion $.Values.image.tag }}"
-          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          image: "{{ $values.image.repository }}:{{ default $.Chart.AppVersion $values.image.tag }}"
+          imagePullPolicy: {{ $values.image.pullPolicy }}
           command: ["/bin/sh", "/etc/tandem/template/start"]
           env:
             - name: NAME
@@ -72,16 +88,29 @@ spec:
             - name: ADDRESS
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
             - name: TANDEM_TOKEN
-              valueFrom: {secretKeyRef: {name: {{ required "tokenSecret: name a secret" $.Values.tokenSecret }}, key: admin}}
+              valueFrom: {secretKeyRef: {name: {{ required "tokenSecret: name a secret" $values.tokenSecret }}, key: admin}}
             - name: METRICS_TOKEN
-              valueFrom: {secretKeyRef: {name: {{ $.Values.tokenSecret }}, key: metrics}}
+              valueFrom: {secretKeyRef: {name: {{ $values.tokenSecret }}, key: metrics}}
             - name: TANDEM_LOG
-              value: {{ $.Values.logLevel }}
+              value: {{ $values.logLevel }}
+            {{- with $values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with $values.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
-            - {name: http, containerPort: {{ $.Values.ports.http }}, protocol: TCP}
-            - {name: cluster, containerPort: {{ $.Values.ports.cluster }}, protocol: TCP}
-            - {name: sip-udp, containerPort: {{ $.Values.ports.sip }}, protocol: UDP}
-            - {name: sip-tcp, containerPort: {{ $.Values.ports.sip }}, protocol: TCP}
+            - {name: http, containerPort: {{ $values.ports.http }}, protocol: TCP}
+            - {name: cluster, containerPort: {{ $values.ports.cluster }}, protocol: TCP}
+            {{- if $config.sip }}
+            - {name: sip-udp, containerPort: {{ $values.ports.sip }}, protocol: UDP}
+            - {name: sip-tcp, containerPort: {{ $values.ports.sip }}, protocol: TCP}
+            {{- end }}
+            {{- with $values.extraPorts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          # The node answers probes over plain HTTP even with [http.tls].
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 2
@@ -96,37 +125,49 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
           resources:
-            {{- toYaml $.Values.resources | nindent 12 }}
+            {{- toYaml $values.resources | nindent 12 }}
           securityContext:
             # The executable gets the added capabilities through its file capabilities, which counts as escalation.
-            allowPrivilegeEscalation: {{ $.Values.kernelForwarding }}
+            allowPrivilegeEscalation: {{ $values.kernelForwarding }}
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-              {{- if $.Values.kernelForwarding }}
-              add: [BPF, NET_ADMIN]
+              {{- if $values.kernelForwarding }}
+              add: [BPF, NET_ADMIN, PERFMON]
               {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/tandem}
             - {name: run, mountPath: /run/tandem}
             - {name: template, mountPath: /etc/tandem/template, readOnly: true}
             - {name: tls, mountPath: /etc/tandem/tls, readOnly: true}
+            {{- with $values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- with $values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
         - name: template
           configMap: {name: {{ $.Release.Name }}-node}
         - name: tls
-          secret: {secretName: {{ required "tlsSecret: name a secret" $.Values.tlsSecret }}, defaultMode: 0440}
+          secret: {secretName: {{ required "tlsSecret: name a secret" $values.tlsSecret }}, defaultMode: 0440}
+        {{- with $values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with $.Values.storage.className }}
+        {{- with $values.storage.className }}
         storageClassName: {{ . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ $.Values.storage.size }}
+            storage: {{ $values.storage.size }}
+    {{- with $values.extraVolumeClaims }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 {{- end }}
