@@ -4,11 +4,12 @@ use crate::config::Config;
 use api::Finding;
 use api::Severity::{Critical, Warning};
 use control::Diagnosis;
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The receive buffer that SIP sockets ask for, in bytes.
 const SIP_BUFFER: u64 = 4 << 20;
@@ -18,6 +19,7 @@ pub(crate) fn run(path: &Path, config: &Config, key: Option<&str>) -> Diagnosis 
     let doubts = config.doubts(path).into_iter().map(|doubt| doubt.to_string()).chain(config.not_yet());
     let mut findings =
         Vec::from_iter(doubts.map(|what| Warning.finding("config", what, "edit node.toml, and restart")));
+    findings.extend(read_only_directories(config));
     let addresses = config.own_addresses();
     for ip in addresses.iter().filter(|ip| !is_here(**ip)) {
         let what = format!("{ip} is not an address of the host");
@@ -46,6 +48,37 @@ pub(crate) fn run(path: &Path, config: &Config, key: Option<&str>) -> Diagnosis 
         findings.push(Warning.finding("security", what, "add [http.portal.tls] to node.toml"));
     }
     Diagnosis { findings, facts: facts(config, key) }
+}
+
+/// Finds the directories that a sandbox makes read-only for this process, although the operator can write to them.
+pub(crate) fn read_only_directories(config: &Config) -> Vec<Finding> {
+    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+    let directories = [
+        ("[node] data_dir", Some(&config.node.data_dir)),
+        ("[recording] directory", config.recording.directory.as_ref()),
+        ("[backup] directory", config.backup.as_ref().and_then(|backup| backup.directory.as_ref())),
+    ];
+    let check = |(key, path): (&str, Option<&PathBuf>)| {
+        // The table of mounts comes first, because a network file system that is down would block `statvfs`. That call
+        // is still needed, to follow symbolic links.
+        let path = path.filter(|path| is_mounted_read_only(path, &mounts))?;
+        let disk = path.ancestors().find_map(|part| statvfs(part).ok())?;
+        let shown = path.display();
+        let fix = format!("add `ReadWritePaths={shown}` with `systemctl edit tandem`, or mount a volume there");
+        let finding = Critical.finding("disk", format!("{key}: {shown} is read-only for the node"), fix);
+        disk.f_flag.contains(StatVfsMountFlags::RDONLY).then_some(finding)
+    };
+    directories.into_iter().filter_map(check).collect()
+}
+
+/// `mounts` is in the format of fstab(5). Of several mounts on one directory, the last is visible.
+fn is_mounted_read_only(path: &Path, mounts: &str) -> bool {
+    let above = mounts.lines().filter_map(|line| {
+        let mut fields = line.split(' ');
+        let (directory, options) = (fields.nth(1)?, fields.nth(1)?);
+        path.starts_with(directory).then_some((directory, options))
+    });
+    above.max_by_key(|(directory, _)| directory.len()).is_some_and(|(_, options)| options.starts_with("ro"))
 }
 
 /// Whether the address is currently assigned to this machine.
@@ -117,6 +150,14 @@ fn facts(config: &Config, key: Option<&str>) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_innermost_and_latest_mount_decides_whether_a_directory_is_read_only() {
+        let mounts = "/dev/a / ext4 ro,nosuid 0 0\nnas:/b /srv/b nfs ro 0 0\nnas:/b /srv/b nfs rw,hard 0 0\n";
+        for (path, expected) in [("/srv/backup", true), ("/srv/b", false), ("/srv/b/new", false)] {
+            assert_eq!(is_mounted_read_only(Path::new(path), mounts), expected, "{path}");
+        }
+    }
 
     #[test]
     fn untuned_kernel_is_reported_and_hidden_settings_are_not() {

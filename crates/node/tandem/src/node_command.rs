@@ -94,6 +94,7 @@ fn warnings(path: &Path, config: &Config) -> Vec<String> {
     let mut all: Vec<String> = config.not_yet().iter().map(|line| format!("{}: {line}", path.display())).collect();
     all.extend(config.doubts(path).iter().map(ToString::to_string));
     all.extend(config.stir.warnings());
+    all.extend(host_checks::read_only_directories(config).iter().map(|found| format!("{}; {}", found.what, found.fix)));
     // Only one local address can be used behind one public address; see [`relay::Options::advertise`].
     let unused = media(config).unused().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if !unused.is_empty() {
