@@ -194,19 +194,19 @@ impl Line {
         self.text(findings.map_or("", |findings| findings.emergency().name()));
         self.text(findings.map_or("", |findings| &findings.address));
         self.some(row.extension.is_recorded.then(|| format!("/api/v1/calls/{}/recording/audio", row.call)));
-        self.decks_and_terms(row);
-        self.text(&findings.map(|findings| findings.linked_calls.join(" ")).unwrap_or_default());
+        self.last_columns(row);
         &self.columns
     }
 
-    /// Appends the columns from `sell_deck` to `buy_terms`.
-    fn decks_and_terms(&mut self, row: &Row) {
+    /// Appends the columns from `sell_deck` on.
+    fn last_columns(&mut self, row: &Row) {
         let [sold, bought] = row.deal.as_deref().map_or([None; 2], |deal| [deal.sold.as_ref(), deal.bought.as_ref()]);
         for tariff in [sold, bought] {
             self.text(tariff.and_then(|tariff| tariff.basis).map_or("", |basis| basis.deck.as_str()));
         }
         self.text(&charge_terms::written(row, sold, true));
         self.text(&charge_terms::written(row, bought, false));
+        self.text(&row.extension.findings.as_ref().map(|it| it.linked_calls.join(" ")).unwrap_or_default());
     }
 
     /// Appends the columns from `sell_destination` to `buy_connect_fee`.
