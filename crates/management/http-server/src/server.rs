@@ -409,6 +409,7 @@ impl Front {
         let router = router.map(|Routers { api, portal_api, pages }| {
             pages.filter(|_| !is_api).unwrap_or(if peer.is_portal { portal_api } else { api })
         });
+        request.extensions_mut().insert(share);
         let response = match router {
             Some(router) => match supervise::catch_panic("http", router.oneshot(request)).await {
                 Some(Ok(response)) => response,
