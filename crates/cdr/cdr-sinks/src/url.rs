@@ -39,7 +39,11 @@ impl Options {
 
 /// Splits a URL at the `?` that follows its credentials.
 pub(crate) fn split(url: &str) -> Result<(&str, Options), String> {
-    let host = url.find('@').unwrap_or(0);
+    // A password may contain `/` or `?`, but an `@` after `//HOST/PATH?NAME=` is part of an option.
+    let is_in_query = |before: &str| {
+        before.split_once('?').is_some_and(|(base, query)| base.matches('/').count() > 2 && query.contains('='))
+    };
+    let host = url.find('@').filter(|at| !is_in_query(&url[..*at])).unwrap_or(0);
     match url[host..].find('?') {
         Some(mark) => Ok((&url[..host + mark], Options::parse(&url[host + mark + 1..])?)),
         None => Ok((url, Options::default())),

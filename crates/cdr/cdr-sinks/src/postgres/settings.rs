@@ -115,7 +115,7 @@ mod tests {
             ("postgres:///cdr?host=/run/postgresql", SslMode::Disable),
             ("postgres://localhost/cdr?sslrootcert=system", SslMode::Require),
             ("postgres://db.example/cdr?sslmode=allow", SslMode::Require),
-            ("postgres://db.example/cdr?sslmode=disable", SslMode::Disable),
+            ("postgres://db.example/cdr?user=a@b&sslmode=disable", SslMode::Disable),
             ("host=localhost sslmode=verify-full", SslMode::Require),
         ] {
             assert_eq!(parse(url, None).unwrap().0.get_ssl_mode(), mode, "{url}");
