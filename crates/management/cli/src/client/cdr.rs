@@ -74,7 +74,8 @@ pub(crate) struct Arguments {
     /// Only calls with this STIR/SHAKEN attestation: A, B or C.
     #[arg(long, value_name = "LEVEL", conflicts_with_all = FROM_FILES)]
     attestation: Option<String>,
-    /// Erase this number from all CDRs in the history, instead of searching. This cannot be undone.
+    /// Erase this number from all CDRs in the history, instead of searching. It covers the recordings of its calls and
+    /// of linked calls, in any account. This cannot be undone.
     #[arg(long, value_name = "NUMBER", conflicts_with_all = FROM_FILES, conflicts_with_all = FILTERS)]
     erase: Option<String>,
     /// Only unanswered calls.
