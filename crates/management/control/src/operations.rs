@@ -123,8 +123,9 @@ async fn patch(tables: &Handle, by: Requester, key: RowKey, fields: Value) -> Re
 }
 
 /// Ending a suspension counts as a loss, and a vendor's trunk as foreign, but they are the very purpose of a request.
-async fn submit(tables: &Handle, by: Signature, edit: Edit) -> Result<Operation, Problem> {
+async fn submit(tables: &Handle, by: Requester, edit: Edit) -> Result<Operation, Problem> {
     let permits = Permits { losses: true, foreign: true, moves: false };
+    let edit = Edit { if_match: by.if_match.filter(|tag| tag.trim() != "*").or(edit.if_match), ..edit };
     let edits = Edits { edits: vec![edit], permits, ..Edits::default() };
     let reply = tables.edit(EditRequest { edits, dry_run: false, by: by.signature }, by.key).await?;
     Ok(Operation { revision: reply.revision, changes: reply.lines, ..Operation::default() })

@@ -391,8 +391,7 @@ fn assemble(
 ) -> (Arc<Parts>, Registrations, Arc<Dispatcher>) {
     let (tables, locals) = (others.tables.clone(), Arc::new(locals));
     let cluster = Arc::new(Cluster::new(tables.clone(), others.mesh.as_ref().map(mesh::Service::handle)));
-    let listeners = locals.sip.iter().map(|local| (local.transport, local.bound));
-    let resolver = Resolver::new(&options.name_servers, listeners);
+    let resolver = Resolver::new(&options.name_servers, locals.sip.iter().map(|local| (local.transport, local.bound)));
     let contexts = Arc::new(Contexts::new(tables.clone(), Arc::clone(&locals)));
     let listeners: Vec<_> =
         transports.locals().into_iter().flat_map(|(_, bound, advertised)| [bound, advertised]).collect();

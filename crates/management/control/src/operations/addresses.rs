@@ -1,7 +1,7 @@
 //! Lists, approves and rejects the source addresses that customers have added to their trunks.
 
 use api::{CustomerAddress, Operation, Problem};
-use raft_store::{Handle, Signature};
+use raft_store::Handle;
 use schema::Trunk;
 use schema::resource::Decision;
 
@@ -24,7 +24,7 @@ pub fn customer_addresses(trunk: &Trunk) -> Vec<CustomerAddress> {
 /// As [`schema::Tables::decide_sources`], or the trunk has just changed, or the cluster has no quorum.
 pub async fn decide_addresses(
     tables: &Handle,
-    by: Signature,
+    by: super::Requester,
     trunk: &str,
     addresses: &[String],
     decision: Decision,

@@ -23,6 +23,8 @@ const TIMEOUT_TEST: Duration = Duration::from_secs(2 * TestCall::MAX_SECONDS as 
 
 pub(super) fn routes() -> Vec<Route> {
     let change = |route: Route| route.scope(Scope::Tables).repeatable().header(IF_MATCH).response::<Operation>();
+    // A decision cannot be made twice, so its repetition needs the stored response.
+    let decide = |route: Route| route.scope(Scope::Tables).header(IF_MATCH).response::<Operation>();
     let undo = |route: Route| change(route).body::<Intervention>();
     let (account, trunk) =
         (|verb| format!("/api/v1/accounts/{{name}}/{verb}"), |verb| format!("/api/v1/trunks/{{name}}/{verb}"));
@@ -39,9 +41,9 @@ pub(super) fn routes() -> Vec<Route> {
         undo(Route::new(Method::POST, trunk("enable"), "Returns a disabled trunk to service", enable)),
         Route::new(Method::GET, "/api/v1/addresses", "Customers' unapproved source addresses", unapproved)
             .response::<CustomerAddresses>(),
-        change(Route::new(Method::POST, trunk("approve"), "Approves a customer's source addresses", approve))
+        decide(Route::new(Method::POST, trunk("approve"), "Approves a customer's source addresses", approve))
             .body::<AddressDecision>(),
-        change(Route::new(Method::POST, trunk("reject"), "Rejects a customer's source addresses", reject))
+        decide(Route::new(Method::POST, trunk("reject"), "Rejects a customer's source addresses", reject))
             .body::<AddressDecision>(),
         Route::new(Method::POST, trunk("test"), "Places a test call through a trunk; also needs `calls`", test_call)
             .scope(Scope::Tables)
@@ -166,7 +168,7 @@ async fn approve(
     Path(name): Path<String>,
     Body(AddressDecision { addresses, who, comment }): Body<AddressDecision>,
 ) -> Answered<Operation> {
-    let by = operator.sign(who, comment, None);
+    let by = operator.sign(who, comment, Some(&addresses.join(",")));
     operations::decide_addresses(&state.tables, by, &name, &addresses, Decision::Approve).await.map(Json)
 }
 
@@ -176,7 +178,7 @@ async fn reject(
     Path(name): Path<String>,
     Body(AddressDecision { addresses, who, comment }): Body<AddressDecision>,
 ) -> Answered<Operation> {
-    let by = operator.sign(who, comment, None);
+    let by = operator.sign(who, comment, Some(&addresses.join(",")));
     operations::decide_addresses(&state.tables, by, &name, &addresses, Decision::Reject).await.map(Json)
 }
 
