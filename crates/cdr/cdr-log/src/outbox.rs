@@ -307,7 +307,7 @@ impl State {
     fn read_table(&mut self) -> Result<(), Error> {
         self.kept = Kept::read(&self.log)?;
         self.homes = Homes::read(&self.log)?;
-        self.past = Past::new(self.known_until()?, self.kept.marks());
+        self.past = Past::new(self.known_until()?);
         self.booked = Booked::new(self.log.next_row());
         // Continue numbering after the open rows of earlier processes.
         self.open.last = self.log.last_before(b"p").and_then(open_number).unwrap_or(0);

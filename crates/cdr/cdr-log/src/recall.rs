@@ -78,6 +78,8 @@ async fn ask(
             }
         }
     };
+    let replicated = cluster.replicated();
+    outbox.state().note_outdated(|node| replicated.was_removed(node))?;
     let recalled = apart(Arc::clone(outbox), move |outbox| outbox.recall(alive, rows, booked)).await;
     let (open, finished) = recalled.map_err(failed)??;
     tracing::warn!(

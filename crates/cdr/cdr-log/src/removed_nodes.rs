@@ -5,7 +5,7 @@
 //! the same rule as after a process crash: no other node may have the call, and they wait while any member is
 //! unreachable. Each row leaves the replica atomically with entering the outbox, so a crash cannot duplicate it.
 //!
-//! A replica on a disk that was restored from an image may have been taken over since, and its calls have gone on. Its
+//! A disk that is restored from an image after the removal brings back a replica that has been taken over since. Its
 //! finished rows are therefore not charged, and its open rows are dropped.
 
 use super::op::{Batch, copied_key, row_number};

@@ -133,6 +133,8 @@ impl State {
         };
         let (mut batch, mut moved) = (Batch::default(), Vec::new());
         if !is_rescued && !found.cluster.is_empty() && found.cluster != cluster {
+            // The new cluster uses the same IDs for other nodes.
+            batch.delete(super::recovery::OUTDATED_KEY);
             // Replicas from even earlier clusters already have their final IDs.
             let copies = self.kept.nodes().into_iter().filter(|node| !is_former(*node));
             moved.extend(copies.map(|node| (node, former(&found.cluster, node))));

@@ -10,7 +10,7 @@ use crate::error::{Error, failed};
 use crate::finished::{Finished, written};
 use crate::log::number_of;
 use crate::op::{Batch, Op, row_number};
-use crate::wire::{Mark, Page};
+use crate::wire::Page;
 use call::record::Row;
 use placement::NodeId;
 use primitives::clock::Wall;
@@ -18,8 +18,8 @@ use rustc_hash::FxHashSet;
 
 /// Bytes of rows per response.
 const PAGE: usize = 256 << 10;
-/// The positions of the replicas that were on this disk when it was last found to be outdated.
-const OUTDATED_KEY: &[u8] = b"v";
+/// The removed nodes whose replicas were on this disk when it was last found to be outdated.
+pub(super) const OUTDATED_KEY: &[u8] = b"v";
 
 /// The progress of recovering the CDRs that this node wrote before it restarted.
 #[derive(Default)]
@@ -27,13 +27,11 @@ pub(crate) struct Past {
     /// The time up to which this node's disk has all of its CDRs.
     pub(crate) until: Wall,
     pub(crate) asked: FxHashSet<NodeId>,
-    /// The positions of other nodes' replicas on this disk at startup.
-    replicas: Vec<(NodeId, Mark)>,
 }
 
 impl Past {
-    pub(crate) fn new(last_beat: Wall, replicas: Vec<(NodeId, Mark)>) -> Self {
-        Self { until: last_beat, asked: FxHashSet::default(), replicas }
+    pub(crate) fn new(last_beat: Wall) -> Self {
+        Self { until: last_beat, asked: FxHashSet::default() }
     }
 
     pub(crate) fn has_asked(&self, node: NodeId) -> bool {
@@ -71,11 +69,19 @@ impl Outbox {
 }
 
 impl State {
-    /// Whether `node`'s replica comes from an outdated disk, and has not been updated since.
+    /// Records that this disk is outdated. The replicas of nodes that are removed by now may have been taken over in the
+    /// time that it lacks; no other can have been.
+    pub(crate) fn note_outdated(&mut self, was_removed: impl Fn(NodeId) -> bool) -> Result<(), Error> {
+        let (mut nodes, mut batch) = (self.kept.nodes(), Batch::default());
+        nodes.retain(|node| was_removed(*node));
+        batch.put(OUTDATED_KEY, postcard::to_allocvec(&nodes).map_err(failed)?);
+        self.write(batch)
+    }
+
+    /// Whether `node`'s replica may have been taken over already; see [`Self::note_outdated`].
     pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
-        let marks =
-            self.log.get(OUTDATED_KEY).and_then(|value| postcard::from_bytes::<Vec<(NodeId, Mark)>>(value).ok());
-        self.kept.copy(node).zip(marks).is_some_and(|(copy, marks)| marks.contains(&(node, copy.mark)))
+        let nodes = self.log.get(OUTDATED_KEY).and_then(|value| postcard::from_bytes::<Vec<NodeId>>(value).ok());
+        nodes.is_some_and(|nodes| nodes.contains(&node))
     }
 
     /// A page of `node`'s replica starting at `from`, if the replica is complete, is from that node's incarnation
@@ -125,7 +131,6 @@ impl State {
         }
         let keys = self.open_keys(open.len());
         let mut batch = Batch::default();
-        batch.put(OUTDATED_KEY, postcard::to_allocvec(&self.past.replicas).map_err(failed)?);
         // Nothing else changes an earlier incarnation's rows; they wait for this recovery.
         let left = self.orphans.values().flatten().filter(|orphan| orphan.why == OrphanReason::Left);
         left.for_each(|orphan| batch.delete(orphan.key));

@@ -84,11 +84,6 @@ impl Kept {
         self.copies.keys().copied().collect()
     }
 
-    /// The position of each replica.
-    pub(crate) fn marks(&self) -> Vec<(NodeId, Mark)> {
-        self.copies.iter().map(|(node, copy)| (*node, copy.mark)).collect()
-    }
-
     /// Removed nodes whose rows this one has taken over.
     pub(crate) fn taken_over(&self) -> Vec<NodeId> {
         self.copies.iter().filter(|(_, copy)| copy.is_taken).map(|(node, _)| *node).collect()

@@ -582,23 +582,18 @@ fn exported_rows_count_as_at_risk_and_stay_replicated_until_they_are_posted() {
 }
 
 #[test]
-fn replica_from_an_outdated_disk_charges_nothing_unless_its_node_has_updated_it() {
-    for is_updated in [false, true] {
+fn replica_from_an_outdated_disk_charges_nothing_if_its_node_was_already_removed() {
+    for was_removed in [false, true] {
         let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
         let (ours, start) = (among_others(dir.path(), &MemoryFolder::default()), || among_others(dir.path(), &memory));
         ours.put_open(&row(1, 1)).expect("kept");
         ours.put_closed(&row(2, 1)).expect("kept");
         Copying::begin(&ours, &start(), 1);
-        let restored = start();
-        if is_updated {
-            Copying::begin(&ours, &restored, 2);
-        }
-        restored.recall(Wall(T0), Vec::new(), 0).expect("stored");
-        drop(restored);
+        start().state().note_outdated(|_| was_removed).expect("stored");
 
         let restarted = start();
         let (finished, _) = restarted.state().page_of(NODE, b"r", b"r").expect("reads");
-        assert_eq!(finished[0].found.is_booked, !is_updated);
-        assert_eq!(inherit(&restarted, |_| Verdict::Ours, false), 1 + u64::from(is_updated));
+        assert_eq!(finished[0].found.is_booked, was_removed);
+        assert_eq!(inherit(&restarted, |_| Verdict::Ours, false), 1 + u64::from(!was_removed));
     }
 }
