@@ -74,7 +74,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     allocator::configure();
     store_memory::set_budget(config.node.store_megabytes);
     let fast_path = fast_path::Outcome::load(config.media.kernel, &media(&config)).map_err(|error| {
-        let text = format!("is \"required\", but the kernel fast path is unavailable: {error}");
+        let text = format!("[media] kernel is \"required\", but the kernel fast path is unavailable: {error}");
         Problem::found(&arguments.config, "media.kernel", text)
     })?;
     // Dropped last, so that all shutdown messages are written.
