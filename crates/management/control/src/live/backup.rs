@@ -5,8 +5,9 @@ mod source;
 
 use super::Control;
 use crate::BackupJobs;
+use crate::policy::Cutoffs;
 use api::{BackupAction, NewBackupJob, Problem};
-use backups::{Backup, Config, Manifest};
+use backups::{Backup, Calls, Config, Day, Manifest};
 use primitives::clock::Wall;
 use raft_store::Signature;
 use std::io;
@@ -22,9 +23,17 @@ const RETRY: Duration = Duration::from_secs(600);
 /// The longest wait for one step in the cluster.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3600);
 
+/// How one kind of stored data is backed up and restored.
+#[derive(Clone, Copy)]
+pub(super) struct Part {
+    pub(super) back_up: for<'j> fn(&'j Worker, &mut Calls<'j>),
+    pub(super) restore: fn(&Worker, &Backup<'_>, &Day, Cutoffs) -> io::Result<()>,
+}
+
 /// Runs a node's backup jobs on its own thread.
 pub(super) struct Worker {
     pub(super) control: Arc<Control>,
+    parts: Vec<Part>,
     jobs: Arc<BackupJobs>,
     runtime: tokio::runtime::Handle,
     /// The interval of the schedule; 0 without one.
@@ -36,10 +45,15 @@ pub(super) struct Worker {
 }
 
 /// Fails with the invalid key of `[backup]`, and what is wrong with it.
-pub(super) fn service(control: &Arc<Control>, config: &Config) -> Result<Service, (&'static str, String)> {
+pub(super) fn service(
+    control: &Arc<Control>,
+    config: &Config,
+    parts: Vec<Part>,
+) -> Result<Service, (&'static str, String)> {
     let destination = config.destination()?;
     let mut worker = Worker {
         control: Arc::clone(control),
+        parts,
         jobs: Arc::clone(control.backup_jobs.get_or_init(|| Arc::new(BackupJobs::new(destination)))),
         runtime: tokio::runtime::Handle::current(),
         every_ms: u64::from(config.every_hours) * 3_600_000,

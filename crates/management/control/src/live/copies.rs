@@ -70,19 +70,22 @@ trait DataSet: Sized + Send + 'static {
 }
 
 /// The functions of one [`DataSet`].
-pub(super) struct LifeCycle {
+struct LifeCycle {
     copies: fn(&Arc<Control>) -> Service,
     expiry: fn(&Arc<Control>) -> Option<Service>,
-    pub(super) back_up: for<'j> fn(&'j backup::Worker, &mut Calls<'j>),
-    pub(super) restore: fn(&backup::Worker, &Backup<'_>, &Day, Cutoffs) -> io::Result<()>,
+    backup: backup::Part,
 }
 
 const fn life_cycle<D: DataSet>() -> LifeCycle {
-    LifeCycle { copies: service::<D>, expiry: D::expiry, back_up: D::back_up, restore: D::restore }
+    LifeCycle {
+        copies: service::<D>,
+        expiry: D::expiry,
+        backup: backup::Part { back_up: D::back_up, restore: D::restore },
+    }
 }
 
 /// Every kind of stored data, in the order in which it is restored.
-pub(super) static DATA_SETS: [LifeCycle; KINDS.len()] = [
+static DATA_SETS: [LifeCycle; KINDS.len()] = [
     life_cycle::<logs::History>(),
     life_cycle::<cdr_files::CdrFiles>(),
     life_cycle::<recording_repair::Recordings>(),
@@ -131,6 +134,11 @@ impl Round {
 
 fn is_supported(cluster: &Cluster) -> bool {
     cluster.members().values().all(|member| member.protocol >= COPIES)
+}
+
+/// What a complete backup has beside the tables and credentials.
+pub(super) fn backup_parts() -> Vec<backup::Part> {
+    DATA_SETS.iter().map(|set| set.backup).collect()
 }
 
 /// The services that expire each kind of data and, in a cluster, those that copy it and collect the inventories.

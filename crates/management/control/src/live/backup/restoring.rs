@@ -1,7 +1,6 @@
 //! Restores a complete backup. Calls resume with the tables, and the archive follows. Every step can be repeated.
 
 use super::{Worker, failure, join};
-use crate::live::copies::DATA_SETS;
 use crate::live::recovery;
 use crate::{ControlPlane as _, Import, ImportOf, Upload};
 use api::{BackupAction, NewBackupJob};
@@ -77,7 +76,7 @@ impl Worker {
             ));
         }
         // One damaged day must not cost the others.
-        let parts = DATA_SETS.iter().flat_map(|set| manifest.days.iter().rev().map(move |day| (set.restore, day)));
+        let parts = self.parts.iter().flat_map(|part| manifest.days.iter().rev().map(move |day| (part.restore, day)));
         let errors: Vec<_> = parts.filter_map(|(restore, day)| restore(self, backup, day, cutoffs).err()).collect();
         errors.first().map_or(Ok(()), |first| {
             Err(io::Error::other(format!("{} parts are not restored; the first: {first}", errors.len())))

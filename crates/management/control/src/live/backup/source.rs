@@ -1,7 +1,6 @@
 //! The running cluster as the source of a backup.
 
 use super::{Worker, failure, join};
-use crate::live::copies::DATA_SETS;
 use crate::live::recovery;
 use crate::{ControlPlane as _, TableBackup};
 use backups::{Calls, Day, Located, Source};
@@ -35,7 +34,7 @@ impl Source for Worker {
 
     fn calls(&self) -> Calls<'_> {
         let mut calls = Calls::default();
-        DATA_SETS.iter().for_each(|set| (set.back_up)(self, &mut calls));
+        self.parts.iter().for_each(|part| (part.back_up)(self, &mut calls));
         calls
     }
 
