@@ -32,6 +32,8 @@ pub(crate) enum Op {
 pub(crate) const ROWS: &[u8] = b"o";
 /// The exclusive end of the key range of open and finished rows; see [`ROWS`].
 pub(crate) const ROWS_END: &[u8] = b"s";
+/// The removed nodes whose replicas were on this disk when it was last found to be outdated.
+pub(crate) const OUTDATED_KEY: &[u8] = b"v";
 /// The longest row key, plus one byte for the end of a range.
 const ROW_KEY: usize = 10;
 

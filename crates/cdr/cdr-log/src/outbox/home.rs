@@ -7,7 +7,7 @@
 use super::State;
 use crate::error::{Error, failed};
 use crate::log::Log;
-use crate::op::{Batch, copied_key, copy_key};
+use crate::op::{Batch, OUTDATED_KEY, copied_key, copy_key};
 use crate::wire::Mark;
 use placement::NodeId;
 use serde::{Deserialize, Serialize};
@@ -134,7 +134,7 @@ impl State {
         let (mut batch, mut moved) = (Batch::default(), Vec::new());
         if !is_rescued && !found.cluster.is_empty() && found.cluster != cluster {
             // The new cluster uses the same IDs for other nodes.
-            batch.delete(super::recovery::OUTDATED_KEY);
+            batch.delete(OUTDATED_KEY);
             // Replicas from even earlier clusters already have their final IDs.
             let copies = self.kept.nodes().into_iter().filter(|node| !is_former(*node));
             moved.extend(copies.map(|node| (node, former(&found.cluster, node))));

@@ -9,7 +9,7 @@ use super::{Outbox, RowName, State, close_orphan, name_of};
 use crate::error::{Error, failed};
 use crate::finished::{Finished, written};
 use crate::log::number_of;
-use crate::op::{Batch, Op, row_number};
+use crate::op::{Batch, OUTDATED_KEY, Op, row_number};
 use crate::wire::Page;
 use call::record::Row;
 use placement::NodeId;
@@ -18,8 +18,6 @@ use rustc_hash::FxHashSet;
 
 /// Bytes of rows per response.
 const PAGE: usize = 256 << 10;
-/// The removed nodes whose replicas were on this disk when it was last found to be outdated.
-pub(super) const OUTDATED_KEY: &[u8] = b"v";
 
 /// The progress of recovering the CDRs that this node wrote before it restarted.
 #[derive(Default)]
