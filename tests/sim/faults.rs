@@ -111,9 +111,13 @@ impl Script {
     /// Moves shards away from nodes that learn of it late. An isolated node still has its lease when its own site finds it
     /// dead, and a drained one is behind a slow link.
     pub(crate) fn ownership(nodes: usize) -> Self {
-        let mut actions = vec![(0, FaultAction::Isolate(1))];
-        actions.extend([FaultAction::Heal, FaultAction::AwaitRecovery, FaultAction::Delay(250)].map(|it| (1500, it)));
-        let mut at = 1500;
+        let (mut actions, mut at) = (Vec::new(), 0);
+        for node in (1..nodes).rev() {
+            actions.extend([(at, FaultAction::Delay(5)), (at, FaultAction::Isolate(node))]);
+            at += 1200;
+            actions.extend([(at, FaultAction::Heal), (at, FaultAction::AwaitRecovery)]);
+        }
+        actions.push((at, FaultAction::Delay(250)));
         for node in (0..nodes).rev() {
             actions.extend([(at, FaultAction::Drain(node, true)), (at + 2000, FaultAction::Drain(node, false))]);
             at += 3000;
