@@ -5,6 +5,7 @@ use api::Role;
 use axum::http::Uri;
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// `[http.oidc]` of node.toml. It is not a table, because then any role that changes tables could make itself an admin.
@@ -20,7 +21,8 @@ pub struct OidcOptions {
     name_claim: String,
     #[serde(default = "default_role_claim")]
     role_claim: String,
-    roles: Roles,
+    /// For each role, the values of the role claim that grant it. A struct would also accept a list, by position.
+    roles: BTreeMap<String, Vec<String>>,
 }
 
 fn default_scopes() -> Vec<String> {
@@ -45,26 +47,8 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// For each staff role, the values of the role claim that grant it.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Roles {
-    admin: Vec<String>,
-    operator: Vec<String>,
-    commercial: Vec<String>,
-    viewer: Vec<String>,
-}
-
-impl Roles {
-    fn by_precedence(&self) -> [(Role, &[String]); 4] {
-        [
-            (Role::Admin, &self.admin[..]),
-            (Role::Operator, &self.operator[..]),
-            (Role::Commercial, &self.commercial[..]),
-            (Role::Viewer, &self.viewer[..]),
-        ]
-    }
-}
+/// The roles that a provider can grant, in order of precedence.
+const ROLES: [Role; 4] = [Role::Admin, Role::Operator, Role::Commercial, Role::Viewer];
 
 impl OidcOptions {
     /// Validates the settings without contacting the provider.
@@ -78,7 +62,9 @@ impl OidcOptions {
             ("http.oidc.issuer", "must end before /.well-known/")
         } else if self.client_id.is_empty() {
             ("http.oidc.client_id", "is empty; copy it from the identity provider")
-        } else if self.roles.by_precedence().iter().all(|(_, values)| values.is_empty()) {
+        } else if self.roles.keys().any(|name| ROLES.iter().all(|role| role.as_str() != name)) {
+            ("http.oidc.roles", "can have only the keys admin, operator, commercial and viewer")
+        } else if self.roles.values().all(Vec::is_empty) {
             ("http.oidc.roles", "grants no role; write for example { admin = [\"tandem-admins\"] }")
         } else {
             return Ok(());
@@ -123,8 +109,8 @@ impl OidcOptions {
             return Err(format!("the claim `{}` is not a valid login name", self.name_claim));
         }
         let held = claim(claims, &self.role_claim);
-        let mut roles = self.roles.by_precedence().into_iter();
-        let role = roles.find(|(_, values)| values.iter().any(|value| contains(held, value))).map(|(role, _)| role);
+        let granting = |role: Role| self.roles.get(role.as_str()).into_iter().flatten();
+        let role = ROLES.into_iter().find(|role| granting(*role).any(|value| contains(held, value)));
         Ok(Identity { subject: format!("{} {}", self.issuer, text("sub")?), name, role })
     }
 }

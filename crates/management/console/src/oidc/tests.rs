@@ -93,3 +93,12 @@ fn only_a_local_provider_may_use_plain_http() {
     assert_eq!(["https://a/b", "http://[::1]:9000", "http://a", "a"].map(is_valid), [true, true, false, false]);
     assert!(!options(&json!({})).may_use("http://127.0.0.1:9000/token"));
 }
+
+#[test]
+fn groups_must_be_listed_under_a_staff_role() {
+    let unnamed = json!({ "issuer": "https://id.example", "client_id": "tandem", "roles": [["staff"]] });
+    assert!(serde_json::from_value::<OidcOptions>(unnamed).is_err());
+    for roles in [json!({ "customer": ["staff"] }), json!({ "admin": [] })] {
+        assert_eq!(options(&json!({ "roles": roles })).check().unwrap_err().0, "http.oidc.roles");
+    }
+}

@@ -63,7 +63,7 @@ fn form(wanted: &str) -> String {
         "a string" | "path string" => "a quoted string",
         "a sequence" => "one value in quotes, or a list of them: [\"…\", \"…\"]",
         "an array of length 2" => "the first and the last, such as [20000, 29999]",
-        wanted if wanted.starts_with("struct ") => "a table: { key = … }",
+        wanted if wanted.starts_with("struct ") || wanted == "a map" => "a table: { key = … }",
         wanted => wanted,
     };
     form.to_owned()
