@@ -46,7 +46,7 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
         return AuthOutcome::Known(Source::Trunk(origin), By::Address);
     }
     let trunks = without_other_accounts(env.view, invite, by_connection(env, invite, flow));
-    let trunks = without_unverified(env, invite, flow, trunks);
+    let trunks = yield_to_phone(env, invite, flow, without_unverified(env, invite, flow, trunks));
     let dialled = dialled(invite).unwrap_or_default();
     let fits = |trunk: &&Arc<Trunk>| {
         trunk.ingress.as_ref().is_some_and(|ingress| translate::has_tech_prefix(&dialled, &ingress.tech_prefix))
@@ -242,6 +242,29 @@ fn without_unverified<'v>(
         is_unverified(trunk)
             && (is_open(trunk) || knows_roamers(env))
             && !unverified::identifies(env, trunk, invite, flow)
+    };
+    Cow::Owned(trunks.iter().filter(|trunk| !yields(trunk)).cloned().collect())
+}
+
+/// Drops the customers' trunks that would take the call of another account's phone, which has authenticated from the
+/// same address. A carrier's trunk stays: it has no plan, and its caller IDs may equal user names.
+fn yield_to_phone<'v>(
+    env: &Env<'_>,
+    invite: &Message,
+    flow: &Flow,
+    trunks: Cow<'v, [Arc<Trunk>]>,
+) -> Cow<'v, [Arc<Trunk>]> {
+    if trunks.is_empty() || !knows_roamers(env) {
+        return trunks;
+    }
+    let names = [invite.from(), invite.contact()].into_iter().filter_map(|address| address?.parsed_uri()?.user);
+    let is_there =
+        |name: &str| env.settings.auth.has_authenticated(flow.remote.ip().to_canonical(), std::iter::once(name));
+    let phone = names.filter_map(|name| env.view.user(name)).find(|user| is_there(&user.name) == Some(true));
+    let Some(phone) = phone else { return trunks };
+    let yields = |trunk: &Arc<Trunk>| {
+        let has_plan = trunk.ingress.as_ref().is_some_and(|ingress| ingress.trusts_address() && ingress.plan.is_some());
+        has_plan && trunk.account.is_some() && trunk.account != phone.account
     };
     Cow::Owned(trunks.iter().filter(|trunk| !yields(trunk)).cloned().collect())
 }

@@ -80,7 +80,7 @@ fn later_trunks() -> [(Value, Request); 4] {
         (bravo("narrow", json!({ "from": ["10.0.8.1"] })), ["10.0.8.1", ACME, "ua", OUT]),
         (json!({ "name": "second", "egress": { "gateways": ["10.0.10.1"] } }), ["10.0.10.1", ACME, "ua", OUT]),
         (
-            bravo("roams", json!({ "username": "roams", "password": "a long password" })),
+            bravo("roams", json!({ "username": "roams", "password": "long-enough-1234" })),
             ["10.0.11.1", MOBILE, "ua", OUT],
         ),
     ]
@@ -128,10 +128,12 @@ fn observe(tables: &Tables, requests: &[Request]) -> Vec<String> {
     for origin in [trunk("carrier"), trunk("bravo-pbx"), Origin::User(view.user("desk").unwrap())] {
         seen.extend([BRAVO, MOBILE, "112"].map(|called| format!("{:?}", route(&view, origin, called))));
         // acme decides where its own DID leads, but earns nothing by it, and the caller pays only for what it dialled.
+        // If it leads to bravo's DID, bravo pays for its own forwarding as it does for any caller.
+        let direct = Vec::from_iter(route(&view, origin, BRAVO).into_iter().flat_map(|(_, charges)| charges));
         for charge in route(&view, origin, ACME).into_iter().flat_map(|(_, charges)| charges) {
             let is_wrong = match &*charge.account {
                 "acme" => charge.role == Role::Vendor,
-                "bravo" => *charge.number != *ACME,
+                "bravo" => *charge.number != *ACME && !(charge.role == Role::Forwarder && direct.contains(&charge)),
                 _ => false,
             };
             seen.extend(is_wrong.then(|| format!("{charge:?}")));
@@ -221,6 +223,20 @@ fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
         }
     }
     assert!(unchanged.is_empty(), "no change was accepted; extend `values` or `TABLES` for {unchanged:?}");
+}
+
+#[test]
+fn registered_phone_wins_against_another_customers_approved_address() {
+    let (view, settings) = (testkit::tables::view(TABLES), settings());
+    let sender = |address, from, contact| identify(&view, &settings, [address, from, contact, OUT]);
+    assert_eq!(sender("10.0.1.1", "desk", "ua"), "acme-pbx");
+    for (address, user) in [("10.0.1.1", "desk"), ("10.0.1.1", "alice"), ("10.0.3.1", "desk")] {
+        settings.auth.trust(Now::default().mono, address.parse().unwrap(), user);
+    }
+    assert!(sender("10.0.1.1", "desk", "ua").starts_with("Digest"));
+    assert!(sender("10.0.1.1", "anonymous", "desk").starts_with("Digest"));
+    assert_eq!([sender("10.0.1.1", "alice", "ua"), sender("10.0.1.1", ACME, "ua")], ["acme-pbx"; 2]);
+    assert_eq!(sender("10.0.3.1", "desk", "ua"), "carrier");
 }
 
 #[test]
