@@ -254,7 +254,7 @@ fn yield_to_phone<'v>(
     flow: &Flow,
     trunks: Cow<'v, [Arc<Trunk>]>,
 ) -> Cow<'v, [Arc<Trunk>]> {
-    if trunks.is_empty() || !knows_roamers(env) {
+    if trunks.is_empty() || env.view.tables().users().is_empty() {
         return trunks;
     }
     let names = [invite.from(), invite.contact()].into_iter().filter_map(|address| address?.parsed_uri()?.user);
