@@ -2,12 +2,12 @@
 
 use super::decks::respond;
 use super::{AppState, Route, TIMEOUT_TABLES};
-use crate::request::Parameters;
-use crate::route::Content;
+use crate::request::{Parameters, negotiate};
+use crate::route::{Content, FILE};
 use api::{Principal, Problem, Scope};
 use axum::extract::{Path, State};
-use axum::http::Method;
 use axum::http::header::CONTENT_SECURITY_POLICY;
+use axum::http::{HeaderMap, Method};
 use axum::response::{IntoResponse, Response};
 use control::invoice_files::{self, Format};
 use control::invoices::Invoicing;
@@ -17,27 +17,38 @@ use serde::Deserialize;
 pub(super) fn routes() -> Vec<Route> {
     let readable = |route: Route| route.scope(Scope::Records).timeout(TIMEOUT_TABLES);
     let file = |format: Format, path: &'static str, summary: &'static str| {
-        let handler = move |State(state): State<AppState>, principal: Principal, Path(number): Path<String>| {
-            render(state, principal, number, format)
-        };
+        let handler =
+            move |State(state): State<AppState>,
+                  principal: Principal,
+                  Path(number): Path<String>,
+                  headers: HeaderMap| { render(state, principal, number, format, headers) };
         readable(Route::new(Method::GET, path, summary, handler)).for_accounts()
     };
     vec![
         file(Format::Html, "/api/v1/invoices/{number}/html", "An invoice or credit note for printing")
             .response_as(Content::text("text/html")),
         file(Format::Pdf, "/api/v1/invoices/{number}/pdf", "An invoice or credit note as PDF")
-            .response_as(Content::binary("application/pdf")),
+            .response_as(Content::binary("application/pdf"))
+            .response_as(Content::binary(FILE)),
         file(Format::Xml, "/api/v1/invoices/{number}/xml", "An invoice or credit note as EN 16931 XML")
-            .response_as(Content::text("application/xml")),
+            .response_as(Content::text("application/xml"))
+            .response_as(Content::binary(FILE)),
         readable(Route::new(Method::GET, "/api/v1/journal", "A period's postings for accounting, as CSV", journal))
             .query::<JournalQuery>()
             .response_as(Content::text("text/csv")),
     ]
 }
 
-async fn render(state: AppState, principal: Principal, number: String, format: Format) -> Result<Response, Problem> {
+async fn render(
+    state: AppState,
+    principal: Principal,
+    number: String,
+    format: Format,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
     let invoice = Invoicing::new(&state.tables, &*state.control, principal.clone()).get(&number).await?;
     let mut file = invoice_files::render(&principal, invoice, format).await?;
+    file.media_type = negotiate(&headers, file.media_type, FILE);
     // Without a name, a browser shows the page instead of saving it.
     file.file_name.take_if(|_| format == Format::Html);
     Ok(([(CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'")], respond(file)).into_response())
