@@ -308,6 +308,16 @@ fn correct_an_invoice(demo: &Demo<'_>) {
     submit("Add charge", &fields, "Post charge", "The charge o-1 is posted.");
 }
 
+fn decide_addresses_as_documented(demo: &Demo<'_>) {
+    for command in tests::Page::read("operate/customer-addresses.md").commands("Approve or reject an address") {
+        demo.cli(&command.split_whitespace().skip(1).collect::<Vec<_>>());
+    }
+    let ingress = api(demo, "trunks/acme-pbx")["ingress"].take();
+    let from = ingress["from"].to_string();
+    assert!(from.contains("192.0.2.10/32") && !from.contains("198.51.100."), "{from}");
+    assert_eq!(ingress["unverified"], serde_json::json!(["192.0.2.77/32"]));
+}
+
 fn mail_an_invoice(demo: &Demo<'_>) {
     let browser = &demo.browser;
     // A server that hangs up on its first client.

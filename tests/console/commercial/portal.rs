@@ -91,7 +91,7 @@ pub(super) fn change(demo: &Demo<'_>) {
     browser.expect("is not available to your account");
     browser.expect_no("globex");
     browser.check("portal-access");
-    browser.fill("Source addresses", &format!("{own}\n192.0.2.77"));
+    browser.fill("Source addresses", &format!("{own}\n192.0.2.77\n192.0.2.10\n198.51.100.0/24"));
     browser.click("Preview");
     browser.click("Apply");
     browser.expect("192.0.2.77/32 (unverified)");
@@ -106,6 +106,7 @@ pub(super) fn change(demo: &Demo<'_>) {
     browser.expect("The password of carol is changed");
     assert_ne!(demo.cli(&["export"]), before);
 
+    super::decide_addresses_as_documented(demo);
     assert!(demo.cli(&["trunks", "addresses"]).contains("192.0.2.77/32"));
     demo.sign_in_as("operator", None);
     browser.open("/trunks/acme-pbx");
