@@ -97,9 +97,9 @@ fn every_declared_reference_stays_within_its_account() {
 
 #[test]
 fn names_and_numbers_in_an_accounts_rows_declare_what_they_refer_to() {
-    // Keys, announcements, zones and signing keys have no owner, and a seller is another account by design.
+    // Keys, headers, announcements, zones and signing keys have no owner, and a seller is another account by design.
     let exempt = "name number no_credit unknown_number not_allowed low_balance ringback hold record_notice group sign \
-                  seller series";
+                  seller series headers";
     for column in ROWS.into_iter().flat_map(|row| key(row).kind().section().all_columns()) {
         let may_refer =
             column.label == "name" || column.label.ends_with(" names") || column.value.format == Some("e164");
