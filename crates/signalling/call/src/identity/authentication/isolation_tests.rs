@@ -166,7 +166,10 @@ fn values(column: &Column, keys: &[RowKey]) -> Vec<Value> {
             let named = keys.iter().map(|key| json!(format!("{}:{}", key.kind(), key.id())));
             named.chain([json!("other"), json!("number:+447700900123")]).collect()
         }
-        Type::Text | Type::Object(_) => keys.iter().map(|key| json!(key.id())).collect(),
+        // The longer texts pass as passwords.
+        Type::Text | Type::Object(_) => {
+            keys.iter().flat_map(|key| [json!(key.id()), json!(key.id().repeat(4))]).collect()
+        }
     }
 }
 
