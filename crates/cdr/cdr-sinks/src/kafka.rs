@@ -123,14 +123,16 @@ async fn produce(partitions: &[PartitionClient], rows: &[Cdr]) -> Result<(), Err
         let record = Record { key: Some(key.to_vec()), value: Some(value), headers: BTreeMap::new(), timestamp };
         messages[crc32fast::hash(key) as usize % partitions.len()].push(record);
     }
-    let send = async |(partition, mut messages): (&PartitionClient, Vec<Record>)| {
+    // All requests are sent at once, because each response can wait 40 ms for a delayed ACK.
+    let mut requests = Vec::new();
+    for (partition, mut messages) in partitions.iter().zip(messages) {
         while !messages.is_empty() {
             let part: Vec<Record> = messages.drain(..MESSAGES.min(messages.len())).collect();
-            partition.produce(part, Compression::NoCompression).await.map_err(|error| classify(&error))?;
+            requests.push(partition.produce(part, Compression::NoCompression));
         }
-        Ok::<(), Error>(())
-    };
-    futures_util::future::join_all(partitions.iter().zip(messages).map(send)).await.into_iter().collect()
+    }
+    let results = futures_util::future::join_all(requests).await;
+    results.into_iter().try_for_each(|result| result.map(drop).map_err(|error| classify(&error)))
 }
 
 fn classify(error: &ClientError) -> Error {
