@@ -30,7 +30,8 @@ pub(super) fn read(
     let list = list.map(|list| if weigher.withheld.has("destination") { list.without_names() } else { list });
     // The upload may have taken a while, and calls were priced with the old rates meanwhile.
     // The odd millisecond tells this date from one that the sheet gives; see `Tables::addressed`.
-    let list = list.map(|list| list.at(Wall(supervise::now().wall.0 | 1), weigher.kept_since));
+    // It is rounded down, or else a preview in the same millisecond would still see the old rates.
+    let list = list.map(|list| list.at(Wall((supervise::now().wall.0 - 1) | 1), weigher.kept_since));
     // The deck's other rates are deleted without being listed.
     let staged = |list: RateList| Rows::Rates(list.into(), None);
     let (rows, mut answer, refusal) = match weigher.weigh(list, staged, true) {
