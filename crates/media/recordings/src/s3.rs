@@ -200,7 +200,7 @@ impl Bucket {
     /// The bucket and the full key of an object.
     fn object(&self, key: &str) -> io::Result<(&rusty_s3::Bucket, String)> {
         // An object has the same URL in both styles. But if the URL is only a server, by mistake, the key's first folder
-        // would name somebody else's bucket.
+        // would name a different bucket.
         let first = &self.candidates[0];
         let location = if first.is_in_path { first } else { self.location(key)? };
         Ok((&location.bucket, format!("{}{key}", location.prefix)))

@@ -53,7 +53,7 @@ async fn decide(cx: Cx, decision: Decision, (verb, done): (&str, &str)) -> Reply
     let other = address.parse().ok().and_then(|block| view.tables().other_trunk_at(view.trunk(name)?, &block));
     let effect = html! {
         @if let Some(other) = other { (ui::notice(Tone::Warn, format!("Trunk {} also uses this address.", other.name))) }
-        @if decision == Decision::Approve { p { "Calls from this address will count as the trunk's, whoever sends them." } }
+        @if decision == Decision::Approve { p { "Calls from this address will count as the trunk's, also from unknown devices." } }
     };
     Change::new(format!("{verb} {address} for {name}")).edit(edit).effect(effect).commit(&cx).await?;
     cx.redirect(trunk_url(name), &format!("{address} is {done}."))

@@ -78,7 +78,7 @@ impl Transport {
         Ok(Self { agent: agent.build().into(), keys })
     }
 
-    /// Sends an idempotent request, signed anew for each attempt, and `read`s the body of a successful response.
+    /// Sends an idempotent request, signed again for each attempt, and `read`s the body of a successful response.
     pub(super) fn send<'b, T>(
         &self,
         Patience { mut attempts, each, total }: Patience,
