@@ -112,6 +112,7 @@ impl Handle {
     /// Borrows the current view of the tables without reference counting, which is cheaper for call processing. Do not
     /// hold it across an await.
     #[must_use]
+    #[inline]
     pub fn load(&self) -> Guard<Arc<View>> {
         self.shared.core.replica.publisher.guard()
     }

@@ -72,6 +72,7 @@ impl Breakout {
 
     /// The destination name as text.
     #[must_use]
+    #[inline]
     pub fn as_str(self) -> &'static str {
         let Some(place) = self.0.checked_sub(1) else { return "" };
         KNOWN.read().unwrap_or_else(PoisonError::into_inner).texts.get(place as usize).copied().unwrap_or_default()

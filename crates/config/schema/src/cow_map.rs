@@ -45,6 +45,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
 
     /// The value for a key.
     #[must_use]
+    #[inline]
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -162,6 +163,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     /// The chunk that holds or would hold `key`, and the position within it.
+    #[inline]
     fn search<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where
         K: Borrow<Q>,

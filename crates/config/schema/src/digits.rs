@@ -37,6 +37,7 @@ impl Prefix {
 
     /// The first symbols of a dialled string, at most fifteen, without a leading `+`. Stops at the first non-digit.
     #[must_use]
+    #[inline]
     pub fn leading(dialled: &str) -> Self {
         let mut prefix = Self::EMPTY;
         for byte in dialled.strip_prefix('+').unwrap_or(dialled).bytes() {
@@ -88,6 +89,7 @@ impl Prefix {
 
     /// Validates and wraps a packed word; `None` if it is invalid.
     #[must_use]
+    #[inline]
     pub fn of_word(word: u64) -> Option<Self> {
         let prefix = Self(word);
         let beyond = word & !mask(prefix.len()) & !15;

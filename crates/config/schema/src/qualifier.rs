@@ -33,12 +33,14 @@ pub struct Label(Breakout);
 impl Label {
     /// Interns a name.
     #[must_use]
+    #[inline]
     pub fn of(name: &str) -> Self {
         Self(Breakout::named(name))
     }
 
     /// The name.
     #[must_use]
+    #[inline]
     pub fn as_str(self) -> &'static str {
         self.0.as_str()
     }

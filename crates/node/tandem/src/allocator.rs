@@ -88,6 +88,7 @@ fn is_from_system(block: *const u8) -> bool {
 
 // SAFETY: each block has at least its layout's size and alignment, and is freed by the allocator that it came from.
 unsafe impl GlobalAlloc for Allocator {
+    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if uses_system(layout.size()) {
             // SAFETY: the caller upholds the trait's contract.
@@ -100,6 +101,7 @@ unsafe impl GlobalAlloc for Allocator {
         block.cast()
     }
 
+    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         if uses_system(layout.size()) {
             // SAFETY: the caller upholds the trait's contract.
@@ -112,6 +114,7 @@ unsafe impl GlobalAlloc for Allocator {
         block.cast()
     }
 
+    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         if is_from_system(block) {
             // SAFETY: the block came from the system allocator.
@@ -121,6 +124,7 @@ unsafe impl GlobalAlloc for Allocator {
         unsafe { mi_free(block.cast()) }
     }
 
+    #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         let (from_system, to_system) = (is_from_system(block), uses_system(size));
         if from_system && to_system {

@@ -14,6 +14,7 @@ use tokio::sync::{oneshot, watch};
 impl Handle {
     /// The replicated cluster state. Never waits.
     #[must_use]
+    #[inline]
     pub fn cluster(&self) -> Arc<Cluster> {
         self.shared.core.replica.publisher.cluster()
     }

@@ -214,6 +214,7 @@ impl Account {
 
     /// Whether the account's spending is capped: it is prepaid, or has a credit limit or a daily limit.
     #[must_use]
+    #[inline]
     pub fn is_limited(&self) -> bool {
         self.billing == Billing::Prepaid || self.credit_limit.is_some() || self.daily_spend_limit.is_some()
     }

@@ -38,6 +38,7 @@ impl Rounding {
 
     /// Whether these are the rules of a deck that sets none.
     #[must_use]
+    #[inline]
     pub fn is_default(&self) -> bool {
         *self == Self::DEFAULT
     }

@@ -30,6 +30,7 @@ impl ShortCalls {
 
     /// Whether this is [`Self::NONE`].
     #[must_use]
+    #[inline]
     pub const fn is_none(&self) -> bool {
         self.grace_seconds == 0 && self.seconds == 0 && self.fee.is_zero()
     }

@@ -267,6 +267,7 @@ impl Trunk {
 
     /// Whether this is a stand-in trunk whose calls the switch answers itself.
     #[must_use]
+    #[inline]
     pub fn is_local_party(&self) -> bool {
         Self::names_local_party(&self.name)
     }

@@ -96,6 +96,7 @@ impl<'t> DeckChain<'t> {
 
     /// Whether the deck or a base has qualified rates. If not, the [`CallClass`] does not matter.
     #[must_use]
+    #[inline]
     pub fn is_qualified(&self) -> bool {
         self.decks.iter().any(|deck| deck.is_qualified())
     }
