@@ -114,6 +114,7 @@ impl List for NumberList {
                     ACCOUNT => row.account.clone_from(&was.account),
                     ON_FAILURE => row.on_failure.clone_from(&was.on_failure),
                     EMERGENCY_ADDRESS => row.emergency_address.clone_from(&was.emergency_address),
+                    OPEN_LENGTH => row.open_length = was.open_length,
                     RING_SECONDS => row.ring_seconds = was.ring_seconds,
                     ON_BUSY | ON_NO_ANSWER | ON_UNREACHABLE => keep_reason(row, was, *column),
                     _ => {}
@@ -168,9 +169,11 @@ const ON_BUSY: usize = 6;
 const ON_NO_ANSWER: usize = 7;
 const ON_UNREACHABLE: usize = 8;
 const LAST: usize = 9;
+const OPEN_LENGTH: usize = 10;
 
 /// The columns whose existing values are kept if a file lacks them.
-const KEPT: [usize; 7] = [ACCOUNT, ON_FAILURE, EMERGENCY_ADDRESS, RING_SECONDS, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE];
+const KEPT: [usize; 8] =
+    [ACCOUNT, ON_FAILURE, EMERGENCY_ADDRESS, RING_SECONDS, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE, OPEN_LENGTH];
 
 impl Form for NumberForm {
     const COLUMNS: &'static [Column] = &[
@@ -184,6 +187,7 @@ impl Form for NumberForm {
         Column::optional("on_no_answer", &[]),
         Column::optional("on_unreachable", &[]),
         Column::optional("last_number", &["last", "lastdid", "endnumber"]),
+        Column::optional("open_length", &[]),
     ];
 
     const MAX_ROWS: usize = 10_000_000;
@@ -210,6 +214,10 @@ impl Form for NumberForm {
         let row = self.read(cells, errors);
         let last = cells.get(LAST, errors, |text| self.phones.read(text, cells.line()));
         let (Ok(row), Ok(last)) = (row, last) else { return };
+        if let Some((what, hint)) = row.block_fault() {
+            cells.wrong(OPEN_LENGTH, errors, what, hint);
+            return;
+        }
         let block = match last {
             None => Ok(Some(vec![row.number])),
             Some(last) => cells.get(LAST, errors, |_| range(row.number, last)),
@@ -217,7 +225,9 @@ impl Form for NumberForm {
         for number in block.ok().flatten().unwrap_or_default() {
             match self.list.seen.again(number.digits(), None, cells.line()) {
                 None => {
-                    self.phones.look_at(number, cells.line());
+                    if !row.open_length {
+                        self.phones.look_at(number, cells.line());
+                    }
                     self.list.add(Number { number, ..row.clone() }.into());
                 }
                 Some(first) => cells.twice(NUMBER, errors, number, first),
@@ -254,6 +264,11 @@ impl NumberForm {
         let busy = cells.get(ON_BUSY, errors, destination);
         let no_answer = cells.get(ON_NO_ANSWER, errors, destination);
         let unreachable = cells.get(ON_UNREACHABLE, errors, destination);
+        let open_length = cells.get(OPEN_LENGTH, errors, |text| match text.to_ascii_lowercase().as_str() {
+            "true" | "yes" | "1" => Ok(true),
+            "false" | "no" | "0" => Ok(false),
+            _ => super::values::problem(format!("{text:?} is neither true nor false"), "write `true` for a block"),
+        });
         let by_reason = ByReason { busy: busy?, no_answer: no_answer?, unreachable: unreachable? };
         Ok(Number {
             number: number?,
@@ -266,6 +281,7 @@ impl NumberForm {
             location: None,
             recording: None,
             original_to: None,
+            open_length: open_length?.unwrap_or(false),
             by_reason: (by_reason != ByReason::default()).then(|| by_reason.into()),
         })
     }

@@ -1,12 +1,14 @@
 //! Ported numbers: `number,lrn`.
 
 use super::cells::{AlreadyReported, Cells};
+use super::codes::is_shortened;
 use super::columns::{Column, Layout};
 use super::file_errors::FileErrors;
 use super::list::{List, Report, Sample, Seen, Summary, batches, spread};
 use super::phones::Phones;
 use super::sheet::{Form, Sheet, reader, reject_switches};
 use schema::Ported as Line;
+use schema::RoutingNumber;
 use schema::block::{self, BadBlock};
 use schema::country::Country;
 use schema::row::Row;
@@ -78,6 +80,21 @@ impl List for PortedList {
     fn samples(&self) -> Vec<Sample> {
         let sample = |row: Line| vec![("number", row.number.to_string()), ("lrn", row.lrn.to_string())];
         spread(self.ported.iter(), self.ported.len()).map(sample).collect()
+    }
+
+    /// A national list also has the numbers that were ported in, so only a new routing number is worth a warning.
+    fn complete(&mut self, tables: &Tables) {
+        let mut dids = tables
+            .numbers()
+            .keys()
+            .filter(|did| self.ported.get(**did).is_some_and(|lrn| tables.ported().get(**did) != Some(lrn)));
+        if let Some(first) = dids.next() {
+            let count = 1 + dids.count();
+            self.report.warnings.push(format!(
+                "numbers that are also DIDs, which keep their calls: {count} (first {first}); delete the DIDs that \
+                 were ported out"
+            ));
+        }
     }
 
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
@@ -180,7 +197,10 @@ impl PortedForm {
             );
             return Err(AlreadyReported);
         }
-        let lrn = cells.need(LRN, errors, |text| self.phones.read(text, cells.line()));
+        let lrn = cells.need(LRN, errors, |text| match text.parse::<RoutingNumber>() {
+            Ok(code) if code.as_lrn().is_none() && !is_shortened(text) => Ok(code),
+            Ok(_) | Err(_) => self.phones.read(text, cells.line()).map(RoutingNumber::from),
+        });
         Ok(Line { number: number?, lrn: lrn? })
     }
 }

@@ -9,8 +9,9 @@
 mod wire;
 
 use crate::breakout::Breakout;
-use crate::digits::E164;
+use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
+use crate::routing_number::RoutingNumber;
 use crate::rows::{Ported, Price, ShortCalls};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -114,8 +115,9 @@ pub fn encode_ported(ported: &[Ported]) -> Vec<u8> {
     let (mut number, mut lrn) = (ORIGIN.prefix, ORIGIN.prefix);
     for row in ported {
         writer.digits(number, row.number.digits());
-        writer.digits(lrn, row.lrn.digits());
-        (number, lrn) = (row.number.digits(), row.lrn.digits());
+        let packed = Prefix::of_packed(row.lrn.word());
+        writer.digits(lrn, packed);
+        (number, lrn) = (row.number.digits(), packed);
     }
     writer.into_bytes()
 }
@@ -129,11 +131,12 @@ pub fn decode_ported(bytes: &[u8]) -> Result<Vec<Ported>, BadBlock> {
     let mut ported: Vec<Ported> = Vec::with_capacity(count);
     let (mut number, mut lrn) = (ORIGIN.prefix, ORIGIN.prefix);
     for at in 0..count {
-        (number, lrn) = (reader.digits(number)?, reader.digits(lrn)?);
-        let whole = |digits: crate::Prefix| {
-            E164::of_word(digits.word()).ok_or(BadBlock::Damaged("it holds digits that are not an E.164 number"))
+        (number, lrn) = (reader.digits(number)?, reader.packed(lrn)?);
+        let row = Ported {
+            number: E164::of_word(number.word())
+                .ok_or(BadBlock::Damaged("it holds digits that are not an E.164 number"))?,
+            lrn: RoutingNumber::of_word(lrn.word()).ok_or(BadBlock::Damaged("it holds an invalid routing number"))?,
         };
-        let row = Ported { number: whole(number)?, lrn: whole(lrn)? };
         if at > 0 && ported[at - 1].number >= row.number {
             return Err(BadBlock::Damaged("its numbers are not sorted"));
         }

@@ -19,7 +19,7 @@ impl Row {
             Self::Dno(number) => mix.word(number.digits().word()),
             Self::Ported(Ported { number, lrn }) => {
                 mix.word(number.digits().word());
-                mix.word(lrn.digits().word());
+                mix.word(lrn.word());
             }
             _ => mix.bytes(&self.written()),
         }

@@ -91,10 +91,34 @@ impl Prefix {
     #[must_use]
     #[inline]
     pub fn of_word(word: u64) -> Option<Self> {
-        let prefix = Self(word);
-        let beyond = word & !mask(prefix.len()) & !15;
-        let known = (0..prefix.len()).all(|at| (word >> (60 - 4 * at)) & 15 < 12);
-        (beyond == 0 && known).then_some(prefix)
+        Self::of_route_word(word).filter(|prefix| (0..prefix.len()).all(|at| (word >> (60 - 4 * at)) & 15 < 12))
+    }
+
+    /// Like [`Prefix::of_word`], for a prefix from [`Prefix::of_route`].
+    pub(crate) fn of_route_word(word: u64) -> Option<Self> {
+        (word & !mask(Self(word).len()) & !15 == 0).then_some(Self(word))
+    }
+
+    /// Parses the prefix of a route, which may also have the digits `C` to `F` of a network code. `*` and `#` occupy
+    /// the values of `A` and `B`.
+    ///
+    /// # Errors
+    /// Fails on any other character, or more than fifteen.
+    pub fn of_route(text: &str) -> Result<Self, BadDigits> {
+        let letter = |byte: u8| char::from(byte).to_digit(16).filter(|digit| *digit >= 12).map(u64::from);
+        Self::read(text, |byte| symbol(byte).or_else(|| letter(byte)))
+    }
+
+    fn read(text: &str, symbol: impl Fn(u8) -> Option<u64>) -> Result<Self, BadDigits> {
+        let mut prefix = Self::EMPTY;
+        for sign in text.strip_prefix('+').unwrap_or(text).chars() {
+            let nibble = u8::try_from(sign).ok().and_then(&symbol).ok_or(BadDigits::Sign(sign))?;
+            if prefix.len() == MAX_DIGITS {
+                return Err(BadDigits::Long);
+            }
+            prefix = prefix.with(nibble);
+        }
+        Ok(prefix)
     }
 
     /// Wraps a word from [`Prefix::word`], without validation.
@@ -105,7 +129,7 @@ impl Prefix {
 
     /// The symbols as ASCII.
     pub fn symbols(self) -> impl Iterator<Item = u8> {
-        (0..self.len()).map(move |at| b"0123456789*#????"[((self.0 >> (60 - 4 * at)) & 15) as usize])
+        (0..self.len()).map(move |at| b"0123456789*#CDEF"[((self.0 >> (60 - 4 * at)) & 15) as usize])
     }
 
     const fn with(self, nibble: u64) -> Self {
@@ -132,16 +156,7 @@ impl FromStr for Prefix {
 
     /// Parses `44`, `*21` or the empty string. A leading `+` is ignored.
     fn from_str(text: &str) -> Result<Self, BadDigits> {
-        let text = text.strip_prefix('+').unwrap_or(text);
-        let mut prefix = Self::EMPTY;
-        for sign in text.chars() {
-            let nibble = u8::try_from(sign).ok().and_then(symbol).ok_or(BadDigits::Sign(sign))?;
-            if prefix.len() == MAX_DIGITS {
-                return Err(BadDigits::Long);
-            }
-            prefix = prefix.with(nibble);
-        }
-        Ok(prefix)
+        Self::read(text, symbol)
     }
 }
 
@@ -222,6 +237,9 @@ impl fmt::Debug for E164 {
 /// wrote.
 macro_rules! serde_by_text {
     ($type:ty, $what:literal) => {
+        $crate::digits::serde_by_text!($type, $what, str::parse::<$type>);
+    };
+    ($type:ty, $what:literal, $parse:expr) => {
         impl Serialize for $type {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.collect_str(self)
@@ -239,7 +257,7 @@ macro_rules! serde_by_text {
                     }
 
                     fn visit_str<E: de::Error>(self, text: &str) -> Result<$type, E> {
-                        text.parse().map_err(E::custom)
+                        $parse(text).map_err(E::custom)
                     }
                 }
                 deserializer.deserialize_str(Text)
@@ -249,5 +267,5 @@ macro_rules! serde_by_text {
 }
 pub(crate) use serde_by_text;
 
-serde_by_text!(Prefix, "a prefix of digits");
+serde_by_text!(Prefix, "a prefix of digits", Prefix::of_route);
 serde_by_text!(E164, "an E.164 number with its +");

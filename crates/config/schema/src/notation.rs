@@ -3,7 +3,7 @@
 
 use crate::country::Country;
 use crate::digits::Prefix;
-use crate::rows::{Dials, Format, Identity, Numbering, RequestUri, Short};
+use crate::rows::{Dials, Format, Identity, Numbering, Porting, RequestUri, Short};
 
 /// Minimum digits of a number including its area code. Shorter ones are service numbers.
 pub const SHORTEST_LOCAL: usize = 8;
@@ -25,6 +25,10 @@ pub struct Notation {
     pub emergency: Short,
     /// The Request-URI to use if the peer has registered.
     pub request_uri: RequestUri,
+    /// How routing numbers are sent to the peer.
+    pub porting: Porting,
+    /// The peer may put network codes before the numbers that it calls.
+    pub has_porting_prefixes: bool,
     /// Caller names are not sent to the peer.
     pub is_nameless: bool,
     /// The accepted dialling formats and the identity headers to send, each as a bit set. Zero means the defaults.
@@ -45,6 +49,8 @@ impl Notation {
             short: rows().find_map(|row| row.short).unwrap_or_default(),
             emergency: rows().find_map(|row| row.emergency).unwrap_or_default(),
             request_uri: rows().find_map(|row| row.request_uri).unwrap_or_default(),
+            porting: rows().find_map(|row| row.routing_number).unwrap_or_default(),
+            has_porting_prefixes: rows().any(|row| !row.porting_prefixes.is_empty()),
             is_nameless: rows().find_map(|row| row.names) == Some(false),
             dials: rows().map(|row| bits(&row.dials, |way| way as u8)).find(|bits| *bits != 0).unwrap_or(0),
             identity: rows().map(|row| bits(&row.identity, |header| header as u8)).find(|bits| *bits != 0).unwrap_or(0),

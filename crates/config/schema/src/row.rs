@@ -8,7 +8,7 @@ use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
     Account, Announcement, Band, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
-    PlanHead, Ported, Price, Rate, Route, Schedule, Screen, State, Storage, Stream, Trunk, User, Webhook, Zone, words,
+    PlanHead, Ported, Price, Rate, Route, Schedule, Screen, State, Storage, Stream, Trunk, TrunkProfile, User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -147,6 +147,8 @@ kinds! {
     Storage(Arc<Storage>) = "storage", b'H', Storage, key(Name);
     /// A destination of all CDRs.
     Sink(Arc<CdrSink>) = "sink", b'F', CdrSink, key(Name);
+    /// The trunk settings for a kind of peer.
+    Profile(Arc<TrunkProfile>) = "profile", b'Y', TrunkProfile, key(Name);
 }
 
 impl Kind {
@@ -254,6 +256,7 @@ impl Row {
             Self::Mailer(row) => RowKey::Mailer(row.name.clone()),
             Self::Storage(row) => RowKey::Storage(row.name.clone()),
             Self::Sink(row) => RowKey::Sink(row.name.clone()),
+            Self::Profile(row) => RowKey::Profile(row.name.clone()),
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
             Self::Zone(row) => RowKey::Zone(row.name.clone()),
             Self::State(row) => RowKey::State(row.name.clone()),
@@ -288,7 +291,7 @@ impl RowKey {
                 bytes.extend_from_slice(name.as_bytes())
             }
             Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => bytes.extend_from_slice(name.as_bytes()),
-            Self::Storage(name) | Self::Sink(name) => bytes.extend_from_slice(name.as_bytes()),
+            Self::Storage(name) | Self::Sink(name) | Self::Profile(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Number(number) | Self::Ported(number) | Self::Dno(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
@@ -335,6 +338,7 @@ impl RowKey {
             Kind::Mailer => Self::Mailer(name()?),
             Kind::Storage => Self::Storage(name()?),
             Kind::Sink => Self::Sink(name()?),
+            Kind::Profile => Self::Profile(name()?),
             Kind::Webhook => Self::Webhook(name()?),
             Kind::Zone => Self::Zone(name()?),
             Kind::State => Self::State(name()?),
@@ -384,7 +388,7 @@ fn split_owner(bytes: &[u8]) -> Option<(Name, Prefix, &[u8])> {
     let end = bytes.iter().position(|byte| *byte == 0)?;
     let owner = std::str::from_utf8(&bytes[..end]).ok()?;
     let (prefix, rest) = bytes[end + 1..].split_at_checked(8)?;
-    Some((owner.into(), Prefix::of_word(word(prefix)?)?, rest))
+    Some((owner.into(), Prefix::of_route_word(word(prefix)?)?, rest))
 }
 
 fn word(bytes: &[u8]) -> Option<u64> {
@@ -399,7 +403,7 @@ impl fmt::Display for RowKey {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) | Self::Schedule(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
-            Self::Storage(name) | Self::Sink(name) => f.write_str(name),
+            Self::Storage(name) | Self::Sink(name) | Self::Profile(name) => f.write_str(name),
             Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => {
                 f.write_str(name)
             }

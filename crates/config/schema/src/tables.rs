@@ -94,6 +94,14 @@ impl Tables {
         &self.ported
     }
 
+    /// The DID that serves a number: its own row, or else the longest block that has it.
+    #[must_use]
+    pub fn did(&self, number: E164) -> Option<&Arc<Number>> {
+        let digits = number.digits();
+        let block = |len| self.numbers.get(&E164::of_word(digits.first(len).word())?).filter(|row| row.open_length);
+        self.numbers.get(&number).or_else(|| (Number::SHORTEST_BLOCK..digits.len()).rev().find_map(block))
+    }
+
     /// The do-not-originate list.
     #[must_use]
     pub fn dno(&self) -> &DnoRows {

@@ -49,7 +49,7 @@ impl Request {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Answer {
     /// The routing number of the called number, if it is ported.
-    pub lrn: Option<E164>,
+    pub lrn: Option<schema::RoutingNumber>,
     /// The server does not say whether the number is ported, so the call must not get `npdi` (RFC 4694).
     pub is_portability_unknown: bool,
     /// The caller's name, without control characters.

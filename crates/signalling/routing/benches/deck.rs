@@ -179,12 +179,12 @@ fn whole_ported() {
 /// Ten million, put one after the other in no order: the worst that a load can be.
 fn ported_in_no_order() {
     let number = |at: u64| -> E164 { format!("+44{}", 1_000_000_000 + at).parse().expect("it reads") };
-    let lrn = number(0);
+    let lrn = number(0).into();
     let rows: Vec<Ported> =
         (0..10_000_000u64).map(|at| Ported { number: number(at * 618_033_989 % 10_000_000), lrn }).collect();
     let mut tables = Tables::default();
     timed("put 10,000,000 ported numbers in no order", || tables.put_ported(rows.iter().copied()));
-    let one = Change { put: vec![Row::Ported(Ported { number: lrn, lrn: number(1) })], delete: vec![] };
+    let one = Change { put: vec![Row::Ported(Ported { number: number(0), lrn: number(1).into() })], delete: vec![] };
     timed("apply a change of one of them, 100 times", || {
         (0..100).for_each(|_| tables.clone().apply(&one).expect("valid"));
     });

@@ -36,6 +36,11 @@ impl CallerId {
         self.network
     }
 
+    /// The presentation number, if it is not the network number.
+    pub(crate) fn presentation(self) -> Option<E164> {
+        if self.from == self.network { None } else { E164::of_word(self.from.word()) }
+    }
+
     /// The digits by which the vendor behind `trunk` bills: the asserted identity if it receives one, or else From.
     pub(crate) fn sent_to(self, trunk: &Trunk, notation: impl FnOnce() -> Notation) -> Prefix {
         if self.is_asserted && self.network == self.from {

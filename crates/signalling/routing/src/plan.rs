@@ -27,7 +27,7 @@ use crate::view::Sale;
 use primitives::clock::Wall;
 use rating::Role;
 use schema::digits::{E164, Prefix};
-use schema::{Destination, Name, Number, Numbering, Ported, Ring, Trunk, User};
+use schema::{Destination, Name, Number, Numbering, Ported, Ring, RoutingNumber, Trunk, User};
 use smallvec::SmallVec;
 use std::fmt;
 use std::sync::Arc;
@@ -110,7 +110,7 @@ pub struct Plan {
     /// The attempts, in the order in which they are tried.
     pub attempts: SmallVec<[Attempt; 4]>,
     /// The routing number of a ported number.
-    pub lrn: Option<E164>,
+    pub lrn: Option<RoutingNumber>,
     /// The DID that was called.
     pub number: Option<Arc<Number>>,
     /// Whether it is an emergency call, which bypasses all limits.
@@ -372,7 +372,12 @@ impl Attempt {
     /// the call, or empty. `None` unless a DID led here.
     #[must_use]
     pub fn answered(&self, originator: &str) -> Option<Answered> {
-        Some(Answered { number: self.forwarded_by.as_ref()?.number, payer: self.payer(originator) })
+        Some(Answered { number: self.did()?, payer: self.payer(originator) })
+    }
+
+    /// The number of the DID that led to this attempt, with its extension if the attempt calls one in a block.
+    fn did(&self) -> Option<E164> {
+        Some(self.forwarded_by.as_ref()?.reached_as(self.called.parse().ok()))
     }
 
     /// The account that pays for this leg, with the number that it is billed for. `originator` is the account that

@@ -31,7 +31,7 @@ use schema::digits::{E164, Prefix};
 use schema::notation::Notation;
 use schema::row::{Kind, Row, RowKey};
 use schema::tables::{DeckRows, Tables};
-use schema::{Account, Emergency, Name, Number, Order, Ported, Price, Trunk, User};
+use schema::{Account, Emergency, Name, Number, Order, Ported, Price, RoutingNumber, Trunk, User};
 use smallvec::SmallVec;
 use sources::Sources;
 use std::net::IpAddr;
@@ -53,6 +53,8 @@ pub struct View {
     classes: Arc<Classes>,
     /// Whether any plan routes by quality.
     by_quality: bool,
+    /// Whether any DID is a block.
+    has_did_blocks: bool,
     trunks: Arc<TrunkIndex>,
     accounts: Accounts,
     /// The suspended accounts. Every attempt is checked against them, and usually there are none.
@@ -109,6 +111,7 @@ impl View {
             trunks: Arc::new(TrunkIndex::build(tables)),
             accounts: Accounts::default().updated(&Tables::default(), tables),
             suspended: suspended(tables),
+            has_did_blocks: tables.numbers().find(schema::tables::Term::OpenLength).next().is_some(),
             screening: Arc::new(Screening::build(tables)),
             blocks: Arc::default(),
         }
@@ -138,6 +141,7 @@ impl View {
             trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
             accounts: previous.accounts.updated(&previous.tables, tables),
             suspended: suspended(tables),
+            has_did_blocks: tables.numbers().find(schema::tables::Term::OpenLength).next().is_some(),
             screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
             blocks: Arc::clone(&previous.blocks),
         }
@@ -247,10 +251,10 @@ impl View {
         account.is_some_and(|name| self.suspended.contains(name))
     }
 
-    /// The DID for this number, if it is ours.
+    /// The DID or DID block for this number, if it is ours.
     #[must_use]
     pub fn number(&self, number: E164) -> Option<&Arc<Number>> {
-        self.tables.numbers().get(&number)
+        if self.has_did_blocks { self.tables.did(number) } else { self.tables.numbers().get(&number) }
     }
 
     /// Where a blocked caller can object, if a screen says so.
@@ -259,9 +263,9 @@ impl View {
         self.screening.redress.as_deref()
     }
 
-    /// The LRN of a ported number.
+    /// The routing number of a ported number.
     #[must_use]
-    pub fn lrn(&self, number: E164) -> Option<E164> {
+    pub fn lrn(&self, number: E164) -> Option<RoutingNumber> {
         self.tables.ported().get(number)
     }
 

@@ -23,9 +23,9 @@ pub struct Presented<'a> {
 /// The caller identity for the outgoing INVITE.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
-    /// User part of From; `None` for `"Anonymous" <sip:anonymous@anonymous.invalid>` (RFC 3323 §4.1).
+    /// The presentation number, for From; `None` if it is withheld or unavailable.
     pub from: Option<String>,
-    /// User part of P-Asserted-Identity; `None` for no such header.
+    /// The network number, for P-Asserted-Identity; `None` for no such header.
     pub asserted: Option<String>,
     /// The caller requests privacy, so `Privacy: id` is sent.
     pub privacy: bool,
@@ -103,6 +103,16 @@ pub fn of_origin(view: &View, origin: Origin<'_>, presented: &Presented<'_>) -> 
         }
         Origin::User(user) => identify(CallerPolicy::Owned, user.caller, presented, owned),
     };
+    // Many phones and PBXs have their login in From, and their choice of caller ID in another header.
+    let is_login = || match origin {
+        Origin::Trunk(_) => {
+            ingress.is_some_and(|it| it.caller_policy == CallerPolicy::Owned && it.username.as_deref() == Some(from))
+        }
+        Origin::User(user) => user.login() == from,
+    };
+    if identity.from.is_some() && identity.from != identity.asserted && is_login() {
+        identity.from.clone_from(&identity.asserted);
+    }
     let claimed = || [Some(presented.from), presented.asserted].into_iter().flatten();
     let extension = match origin {
         // A SIP user presents its own number or another of its account's, or else its user name.
@@ -147,11 +157,18 @@ pub fn identify(
     // A caller that may present any number but gives none wants privacy.
     let is_silent = policy == CallerPolicy::Pass && claimed.is_empty();
     let anonymous = presented.privacy || is_silent || is_anonymous(presented.from);
-    // A From that differs from the asserted identity is trusted only under the pass policy.
     let from = match policy {
-        CallerPolicy::Pass => passed(presented.from).or_else(|| number.clone()),
-        CallerPolicy::Owned | CallerPolicy::Replace => number.clone(),
+        CallerPolicy::Pass => passed(presented.from),
+        // The account may present one of its numbers on a line that has another.
+        CallerPolicy::Owned if claimed != presented.from && shown(claimed) == number => {
+            shown(presented.from).filter(|from| number.is_some() && is_owned(from))
+        }
+        CallerPolicy::Owned | CallerPolicy::Replace => None,
     };
+    let from = from.or_else(|| number.clone());
+    // The network number of an unavailable caller ID must not be shown either. Without one, nothing is private.
+    let is_unknown = policy == CallerPolicy::Pass && number.is_none() && is_unavailable(presented.from);
+    let privacy = presented.privacy || (anonymous && !is_unknown);
     // Drop a name that came with another party's number.
     let names = match policy {
         CallerPolicy::Pass => Names::All,
@@ -160,7 +177,7 @@ pub fn identify(
         }
         CallerPolicy::Owned | CallerPolicy::Replace => Names::None,
     };
-    Identity { from: from.filter(|_| !anonymous), privacy: anonymous, asserted: number, names, extension: None }
+    Identity { from: from.filter(|_| !anonymous), privacy, asserted: number, names, extension: None }
 }
 
 /// Whether a non-number user part, such as an extension, can be presented.
@@ -175,6 +192,13 @@ pub fn is_anonymous(user: &str) -> bool {
     ["anonymous", "unavailable", "unknown", "restricted", "private", "withheld"]
         .iter()
         .any(|name| name.eq_ignore_ascii_case(user))
+}
+
+/// Whether a user part says that the network has no number to present, although the caller did not withhold it.
+#[must_use]
+pub fn is_unavailable(user: &str) -> bool {
+    let user = user.strip_prefix('+').unwrap_or(user);
+    ["unavailable", "unknown"].iter().any(|name| name.eq_ignore_ascii_case(user))
 }
 
 #[cfg(test)]

@@ -5,12 +5,14 @@
 //! `112`, `*21` or a user name, is left unchanged.
 
 mod dialled;
+mod porting;
 mod written;
 
 pub use dialled::{Read, Unread};
+pub use porting::with_porting_prefix;
 
 use routing::{Origin, View};
-use schema::{Emergency, Notation};
+use schema::{Emergency, Notation, Ported};
 use std::borrow::Cow;
 
 /// The fewest digits of an international number without `+` or `00`. Anything shorter is a short code or an emergency
@@ -62,11 +64,25 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Un
         return Ok(Read::as_it_is(number));
     }
     let notation = view.notation(origin);
-    if dialled::is_service_code(number) {
+    if let Some(ported) = porting::split(view, origin, &notation, number) {
+        Ok(Read::as_it_is(&ported.number.to_string()))
+    } else if dialled::is_service_code(number) {
         dialled::service_code(number, &notation)
     } else {
         dialled::read(number, &notation)
     }
+}
+
+/// The dialled number with the porting prefix that [`called`] removes from it, if any.
+#[must_use]
+pub fn porting_prefix(view: &View, origin: Origin<'_>, dialled: &str) -> Option<Ported> {
+    let notation = view.notation(origin);
+    if !notation.has_porting_prefixes {
+        return None;
+    }
+    let (plain, rewritten) = (plain(dialled), called_by_rule(view, origin, dialled));
+    let number = rewritten.as_ref().map_or_else(|| without_own_prefix(origin, &plain), |(number, _)| number.as_str());
+    porting::split(view, origin, &notation, dialled::without_terminator(number))
 }
 
 /// The dialled number as an ingress rule rewrites it; `None` if no rule applies. A rule cannot divert an emergency call.

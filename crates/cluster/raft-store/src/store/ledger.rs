@@ -180,7 +180,9 @@ mod tests {
 
     fn ported(from: u64, rows: u64) -> Change {
         let number = |at: u64| -> E164 { format!("+44{at}").parse().expect("a number") };
-        let row = |at| Row::Ported(Ported { number: number(from + at), lrn: number(at % 7 + 100) });
+        let row = |at| {
+            Row::Ported(Ported { number: number(from + at), lrn: schema::RoutingNumber::from(number(at % 7 + 100)) })
+        };
         Change { put: (0..rows).map(row).collect(), delete: Vec::new() }
     }
 

@@ -144,7 +144,7 @@ async fn with_small_batches(dir: &Path) -> Fixture {
 }
 
 /// The routing number of all of them at a revision.
-fn lrn(revision: u64) -> schema::E164 {
+fn lrn(revision: u64) -> schema::RoutingNumber {
     format!("+{}", 1000 + revision).parse().unwrap()
 }
 

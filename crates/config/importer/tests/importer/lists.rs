@@ -44,6 +44,38 @@ fn ported_numbers_are_imported() {
 }
 
 #[test]
+fn network_codes_are_imported_with_one_warning_about_dids() {
+    let mut tables = tables_of("number = [{ number = '+4930123456', to = 'number:+4940123456' }]");
+    for warnings in [1, 0] {
+        let mut reader = Ported::new(Path::new("p.csv"), false, None);
+        reader.feed(b"number,lrn\n+33123456789,10200\n+4930123456,D123\n");
+        let mut list = reader.finish().expect("a good file");
+        list.complete(&tables);
+        assert_eq!(list.report().warnings.iter().filter(|it| it.contains("1 (first +4930123456)")).count(), warnings);
+        list.put_into(&mut tables);
+    }
+    assert_eq!(tables.ported().iter().map(|row| row.global()).collect::<Vec<_>>(), ["+3310200", "+49D123"]);
+}
+
+#[test]
+fn did_block_is_imported_and_outlasts_a_file_without_the_column() {
+    let read = |text: &str| {
+        let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());
+        reader.feed(text.as_bytes());
+        reader.finish()
+    };
+    let mut tables = Tables::default();
+    for text in ["number,to,open_length\n+49301234,user:a,yes\n", "number,to\n+49301234,user:b\n"] {
+        let mut list = read(text).expect("a good file");
+        list.complete(&tables);
+        list.put_into(&mut tables);
+        assert!(tables.did("+4930123456".parse().expect("it reads")).is_some(), "{text}");
+    }
+    let errors = read("number,to,open_length\n+4930,user:a,yes\n").expect_err("a whole city");
+    assert!(errors[0].to_string().contains("at least 6 digits"), "{errors:?}");
+}
+
+#[test]
 fn served_numbers_are_imported() {
     let read = |text: &str| {
         let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());

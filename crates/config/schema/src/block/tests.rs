@@ -1,7 +1,6 @@
 //! Blocks round-trip exactly, and any other input is rejected without a panic.
 
 use super::*;
-use crate::Prefix;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -56,9 +55,9 @@ fn in_order(prices: Vec<Price>) -> Vec<Price> {
 }
 
 fn ported() -> impl Strategy<Value = Vec<Ported>> {
-    let row = ("\\+[1-9][0-9]{2,14}", "\\+[1-9][0-9]{2,14}");
+    let row = ("\\+[1-9][0-9]{2,14}", "\\+[1-9][0-9]{2,14}|(\\+49)?[0-9A-F]{2,5}[0-9]");
     prop::collection::vec(row, 0..60).prop_map(|rows| {
-        let rows: BTreeMap<E164, E164> = rows
+        let rows: BTreeMap<E164, crate::RoutingNumber> = rows
             .iter()
             .map(|(number, lrn)| (number.parse().expect("it reads"), lrn.parse().expect("it reads")))
             .collect();

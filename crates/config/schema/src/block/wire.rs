@@ -111,6 +111,11 @@ impl<'b> Reader<'b> {
     }
 
     pub(super) fn digits(&mut self, before: Prefix) -> Read<Prefix> {
+        Prefix::of_word(self.packed(before)?.word()).ok_or(BadBlock::Damaged("it holds invalid digits"))
+    }
+
+    /// Reads digits that the caller must validate.
+    pub(super) fn packed(&mut self, before: Prefix) -> Read<Prefix> {
         let lengths = self.byte()?;
         let (kept, length) = (usize::from(lengths >> 4), usize::from(lengths & 15));
         if kept > length || kept > before.len() {
@@ -123,7 +128,7 @@ impl<'b> Reader<'b> {
             rest |= u64::from(*byte) << (56 - 8 * at);
         }
         let word = (before.first(kept).word() & !15) | rest.checked_shr(4 * kept as u32).unwrap_or(0) | length as u64;
-        Prefix::of_word(word).ok_or(BadBlock::Damaged("it holds invalid digits"))
+        Ok(Prefix::of_packed(word))
     }
 
     pub(super) fn money(&mut self) -> Read<Decimal> {

@@ -58,7 +58,8 @@ impl RowKey {
             if digits == EMPTY_PREFIX {
                 Some(Prefix::EMPTY)
             } else {
-                digits.parse().ok().filter(|_| !digits.starts_with('+'))
+                let read = if kind == Kind::Route { Prefix::of_route(digits) } else { digits.parse() };
+                read.ok().filter(|_| !digits.starts_with('+'))
             }
         };
         let moment = || second.map_or(Some(None), |text| crate::time::date(text).map(Some));

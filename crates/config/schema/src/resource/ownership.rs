@@ -173,6 +173,9 @@ impl Tables {
     }
 
     pub(super) fn account_of(&self, key: &RowKey) -> Option<Name> {
+        if let RowKey::Number(number) = key {
+            return self.did(*number)?.account.clone();
+        }
         self.get(key)?.account().cloned()
     }
 

@@ -4,11 +4,12 @@ use super::{Location, Name, Recording, is_name};
 use crate::column::field::Field;
 use crate::column::fields::Fields;
 use crate::column::output::Output;
-use crate::column::syntax::{PHONE_NUMBER, STRING, Syntax, TEXT, name_of, seconds};
+use crate::column::syntax::{FLAG, PHONE_NUMBER, STRING, Syntax, TEXT, name_of, seconds};
 use crate::column::table::{Declared, flattened, nested, table};
 use crate::column::value::{Read, Value, problem, text, words};
 use crate::column::{Refers, Section};
 use crate::digits::{E164, serde_by_text};
+use crate::routing_number::{BadRoutingNumber, RoutingNumber};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
@@ -85,6 +86,7 @@ serde_by_text!(Destination, "a destination");
 table! {
     /// A DID: a phone number hosted on this switch.
     #[section(heading = "`[[number]]`", order = &["number", "external_id", "to"])]
+    #[check(check)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Number {
         /// The DID. Must be unique.
@@ -119,10 +121,42 @@ table! {
         /// [may restore](resources.md#tokens-of-an-account). Tandem maintains it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         original_to: Option<Box<Destination>> = DESTINATION.field().boxed().optional().since(17),
+        /// Makes the DID a [block](../partners/numbers.md#did-blocks) that also has every longer number that begins
+        /// with it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        open_length: bool = FLAG.or(false).since(18),
+    }
+}
+
+fn check(row: &Number, fields: &Fields<'_, '_>) {
+    if let Some((what, hint)) = row.block_fault() {
+        fields.wrong("open_length", what, hint);
     }
 }
 
 impl Number {
+    /// The fewest digits of a block's number. A shorter one would take the calls to a whole area.
+    pub(crate) const SHORTEST_BLOCK: usize = 6;
+
+    /// Why the DID cannot have `open_length`, and how to fix that.
+    #[must_use]
+    pub fn block_fault(&self) -> Option<(&'static str, &'static str)> {
+        (self.open_length && self.number.digits().len() < Self::SHORTEST_BLOCK)
+            .then_some(("the number of a block needs at least 6 digits", "write all digits that its numbers share"))
+    }
+
+    /// Whether `number` is this DID, or lies in its block.
+    #[must_use]
+    pub fn covers(&self, number: E164) -> bool {
+        self.number == number || (self.open_length && self.number.digits().begins(number.digits()))
+    }
+
+    /// The number under which a call to `called` reaches this DID: `called` within a block, and otherwise its own.
+    #[must_use]
+    pub fn reached_as(&self, called: Option<E164>) -> E164 {
+        called.filter(|called| self.covers(*called)).unwrap_or(self.number)
+    }
+
     /// The DID's destination and its fallback destinations, each with its configuration key.
     pub fn destinations(&self) -> impl Iterator<Item = (&'static str, &Destination)> {
         let by_reason = self.by_reason.as_deref();
@@ -158,8 +192,9 @@ table! {
     pub struct Ported {
         /// The ported number.
         number: E164 = PHONE_NUMBER.required(),
-        /// Location routing number (LRN), used instead of the dialled number for the route lookup.
-        lrn: E164 = PHONE_NUMBER.required(),
+        /// The [routing number](../partners/numbers.md#routing-numbers): a location routing number (LRN) such as
+        /// `"+13035550100"`, or a network code such as `"D123"`.
+        lrn: RoutingNumber = routing_number().required(),
     }
 }
 
@@ -180,6 +215,20 @@ const DESTINATION_FORMS: &str = concat!(
     r#"`"trunk:NAME"`, `"user:NAME"`, `"number:+…"`, `"plan:NAME"`, `"group:NAME"`, "#,
     r#"`"menu:NAME"`, `"stream:NAME"` or `"announcement:NAME"`"#
 );
+
+fn routing_number() -> Field<RoutingNumber> {
+    /// In TOML, a network code has a letter, or a digit directly after its quote.
+    const OF_CODES: [&str; 16] =
+        ["A", "B", "C", "D", "E", "F", "\"0", "\"1", "\"2", "\"3", "\"4", "\"5", "\"6", "\"7", "\"8", "\"9"];
+    fn read(value: &Value<'_>) -> Read<RoutingNumber> {
+        let text = text(value)?;
+        match crate::phone::read(text).map(RoutingNumber::from).or_else(|| text.parse().ok()) {
+            Some(number) => Ok(number),
+            None => problem(value, format!("{text:?} is not a routing number"), BadRoutingNumber),
+        }
+    }
+    OF_CODES.into_iter().fold(Syntax::text("routing number", read).field(), |field, part| field.value_since(part, 18))
+}
 
 fn did_destination() -> Field<Destination> {
     DESTINATION.called("same as `to`").field().value_since("announcement:", 10).customer_may_change()

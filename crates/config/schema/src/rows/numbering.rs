@@ -6,9 +6,10 @@
 use super::{Name, words};
 use crate::column::syntax::{COUNTRY, FLAG, HOST, Syntax, keyword, linked_keyword, one_of};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, prefix, problem};
+use crate::column::value::{Read, Value, parsed, prefix, problem};
 use crate::country::Country;
 use crate::digits::{Prefix, serde_by_text};
+use crate::routing_number::PortingPrefix;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
@@ -82,6 +83,18 @@ words! {
     }
 }
 
+words! {
+    /// How the routing number of a ported number is sent.
+    Porting {
+        /// In the `rn` parameter (RFC 4694).
+        Parameter = "rn",
+        /// Before the national number.
+        Prefix = "prefix",
+        /// Not at all.
+        Omitted = "none",
+    }
+}
+
 table! {
     /// `[account.numbering]`, `[trunk.numbering]` and `[user.numbering]` set a peer's country, the formats in which it
     /// dials, and the formats in which it receives called and calling numbers. Trunks and users inherit unset keys from
@@ -121,6 +134,14 @@ table! {
             HOST.called("host").optional().unset("the registrar's domain, otherwise the node's address"),
         /// What a registered PBX receives in the Request-URI: its registered contact, or the called number.
         request_uri: Option<RequestUri> = keyword().optional().unset("the contact"),
+        /// How the peer receives the [routing number](../partners/numbers.md#sending-routing-numbers) of a ported
+        /// number.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        routing_number: Option<Porting> = keyword().optional().unset(r#"`"rn"` if unset"#).since(18),
+        /// The [network codes](../partners/numbers.md#receiving-porting-prefixes) that the peer puts before ported
+        /// numbers, such as `["10xxx"]`.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        porting_prefixes: Vec<PortingPrefix> = Syntax::text("patterns", parsed).set().since(18),
     }
 }
 

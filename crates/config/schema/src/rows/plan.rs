@@ -6,6 +6,7 @@ use crate::column::fields::Fields;
 use crate::column::syntax::{FLAG, HOURS, NAME, PER_MINUTE, PREFIX, Syntax, TEXT, keyword, name_of, range, seconds};
 use crate::column::table::{implied, table, tables};
 use crate::column::value::{Read, Value, money, one_prefix, problem, text};
+use crate::country::code_of;
 use crate::digits::Prefix;
 use crate::hours::Hours;
 use rust_decimal::Decimal;
@@ -70,8 +71,9 @@ table! {
     pub struct Route {
         /// The plan that the route belongs to.
         plan: Name = implied(),
-        /// Destination prefix. `""` is the default route.
-        prefix: Prefix = PREFIX.read_by(|value| one_prefix(value, "plan.route")).required(),
+        /// Destination prefix. `""` is the default route. It may be a
+        /// [network code](../partners/numbers.md#routing-numbers) such as `"49D123"`.
+        prefix: Prefix = route_prefix().required(),
         /// The trunks to try, in order.
         trunks: Arc<[RouteTrunk]> = tables::<RouteTrunk>("tables")
             .convert::<Arc<[RouteTrunk]>>(|trunks, _| Some(trunks.into()), |trunks| trunks.to_vec())
@@ -104,6 +106,15 @@ table! {
         /// `buy_deck`.
         hairpin: bool = FLAG.or(false),
     }
+}
+
+fn route_prefix() -> Field<Prefix> {
+    fn read(value: &Value<'_>) -> Read<Prefix> {
+        let has_country = |text: &&str| !text.starts_with('+') && code_of(Prefix::leading(text)).is_some();
+        let code = || Prefix::of_route(text(value).ok().filter(has_country)?).ok();
+        one_prefix(value, "plan.route").or_else(|problem| code().ok_or(problem))
+    }
+    ["C", "D", "E", "F"].into_iter().fold(PREFIX.read_by(read).field(), |field, digit| field.value_since(digit, 18))
 }
 
 fn routes() -> Field<Vec<Route>> {

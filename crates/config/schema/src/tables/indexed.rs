@@ -27,6 +27,8 @@ pub enum Term<'r> {
     Domain(&'r str),
     /// The account is suspended.
     Suspended,
+    /// The DID is a block.
+    OpenLength,
 }
 
 /// A row that can be looked up in a secondary index, for example by its account.
@@ -144,6 +146,7 @@ impl Indexed for Number {
         let destinations = self.destinations().map(|(_, to)| Term::LeadsTo(to));
         common(self.account.as_deref(), self.external_id.as_deref())
             .chain(destinations)
+            .chain(self.open_length.then_some(Term::OpenLength))
             .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }

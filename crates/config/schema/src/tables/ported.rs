@@ -1,6 +1,7 @@
 //! Compact storage for ported numbers: 16 bytes each, because a country has tens of millions.
 
 use crate::digits::E164;
+use crate::routing_number::RoutingNumber;
 use crate::rows::Ported;
 use crate::runs::{Entry, Runs, walk};
 
@@ -43,9 +44,9 @@ impl PortedRows {
         self.len() == 0
     }
 
-    /// The LRN of a ported number.
+    /// The routing number of a ported number.
     #[must_use]
-    pub fn get(&self, number: E164) -> Option<E164> {
+    pub fn get(&self, number: E164) -> Option<RoutingNumber> {
         self.rows.get(number).map(|row| row.lrn)
     }
 

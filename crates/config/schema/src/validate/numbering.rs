@@ -85,6 +85,7 @@ impl<'t> Rules<'t> {
         let fields = [
             ("area_code", own.area_code.is_some()),
             ("dials", own.dials.iter().any(|way| *way != Dials::E164)),
+            ("porting_prefixes", !own.porting_prefixes.is_empty()),
             ("called", is_national(own.called)),
             ("caller", is_national(own.caller)),
             ("short", own.short == Some(crate::rows::Short::E164)),

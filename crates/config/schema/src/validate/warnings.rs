@@ -54,12 +54,18 @@ impl Tables {
                 Row::Plan(row) => doubts.plan(&RowKey::Plan(row.name.clone())),
                 Row::Route(route) => doubts.prefix(&row.key(), "prefix", route.prefix),
                 Row::Rate(rate) => doubts.prefix(&row.key(), "prefix", rate.prefix),
-                Row::Trunk(row) => doubts.trunk(row),
+                // The document's row lacks the settings of its profile.
+                Row::Trunk(row) => doubts.trunk(self.trunks().get(&row.name).unwrap_or(row)),
                 Row::Screen(row) => doubts.screen(row),
                 Row::User(row) => doubts.user(row),
                 Row::Number(row) if numbers < MOST => {
                     numbers += 1;
                     doubts.number(row);
+                }
+                Row::Ported(ported) if self.did(ported.number).is_some() => {
+                    doubts.doubt("ported DID", &row.key(), "number", || {
+                        "it is also a DID, which keeps its calls; if it was ported out, delete the DID".to_owned()
+                    });
                 }
                 Row::Exchange(row) => doubts.exchange(row),
                 Row::Stream(row) => doubts.stream(row),
@@ -177,6 +183,9 @@ impl WarningKinds<'_> {
     fn trunk(&mut self, row: &Trunk) {
         let key = RowKey::Trunk(row.name.clone());
         self.callback(&key, row.location.as_deref());
+        for (field, text) in self.after.doubtful_overrides(row) {
+            self.doubt(field, &key, field, || text);
+        }
         if (1..30).contains(&row.max_call_seconds) {
             let text = format!(
                 "every call ends after {} seconds; write the maximum duration in seconds, or 0 for no limit",
@@ -292,7 +301,7 @@ impl WarningKinds<'_> {
 
     fn callback(&mut self, key: &RowKey, location: Option<&crate::Location>) {
         let Some(callback) = location.and_then(|location| location.callback) else { return };
-        if !self.after.numbers().contains_key(&callback) {
+        if self.after.did(callback).is_none() {
             self.doubt("callback", key, "location", || {
                 format!("its `callback` {callback} is not a DID, so calls from the emergency service may not arrive")
             });
@@ -312,7 +321,7 @@ impl WarningKinds<'_> {
     fn user(&mut self, row: &User) {
         self.callback(&RowKey::User(row.name.clone()), row.location.as_deref());
         let Some(caller) = row.caller else { return };
-        let owner = self.after.numbers().get(&caller).and_then(|number| number.account.clone());
+        let owner = self.after.did(caller).and_then(|number| number.account.clone());
         if let Some(owner) = owner.filter(|owner| row.account.as_ref() != Some(owner)) {
             let key = RowKey::User(row.name.clone());
             self.doubt("caller", &key, "caller", || format!("its caller ID {caller} is a number of account `{owner}`"));
@@ -324,13 +333,13 @@ impl WarningKinds<'_> {
         let stream = if let crate::Destination::Stream(name) = &row.to { self.after.streams().get(name) } else { None };
         let last = stream.and_then(|stream| stream.on_disconnect.as_ref()).unwrap_or(&row.to);
         if let (None, crate::Destination::Number(to)) = (&row.account, last)
-            && self.after.numbers().get(to).is_none()
+            && self.after.did(*to).is_none()
         {
             self.doubt("unpaid forward", &RowKey::Number(row.number), "to", || {
                 format!("no account pays for its calls to {to}; set `account`")
             });
         }
-        if !has_usual_length(row.number) {
+        if !row.open_length && !has_usual_length(row.number) {
             let key = RowKey::Number(row.number);
             self.doubt("length", &key, "number", || {
                 "it is too long for its country; leave out the 0 after the country code".to_owned()

@@ -120,6 +120,8 @@ fn numbering() -> Box<Numbering> {
         names: Some(false),
         domain: Some("sip.example.net".into()),
         request_uri: Some(RequestUri::Number),
+        routing_number: Some(schema::Porting::Prefix),
+        porting_prefixes: vec!["5xxxxx".parse().expect("it reads")],
     })
 }
 
@@ -182,7 +184,7 @@ fn trunk() -> impl Strategy<Value = Row> {
         ping_seconds: 0,
     });
     let register =
-        || Registration { registrar: "r".into(), username: "u".into(), password: "p\"\\".into(), expires: 300 };
+        || Registration { registrar: "r".into(), username: "u".into(), password: "p\"\\".into(), expires: 300, auth_username: None, transport: None };
     (name(), 0..3u32, maybe(name()), gateway, any::<bool>()).prop_map(move |(name, channels, plan, gateway, out)| {
         let ingress = plan.is_some().then(|| Ingress {
             from: vec!["10.0.0.0/8".parse().expect("it reads")],
@@ -293,6 +295,7 @@ fn row() -> impl Strategy<Value = Row> {
                 ring_seconds,
                 emergency_address,
                 original_to: None,
+                open_length: false,
                 location: None,
                 recording: None,
             }
@@ -321,7 +324,7 @@ fn row() -> impl Strategy<Value = Row> {
         };
         Row::User(row.into())
     });
-    let ported = (e164(), e164()).prop_map(|(number, lrn)| Row::Ported(Ported { number, lrn }));
+    let ported = (e164(), e164()).prop_map(|(number, lrn)| Row::Ported(Ported { number, lrn: lrn.into() }));
     let pair = prop::sample::select(vec![["EUR", "USD"], ["USD", "EUR"], ["GBP", "EUR"]]);
     let exchange = (pair, 1..3i64, maybe(0..2u64)).prop_map(|(pair, rate, since)| {
         let [from, to] = pair.map(|text| text.parse().expect("it reads"));

@@ -14,7 +14,7 @@ use crate::record::{Findings, NO_CREDIT};
 use primitives::clock::{Instant, Now};
 use rating::Role;
 use routing::{Attempt, BillTo, Missed};
-use schema::{E164, Egress, Srtp, Trunk};
+use schema::{E164, Egress, RoutingNumber, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
 use sip::session_timer::Policy;
@@ -172,6 +172,10 @@ pub(crate) struct Try {
     pub(crate) credentials: Headers,
     /// The session interval was raised after a 422.
     pub(crate) raised: bool,
+    /// The last INVITE had an ISUP body.
+    pub(crate) has_isup: bool,
+    /// The target has rejected such an INVITE with 415.
+    pub(crate) refuses_isup: bool,
     /// The target's configured SRTP policy.
     pub(crate) srtp: Srtp,
     /// The next hop rejected an offer of optional SRTP (SDES keys on plain RTP), so SRTP is now offered as mandatory.
@@ -182,9 +186,9 @@ pub(crate) struct Try {
     pub(crate) refuses_feedback: bool,
     /// The hop is connected over WebSocket but rejected DTLS-SRTP, so it is not a WebRTC client.
     pub(crate) is_plain: bool,
-    /// TCP to the hop has failed, so even a large emergency INVITE goes over UDP.
+    /// The hop has refused the INVITE over TCP, so even a large one starts on UDP.
     pub(crate) stays_on_udp: bool,
-    /// The claims that we signed in the attempt's INVITE.
+    /// The signature in the attempt's INVITE, unless it is only the caller's.
     pub(crate) signed: Option<Box<crate::record::StirRecord>>,
 }
 
@@ -234,6 +238,8 @@ impl Try {
             login: None,
             credentials: Headers::new(),
             raised: false,
+            has_isup: false,
+            refuses_isup: false,
             srtp: Srtp::Off,
             insists: false,
             offers_handshake: false,
@@ -252,7 +258,7 @@ impl Try {
     }
 
     /// The LRN from outside the tables by which the attempt is routed and rated.
-    pub(crate) fn lrn(&self) -> Option<E164> {
+    pub(crate) fn lrn(&self) -> Option<RoutingNumber> {
         let ported = self.plan.ported.filter(|ported| routing::plan::is_domestic_lrn(*ported))?;
         (self.plan.called.parse().ok() == Some(ported.number)).then_some(ported.lrn)
     }

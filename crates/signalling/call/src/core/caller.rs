@@ -113,6 +113,11 @@ impl Caller {
         self.identity.asserted.as_ref().or(self.identity.from.as_ref())?.parse().ok()
     }
 
+    /// Whether the caller ID is hidden because the caller's network had none to present, and not by the caller's choice.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.hidden && trunk::caller::is_unavailable(&self.caller_in)
+    }
+
     /// The dialled number with its LRN, if that comes from a lookup or a trusted peer.
     pub(crate) fn ported(&self) -> Option<Ported> {
         Some(Ported { lrn: self.findings.as_ref()?.lrn()?, number: self.called.parse().ok()? })

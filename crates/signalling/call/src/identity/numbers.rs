@@ -23,7 +23,7 @@ pub(crate) fn dialled(invite: &Message) -> Option<String> {
 /// our account name instead of a number.
 pub(crate) fn account_called<'a>(trunk: &'a Trunk, dialled: &str) -> Option<&'a Registration> {
     let register = trunk.egress.as_ref()?.register.as_ref()?;
-    (*trunk.name == *dialled || *register.username == *dialled).then_some(register)
+    (*trunk.name == *dialled || register.user() == dialled || *register.username == *dialled).then_some(register)
 }
 
 /// The number that `source` is calling, which is usually [`dialled`]. A carrier that we register with calls our
@@ -35,7 +35,7 @@ pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String
     let named = party.into_iter().chain(invite.to()).filter_map(|address| address.parsed_uri()?.number());
     let notation = notation(env, source);
     let number = |text: &String| translate::shown(text, &notation).and_then(|number| number.parse::<E164>().ok());
-    let numbers = named.chain([register.username.to_string()]).filter(|text| number(text).is_some());
+    let numbers = named.chain([register.user().to_owned()]).filter(|text| number(text).is_some());
     let numbers: SmallVec<[String; 3]> = numbers.collect();
     // To may hold the number of a party that forwarded the call to us.
     let served = numbers.iter().find(|text| number(text).is_some_and(|number| env.view.number(number).is_some()));
@@ -66,7 +66,9 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
     let privacy = wants_privacy(invite) || is_account && is_anonymous();
     let presented = Presented { from: &from, asserted: asserted.as_deref(), privacy, notation };
     let identity = trunk::caller::of_origin(env.view, source.origin(), &presented);
-    (asserted.filter(|_| from.is_empty()).unwrap_or(from), identity)
+    // Some carriers leave out the number and give the reason in the display name.
+    let reason = || Some(invite.from()?.display_text().to_lowercase()).filter(|it| trunk::caller::is_unavailable(it));
+    (if from.is_empty() { asserted.or_else(reason).unwrap_or(from) } else { from }, identity)
 }
 
 /// The number that an INVITE presents, before the caller ID policy is applied.

@@ -1,7 +1,7 @@
 //! The details that only some calls have, as stored in the extension blocks of checkpoints and CDRs.
 
 pub use crate::stored::{EmergencyRole, Findings};
-use schema::E164;
+use schema::RoutingNumber;
 
 impl EmergencyRole {
     /// The value in CDRs. Released values never change.
@@ -18,13 +18,13 @@ impl EmergencyRole {
 
 impl Findings {
     /// The LRN of the dialled number.
-    pub(crate) fn lrn(&self) -> Option<E164> {
-        E164::of_word(self.packed_lrn)
+    pub(crate) fn lrn(&self) -> Option<RoutingNumber> {
+        RoutingNumber::of_word(self.packed_lrn)
     }
 
     /// Records that the dialled number is ported to `lrn`, or is not ported.
-    pub(crate) fn set_lrn(&mut self, lrn: Option<E164>) {
-        (self.is_dipped, self.packed_lrn) = (true, lrn.map_or(0, |lrn| lrn.digits().word()));
+    pub(crate) fn set_lrn(&mut self, lrn: Option<RoutingNumber>) {
+        (self.is_dipped, self.packed_lrn) = (true, lrn.map_or(0, RoutingNumber::word));
     }
 
     /// The details of an attempt that transfers the call to an emergency number; `None` for any other attempt.

@@ -1,4 +1,4 @@
-//! Emergency calls: the caller's location (RFC 6442) and callback number, the transport and retries of the INVITE, and
+//! Emergency calls: the caller's location (RFC 6442) and callback number, the retries of the INVITE, and
 //! the recognition of callbacks.
 
 use crate::context::Env;
@@ -11,18 +11,15 @@ use crate::identity::source::Source;
 use crate::message::pidf::{self, Attached};
 use crate::note::Note;
 use crate::record::{EmergencyRole, Findings};
-use bytes::Bytes;
 use routing::{Plan, View};
 use schema::{E164, Location};
-use sip::{Flow, Message, Transport};
+use sip::Message;
 use std::borrow::Cow;
 use std::time::Duration;
 use trunk::Failure;
 
 /// The CDR's address of a call whose INVITE has a location, which is passed on unread.
 const SUPPLIED: &str = "caller-supplied";
-/// The largest request in bytes that is safe over UDP (RFC 3261 §18.1.1).
-const LARGEST_DATAGRAM: usize = 1300;
 
 /// Where an emergency caller is, and how to call it back.
 struct CallerSite {
@@ -183,27 +180,6 @@ pub(crate) fn omitted_headers(caller: &Caller, attempt: &Try) -> &'static [&'sta
     if has_ours || omits_location(caller, attempt) { &pidf::HEADERS } else { &[] }
 }
 
-/// Moves an emergency INVITE that is too large for UDP to TCP (RFC 3261 §18.1.1), because a firewall may drop its
-/// fragments. `number` is its transaction. Returns `None` to leave it on `flow`.
-pub(crate) fn over_tcp(
-    core: &Core,
-    env: &Env<'_>,
-    attempt: &Try,
-    number: u32,
-    flow: &Flow,
-    invite: &[u8],
-) -> Option<(Flow, Bytes)> {
-    let is_large = attempt.flags.is_emergency && flow.transport == Transport::Udp && invite.len() > LARGEST_DATAGRAM;
-    if !is_large || attempt.stays_on_udp || attempt.hops.front()?.flow.is_some() {
-        return None;
-    }
-    let local = env.locals.for_trunk(attempt.plan.target.as_origin().trunk()).at(Transport::Tcp, flow.local)?.bound;
-    let tcp = Flow::new(Transport::Tcp, local, flow.remote);
-    let [old, new] = [flow, &tcp].map(|flow| core.via(env, flow, number));
-    let at = invite.windows(old.len()).position(|window| window == old.as_bytes())?;
-    Some((tcp, [&invite[..at], new.as_bytes(), &invite[at + old.len()..]].concat().into()))
-}
-
 /// Plans the repetition of a failed emergency attempt. Reaching the emergency service matters more than the address, so
 /// each trunk is tried without the location before the call fails.
 pub(crate) fn plan_retry(core: &mut Core, attempt: &Try, failure: Failure) {
@@ -244,7 +220,8 @@ pub(crate) fn recognise_callback(env: &Env<'_>, caller: &mut Caller, invite: &Me
             && takes_emergency_calls(view, &caller.source)
     };
     let is_outside = trunk.tested().is_none() && (trunk.account.is_none() || trunk.account != did.account);
-    let is_callback = env.settings.callbacks.expects(env.now.mono, did.number) || is_marked();
+    let is_callback =
+        env.settings.callbacks.expects(env.now.mono, did.reached_as(caller.called.parse().ok())) || is_marked();
     if is_callback && is_outside && !view.is_suspended(trunk.account.as_ref()) {
         caller.findings.get_or_insert_default().set_emergency(EmergencyRole::Callback);
     }

@@ -1,5 +1,5 @@
 //! Routing numbers from peers (RFC 4694): in the caller's INVITE, and in the 3xx of a carrier or LRN server in the
-//! route.
+//! route. Also the routing number in our own INVITE.
 //!
 //! A routing number decides the route and the prices, so it is used only if the peer is trusted with it (RFC 4694 §5).
 
@@ -11,24 +11,35 @@ use crate::effect::Effect;
 use crate::note::Note;
 use crate::setup::{gate, lookups};
 use lookup::Portability;
+use routing::plan::is_domestic_lrn;
 use routing::{Attempt, Refusal, Target};
-use schema::E164;
+use schema::{E164, Ported, Porting};
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::uri::Uri;
 use sip::{Message, Name};
+use std::borrow::Cow;
+use trunk::translate;
 
-/// Stores the portability parameters of a trusted caller's INVITE.
+/// Stores the portability parameters or the porting prefix of a trusted caller's INVITE.
 pub(crate) fn read_invite(core: &mut Core, env: &Env<'_>) {
     let (Some(caller), Some(invite)) = (core.caller.as_deref_mut(), &core.invite) else { return };
-    let Some(uri) = Some(invite.uri()).filter(|uri| uri.contains(';')).and_then(Uri::parse) else { return };
-    let Ok(called) = caller.called.parse() else { return };
-    let Ok(Portability { is_dipped: true, lrn }) = Portability::of_uri(called, &uri) else { return };
-    let is_blocked = |lrn: E164| env.view.blocks_routing_number(caller.source.origin(), &lrn.to_string());
-    if gate::trusts_rn(env, &caller.source) && !lrn.is_some_and(is_blocked) {
+    let uri = Some(invite.uri()).filter(|uri| uri.contains(';')).and_then(Uri::parse);
+    let is_plain = caller.called_in.trim_start_matches('+') == caller.called.trim_start_matches('+');
+    let prefixed =
+        if is_plain { None } else { translate::porting_prefix(env.view, caller.source.origin(), &caller.called_in) };
+    if uri.is_none() && prefixed.is_none() {
+        return;
+    }
+    let Ok(number) = caller.called.parse() else { return };
+    let given = uri.and_then(|uri| Portability::of_uri(number, &uri).ok()).unwrap_or_default();
+    let lrn = given.lrn.or(prefixed.map(|ported| ported.lrn));
+    let is_blocked = |lrn| env.view.blocks_routing_number(caller.source.origin(), &Ported { number, lrn }.global());
+    if (given.is_dipped || lrn.is_some()) && gate::trusts_rn(env, &caller.source) && !lrn.is_some_and(is_blocked) {
         let findings = caller.findings.get_or_insert_default();
         findings.set_lrn(lrn);
-        findings.is_dipped_by_caller = true;
+        // The caller's parameters can be passed on unless a prefix adds to them.
+        findings.is_dipped_by_caller = lrn == given.lrn;
     }
 }
 
@@ -53,7 +64,7 @@ pub(crate) fn read_redirect(
         return Ok(());
     }
     let notation = env.view.notation(attempt.plan.target.as_origin());
-    let number = |uri: &Uri<'_>| trunk::translate::shown(&uri.number()?, &notation)?.parse::<E164>().ok();
+    let number = |uri: &Uri<'_>| translate::shown(&uri.number()?, &notation)?.parse::<E164>().ok();
     let shown = caller.number();
     let name = lookup::redirect::asserted_name(response, |uri| shown.is_some() && number(uri) == shown);
     lookups::set_name(caller, name.ok().flatten());
@@ -88,17 +99,66 @@ pub(crate) fn add_parameters(caller: &Caller, attempt: &Attempt, parameters: &mu
     {
         return;
     }
+    *parameters = dipped(caller.ported().filter(|ported| is_domestic_lrn(*ported)), parameters);
+}
+
+/// The parameters of a number that has been looked up, followed by those of `parameters` that have another subject.
+fn dipped(ported: Option<Ported>, parameters: &str) -> String {
+    let rn = ported.map(|ported| {
+        let global = ported.global();
+        // In global form, a decimal network code would be taken for an LRN.
+        if ported.lrn.as_lrn().is_none() && global.parse::<E164>().is_ok() {
+            format!(";rn={};rn-context=+{}", ported.lrn, ported.country_code())
+        } else {
+            format!(";rn={global}")
+        }
+    });
+    format!(";npdi{}{}", rn.unwrap_or_default(), without_portability(parameters))
+}
+
+fn without_portability(parameters: &str) -> String {
     let is_other = |one: &&str| !one.is_empty() && !one.split('=').next().is_some_and(gate::is_portability_parameter);
-    let others: String = parameters.split(';').filter(is_other).flat_map(|one| [";", one]).collect();
-    let lrn = known.lrn().filter(|_| caller.ported().is_none_or(routing::plan::is_domestic_lrn));
-    let rn = lrn.map(|lrn| format!(";rn={lrn}")).unwrap_or_default();
-    *parameters = format!(";npdi{rn}{others}");
+    parameters.split(';').filter(is_other).flat_map(|one| [";", one]).collect()
 }
 
 /// Like [`add_parameters`], for a forwarded or transferred number.
 pub(crate) fn add_looked_up(core: &Core, attempt: &mut Try) {
     let known = core.route.as_ref().and_then(|route| route.findings_of(&attempt.plan));
     if known.is_some_and(|known| known.is_dipped) && attempt.ported.is_empty() {
-        attempt.ported = attempt.lrn().map_or_else(|| ";npdi".into(), |lrn| format!(";npdi;rn={lrn}").into());
+        attempt.ported = dipped(attempt.lrn().and(attempt.plan.ported), "").into();
     }
+}
+
+/// The number and parameters of an attempt's Request-URI. The routing number in `known`, or else that in the tables, is
+/// written as the peer wants it.
+pub(crate) fn addressed<'a>(
+    env: &Env<'_>,
+    attempt: &'a Try,
+    known: &'a str,
+    porting: Porting,
+) -> (Cow<'a, str>, Cow<'a, str>) {
+    let number = || attempt.plan.called.split(';').next()?.parse::<E164>().ok();
+    let (called, mut parameters) = (Cow::Borrowed(&*attempt.called_out), Cow::Borrowed(known));
+    if !env.view.tables().ported().is_empty()
+        && attempt.plan.plan.is_some()
+        && !Params::new(known).has("rn")
+        && let Some(ported) = number().and_then(|number| Some(Ported { number, lrn: env.view.lrn(number)? }))
+        && is_domestic_lrn(ported)
+    {
+        parameters = dipped(Some(ported), known).into();
+    }
+    let called = match porting {
+        Porting::Parameter => return (called, parameters),
+        Porting::Omitted => called,
+        Porting::Prefix => {
+            number().and_then(|number| prefixed(&called, number, &parameters)).map_or(called, Cow::Owned)
+        }
+    };
+    (called, without_portability(&parameters).into())
+}
+
+/// `number`, as it is `written` for a peer, with the routing number in its `parameters` as a prefix.
+fn prefixed(written: &str, number: E164, parameters: &str) -> Option<String> {
+    let lrn = Portability::of_uri(number, &Uri::parse(&format!("tel:{number}{parameters}"))?).ok()?.lrn?;
+    translate::with_porting_prefix(written, Ported { number, lrn })
 }

@@ -6,17 +6,19 @@ use crate::context::Env;
 use crate::core::attempt::{Try, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::requester::Requester;
+use crate::core::large::Transports;
 use crate::core::transactions::{Client, Purpose};
-use crate::core::{Core, is_sips, peer, push_hex, reliability, trunk_rules};
+use crate::core::{Core, is_sips, peer, push_hex, reliability, sip_i, trunk_rules};
 use crate::identity::asserted::{
-    AddressRewrite, CallerDetails, Carried, assert_identity, at_host, escaped, host_of, name_before, phone_mark,
+    AddressRewrite, CallerDetails, assert_identity, at_host, escaped, host_of, name_before, phone_mark,
 };
 use crate::identity::numbers;
 use crate::input::Hop;
 use crate::message::body;
-use crate::message::topology_hiding::{TopologyHiding, home, is_trusted, keeps_signature};
+use crate::message::topology_hiding::{TopologyHiding, home, is_trusted};
 use crate::note::Note;
 use crate::setup::{emergency, gate, lookups, offer, portability, redirect, shaken};
+use bytes::Bytes;
 use routing::{Missed, Target};
 use rules::Number;
 use schema::{Egress, Identity, Notation, RequestUri, Trunk};
@@ -133,12 +135,8 @@ pub(crate) fn forward(
     let callee = attempt.callee();
     // A signature contains the caller ID, so omit it if that is withheld from this callee.
     let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);
-    details.verstat = shaken::verstat(env, &caller, invite, &callee);
-    if !signatures.is_empty() {
-        details.signature = Carried::Redirected;
-    } else if caller.stir.is_some() && keeps_signature(env, &caller, invite, &callee) {
-        details.signature = Carried::Callers;
-    }
+    shaken::add_verstat(env, &caller, invite, attempt, &mut details);
+    details.is_signed = !signatures.is_empty() || caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty());
     let omitted = emergency::omitted_headers(&caller, attempt);
     let sent = send(core, env, &caller, &details, attempt, content, |builder, host| {
         TopologyHiding::of_setup(env, &caller, invite, host, &callee).without(omitted).copy(builder, invite);
@@ -158,6 +156,9 @@ pub(crate) struct Content<'a> {
 
 /// Sends an attempt's INVITE on behalf of `caller`. `fill` adds the forwarded headers, and is given our host for their
 /// addresses.
+///
+/// The INVITE is composed from numbers and identity, and then passes through stages that each read the result of the one
+/// before. A stage that the trunk does not use must not parse it.
 pub(crate) fn send(
     core: &mut Core,
     env: &Env<'_>,
@@ -175,9 +176,10 @@ pub(crate) fn send(
     let is_same = matches!(attempt.plan.target, Target::Trunk(_)) && *attempt.plan.called == *caller.called;
     let known = if is_same && attempt.ported.is_empty() { &*details.parameters } else { &*attempt.ported };
     let to = Addressing::new(env, caller, attempt, &flow);
-    let uri = request_uri(&hop, &attempt.called_out, known, &to.notation);
+    let (called, parameters) = portability::addressed(env, attempt, known, to.notation.porting);
+    let uri = request_uri(&hop, &called, &parameters, &to.notation);
     let mut builder = hop.request(Method::Invite, &uri, core.via(env, &flow, number), content.forwards);
-    write_from(&mut builder, &to, details.from);
+    write_from(&mut builder, &to, details.from, &details.from_verstat);
     write_to(&mut builder, attempt, &to.host, &hop);
     builder.add_pieces(Name::CallId, &[&attempt.call_id]);
     builder.add_cseq(attempt.seq, Method::Invite.token());
@@ -190,21 +192,30 @@ pub(crate) fn send(
     let location = emergency::attach(env, core.caller.as_deref().unwrap_or(caller), attempt, plain);
     location.iter().for_each(|location| location.add_headers(&mut builder));
     let (content_type, body) = location.as_ref().map_or(plain, |with| (&with.content_type, &with.body));
-    shaken::sign(core, env, caller, details, attempt, &mut builder);
     Core::sign(env, &mut builder, Name::UserAgent);
     for (name, value) in &attempt.credentials {
         builder.add(*name, value);
     }
-    let bytes = trunk_rules::sent_invite(core, caller, attempt, builder.finish_with(content_type, body))?;
-    let (flow, bytes) = emergency::over_tcp(core, env, attempt, number, &flow, &bytes).unwrap_or((flow, bytes));
+    let bytes = builder.finish_with(content_type, body);
+    let bytes = trunk_rules::sent_invite(core, caller, attempt, bytes)?;
+    let bytes = sip_i::sent_invite(core, env, caller, attempt, bytes)?;
+    let bytes = shaken::sign(core, env, caller, details, attempt, bytes)?;
+    transmit(core, env, attempt, (hop, flow), number, bytes);
+    Ok(())
+}
+
+/// Starts the transaction of an attempt's final INVITE, whose branch ends in `number`.
+fn transmit(core: &mut Core, env: &Env<'_>, attempt: &mut Try, (hop, flow): (Hop, Flow), number: u32, bytes: Bytes) {
     let mut client = Client::new(env, number, Method::Invite, attempt.side(), flow, bytes.clone());
+    let trunk = attempt.plan.target.as_origin().trunk().filter(|_| hop.flow.is_none());
+    client.transports = Transports::new(env, trunk, &flow, &bytes, attempt.stays_on_udp);
     client.purpose = Purpose::Setup;
     client.attempt = attempt.number;
+    client.is_sip_i = attempt.has_isup && sip_i::mode(attempt.plan.target.trunk()) == schema::Isup::Generate;
     client.outline = client.outline.proving(!attempt.credentials.is_empty());
     attempt.client = number;
     core.note(Note::Calling { attempt: attempt.number, gateway: hop.gateway });
     core.begin(client, bytes);
-    Ok(())
 }
 
 /// Whose addresses a request has, and how its recipient wants them written.
@@ -247,11 +258,11 @@ fn with_number(contact: &str, called: &str) -> String {
 
 /// Writes the From header. For a carrier that does not read the caller ID there, the header holds our account name, as
 /// in our REGISTER.
-pub(crate) fn write_from(builder: &mut Builder, to: &Addressing<'_>, display: &str) {
+pub(crate) fn write_from(builder: &mut Builder, to: &Addressing<'_>, display: &str, verstat: &str) {
     let Addressing { caller, attempt, host, notation } = to;
     let tag = &attempt.tag;
-    let account = attempt.egress().and_then(Egress::credentials);
-    if let Some((username, _)) = account.filter(|_| !notation.reads(Identity::From)) {
+    let account = attempt.egress().and_then(Egress::account_name);
+    if let Some(username) = account.filter(|_| !notation.reads(Identity::From)) {
         return builder.add_pieces(Name::From, &["<sip:", &escaped(username), "@", host, ">;tag=", tag]);
     }
     match shown_to(caller, attempt) {
@@ -259,7 +270,11 @@ pub(crate) fn write_from(builder: &mut Builder, to: &Addressing<'_>, display: &s
             let name = name_of(caller, display, notation);
             let number = written_caller(attempt, number, notation);
             let (user, mark) = (escaped(&number), phone_mark(&number));
-            builder.add_pieces(Name::From, &[&name, "<sip:", &user, "@", host, mark, ">;tag=", tag]);
+            builder.add_pieces(Name::From, &[&name, "<sip:", &user, verstat, "@", host, mark, ">;tag=", tag]);
+        }
+        // 3GPP TS 23.003 §13.7. A callee that rejects anonymous calls still takes these.
+        None if caller.is_unavailable() => {
+            builder.add_pieces(Name::From, &["\"Unavailable\" <sip:unavailable@unknown.invalid>;tag=", tag]);
         }
         None => builder.add_pieces(Name::From, &["\"Anonymous\" <sip:anonymous@anonymous.invalid>;tag=", tag]),
     }

@@ -29,6 +29,7 @@ mod lookups;
 mod memory;
 mod menu_media;
 mod menus;
+mod numbers;
 mod offers;
 mod own;
 mod partners;

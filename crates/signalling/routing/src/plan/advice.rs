@@ -226,6 +226,8 @@ impl Buyers {
         let (decks, every) = (chain.decks(), self.rates(view) / most.max(1) + 1);
         let spread = decks.iter().flat_map(|deck| deck.sample(every)).map(|price| price.prefix);
         let routes = self.routes.iter().copied().filter(|route| !route.is_empty());
+        // No number begins with the letters of a network code.
+        let routes = routes.filter(|route| !route.symbols().any(|symbol| symbol.is_ascii_alphabetic()));
         let below = routes.clone().flat_map(|route| decks.iter().flat_map(move |deck| deck.codes_below(route)));
         spread.chain(routes.chain(below).take(most)).collect()
     }

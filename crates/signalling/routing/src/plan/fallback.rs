@@ -72,7 +72,7 @@ pub(crate) fn stands_in(
     let first = E164::dialled(dialled).and_then(|number| view.number(number)).or(failed.forwarded_by.as_ref())?;
     let [from, to] = [failed, next].map(|attempt| {
         let mut search = Search::new(view, attempt);
-        search.through_number(first);
+        search.through_number(first, first.reached_as(E164::dialled(dialled)));
         search.found
     });
     let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (from, to)));
@@ -123,12 +123,12 @@ impl<'s> Search<'s> {
         has_step
     }
 
-    fn through_number(&mut self, row: &Number) {
-        if self.way.len() == MAX_CHAIN || self.way.iter().any(|(number, _)| *number == row.number) || !self.step() {
+    fn through_number(&mut self, row: &Number, reached: E164) {
+        if self.way.len() == MAX_CHAIN || self.way.iter().any(|(number, _)| *number == reached) || !self.step() {
             return;
         }
         for (branch, destination) in branches(self.view, row) {
-            self.way.push((row.number, branch));
+            self.way.push((reached, branch));
             self.follow(row, destination);
             self.way.pop();
         }
@@ -138,7 +138,9 @@ impl<'s> Search<'s> {
     fn follow(&mut self, row: &Number, destination: &Destination) {
         let (view, attempt) = (self.view, self.attempt);
         let is_end = match destination {
-            Destination::Number(number) if let Some(next) = view.number(*number) => return self.through_number(next),
+            Destination::Number(number) if let Some(next) = view.number(*number) => {
+                return self.through_number(next, *number);
+            }
             Destination::Group(name) if attempt.member.as_ref().is_some_and(|member| member.group == *name) => true,
             Destination::Group(name) => {
                 let Some(group) = view.tables().groups().get(name) else { return };
@@ -158,7 +160,7 @@ impl<'s> Search<'s> {
             Destination::Stream(name) => attempt.target.stream() == Some(name),
             Destination::Announcement(name) => attempt.target.announcement() == Some(name),
             Destination::Plan(name) => {
-                *attempt.called == *row.number.to_string() && attempt.plan.as_ref() == Some(name)
+                attempt.called.parse().is_ok_and(|called| row.covers(called)) && attempt.plan.as_ref() == Some(name)
             }
             Destination::Number(number) => *attempt.called == *number.to_string(),
         };

@@ -28,23 +28,27 @@ pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> Small
     let Some(last) = &attempt.forwarded_by else { return found };
     let first = E164::dialled(dialled).and_then(|number| view.number(number));
     // An extension leads to the DID of its user.
-    if follow(view, first.unwrap_or(last), attempt, &mut found, MAX_CHAIN, &mut { MAX_NUMBERS }) {
+    let first = first.unwrap_or(last);
+    let reached = first.reached_as(E164::dialled(dialled).filter(|it| first.covers(*it)).or_else(|| attempt.did()));
+    if follow(view, (&**first, reached), attempt, &mut found, MAX_CHAIN, &mut { MAX_NUMBERS }) {
         return found;
     }
     // The tables have changed since planning, or a called party redirected the call.
     found.clear();
-    if *attempt.called != *last.number.to_string() {
-        found.push(Forwarder { number: last.number, on_failure: false, missed: None });
+    let number = last.reached_as(Some(reached));
+    if *attempt.called != *number.to_string() {
+        found.push(Forwarder { number, on_failure: false, missed: None });
     }
     found
 }
 
-/// Whether the path to the attempt passes through this DID. If so, the forwarding DIDs on it are added to `found`.
+/// Whether the path to the attempt passes through this DID, called as `reached`. If so, the forwarding DIDs on it are
+/// added to `found`.
 ///
 /// `numbers` is the remaining budget of DIDs to examine, the same as in planning.
 fn follow(
     view: &View,
-    row: &Number,
+    (row, reached): (&Number, E164),
     attempt: &Attempt,
     found: &mut SmallVec<[Forwarder; 1]>,
     left: usize,
@@ -53,17 +57,21 @@ fn follow(
     let Some(rest) = numbers.checked_sub(1) else { return false };
     *numbers = rest;
     for (branch, destination) in branches(view, row) {
-        let next = if let Destination::Number(number) = destination { view.number(*number) } else { None };
+        let next = if let Destination::Number(number) = destination {
+            view.number(*number).map(|next| (&**next, *number))
+        } else {
+            None
+        };
         let leads = match next {
             Some(next) => left > 0 && follow(view, next, attempt, found, left - 1, numbers),
-            None => is_end(view, row, destination, attempt),
+            None => is_end(view, (row, reached), destination, attempt),
         };
         if leads {
             let on_failure = branch != Branch::To || is_groups_fallback(view, row, destination, attempt);
-            let leaves = next.is_none() && *attempt.called != *row.number.to_string();
+            let leaves = next.is_none() && *attempt.called != *reached.to_string();
             if on_failure || leaves || matches!(destination, Destination::Number(_)) {
                 let missed = if let Branch::When(missed) = branch { Some(missed) } else { None };
-                found.push(Forwarder { number: row.number, on_failure, missed });
+                found.push(Forwarder { number: reached, on_failure, missed });
             }
             return true;
         }
@@ -79,22 +87,22 @@ fn is_groups_fallback(view: &View, row: &Number, destination: &Destination, atte
 }
 
 /// Whether an attempt results from this destination of a DID.
-fn is_end(view: &View, row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
+fn is_end(view: &View, (row, reached): (&Number, E164), destination: &Destination, attempt: &Attempt) -> bool {
     let is_led = attempt.forwarded_by.as_ref().is_some_and(|by| by.number == row.number);
     let calls = |number: E164| *attempt.called == *number.to_string();
     is_led
         && match destination {
             Destination::Trunk(name) => {
-                calls(row.number)
+                calls(reached)
                     && attempt.plan.is_none()
                     && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
             }
             Destination::User(name) => {
-                calls(row.number) && matches!(&attempt.target, super::Target::User(user) if user.name == *name)
+                calls(reached) && matches!(&attempt.target, super::Target::User(user) if user.name == *name)
             }
-            Destination::Stream(name) => calls(row.number) && attempt.target.stream() == Some(name),
-            Destination::Announcement(name) => calls(row.number) && attempt.target.announcement() == Some(name),
-            Destination::Plan(name) => calls(row.number) && attempt.plan.as_ref() == Some(name),
+            Destination::Stream(name) => calls(reached) && attempt.target.stream() == Some(name),
+            Destination::Announcement(name) => calls(reached) && attempt.target.announcement() == Some(name),
+            Destination::Plan(name) => calls(reached) && attempt.plan.as_ref() == Some(name),
             Destination::Number(number) => calls(*number),
             // A menu's choice is not known here, so it is taken to lead anywhere.
             Destination::Menu(_) => true,

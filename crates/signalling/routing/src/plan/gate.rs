@@ -9,7 +9,7 @@ use crate::view::View;
 use primitives::clock::Wall;
 use rating::{Quote, Role};
 use schema::tables::Term;
-use schema::{Destination, E164, Name, Number, Ported, Prefix, Trunk};
+use schema::{Destination, Name, Number, Ported, Prefix, Trunk};
 use std::sync::Arc;
 
 /// Emergency numbers that need no price and no active account even if no screen lists them, so that a gap in the tables
@@ -58,7 +58,7 @@ pub(super) fn screen_ported(
     caller: CallerId,
     at: Wall,
 ) -> Result<(), Refusal> {
-    check_blocklists(view, trunk, ported.lrn.digits())?;
+    check_blocklists(view, trunk, ported.route_digits())?;
     let deck = view.deck_name(payer).and_then(|deck| view.tables().deck_chain(deck)).filter(|deck| deck.has_closed());
     match deck.map(|deck| view.quote(&deck, (ported.number.digits(), false), caller.network(), at)) {
         Some(Quote::Closed(_)) => Err(Refusal::DeniedCalled("price list")),
@@ -69,8 +69,8 @@ pub(super) fn screen_ported(
 /// Whether an LRN is in the country of its number. Numbers are not ported abroad, so any other LRN is wrong.
 #[must_use]
 pub fn is_domestic_lrn(ported: Ported) -> bool {
-    let country = |number: E164| (schema::country::code_of(number.digits()), fraud::is_caribbean(number.digits()));
-    country(ported.number) == country(ported.lrn)
+    let country = |digits: Prefix| (schema::country::code_of(digits), fraud::is_caribbean(digits));
+    country(ported.number.digits()) == country(ported.route_digits())
 }
 
 /// Rejects a destination that a fraud incident or the paying account's sell deck blocks. Also rejects one without a rate
@@ -125,7 +125,8 @@ pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
 /// The destination to which the owner of a DID diverts it. The number that calls are diverted to keeps its own.
 pub(super) fn diversion<'v>(view: &'v View, row: &Number) -> Option<&'v Destination> {
     let to = view.account(owner(view, row)?)?.divert.as_ref()?;
-    (*to != Destination::Number(row.number)).then_some(to)
+    let target = if let Destination::Number(number) = to { view.number(*number) } else { None };
+    target.is_none_or(|target| target.number != row.number).then_some(to)
 }
 
 /// The charges for reaching a DID: that of the carrier which delivers the call on `ingress`, and that of the DID's
@@ -157,7 +158,7 @@ pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &Called) -
         return view.trunk(name).map(|trunk| &**trunk);
     }
     let owner = owner(view, row).filter(|_| !matches!(row.to, Destination::User(_)))?;
-    let next = called.number.filter(|number| *number != row.number).and_then(|number| view.number(number));
+    let next = called.number.and_then(|number| view.number(number)).filter(|next| next.number != row.number);
     if next.is_some_and(|next| self::owner(view, next) == Some(owner)) {
         return None;
     }

@@ -69,7 +69,8 @@ pub(crate) fn onward(
     to: &Destination,
 ) -> Result<Plan, Refusal> {
     let row = view.number(answered.number).ok_or(Refusal::UnknownNumber)?;
-    let mut planner = Planner { is_redirect: true, ..Planner::new(view, query, caller) };
+    let mut planner =
+        Planner { is_redirect: true, reached: Some(answered.number), ..Planner::new(view, query, caller) };
     planner.requests.push(answered.payer.clone());
     let led = Led { by: Some(row), ..Led::default() };
     let outcome = planner.check_owner(row).and_then(|()| planner.lead_to(row, to, led));
@@ -113,6 +114,8 @@ struct Planner<'a> {
     /// The caller's country, if configured.
     country: Option<Country>,
     plan: Plan,
+    /// The number that is being routed, which is longer than that of its DID in a block.
+    reached: Option<E164>,
     chain: SmallVec<[E164; MAX_CHAIN]>,
     /// The number of DIDs examined.
     numbers: u32,
@@ -145,6 +148,7 @@ impl<'a> Planner<'a> {
             is_calling_back: false,
             country: view.notation(query.origin).country,
             plan: Plan::default(),
+            reached: None,
             chain: SmallVec::new(),
             numbers: 0,
             rows: SmallVec::new(),
@@ -177,12 +181,16 @@ impl<'a> Planner<'a> {
         if self.hints.is_callback
             && let Some(row) = E164::dialled(dialled).and_then(|number| view.number(number))
         {
+            self.reached = E164::dialled(dialled);
             return self.call_back(row);
         }
         if view.is_suspended(self.query.origin.account()) && !gate::is_well_known_emergency(dialled) {
             return Err(Refusal::Suspended);
         }
-        if view.screening().blocks_caller(Prefix::leading(self.query.caller)) {
+        // A trusted network screens the presentation numbers of its own customers.
+        let shown = self.caller.presentation().filter(|_| !self.query.origin.trunk().is_some_and(Trunk::is_trusted));
+        let is_blocked = |caller: Prefix| view.screening().blocks_caller(caller);
+        if is_blocked(Prefix::leading(self.query.caller)) || shown.map(E164::digits).is_some_and(is_blocked) {
             return Err(self.blocked("caller not allowed"));
         }
         if let Some(user) = view.user_in(self.query.origin.account().map(|name| &**name), dialled) {
@@ -193,7 +201,11 @@ impl<'a> Planner<'a> {
         }
         // Calls within an account are exempt from these two, and so is an emergency number that no screen lists.
         if !gate::is_well_known_emergency(dialled) {
-            if self.query.caller.parse().is_ok_and(|caller| view.tables().dno().contains(caller)) {
+            if shown
+                .into_iter()
+                .chain(self.query.caller.parse::<E164>())
+                .any(|caller| view.tables().dno().contains(caller))
+            {
                 return Err(self.blocked("caller is on the do-not-originate list"));
             }
             if view.screening().blocks_as_invalid(self.query.caller) {
@@ -203,7 +215,8 @@ impl<'a> Planner<'a> {
         let called = Called::parse(dialled)?;
         // This also holds for a call to one of our DIDs.
         gate::screen(view, self.query.origin.trunk(), &called)?;
-        match called.routed_number().and_then(|number| view.number(number)) {
+        self.reached = called.routed_number();
+        match self.reached.and_then(|number| view.number(number)) {
             Some(row) => {
                 self.plan.number = Some(row.clone());
                 self.through_number(row, None)
@@ -222,7 +235,8 @@ impl<'a> Planner<'a> {
     fn call_colleague(&mut self, colleague: ExtensionOwner<'a>, dialled: &Arc<str>) -> Result<(), Refusal> {
         match colleague {
             ExtensionOwner::User(name) => {
-                let number = self.view.user(name).and_then(|user| self.view.number(user.caller?));
+                self.reached = self.view.user(name).and_then(|user| user.caller);
+                let number = self.reached.and_then(|number| self.view.number(number));
                 match number.filter(|row| matches!(&row.to, Destination::User(user) if user == name)) {
                     Some(row) => {
                         self.plan.number = Some(row.clone());
@@ -324,7 +338,8 @@ impl<'a> Planner<'a> {
     /// Plans `to`, then the DID's fallback destinations. Some may fail to plan while others succeed.
     fn through_number(&mut self, row: &'a Arc<Number>, ring_seconds: Option<u32>) -> Result<(), Refusal> {
         self.numbers += 1;
-        if self.chain.len() == MAX_CHAIN || self.chain.contains(&row.number) || self.numbers > MAX_NUMBERS {
+        let reached = row.reached_as(self.reached);
+        if self.chain.len() == MAX_CHAIN || self.chain.contains(&reached) || self.numbers > MAX_NUMBERS {
             self.note(false, || (format!("number {}", row.number), String::new(), Refusal::Loop.to_string()));
             return Err(Refusal::Loop);
         }
@@ -337,7 +352,7 @@ impl<'a> Planner<'a> {
         let payer = &self.requests[0];
         let is_new = |new: &BillTo| payer.chain().all(|old| (old.role, &old.number) != (new.role, &new.number));
         self.inbound.extend(inbound.into_iter().flatten().filter(is_new));
-        self.chain.push(row.number);
+        self.chain.push(reached);
         if self.member.is_none() {
             self.plan.number.get_or_insert_with(|| row.clone());
         }
@@ -368,6 +383,7 @@ impl<'a> Planner<'a> {
     }
 
     fn lead_to(&mut self, row: &'a Arc<Number>, destination: &Destination, led: Led<'_>) -> Result<(), Refusal> {
+        let reached = row.reached_as(self.reached);
         let text = |number: E164| -> Arc<str> { number.to_string().into() };
         match destination {
             Destination::Group(_) | Destination::Menu(_) | Destination::Announcement(_) | Destination::Stream(_)
@@ -382,23 +398,22 @@ impl<'a> Planner<'a> {
             Destination::Trunk(trunk) => {
                 let trunk = self.view.trunk(trunk).ok_or(Refusal::NoRoute)?;
                 self.check_trunk(trunk, None, Prefix::EMPTY, led)?;
-                self.push_known(trunk, &text(row.number), None, Prefix::EMPTY, led);
+                self.push_known(trunk, &text(reached), None, Prefix::EMPTY, led);
                 Ok(())
             }
-            Destination::User(user) => self.push_user(user, &text(row.number), led),
+            Destination::User(user) => self.push_user(user, &text(reached), led),
             Destination::Announcement(name) => {
                 let trunk = Trunk::of_announcement(name, gate::owner(self.view, row).cloned());
-                self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
+                self.push(Target::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
                 Ok(())
             }
             Destination::Stream(name) => {
                 let trunk = Trunk::of_stream(name, gate::owner(self.view, row).cloned());
-                self.push(Target::Trunk(trunk.into()), &text(row.number), None, Prefix::EMPTY, led);
+                self.push(Target::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
                 Ok(())
             }
-            Destination::Plan(plan) => self.forward(row, row.number, |planner, text| {
-                planner.by_plan(plan, text, &Called::of_number(row.number), led)
-            }),
+            Destination::Plan(plan) => self
+                .forward(row, reached, |planner, text| planner.by_plan(plan, text, &Called::of_number(reached), led)),
             Destination::Number(number) => {
                 let called = Called::of_number(*number);
                 gate::screen(self.view, gate::home_trunk(self.view, row, &called), &called).inspect_err(|refusal| {
@@ -427,7 +442,9 @@ impl<'a> Planner<'a> {
             let deck = gate::forwarding_deck(self.view, row, owner, &Called::of_number(number));
             self.request(owner.clone(), text.clone(), deck);
         }
+        let before = self.reached.replace(number);
         let planned = onward(self, &text);
+        self.reached = before;
         self.requests.truncate(depth);
         planned
     }
@@ -439,7 +456,7 @@ impl<'a> Planner<'a> {
         let Origin::Trunk(from) = self.query.origin else { return false };
         if trunk.name == from.name {
             // A call that is forwarded to another number does not come back.
-            return led.by.is_none_or(|row| Some(row.number) == called.number);
+            return led.by.is_none_or(|row| called.number.is_some_and(|number| row.covers(number)));
         }
         let is_own = led.by.is_none() && from.account.is_some() && from.account == trunk.account;
         let sells = || trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());

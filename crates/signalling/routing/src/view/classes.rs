@@ -111,7 +111,10 @@ impl View {
     /// The state of a North American number, by its LRN if it is ported.
     pub(crate) fn state_of(&self, number: Prefix) -> Option<Label> {
         let number = E164::of_word(number.word()).filter(|_| country::is_valid_caller(number))?;
-        let (_, state) = self.classes.states.longest(self.lrn(number).unwrap_or(number).digits())?;
+        let (_, state) = self
+            .classes
+            .states
+            .longest(self.lrn(number).and_then(schema::RoutingNumber::as_lrn).unwrap_or(number).digits())?;
         Some(self.classes.state_names[state as usize])
     }
 

@@ -9,7 +9,7 @@ use rating::{Basis, Charge, Deal, Quote, Role, Tariff, covering_bundle, exchange
 use schema::digits::Prefix;
 use schema::qualifier::Label;
 use schema::tables::DeckChain;
-use schema::{CallClass, Name, Ported, Trunk};
+use schema::{CallClass, Name, Ported, RoutingNumber, Trunk};
 
 /// The details of a call that determine its rates.
 #[derive(Clone, Copy, Debug)]
@@ -64,8 +64,8 @@ impl<'a> Sale<'a> {
 }
 
 impl View {
-    /// The LRN of `number`: that in `ported`, or else that in the tables.
-    pub(crate) fn routing_number(&self, number: schema::E164, ported: Option<Ported>) -> Option<schema::E164> {
+    /// The routing number of `number`: that in `ported`, or else that in the tables.
+    pub(crate) fn routing_number(&self, number: schema::E164, ported: Option<Ported>) -> Option<RoutingNumber> {
         let ported = ported.filter(|ported| ported.number == number && is_domestic_lrn(*ported));
         ported.map(|ported| ported.lrn).or_else(|| self.lrn(number))
     }
@@ -75,7 +75,9 @@ impl View {
     pub(crate) fn rated_digits(&self, called: &Called, ported: Option<Ported>) -> (Prefix, bool) {
         match called.number {
             Some(number) => {
-                (self.routing_number(number, ported).unwrap_or(number).digits(), called.kind == Kind::Short)
+                // A network code does not show whether the number is fixed, mobile or premium.
+                let lrn = self.routing_number(number, ported).and_then(RoutingNumber::as_lrn);
+                (lrn.unwrap_or(number).digits(), called.kind == Kind::Short)
             }
             None => (called.digits, true),
         }

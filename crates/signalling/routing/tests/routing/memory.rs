@@ -123,14 +123,14 @@ fn a_ported_number_weighs_at_most_twenty_four_bytes_with_the_view() {
         weight(SOME, || {
             let mut tables = Tables::default();
             (0..SOME).map(order).for_each(|at| {
-                tables.put(Row::Ported(Ported { number: number(at), lrn: number(at % 100) }));
+                tables.put(Row::Ported(Ported { number: number(at), lrn: number(at % 100).into() }));
             });
             let view = View::build(&tables, 1);
             (tables, view)
         })
     };
     let ((tables, view), in_order) = fill(|at| at);
-    assert_eq!((tables.ported().len() as u64, view.lrn(number(5))), (SOME, Some(number(5))));
+    assert_eq!((tables.ported().len() as u64, view.lrn(number(5))), (SOME, Some(number(5).into())));
     let (_, in_no_order) = fill(shuffled);
     assert!(in_order <= 17.0, "{in_order} bytes a number put in order");
     assert!(in_no_order <= 24.0, "{in_no_order} bytes a number put in no order");

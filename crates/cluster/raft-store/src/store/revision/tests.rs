@@ -44,7 +44,7 @@ fn rate(deck: &str, number: u64, initial: u32) -> Row {
 
 fn ported(number: u64, lrn: u64) -> Row {
     let of = |number: u64| -> E164 { format!("+{}", 44_700_000_000 + number).parse().expect("a number") };
-    Row::Ported(Ported { number: of(number), lrn: of(lrn) })
+    Row::Ported(Ported { number: of(number), lrn: schema::RoutingNumber::from(of(lrn)) })
 }
 
 fn tables(rows: impl IntoIterator<Item = Row>) -> Tables {

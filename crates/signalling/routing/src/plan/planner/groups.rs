@@ -78,7 +78,13 @@ impl<'a> Planner<'a> {
             return planned;
         }
         let trunk = Trunk::of_menu(name, gate::owner(self.view, row).cloned());
-        self.push(Target::Trunk(trunk.into()), &row.number.to_string().into(), None, Prefix::EMPTY, led);
+        self.push(
+            Target::Trunk(trunk.into()),
+            &row.reached_as(self.reached).to_string().into(),
+            None,
+            Prefix::EMPTY,
+            led,
+        );
         if self.query.explain {
             self.explain_options(menu);
         }

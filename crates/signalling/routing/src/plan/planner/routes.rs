@@ -8,7 +8,7 @@ use crate::plan::{BillTo, Origin, Query, Refusal, gate, openings};
 use crate::quality::{Standing, destination, explores};
 use crate::view::PlanIndex;
 use rust_decimal::Decimal;
-use schema::digits::{E164, Prefix};
+use schema::digits::Prefix;
 use schema::tables::Opening;
 use schema::{Currency, Order, Ported, RouteTrunk, Trunk};
 use smallvec::SmallVec;
@@ -16,6 +16,11 @@ use std::sync::Arc;
 
 /// Minimum prefix length of a non-default route for a short number. Shorter prefixes are country codes.
 const SHORTEST: usize = 3;
+
+/// Whether a route that matches a network code was written for it, and not for numbers that begin with the same digits.
+fn names_network(route: Prefix, code: Ported) -> bool {
+    route.symbols().any(|symbol| symbol.is_ascii_alphabetic()) || route.symbols().eq(code.global().bytes().skip(1))
+}
 
 impl<'a> Planner<'a> {
     /// Routes by the longest prefix with a route for this time and caller, even if none of its trunks can be tried.
@@ -30,10 +35,11 @@ impl<'a> Planner<'a> {
         if self.plan.lrn.is_none() {
             self.plan.lrn = lrn;
         }
-        if let Some((number, lrn)) = called.number.zip(lrn) {
+        let ported = called.number.zip(lrn).map(|(number, lrn)| Ported { number, lrn });
+        if let Some(ported @ Ported { number, lrn }) = ported {
             let (view, Query { origin, at, .. }) = (self.view, *self.query);
             let trunk = led.by.map_or(origin.trunk(), |row| gate::home_trunk(view, row, called));
-            let verdict = gate::screen_ported(view, trunk, self.requester(), Ported { number, lrn }, self.caller, at);
+            let verdict = gate::screen_ported(view, trunk, self.requester(), ported, self.caller, at);
             verdict.inspect_err(|refusal| {
                 self.note(false, || (format!("number {number}"), format!("LRN {lrn}"), refusal.to_string()));
             })?;
@@ -48,8 +54,12 @@ impl<'a> Planner<'a> {
         if led.by.is_none() && !self.hints.route.is_empty() {
             return self.by_chosen_route(index, text, called);
         }
-        let digits = lrn.map_or(called.digits, E164::digits);
-        for (prefix, openings) in index.matches(digits) {
+        let digits = lrn.and_then(|lrn| lrn.as_lrn()).map_or(called.digits, |lrn| lrn.digits());
+        let code = ported.filter(|ported| ported.lrn.as_lrn().is_none());
+        let of_code = code.into_iter().flat_map(|code| {
+            index.matches(code.route_digits()).filter(move |(prefix, _)| names_network(*prefix, code))
+        });
+        for (prefix, openings) in of_code.chain(index.matches(digits)) {
             if !self.is_meant(prefix, called) {
                 let why = || match called.kind {
                     Kind::ServiceCode => {

@@ -13,7 +13,7 @@ impl<'a> Planner<'a> {
     /// user. A suspended account therefore receives the call, but cannot forward it.
     pub(super) fn call_back(&mut self, row: &'a Arc<Number>) -> Result<(), Refusal> {
         if self.view.sell_deck_of(self.query.origin).is_some() {
-            gate::screen(self.view, self.query.origin.trunk(), &Called::of_number(row.number))?;
+            gate::screen(self.view, self.query.origin.trunk(), &Called::of_number(row.reached_as(self.reached)))?;
             self.authorize_on_net(row)?;
         }
         self.plan.number = Some(row.clone());
@@ -31,14 +31,19 @@ impl<'a> Planner<'a> {
     /// Plans the trunk or SIP user that a DID leads to, if any, even if it is out of service.
     fn call_own_destination(&mut self, row: &'a Arc<Number>) -> Result<(), Refusal> {
         let view = self.view;
-        let next = |row: &&'a Arc<Number>| if let Destination::Number(to) = row.to { view.number(to) } else { None };
-        let is_last = |row: &&'a Arc<Number>| matches!(row.to, Destination::Trunk(_) | Destination::User(_));
-        let Some(last) = std::iter::successors(Some(row), next).take(MAX_CHAIN).find(is_last) else { return Ok(()) };
+        let next = |(row, _): &(&'a Arc<Number>, Option<schema::E164>)| {
+            if let Destination::Number(to) = row.to { Some((view.number(to)?, Some(to))) } else { None }
+        };
+        let mut chain = std::iter::successors(Some((row, self.reached)), next).take(MAX_CHAIN);
+        let last = chain.find(|(row, _)| matches!(row.to, Destination::Trunk(_) | Destination::User(_)));
+        let Some((last, reached)) = last else { return Ok(()) };
+        let before = std::mem::replace(&mut self.reached, reached);
         let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
         self.inbound.extend(inbound.into_iter().flatten());
         self.is_calling_back = true;
         let planned = self.lead_to(last, &last.to, Led { by: Some(last), ..Led::default() });
         self.is_calling_back = false;
+        self.reached = before;
         self.inbound.clear();
         planned
     }
