@@ -50,6 +50,8 @@ pub struct Cdr {
     pub headers: String,
     #[serde(default)]
     pub recording: String,
+    #[serde(default)]
+    pub identity: String,
 }
 
 impl Cdr {

@@ -207,6 +207,7 @@ impl Line {
         self.text(&charge_terms::written(row, sold, true));
         self.text(&charge_terms::written(row, bought, false));
         self.text(&row.extension.findings.as_ref().map(|it| it.linked_calls.join(" ")).unwrap_or_default());
+        self.text(row.extension.stir.as_deref().map_or("", |stir| &stir.identity));
     }
 
     /// Appends the columns from `sell_destination` to `buy_connect_fee`.

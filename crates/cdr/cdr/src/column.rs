@@ -122,6 +122,7 @@ columns! {
     SellTerms "sell_terms" Json,
     BuyTerms "buy_terms" Json,
     LinkedCalls "linked_calls" Text,
+    Identity "identity" Text,
 }
 
 impl Column {

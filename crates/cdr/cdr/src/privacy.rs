@@ -33,8 +33,8 @@ impl Cdr {
         self.get(Column::IngressCallId).is_empty() && self.erased(|number| number == ERASED).is_some()
     }
 
-    /// A copy with `x` for the last characters of each number, and without users, names, addresses, SIP Call-IDs and
-    /// recorded headers.
+    /// A copy with `x` for the last characters of each number, and without users, names, addresses, SIP Call-IDs,
+    /// signatures and recorded headers.
     #[must_use]
     pub fn masked(&self) -> Self {
         let hide = |number: &str| {
@@ -65,8 +65,8 @@ fn replace(
 ) -> Cdr {
     // A user agent may put its number or address into the Call-ID.
     let mut changes = vec![(Column::IngressCallId, String::new()), (Column::EgressCallId, String::new())];
-    // A recorded header may hold the number or name of either party.
-    changes.push((Column::Headers, String::new()));
+    // A recorded header may hold the number or name of either party, and a signature holds both numbers.
+    changes.extend([Column::Headers, Column::Identity].map(|column| (column, String::new())));
     let sides = [(caller, &CALLER[..], Column::IngressUser), (called, &CALLED[..], Column::EgressUser)];
     for (_, numbers, user) in sides.into_iter().filter(|(is_hidden, ..)| *is_hidden) {
         let known = numbers.iter().filter(|column| !row.get(**column).is_empty());
@@ -105,6 +105,14 @@ fn replace(
 mod tests {
     use super::*;
     use crate::{Fact, Filter};
+
+    #[test]
+    fn signature_is_removed_with_a_number() {
+        let row = Cdr::default().with(&[(Column::CalledIn, "+442079460000"), (Column::Identity, "a.b.c")]);
+        for hidden in [row.masked(), row.erased(|number| number == "+442079460000").unwrap()] {
+            assert_eq!(hidden.get(Column::Identity), "");
+        }
+    }
 
     #[test]
     fn caller_named_erased_is_not_an_erased_party() {

@@ -208,6 +208,7 @@ fn facts(cx: &Cx, first: &Cdr, last: &Cdr) -> Markup {
         ("Verification", html! { (last.get(Column::Verstat)) }),
         ("Origination ID", mono(Column::Origid)),
         ("Signer's certificate", mono(Column::X5u)),
+        ("Identity header", mono(Column::Identity)),
     ])
 }
 
