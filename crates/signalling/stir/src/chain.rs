@@ -1,27 +1,31 @@
 //! Matches a request's PASSporTs to the call: the checks of RFC 8224 §6.2 that need no certificate.
 
 use crate::failure::Failure;
-use crate::passport::{Malformed, Passport};
+use crate::passport::Passport;
 use primitives::clock::Wall;
 use std::time::Duration;
 
 /// The most Identity headers that are read. Each may cost a download and a signature check.
 const MAX_HEADERS: usize = 8;
+/// The most sequences of PASSporTs that are examined, since diversions can be combined in many orders.
+const MAX_PATHS: usize = 16;
 /// The age allowed for a PASSporT that a fresh one diverts, because a call may be transferred late (RFC 8946 §4.2).
 const DIVERTED_AGE: Duration = Duration::from_secs(3 * 3600);
 
 /// What a request says about its call.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
-    /// The number in P-Asserted-Identity, or else in From.
+    /// The caller's number.
     pub caller: &'a str,
-    /// The number in the Request-URI.
-    pub called: &'a str,
-    /// The number in To.
-    pub to: &'a str,
+    /// The number in the Request-URI, in each form that may be signed, such as with and without a porting prefix.
+    pub called: &'a [&'a str],
+    /// The same for the number in To.
+    pub to: &'a [&'a str],
+    /// The time in the Date header, if there is one.
+    pub date: Option<Wall>,
     /// When the request arrived.
     pub at: Wall,
-    /// How far from `at` the newest PASSporT's time may be.
+    /// How far from `at` the Date and the newest PASSporT's time may be.
     pub max_age: Duration,
 }
 
@@ -29,12 +33,44 @@ pub struct Call<'a> {
 #[derive(Debug, Default)]
 pub struct Passports<'a> {
     all: Vec<Passport<'a>>,
-    has_malformed: bool,
+    /// Why other headers could not be read.
+    unread: Option<Failure>,
 }
 
 /// A SHAKEN PASSporT and the diversions that lead from it to the called number. The signatures are not yet checked.
 #[derive(Debug)]
 pub struct Chain<'a>(pub(crate) Vec<&'a Passport<'a>>);
+
+impl<'a> Chain<'a> {
+    /// The SHAKEN PASSporT, whose claims hold if the chain is verified.
+    #[must_use]
+    pub fn shaken(&self) -> &'a Passport<'a> {
+        self.0[0]
+    }
+
+    fn newest(&self) -> &'a Passport<'a> {
+        self.0[self.0.len() - 1]
+    }
+
+    fn check(&self, call: &Call<'_>) -> Result<(), Failure> {
+        if !self.newest().calls(call.called) {
+            let is_for_to = self.newest().calls(call.to);
+            return Err(if is_for_to {
+                Failure::Retargeted
+            } else {
+                Failure::Invalid("signature is for another callee")
+            });
+        }
+        let age = |time: Wall| Duration::from_secs((time.0 / 1000).abs_diff(call.at.0 / 1000));
+        // A forwarder may leave the Date of the original call.
+        let oldest = if self.0.len() > 1 { DIVERTED_AGE } else { call.max_age };
+        let mut times = self.0.iter().map(|passport| passport.issued()).chain(call.date);
+        if age(self.newest().issued()) > call.max_age || times.any(|time| age(time) > oldest) {
+            return Err(Failure::Stale);
+        }
+        Ok(())
+    }
+}
 
 impl<'a> Passports<'a> {
     /// Reads the values of a request's Identity headers.
@@ -43,7 +79,7 @@ impl<'a> Passports<'a> {
         for identity in identities.take(MAX_HEADERS) {
             match Passport::parse(identity) {
                 Ok(passport) => read.all.extend(passport),
-                Err(Malformed) => read.has_malformed = true,
+                Err(failure) => read.unread = Some(read.unread.unwrap_or(failure).or(failure)),
             }
         }
         read
@@ -55,57 +91,63 @@ impl<'a> Passports<'a> {
         self.all.iter().find(|passport| passport.claims.div.is_none())
     }
 
-    /// The first SHAKEN PASSporT whose `orig` is `caller`, an E.164 number without `+`.
-    #[must_use]
-    pub fn shaken_for(&self, caller: &str) -> Option<&Passport<'a>> {
-        self.all.iter().find(|passport| passport.claims.div.is_none() && passport.claims.orig.tn == caller)
+    /// The SHAKEN PASSporTs whose `orig` is `caller`.
+    pub fn shaken_for(&self, caller: &str) -> impl Iterator<Item = &Passport<'a>> {
+        self.of(caller).filter(|passport| passport.claims.div.is_none())
     }
 
-    /// The number that the PASSporTs lead to, unless they lead to `called`. It is the `div` of a further diversion.
-    #[must_use]
-    pub fn diverted_from(&self, called: &str) -> Option<&str> {
-        let last = self.follow(self.shaken()?, called).pop().filter(|last| !last.calls(called))?;
-        last.claims.dest.tn.first().map(String::as_str)
+    /// The `div` PASSporTs whose `orig` is `caller`.
+    pub fn diversions_for(&self, caller: &str) -> impl Iterator<Item = &Passport<'a>> {
+        self.of(caller).filter(|passport| passport.claims.div.is_some())
     }
 
-    /// The PASSporTs that vouch for `call`.
+    fn of(&self, caller: &str) -> impl Iterator<Item = &Passport<'a>> {
+        self.all.iter().filter(move |passport| !caller.is_empty() && passport.claims.orig.tn == caller)
+    }
+
+    /// The numbers that the PASSporTs of `caller` lead to, the farthest first; empty if they lead to `called`. Each can
+    /// be the `div` of a further diversion.
+    #[must_use]
+    pub fn diverted_from(&self, caller: &str, called: &[&str]) -> Vec<&str> {
+        let paths = self.paths(caller);
+        if paths.iter().any(|path| path.newest().calls(called)) {
+            return Vec::new();
+        }
+        paths.iter().rev().flat_map(|path| &path.newest().claims.dest.tn).map(String::as_str).collect()
+    }
+
+    /// The chains that vouch for `call`, at least one. One with valid signatures suffices (RFC 8224 §6.2.1).
     ///
     /// # Errors
-    /// Fails if there are none, or if they are for other numbers or another time.
-    pub fn chain(&self, call: &Call<'_>) -> Result<Chain<'_>, Failure> {
-        let absent =
-            if self.has_malformed { Failure::Invalid("Identity header is malformed") } else { Failure::Unsigned };
-        let shaken = self.shaken().ok_or(absent)?;
-        if call.caller.is_empty() || shaken.claims.orig.tn != call.caller {
-            return Err(Failure::Invalid("signature is for another caller"));
+    /// Fails if there is no readable PASSporT, or if all are for other numbers or another time.
+    pub fn chains(&self, call: &Call<'_>) -> Result<Vec<Chain<'_>>, Failure> {
+        let mut paths = self.paths(call.caller);
+        let mut failure = self.unread.unwrap_or(Failure::Unsigned);
+        if paths.is_empty() && self.shaken().is_some() {
+            return Err(Failure::Invalid("signature is for another caller").or(failure));
         }
-        let chain = self.follow(shaken, call.called);
-        let newest = chain.last().copied().unwrap_or(shaken);
-        if !newest.calls(call.called) {
-            let is_for_to = chain.iter().any(|passport| passport.calls(call.to));
-            return Err(if is_for_to {
-                Failure::Retargeted
-            } else {
-                Failure::Invalid("signature is for another callee")
-            });
+        if paths.iter().any(|path| path.newest().calls(call.called)) {
+            paths.retain(|path| path.newest().calls(call.called));
         }
-        let age = |passport: &Passport<'_>| Duration::from_secs(passport.claims.iat.abs_diff(call.at.0 / 1000));
-        if age(newest) > call.max_age || chain.iter().any(|passport| age(passport) > DIVERTED_AGE) {
-            return Err(Failure::Stale);
-        }
-        Ok(Chain(chain))
+        paths.retain(|path| path.check(call).inspect_err(|own| failure = own.or(failure)).is_ok());
+        if paths.is_empty() { Err(failure) } else { Ok(paths) }
     }
 
-    /// Follows the diversions from `first` until one leads to `called`, or none is left.
-    fn follow<'s>(&'s self, first: &'s Passport<'a>, called: &str) -> Vec<&'s Passport<'a>> {
-        let (mut chain, mut last) = (vec![first], first);
-        let mut unused: Vec<_> = self.all.iter().collect();
-        while !last.calls(called)
-            && let Some(next) = unused.iter().position(|next| next.diverts(last))
-        {
-            last = unused.remove(next);
-            chain.push(last);
+    /// Each SHAKEN PASSporT of `caller`, alone and with each sequence of diversions that continues it; shortest first.
+    fn paths(&self, caller: &str) -> Vec<Chain<'_>> {
+        let mut paths: Vec<Chain<'_>> = self.shaken_for(caller).map(|shaken| Chain(vec![shaken])).collect();
+        let mut done = 0;
+        while done < paths.len() {
+            for next in &self.all {
+                let path = &paths[done];
+                let is_used = path.0.iter().any(|used| used.identity() == next.identity());
+                if paths.len() < MAX_PATHS && next.diverts(path.newest()) && !is_used {
+                    let longer = path.0.iter().copied().chain([next]).collect();
+                    paths.push(Chain(longer));
+                }
+            }
+            done += 1;
         }
-        chain
+        paths
     }
 }

@@ -13,7 +13,7 @@ pub enum Failure {
     /// The PASSporT is malformed, forged, or made for another call.
     #[error("{0}")]
     Invalid(&'static str),
-    /// The PASSporT's time is too far from ours.
+    /// The PASSporT's time or the Date header is too far from our time.
     #[error("signature is stale")]
     Stale,
     /// The signer's certificate could not be obtained.
@@ -37,6 +37,27 @@ impl Failure {
         }
     }
 
+    /// The reason phrase for [`Self::code`]; empty for the code's usual one.
+    #[must_use]
+    pub const fn phrase(self) -> &'static str {
+        if matches!(self, Self::Stale) { "Stale Date" } else { "" }
+    }
+
+    /// The failure to report for a request whose headers fail in both ways. It is 436 only if all of them fail so (RFC
+    /// 8224 §6.2.2), and a signature that may be valid outweighs invalid ones (§6.2.1).
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        let rank = |failure: Self| match failure {
+            Self::Unsigned => 0,
+            Self::Unavailable => 1,
+            Self::Invalid(_) => 2,
+            Self::Stale => 3,
+            Self::Untrusted(_) => 4,
+            Self::Retargeted => 5,
+        };
+        if rank(other) > rank(self) { other } else { self }
+    }
+
     /// Whether there was nothing to verify, as opposed to a signature that failed.
     #[must_use]
     pub const fn is_unsigned(self) -> bool {
@@ -44,7 +65,7 @@ impl Failure {
     }
 }
 
-/// A fault in a configured file, worded to follow the file's name.
+/// A fault in a configured file or a downloaded list, worded to follow its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unusable {
     /// The private key is unreadable, not P-256, or not that of the certificate.
@@ -59,4 +80,19 @@ pub enum Unusable {
     /// A revocation list is unreadable.
     #[error("is not a certificate revocation list in PEM or DER; copy it again")]
     Crl,
+    /// A CRL was not signed by the issuer that it names.
+    #[error("has a wrong signature; copy it again, or add its issuer's new certificate to `list_signers`")]
+    Signature,
+    /// No trusted certificate that may sign a list has signed it.
+    #[error("is not signed by a trusted signer; add the certificate of its signer to `list_signers`")]
+    UnknownSigner,
+    /// A list of CAs has expired, or a CRL is dated in the future.
+    #[error("has expired or is not valid yet; check its publisher and this node's clock")]
+    NotCurrent,
+    /// A list would replace a newer one, or an unsigned list a signed one.
+    #[error("is older than the one in use, or is no longer signed; check its publisher")]
+    Superseded,
+    /// A delta CRL would replace a complete one.
+    #[error("is a delta CRL; name the complete one")]
+    Delta,
 }

@@ -1,6 +1,7 @@
 //! Signing and verification with a CA made for each test. `tests/peers/stir.rs` checks against another implementation.
 
 mod authority;
+mod passports;
 
 use authority::{Authority, NOW, SPC, URL};
 use primitives::clock::Wall;
@@ -12,7 +13,8 @@ const CALLER: &str = "12025550111";
 const CALLED: &str = "13035550122";
 const FORWARDED: &str = "14045550133";
 const ORIGID: &str = "123e4567-e89b-42d3-a456-426614174000";
-const CALL: Call<'_> = Call { caller: CALLER, called: CALLED, to: CALLED, at: NOW, max_age: Duration::from_secs(60) };
+const CALL: Call<'_> =
+    Call { caller: CALLER, called: &[CALLED], to: &[CALLED], date: None, at: NOW, max_age: Duration::from_secs(60) };
 
 const fn seconds(offset: i64) -> Wall {
     Wall(NOW.0.saturating_add_signed(offset * 1000))
@@ -28,7 +30,9 @@ fn trusting() -> (Service, Key, Authority) {
 }
 
 fn verify(service: &Service, identities: &[&str], call: &Call<'_>) -> Result<(), Failure> {
-    service.verify(&Passports::parse(identities.iter().copied()).chain(call)?, call.at)
+    let passports = Passports::parse(identities.iter().copied());
+    let chains = passports.chains(call)?;
+    chains.iter().map(|chain| service.verify(chain, call.at)).reduce(Result::or).expect("there is a chain")
 }
 
 fn shaken(key: &Key) -> String {
@@ -42,8 +46,8 @@ fn signature_passes_only_for_its_numbers_and_its_time() {
     let code = |call| verify(&service, &[&identity], &call).map_err(Failure::code);
     assert_eq!(code(CALL), Ok(()));
     assert_eq!(code(Call { caller: FORWARDED, ..CALL }), Err(438));
-    assert_eq!(code(Call { called: FORWARDED, to: FORWARDED, ..CALL }), Err(438));
-    assert_eq!(code(Call { called: FORWARDED, ..CALL }), Err(428), "replayed with the signed number in To");
+    assert_eq!(code(Call { called: &[FORWARDED], to: &[FORWARDED], ..CALL }), Err(438));
+    assert_eq!(code(Call { called: &[FORWARDED], ..CALL }), Err(428), "replayed with the signed number in To");
     let at = |offset| code(Call { at: seconds(offset), ..CALL });
     assert_eq!([-61, -60, 60, 61].map(at), [Err(403), Ok(()), Ok(()), Err(403)]);
     assert_eq!(verify(&service, &[], &CALL), Err(Failure::Unsigned));
@@ -56,8 +60,7 @@ fn no_change_of_a_signed_byte_passes() {
     for at in (0..identity.find('>').unwrap()).step_by(3) {
         let mut changed = identity.clone().into_bytes();
         changed[at] = if changed[at] == b'A' { b'Q' } else { b'A' };
-        let is_parameter_name = (identity.find(';').unwrap() + 1..identity.find('<').unwrap()).contains(&at);
-        assert_eq!(verify(&service, &[&String::from_utf8(changed).unwrap()], &CALL).is_ok(), is_parameter_name, "{at}");
+        assert!(verify(&service, &[&String::from_utf8(changed).unwrap()], &CALL).is_err(), "{at}");
         assert!(verify(&service, &[&identity[..at]], &CALL).is_err(), "cut at {at}");
     }
 }
@@ -68,7 +71,7 @@ fn diversions_lead_from_the_signed_number_to_the_called_one() {
     let (identity, later) = (shaken(&key), seconds(600));
     let first = key.div(CALLER, "15055550144", NOW, CALLED);
     let second = key.div(CALLER, FORWARDED, later, "15055550144");
-    let call = Call { called: FORWARDED, to: FORWARDED, at: later, ..CALL };
+    let call = Call { called: &[FORWARDED], to: &[FORWARDED], at: later, ..CALL };
     assert_eq!(verify(&service, &[&second, &identity, &first], &call), Ok(()), "in any order, and late");
     assert!(verify(&service, &[&identity, &second], &call).is_err(), "a link is missing");
     assert_eq!(verify(&service, &[&first, &second], &call), Err(Failure::Unsigned));
@@ -80,9 +83,11 @@ fn diversions_lead_from_the_signed_number_to_the_called_one() {
     let (other, pem) = authority.issue(8, Some(SPC), 2040);
     let forged = Key::from_pem(other.as_bytes(), pem.as_bytes(), URL).unwrap().div(CALLER, FORWARDED, later, CALLED);
     assert_eq!(verify(&service, &[&identity, &forged], &call), Err(Failure::Invalid("signature is wrong")));
+    assert_eq!(verify(&service, &[&identity, &forged, &first, &second], &call), Ok(()), "one valid chain suffices");
 
     let passports = Passports::parse([&*identity, &first].into_iter());
-    assert_eq!((passports.diverted_from(FORWARDED), passports.diverted_from(CALLED)), (Some("15055550144"), None));
+    assert_eq!(passports.diverted_from(CALLER, &[FORWARDED]), ["15055550144", CALLED]);
+    assert!(passports.diverted_from(CALLER, &[CALLED]).is_empty());
 }
 
 #[test]
@@ -111,7 +116,7 @@ fn cached_certificate_outlasts_an_outage_but_not_a_revocation() {
     let (service, key, authority) = trusting();
     let identity = shaken(&key);
     let passports = Passports::parse([&*identity].into_iter());
-    let chain = passports.chain(&CALL).unwrap();
+    let chain = passports.chains(&CALL).unwrap().remove(0);
     let is_missing = |offset| !service.missing(&chain, seconds(offset)).is_empty();
     assert_eq!([3599, 3600].map(is_missing), [false, true]);
     assert_eq!(service.store(&URL.into(), None, seconds(3600)), Err(Failure::Unavailable));
@@ -169,7 +174,9 @@ fn figure_signing_and_verifying() {
     // A call reads its headers three times: for the CDR, to find missing certificates, and to verify.
     let verifying = median(|| {
         let parse = || Passports::parse([&*identity].into_iter());
-        assert!(parse().shaken().is_some() && service.missing(&parse().chain(&CALL).unwrap(), NOW).is_empty());
+        assert!(
+            parse().shaken().is_some() && service.missing(&parse().chains(&CALL).unwrap().remove(0), NOW).is_empty()
+        );
         assert_eq!(verify(&service, &[&identity], &CALL), Ok(()));
     });
     println!("signing: {signing:?}, verifying with a cached chain: {verifying:?}");
