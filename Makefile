@@ -4,7 +4,7 @@ SHELL := /bin/sh
 ENV := . scripts/build-env
 ARGS ?=
 
-.PHONY: help soak console fuzz run test test-long variations timing kernel qemu api network sinks siprec incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help soak console fuzz run test test-long variations timing kernel qemu api network sinks siprec stir incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -29,6 +29,7 @@ help:
 	@echo 'make speech        score speech through each codec pair between real user agents, with PESQ'
 	@echo 'make sinks         test the ClickHouse and Kafka sinks, and a database outage of minutes'
 	@echo 'make siprec        record a call with Kamailio and rtpengine while its site is killed'
+	@echo 'make stir          pass a signed call through the STIR/SHAKEN verifier of Kamailio'
 	@echo 'make incidents     replay a night of incidents against Prometheus, and print what was reported and how soon'
 	@echo 'make cluster       run the long cluster tests: 100 rounds at a trunk limit, rolling restarts, S3 with MinIO'
 	@echo 'make week          keep pjsua2, baresip and Linphone calls on hold for ten minutes'
@@ -61,7 +62,7 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = variations timing deploy-check kernel qemu api console network sinks siprec incidents cluster week soak load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = variations timing deploy-check kernel qemu api console network sinks siprec stir incidents cluster week soak load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
@@ -164,6 +165,11 @@ siprec:
 	@scripts/install build test bench
 	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
 	cargo test --workspace --test start --test peers -- --ignored --nocapture siprec:: $(ARGS)
+
+stir:
+	@scripts/install build test stir
+	@$(ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	cargo test --workspace --test start --test peers -- --ignored --nocapture stir::kamailio:: $(ARGS)
 
 # The cluster tests that are too long for `make test`. `--test start` builds the executable.
 cluster:

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use tests::audio::{self, G711};
 use tests::capture::tshark;
 use tests::handset::Options;
+use tests::kamailio::Kamailio;
 use tests::process::{Process, holds_within, report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::{Cluster, Handset, Lab, Tool, has};
@@ -19,16 +20,6 @@ const CALLEE: u8 = 20;
 const RECORDER: u8 = 30;
 /// The tones of the caller and the callee, in hertz.
 const TONES: [u32; 2] = [500, 1_000];
-
-/// A running Kamailio. It has child processes, so it must be stopped rather than killed.
-struct Kamailio(Process);
-
-impl Drop for Kamailio {
-    fn drop(&mut self) {
-        self.0.signal("TERM");
-        holds_within(WAIT, || !self.0.runs());
-    }
-}
 
 fn start_recorder(lab: &Lab) -> (Kamailio, Process) {
     let ip = lab.host(RECORDER);
@@ -45,13 +36,7 @@ fn start_recorder(lab: &Lab) -> (Kamailio, Process) {
     wait_until("rtpengine responds", WAIT, || responds(22_222, "1 d7:command4:pinge"));
 
     let text = include_str!("siprec/kamailio.cfg").replace("RECORDER_IP", &ip.to_string());
-    let mut command = Command::new("/usr/sbin/kamailio");
-    command.args(["-DD", "-E", "-f"]).arg(lab.write("kamailio.cfg", &text)).arg("-Y").arg(lab.dir());
-    let kamailio = Kamailio(Process::start(&mut command, lab.dir(), "kamailio"));
-    let from = probe.local_addr().expect("a bound socket");
-    let options = tests::datagram::request("OPTIONS", &ip.to_string(), from, "ready");
-    assert!(holds_within(WAIT, || responds(PORT, &options)), "{}", kamailio.0.output());
-    (kamailio, rtpengine)
+    (Kamailio::start(lab, ip, &text), rtpengine)
 }
 
 /// The audio of each RTP stream in rtpengine's capture, by SSRC.

@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod datagram;
 pub mod disk;
 pub mod handset;
+pub mod kamailio;
 pub mod lab;
 pub mod need;
 pub mod network;
