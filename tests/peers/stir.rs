@@ -1,5 +1,6 @@
 //! STIR/SHAKEN against `secsipidx`, and the blocking of callers, with the examples of the manual as the tables.
 
+mod kamailio;
 mod provider;
 
 use base64::Engine as _;
@@ -60,9 +61,15 @@ impl<'lab> Exchange<'lab> {
         let (sip, id) = (self.node.sip(), format!("call-{}.", self.calls.replace(self.calls.get() + 1)));
         let message = |method| {
             let text = request(method, &sip, from.address(), &id).replace("+442071230000", &format!("+{caller}"));
+            let text = if headers.starts_with("To:") {
+                text.replace(&format!("To: <sip:441234@{sip}>\r\n"), "")
+            } else {
+                text
+            };
+            let text = text.replace("Content-Length", &format!("{headers}Content-Length"));
             text.replace("sip:441234@", &format!("sip:+{called}@"))
         };
-        from.send(&sip, message("INVITE").replace("Content-Length", &format!("{headers}Content-Length")).as_bytes());
+        from.send(&sip, message("INVITE").as_bytes());
         let mut outcome = Outcome { invites: Vec::new(), response: String::new() };
         wait_until("the final response", SOON, || {
             for peer in [&self.pbx, &self.carrier] {
@@ -145,7 +152,7 @@ fn us_carrier_gets_signatures_that_secsipidx_accepts() {
             json!([level, caller, [outside]])
         );
         let rows = us.search("--call-id", payload["origid"].as_str().expect("an origid"));
-        assert!(rows.len() == 1 && rows[0]["attestation"] == level, "{rows:?}");
+        assert!(rows.len() == 1 && rows[0]["attestation"] == level && rows[0]["identity"] == identity, "{rows:?}");
         assert_eq!(us.search("--attestation", level), rows);
     }
 
@@ -155,10 +162,16 @@ fn us_carrier_gets_signatures_that_secsipidx_accepts() {
     let [original, div] = outcome.identities()[..] else { panic!("{outcome:#?}") };
     assert!(original == signed && div.ends_with(";ppt=div") && !outcome.invite().contains("verstat"), "{outcome:#?}");
     assert_eq!(json!([claims(div)["div"]["tn"], claims(div)["dest"]["tn"]]), json!([forwarding, [outside]]));
+    assert!(outcome.invite().contains(&format!("To: <sip:+{forwarding}@")), "{outcome:#?}");
+    let rows = us.search("--call-id", claims(original)["origid"].as_str().expect("an origid"));
+    assert_eq!(rows[0]["identity"], format!("{original}, {div}"));
     let returned = provider.sign("peer", &url, stranger, own, "");
     assert_eq!(claims(us.call(&us.pbx, stranger, outside, &[&returned]).identities()[1])["div"]["tn"], own);
     let in_transit = provider.sign("peer", &url, stranger, outside, "");
     assert_eq!(us.call(&us.pbx, stranger, outside, &[&in_transit]).identities(), [&in_transit]);
+    let retargeted = format!("To: <tel:+{outside}>\r\nIdentity: {in_transit}\r\n");
+    let outcome = us.call_with(&us.pbx, (stranger, "15055550144"), &retargeted, BUSY);
+    assert!(outcome.invite().contains(&format!("To: <sip:+{outside}@")), "{outcome:#?}");
 
     let claimed = format!("P-Asserted-Identity: <tel:+{stranger};verstat=TN-Validation-Passed>\r\n");
     for (headers, verstat) in [
@@ -229,6 +242,50 @@ fn french_carrier_delivers_only_what_secsipidx_signed_properly() {
     let outcome = france.call(&france.pbx, caller, other, &[&good]);
     let [identity] = outcome.identities()[..] else { panic!("{outcome:#?}") };
     assert!(provider.accepts(identity) && claims(identity)["attest"] == "A" && claims(identity)["orig"]["tn"] == did);
+}
+
+#[test]
+fn one_valid_signature_over_from_with_a_fresh_date_passes_in_france() {
+    if !has(Tool::Secsipidx) {
+        return;
+    }
+    let lab = Lab::shared();
+    let provider = Provider::new(&lab);
+    let france = Exchange::start(&lab, example(2), true);
+    let (caller, network, did, ported) = ("33639980001", "33639980002", "33199001234", "3310200199001234");
+    let url = |name| provider.repository.url(name);
+    let good = provider.sign("peer", &url("peer"), caller, did, " -orig-id valid");
+    let passed = format!("From: <sip:+{caller};verstat=TN-Validation-Passed-B@");
+
+    let forged = provider.sign("stir", &url("peer"), caller, did, " -a A");
+    let [absent, silent] = ["absent", "silent"].map(|name| provider.sign("peer", &url(name), caller, did, ""));
+    let outcome = france.call(&france.carrier, caller, did, &[&forged, &absent, &good]);
+    assert!(outcome.invite().contains(&passed), "{outcome:#?}");
+    let row = &france.search("--call-id", "valid")[0];
+    assert_eq!(json!([row["attestation"], row["identity"]]), json!(["B", good]));
+    assert_eq!(france.call(&france.carrier, caller, did, &[&absent, &forged]).code(), "438");
+    assert_eq!(france.call(&france.carrier, caller, did, &[&format!("{silent}, {good}")]).code(), "486");
+    assert_eq!(provider.repository.requests("silent"), 0);
+
+    let with = |header: &str, identity: &str| {
+        france.call_with(&france.carrier, (caller, did), &format!("{header}\r\nIdentity: {identity}\r\n"), BUSY)
+    };
+    let asserted = format!("P-Asserted-Identity: <tel:+{network}>");
+    let outcome = with(&asserted, &good);
+    assert!(outcome.invite().contains(&passed) && outcome.invite().matches("verstat").count() == 1, "{outcome:#?}");
+    assert_eq!(with(&asserted, &provider.sign("peer", &url("peer"), network, did, "")).code(), "438");
+
+    let own = france.call(&france.pbx, did, caller, &[]);
+    let now = own.invite().lines().find(|line| line.starts_with("Date: ")).expect("a signed call has a Date");
+    assert_eq!(with(now, &good).code(), "486");
+    for date in ["Date: Sat, 13 Nov 2010 23:29:00 GMT", "Date: today"] {
+        assert!(with(date, &good).response.starts_with("SIP/2.0 403 Stale Date\r\n"), "{date}");
+    }
+
+    for signed in [ported, did] {
+        let identity = provider.sign("peer", &url("peer"), caller, signed, "");
+        assert!(france.call(&france.carrier, caller, ported, &[&identity]).invite().contains(&passed), "{signed}");
+    }
 }
 
 #[test]

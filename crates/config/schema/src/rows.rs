@@ -54,7 +54,7 @@ pub use fee::{Bundle, Coverage, Fee, FeeUnit};
 pub use fraud::{Detector, Fraud, FraudAction, FraudLimit, FraudPeriod};
 pub use ingress::{CallerPolicy, Ingress};
 pub use inheritance::{Inheritance, Unmerged};
-pub use interconnect::{EarlyMedia, Hold, Isup, LateOffer, Login, Prack};
+pub use interconnect::{EarlyMedia, ForwardingHeader, Hold, Isup, LateOffer, Login, Prack, Preconditions};
 pub use invoicing::Invoicing;
 pub use location::{CivicPart, Location};
 pub use lookup::{Lookup, LookupCalls, LookupFallback, LookupResult, LookupServer};

@@ -3,16 +3,21 @@
 //! A [`Service`] holds a node's signing keys, the CAs that it trusts and the certificates that it has validated. It
 //! fetches nothing: it names the URLs that it lacks, and is given their contents. Numbers are digits without `+`.
 
+mod certificate;
 mod chain;
 mod failure;
 mod key;
+mod list;
 mod passport;
+mod path;
 mod service;
+mod signature;
 mod trust;
 
 pub use chain::{Call, Chain, Passports};
 pub use failure::{Failure, Unusable};
 pub use key::{Key, origid};
-pub use passport::{Passport, is_x5u};
+pub use list::{List, ListKind};
+pub use passport::{Passport, is_other_type, is_x5u};
 pub use service::Service;
 pub use trust::Trust;

@@ -31,6 +31,16 @@ words! {
     }
 }
 
+words! {
+    /// The header whose number a signature covers, if both have one.
+    SignedCaller {
+        /// P-Asserted-Identity, as in SHAKEN.
+        Asserted = "asserted",
+        /// From, as in France.
+        From = "from",
+    }
+}
+
 table! {
     /// The trunk's [STIR/SHAKEN](../partners/stir-shaken.md) policy.
     #[section(heading = "`[trunk.stir]`")]
@@ -47,13 +57,27 @@ table! {
         /// [Verifies](../partners/stir-shaken.md#verification) calls from the trunk. `mark` rejects none,
         /// `reject_invalid` those that fail, and `require` also unsigned ones.
         verify: Verification = keyword().or(Stir::DEFAULT.verify),
-        /// How far the time in a signature may be from the node's clock.
+        /// How far the Date header and the time in a signature may be from the node's clock.
         max_age_seconds: u32 = seconds(1..=3600).or(Stir::DEFAULT.max_age_seconds),
+        /// The caller's number that is signed and verified if From and P-Asserted-Identity differ. If unset,
+        /// `asserted`. France uses `from`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        orig: Option<SignedCaller> = keyword().optional().since(18),
+        /// Whether the `verstat` in calls to the trunk has the verified attestation, as in `TN-Validation-Passed-B`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        verstat_attestation: bool = FLAG.or(false).since(18),
     }
 }
 
 impl Stir {
     /// The policy of a trunk that sets none. The age is that of RFC 8224 §6.2.
-    pub const DEFAULT: &'static Self =
-        &Self { sign: None, verstat: true, attestation: None, verify: Verification::Off, max_age_seconds: 60 };
+    pub const DEFAULT: &'static Self = &Self {
+        sign: None,
+        verstat: true,
+        attestation: None,
+        verify: Verification::Off,
+        max_age_seconds: 60,
+        orig: None,
+        verstat_attestation: false,
+    };
 }

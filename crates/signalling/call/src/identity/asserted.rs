@@ -29,18 +29,10 @@ pub(crate) struct CallerDetails<'a> {
     pub(crate) parameters: String,
     /// The verification result for the caller's number, such as `;verstat=TN-Validation-Passed`.
     pub(crate) verstat: String,
-    pub(crate) signature: Carried,
-}
-
-/// The signature that an outgoing INVITE carries before we add any.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Carried {
-    #[default]
-    Nothing,
-    /// The caller's Identity headers are forwarded.
-    Callers,
-    /// A signing service returned one in a redirection.
-    Redirected,
+    /// The same for From.
+    pub(crate) from_verstat: String,
+    /// The caller or a redirection has supplied an Identity header.
+    pub(crate) is_signed: bool,
 }
 
 impl<'a> CallerDetails<'a> {

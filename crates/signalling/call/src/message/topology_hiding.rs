@@ -13,15 +13,19 @@ use crate::message::headers::{Treatment, treatment};
 use bytes::Bytes;
 use schema::{Notation, Trunk};
 use sip::addr::NameAddr;
+use sip::history::{self, Diversion, is_private};
 use sip::param::{Params, split_outside_quotes};
 use sip::uri::{Scheme, Uri, host_ip};
-use sip::{Builder, Flow, Message, Name};
+use sip::{Builder, Flow, Message, Method, Name};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
 /// How many trailing digits of a withheld number are searched for in forwarded headers, to keep the number from
 /// leaking. These digits are the same in every number format.
 const IDENTIFYING_DIGITS: usize = 8;
+
+/// The URI in place of a forwarding party that withholds its number.
+const ANONYMOUS: &str = "sip:anonymous@anonymous.invalid";
 
 /// The rules for forwarding one message's headers.
 pub(crate) struct TopologyHiding<'a> {
@@ -43,6 +47,8 @@ pub(crate) struct TopologyHiding<'a> {
     /// The message is from the caller of an emergency call. Its URIs for additional caller data (RFC 7852) are then
     /// forwarded even with privacy.
     is_emergency: bool,
+    /// Diversion and History-Info are written separately, in the headers that the receiver reads.
+    converts_history: bool,
     /// The value to send in place of the message's Refer-To header.
     refer_to: Option<String>,
     /// Further headers that are not forwarded.
@@ -71,6 +77,8 @@ impl<'a> TopologyHiding<'a> {
             secrets: secrets.filter_map(|number| identifying_digits(&number)).collect(),
             is_signed,
             is_emergency: caller.emergency,
+            converts_history: callee.trunk().is_some_and(|trunk| !trunk.forwarding_headers.is_empty())
+                && invite.method() == Method::Invite,
             refer_to: None,
             omitted: &[],
         }
@@ -109,6 +117,7 @@ impl<'a> TopologyHiding<'a> {
             secrets: secret.into_iter().collect(),
             is_signed: trusted || !hidden,
             is_emergency: caller.is_some_and(|caller| caller.emergency),
+            converts_history: false,
             refer_to: None,
             omitted: &[],
         }
@@ -149,8 +158,10 @@ impl<'a> TopologyHiding<'a> {
                 Treatment::Ours | Treatment::Identity => false,
                 Treatment::HostedUri if self.is_emergency => true,
                 Treatment::People | Treatment::HostedUri if self.hidden => false,
+                Treatment::Forwarders if self.converts_history => false,
                 rewritten @ (Treatment::Forwarders | Treatment::People | Treatment::HostedUri | Treatment::Ringing) => {
-                    self.rewrite(builder, name, value, rewritten);
+                    let is_withheld = field.name == Name::HistoryInfo && history::hides_history(message);
+                    self.rewrite(builder, name, value, rewritten, is_withheld);
                     false
                 }
             };
@@ -183,19 +194,38 @@ impl<'a> TopologyHiding<'a> {
         }
     }
 
+    /// Copies History-Info alone.
+    pub(crate) fn copy_history(&self, builder: &mut Builder, message: &Message) {
+        let is_withheld = history::hides_history(message);
+        for line in message.lines(Name::HistoryInfo) {
+            self.rewrite(builder, b"History-Info", line.as_bytes(), Treatment::Forwarders, is_withheld);
+        }
+    }
+
+    /// A forwarding as the receiver may see it, with a SIP URI; `None` if the sender may not claim its number.
+    pub(crate) fn diversion(&self, diversion: Diversion) -> Option<Diversion> {
+        if (diversion.is_private && !self.trusted) || self.reveals(diversion.address.as_bytes()) {
+            return Some(Diversion { address: format!("<{ANONYMOUS}>"), is_private: true, ..diversion });
+        }
+        let of_tel = diversion.address.strip_prefix("<tel:");
+        let of_tel = of_tel.map(|number| format!("<sip:{}@{}>", number.trim_end_matches('>'), self.host));
+        let address = self.person(of_tel.as_ref().unwrap_or(&diversion.address), Treatment::Forwarders, false)?;
+        Some(Diversion { address, ..diversion })
+    }
+
     /// Whether a header value would reveal a withheld number.
     fn reveals(&self, value: &[u8]) -> bool {
         self.secrets.iter().any(|secret| value.windows(secret.len()).any(|part| part == secret.as_bytes()))
     }
 
     /// Writes a header's values with their hosts replaced. Unparsable values are dropped, because they might contain a
-    /// host.
-    fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: Treatment) {
+    /// host. `is_withheld` makes every forwarding party private.
+    fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: Treatment, is_withheld: bool) {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
         let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.reveals(value.as_bytes()));
         let values = values.filter_map(|value| match matches!(how, Treatment::HostedUri | Treatment::Ringing) {
             true => place(value, &self.address_rewrite(), how == Treatment::Ringing),
-            false => self.person(value, how),
+            false => self.person(value, how, is_withheld),
         });
         let values: Vec<String> = values.collect();
         if !values.is_empty() {
@@ -207,30 +237,24 @@ impl<'a> TopologyHiding<'a> {
         AddressRewrite { host: &self.host, from: self.notations[0], to: self.notations[1] }
     }
 
-    fn person(&self, value: &str, how: Treatment) -> Option<String> {
+    fn person(&self, value: &str, how: Treatment, is_withheld: bool) -> Option<String> {
         let address = NameAddr::parse(value)?;
-        if how == Treatment::Forwarders {
-            if !self.trusted && is_private(&address) {
-                // Keep the order and length of the list (RFC 7044 §10.1).
-                return Some(["<sip:anonymous@anonymous.invalid>", address.params.as_str()].concat());
-            }
-            let number = address.parsed_uri()?.number().unwrap_or_default();
-            numbers::claimed(&self.env, self.sender.as_ref()?, &number)?;
+        if how != Treatment::Forwarders {
+            return at_host(&address, &self.address_rewrite());
         }
-        at_host(&address, &self.address_rewrite())
+        let (uri, is_marked) = (address.parsed_uri()?, is_private(&address));
+        // The Privacy header is not forwarded, so each entry must carry the request, which a `tel:` URI cannot.
+        let needs_mark = is_withheld && !is_marked;
+        if (!self.trusted && (is_withheld || is_marked)) || (needs_mark && uri.scheme == Scheme::Tel) {
+            // Keep the order, length and causes of the list (RFC 7044 §10.1).
+            let cause = uri.params.get("cause").map(|cause| [";cause=", cause].concat()).unwrap_or_default();
+            return Some(format!("<{ANONYMOUS}{cause}>{}", address.params.as_str()));
+        }
+        numbers::claimed(&self.env, self.sender.as_ref()?, &uri.number().unwrap_or_default())?;
+        let separator = if uri.headers.is_empty() { "?" } else { "&" };
+        let marked = needs_mark.then(|| [address.uri, separator, "Privacy=history"].concat());
+        at_host(&NameAddr { uri: marked.as_deref().unwrap_or(address.uri), ..address }, &self.address_rewrite())
     }
-}
-
-/// Whether the party that forwarded the call requests privacy (RFC 5806 §5, RFC 7044 §10.1).
-fn is_private(address: &NameAddr<'_>) -> bool {
-    let hides = |value: &str| {
-        ["full", "uri", "history", "header", "session", "id"].iter().any(|known| value.eq_ignore_ascii_case(known))
-    };
-    let embedded =
-        address.parsed_uri().map_or("", |uri| uri.headers).split('&').filter_map(|header| header.split_once('='));
-    let mut embedded = embedded.filter(|(name, _)| name.eq_ignore_ascii_case("Privacy"));
-    address.params.get("privacy").is_some_and(|value| hides(value.trim_matches('"')))
-        || embedded.any(|(_, value)| hides(value))
 }
 
 /// Removes the sender's host from a resource or ring tone URI. Phones recognise some ring tones by the path, so it is
@@ -281,19 +305,14 @@ pub(crate) fn is_trusted(party: &Source) -> bool {
 }
 
 /// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from it.
-/// If we sign for `callee`, a signature for another caller gives way to ours, since a verifier may read only the first.
-pub(crate) fn keeps_signature(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &Source) -> bool {
-    let Some(presented) = numbers::presented(env, &caller.source, invite) else { return false };
-    let is_for_another = || {
-        let passports = stir::Passports::parse(invite.lines(Name::Identity));
-        passports.shaken().is_some() && passports.shaken_for(presented.trim_start_matches('+')).is_none()
-    };
-    let is_replaced = callee.trunk().is_some_and(|trunk| trunk.stir().sign.is_some()) && is_for_another();
-    !is_replaced && caller.identity.asserted.as_ref() == Some(&presented) && (is_trusted(callee) || !caller.hidden)
+fn keeps_signature(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &Source) -> bool {
+    let signed = crate::setup::shaken::originator(env, &caller.source, invite);
+    let is_presented = signed.is_some() && (signed == caller.identity.asserted || signed == caller.identity.from);
+    is_presented && (is_trusted(callee) || !caller.hidden)
 }
 
 /// The host name that we put in From and similar headers sent to a party. It is the `domain` configured for the party's
-/// trunk or account, else the registrar's host if we register with it, else our advertised host.
+/// trunk or account, else the domain of our registration with it, else our advertised host.
 pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'a, str> {
     let of_account = || trunk.and_then(|trunk| env.view.account(trunk.account.as_ref()?)?.numbering.as_deref());
     let own = trunk.and_then(|trunk| trunk.numbering.as_deref());
@@ -301,7 +320,7 @@ pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow
         return Cow::Owned(host_of(domain).to_owned());
     }
     if let Some(register) = trunk.and_then(|trunk| trunk.egress.as_ref()?.register.as_ref()) {
-        return Cow::Owned(host_of(&register.registrar).to_owned());
+        return Cow::Owned(host_of(register.domain()).to_owned());
     }
     match env.locals.advertised(flow) {
         Cow::Borrowed(here) => Cow::Borrowed(host_of(here)),

@@ -21,9 +21,14 @@ pub(crate) fn add_cause(builder: &mut Builder, q850: u16) {
 
 /// Rejects the caller's INVITE with a response of our own, with status `code` and Q.850 cause `q850`.
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
+    refuse_as(core, env, code, b"", q850);
+}
+
+/// Like [`refuse`], with a reason `phrase`. An empty one selects the default.
+pub(crate) fn refuse_as(core: &mut Core, env: &Env<'_>, code: u16, phrase: &[u8], q850: u16) {
     let Some(server) = core.caller.as_ref().map(|caller| caller.server) else { return };
     let blocked = blocking::reason(core, env, code);
-    let phrase = if blocked.is_some() { blocking::NETWORK_BLOCKED } else { b"" };
+    let phrase = if blocked.is_some() { blocking::NETWORK_BLOCKED } else { phrase };
     let Some(mut reply) = core.reply_as(server, code, phrase, "") else { return };
     match blocked {
         Some(reason) => reply.add(Name::Reason, reason),

@@ -1,21 +1,33 @@
-//! STIR/SHAKEN in a call: what the caller's INVITE claims, its verification, and the signing of our INVITEs.
+//! STIR/SHAKEN in an incoming call: what the caller's INVITE claims, its verification, and the `verstat` that reports it.
+
+mod signed_numbers;
+mod signing;
+
+pub(crate) use signed_numbers::originator;
+pub(crate) use signing::sign;
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
+use crate::core::{Core, trunk_rules};
 use crate::effect::{Direction, Effect, Event as Count};
-use crate::identity::asserted::{CallerDetails, Carried, asserted, parameters};
+use crate::identity::asserted::{CallerDetails, asserted, parameters};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::note::Note;
 use crate::record::StirRecord;
-use schema::{Attestation, E164, Identity, Stir, Verification};
-use sip::{Builder, Message, Name};
+use jiff::fmt::rfc2822::DateTimeParser;
+use primitives::clock::Wall;
+use schema::{SignedCaller, Stir, Verification};
+use signed_numbers::{Received, canonical, digits};
+use sip::{Message, Name};
 use std::sync::Arc;
 use std::time::Duration;
-use stir::{Call, Chain, Failure, Passports};
+use stir::{Call, Chain, Failure, Passport, Passports};
+use trunk::translate;
 
+/// The most bytes of Identity headers in a CDR.
+const MAX_RECORDED: usize = 4096;
 /// How long a call waits for the certificates of its signers.
 pub(crate) const CERTIFICATE_WAIT: Duration = Duration::from_secs(2);
 
@@ -28,57 +40,100 @@ fn policy(party: &Source) -> &Stir {
     party.trunk().map_or(Stir::DEFAULT, |trunk| trunk.stir())
 }
 
-fn digits(number: &str) -> &str {
-    number.strip_prefix('+').unwrap_or(number)
-}
-
 /// What an INVITE claims: the SHAKEN PASSporT for its caller and, from a trusted peer whose calls we do not verify, its
 /// `verstat`.
 pub(crate) fn claims(env: &Env<'_>, source: &Source, invite: &Message) -> Option<Box<StirRecord>> {
-    let is_believed = policy(source).verify == Verification::Off && source.trunk().is_some_and(|it| it.is_trusted());
-    let verstat = if is_believed { verstat_in(invite).unwrap_or_default() } else { String::new() };
-    let mut record = StirRecord { verstat, ..StirRecord::default() };
-    let passports = Passports::parse(invite.lines(Name::Identity));
-    let from = passports.shaken().and_then(|_| numbers::presented(env, source, invite));
-    if let Some(shaken) = from.and_then(|from| passports.shaken_for(digits(&from))) {
-        (record.attestation, record.origid, record.x5u) =
-            (shaken.attestation().into(), shaken.origid().into(), shaken.x5u().into());
+    let passports = Passports::parse(invite.values(Name::Identity));
+    let from = passports.shaken().and_then(|_| originator(env, source, invite)).unwrap_or_default();
+    let shaken = passports.shaken_for(digits(&from)).next();
+    let mut record = shaken.map(|shaken| record_of(shaken, &passports, digits(&from))).unwrap_or_default();
+    if policy(source).verify == Verification::Off && source.trunk().is_some_and(|it| it.is_trusted()) {
+        record.verstat = verstat_in(env, source, invite).unwrap_or_default();
     }
     (record != StirRecord::default()).then(|| Box::new(record))
 }
 
+/// The CDR columns for a SHAKEN PASSporT of the caller `from`, and for its diversions among `passports`.
+fn record_of(shaken: &Passport<'_>, passports: &Passports<'_>, from: &str) -> StirRecord {
+    let (attestation, origid, x5u) = (shaken.attestation().into(), shaken.origid().into(), shaken.x5u().into());
+    let mut record = StirRecord { attestation, origid, x5u, ..StirRecord::default() };
+    record_header(&mut record, shaken.identity());
+    passports.diversions_for(from).for_each(|div| record_header(&mut record, div.identity()));
+    record
+}
+
+/// Appends an Identity header to the CDR's column, if it fits.
+fn record_header(record: &mut StirRecord, identity: &str) {
+    let separator = if record.identity.is_empty() { "" } else { ", " };
+    if record.identity.len() + separator.len() + identity.len() <= MAX_RECORDED {
+        record.identity.extend([separator, identity]);
+    }
+}
+
 /// The `verstat` of the caller's number. Some carriers append the attestation, as in `TN-Validation-Passed-B`.
-fn verstat_in(invite: &Message) -> Option<String> {
+fn verstat_in(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
     let addresses = asserted(invite).into_iter().chain(invite.from()).filter(|address| address.uri.contains("verstat"));
     addresses.filter_map(|address| address.parsed_uri()).find_map(|uri| {
         let found = parameters(&uri, &["verstat"]);
         let (_, value) = found.split_once('=')?;
         let level = [PASSED, FAILED, UNVERIFIED].iter().find_map(|known| value.strip_prefix(known))?;
-        matches!(level, "" | "-A" | "-B" | "-C").then(|| value.to_owned())
+        let number = uri.number().and_then(|number| translate::shown(&number, &numbers::notation(env, source)));
+        let is_callers = number.is_none() || number == originator(env, source, invite);
+        (is_callers && matches!(level, "" | "-A" | "-B" | "-C")).then(|| value.to_owned())
     })
 }
 
-/// Runs `with` on the PASSporTs that vouch for the call. `None` if the caller's trunk does not verify.
-fn with_chain<T>(core: &Core, env: &Env<'_>, with: impl FnOnce(Result<Chain<'_>, Failure>) -> T) -> Option<T> {
+/// Runs `with` on the PASSporTs of the call. `None` if the caller's trunk does not verify.
+fn with_passports<T>(core: &Core, env: &Env<'_>, with: impl FnOnce(&Passports<'_>, &Call<'_>) -> T) -> Option<T> {
     let (caller, invite) = (core.caller.as_deref()?, core.invite.as_deref()?);
     let policy = Some(policy(&caller.source)).filter(|policy| policy.verify != Verification::Off)?;
-    let from = numbers::presented(env, &caller.source, invite).unwrap_or_default();
-    let to = invite.to().and_then(|to| numbers::called(env, &caller.source, &to.parsed_uri()?.number()?).ok());
+    let from = originator(env, &caller.source, invite).unwrap_or_default();
+    let received = Received::of(core, env, caller);
     let call = Call {
         caller: digits(&from),
-        called: digits(&caller.called),
-        to: digits(to.as_deref().unwrap_or_default()),
+        called: &received.called(),
+        to: &received.to(),
+        // An unreadable Date is not a fresh one.
+        date: invite.get(Name::Date).map(|date| read_date(date).unwrap_or(Wall(0))),
         at: caller.started,
         max_age: Duration::from_secs(policy.max_age_seconds.into()),
     };
-    Some(with(Passports::parse(invite.lines(Name::Identity)).chain(&call)))
+    Some(with(&Passports::parse(invite.values(Name::Identity)), &call))
+}
+
+fn read_date(value: &str) -> Option<Wall> {
+    let time = DateTimeParser::new().relaxed_weekday(true).parse_timestamp(value).ok()?;
+    u64::try_from(time.as_millisecond()).ok().map(Wall)
 }
 
 /// The URLs of the certificates that must be fetched before [`verify`].
 pub(crate) fn missing_certificates(core: &Core, env: &Env<'_>) -> Vec<Arc<str>> {
-    with_chain(core, env, |chain| Some(env.settings.stir.missing(&chain.ok()?, env.now.wall)))
-        .flatten()
-        .unwrap_or_default()
+    let (service, now) = (&env.settings.stir, env.now.wall);
+    let missing = with_passports(core, env, |passports, call| {
+        let chains = passports.chains(call).unwrap_or_default();
+        let mut urls: Vec<_> = chains.iter().flat_map(|chain| service.missing(chain, now)).collect();
+        let is_valid = |chain: &Chain<'_>| service.missing(chain, now).is_empty() && service.verify(chain, now).is_ok();
+        // A call with one valid signature does not wait for the repositories of the others.
+        if urls.is_empty() || chains.iter().any(is_valid) {
+            return Vec::new();
+        }
+        urls.sort_unstable();
+        urls.dedup();
+        urls
+    });
+    missing.unwrap_or_default()
+}
+
+/// The claims of the first valid signature.
+fn first_valid(env: &Env<'_>, passports: &Passports<'_>, call: &Call<'_>) -> Result<StirRecord, Failure> {
+    let mut failure = Failure::Unsigned;
+    for chain in passports.chains(call)? {
+        match env.settings.stir.verify(&chain, env.now.wall) {
+            Ok(()) => return Ok(record_of(chain.shaken(), passports, call.caller)),
+            Err(own) => failure = failure.or(own),
+        }
+    }
+    Err(failure)
 }
 
 /// Verifies the call if its trunk asks for that, and records the result.
@@ -86,10 +141,12 @@ pub(crate) fn missing_certificates(core: &Core, env: &Env<'_>) -> Vec<Arc<str>> 
 /// # Errors
 /// Returns the failure if the trunk's policy rejects the call for it.
 pub(crate) fn verify(core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
-    let Some(result) = with_chain(core, env, |chain| env.settings.stir.verify(&chain?, env.now.wall)) else {
+    let Some(valid) = with_passports(core, env, |passports, call| first_valid(env, passports, call)) else {
         return Ok(());
     };
     let Some(caller) = core.caller.as_deref_mut() else { return Ok(()) };
+    // A forged header before the valid one must not supply the attestation.
+    let result = valid.map(|record| caller.stir = Some(Box::new(record)));
     let policy = policy(&caller.source).verify;
     let (verstat, label, rejects) = match result {
         Ok(()) => (PASSED, "passed", false),
@@ -101,81 +158,32 @@ pub(crate) fn verify(core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
     if rejects { result } else { Ok(()) }
 }
 
-/// The `verstat` parameter for the caller's number towards `callee`, with its `;`. Empty if there is no result, or if
-/// the caller ID policy has replaced the number that it is about.
-pub(crate) fn verstat(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &Source) -> String {
-    let known = caller.stir.as_deref().filter(|record| !record.verstat.is_empty() && policy(callee).verstat);
-    let known = known.filter(|_| numbers::presented(env, &caller.source, invite) == caller.identity.asserted);
-    known.map_or_else(String::new, |record| [";verstat=", &record.verstat].concat())
-}
-
-/// Adds our Identity header to an attempt's INVITE, if its trunk asks for one: a SHAKEN PASSporT for an unsigned call,
-/// or a `div` PASSporT for a signed one that one of our numbers has forwarded.
-pub(crate) fn sign(
-    core: &mut Core,
-    env: &Env<'_>,
-    caller: &Caller,
-    details: &CallerDetails<'_>,
-    attempt: &mut Try,
-    builder: &mut Builder,
-) {
-    let Some(trunk) = attempt.plan.target.trunk() else { return };
-    let Some(name) = trunk.stir().sign.as_deref().filter(|_| details.signature != Carried::Redirected) else { return };
-    let called = digits(attempt.plan.called.split(';').next().unwrap_or_default());
-    let is_signed =
-        details.signature == Carried::Callers && caller.stir.as_ref().is_some_and(|it| !it.origid.is_empty());
-    let diverted = if is_signed { forwarder(core, env, caller, called) } else { None };
-    if is_signed && diverted.is_none() {
+/// Sets the `verstat` parameters of an attempt's INVITE. A result goes only with the number that it is about, so not
+/// with one that the caller ID policy or a `caller` rule has put in its place.
+pub(crate) fn add_verstat(env: &Env<'_>, caller: &Caller, invite: &Message, attempt: &Try, to: &mut CallerDetails<'_>) {
+    let Some(record) = caller.stir.as_deref().filter(|record| !record.verstat.is_empty()) else { return };
+    let callee = attempt.callee();
+    let (wanted, notation) = (policy(&callee), numbers::notation(env, &callee));
+    let verified = originator(env, &caller.source, invite);
+    let is_sent = verified.as_deref().is_none_or(|number| {
+        let (sent, _) = trunk_rules::sent_number(attempt, rules::Number::Caller, translate::caller(number, &notation));
+        canonical(&sent, number, &notation).as_deref() == Some(number)
+    });
+    if !wanted.verstat || !is_sent {
         return;
     }
-    // Verifiers compare with P-Asserted-Identity if there is one. A signature would reveal a withheld number.
-    let asserts = env.view.notation(attempt.plan.target.as_origin()).reads(Identity::Asserted);
-    let shown = if asserts || caller.hidden { &caller.identity.asserted } else { &caller.identity.from };
-    let number = shown.as_deref().filter(|_| trunk.is_trusted() || !caller.hidden);
-    let number = number.and_then(|number| Some((number.strip_prefix('+')?, number.parse::<E164>().ok()?)));
-    let leg = Some(attempt.number);
-    let Some((from, number)) = number.filter(|_| called.bytes().all(|byte| byte.is_ascii_digit())) else {
-        return report(core, leg, "no_number", "not signed: the caller or callee has no phone number to sign".into());
-    };
-    let Some(key) = env.settings.stir.key(name) else {
-        return report(core, leg, "no_key", format!("not signed: node.toml has no key `{name}` in [stir]"));
-    };
-    if let Some(diverted) = diverted {
-        builder.add(Name::Identity, key.div(from, called, env.now.wall, &diverted));
-        return report(core, leg, "div", format!("signed as forwarded by +{diverted}"));
+    let mut parameter = [";verstat=", &record.verstat].concat();
+    if wanted.verstat_attestation && record.verstat == PASSED && policy(&caller.source).verify != Verification::Off {
+        parameter.extend(["-", record.attestation.as_str()]);
     }
-    let attestation = attestation(env, caller, attempt, number).as_str();
-    // All attempts have the same one, also after a takeover.
-    let origid = stir::origid(&format!("{} {}", core.id, caller.call_id));
-    builder.add(Name::Identity, key.shaken(from, called, env.now.wall, attestation, &origid));
-    report(core, leg, attestation, format!("signed with attestation {attestation}, origid {origid}"));
-    let (attestation, x5u) = (attestation.into(), key.url().into());
-    attempt.signed = Some(Box::new(StirRecord { attestation, origid, x5u, verstat: String::new() }));
-}
-
-/// The number that a signed call was placed to, if it now goes to `called` instead and we may vouch for that: the
-/// number is the DID that was called here, or belongs to the account that sent the call back to us.
-fn forwarder(core: &Core, env: &Env<'_>, caller: &Caller, called: &str) -> Option<String> {
-    let passports = Passports::parse(core.invite.as_deref()?.lines(Name::Identity));
-    let from = passports.diverted_from(called)?;
-    let number: E164 = format!("+{from}").parse().ok()?;
-    let is_called_here = digits(&caller.called) == from && env.view.number(number).is_some();
-    (is_called_here || env.view.owns(&caller.source.account(), number)).then(|| from.to_owned())
-}
-
-/// The attestation that the caller's right to `number` supports (RFC 8588 §4).
-fn attestation(env: &Env<'_>, caller: &Caller, attempt: &Try, number: E164) -> Attestation {
-    let account = caller.source.account();
-    let assigned = match &caller.source {
-        Source::User(user) => user.caller,
-        Source::Trunk(trunk) => trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller),
-    };
-    // A carrier that delivers a call to a DID has an account too, but is not the call's originator.
-    let is_customer = !account.is_empty() && attempt.plan.forwarded_by.is_none();
-    if env.view.owns(&account, number) || is_customer && assigned == Some(number) {
-        return Attestation::A;
+    let is_asserted = verified == caller.identity.asserted;
+    let is_from = verified.as_deref() == caller.identity.shown_to(&caller.source.account(), &attempt.plan);
+    if is_from && (!is_asserted || wanted.orig == Some(SignedCaller::From)) {
+        to.from_verstat.clone_from(&parameter);
     }
-    policy(&caller.source).attestation.unwrap_or(if is_customer { Attestation::B } else { Attestation::C })
+    if is_asserted {
+        to.verstat = parameter;
+    }
 }
 
 /// Counts a result and writes it to the trace. `attempt` is `None` for the caller's leg.

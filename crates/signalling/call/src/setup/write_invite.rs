@@ -3,10 +3,10 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::attempt::{Try, diversion_reason};
+use crate::core::attempt::Try;
 use crate::core::caller::Caller;
-use crate::core::requester::Requester;
 use crate::core::large::Transports;
+use crate::core::requester::Requester;
 use crate::core::transactions::{Client, Purpose};
 use crate::core::{Core, is_sips, peer, push_hex, reliability, sip_i, trunk_rules};
 use crate::identity::asserted::{
@@ -17,11 +17,11 @@ use crate::input::Hop;
 use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted};
 use crate::note::Note;
-use crate::setup::{emergency, gate, lookups, offer, portability, redirect, shaken};
+use crate::setup::{emergency, forwarding, gate, lookups, offer, portability, redirect, shaken};
 use bytes::Bytes;
-use routing::{Missed, Target};
+use routing::Target;
 use rules::Number;
-use schema::{Egress, Identity, Notation, RequestUri, Trunk};
+use schema::{Egress, Identity, Notation, Preconditions, RequestUri, Trunk};
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::session_timer::Policy;
@@ -184,7 +184,7 @@ pub(crate) fn send(
     builder.add_pieces(Name::CallId, &[&attempt.call_id]);
     builder.add_cseq(attempt.seq, Method::Invite.token());
     write_identity(&mut builder, &to, details);
-    write_forwarders(&mut builder, env, &to, core.route.as_ref().and_then(|route| route.missed));
+    forwarding::write(&mut builder, core, env, &to);
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
     write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, caller, attempt));
     fill(&mut builder, &to.host);
@@ -220,8 +220,8 @@ fn transmit(core: &mut Core, env: &Env<'_>, attempt: &mut Try, (hop, flow): (Hop
 
 /// Whose addresses a request has, and how its recipient wants them written.
 pub(crate) struct Addressing<'a> {
-    caller: &'a Caller,
-    attempt: &'a Try,
+    pub(super) caller: &'a Caller,
+    pub(super) attempt: &'a Try,
     pub(crate) host: Cow<'a, str>,
     pub(crate) notation: Notation,
 }
@@ -318,36 +318,24 @@ fn write_identity(builder: &mut Builder, to: &Addressing<'_>, details: &CallerDe
     }
 }
 
-/// Writes Diversion (RFC 5806), listing only our own DIDs that forwarded the call. `missed` is the cause of the latest
-/// fallback, which the tables do not show if several causes lead to one destination.
-fn write_forwarders(builder: &mut Builder, env: &Env<'_>, to: &Addressing<'_>, mut missed: Option<Missed>) {
-    let Addressing { caller, attempt, host, notation } = to;
-    for forwarder in env.view.forwarders(&caller.called, &attempt.plan) {
-        let number = forwarder.number.to_string();
-        let number = translate::caller(&number, notation);
-        let reason = match missed.take_if(|_| forwarder.on_failure).or(forwarder.missed) {
-            Some(missed) => diversion_reason(missed),
-            None if forwarder.on_failure => "no-answer",
-            None => "unconditional",
-        };
-        let pieces = ["<sip:", &*escaped(&number), "@", host, phone_mark(&number), ">;reason=", reason];
-        builder.add_pieces(Name::Diversion, &pieces);
-    }
-}
-
 fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, attempt: &Try, offers_prack: bool) {
     let callee = attempt.plan.target.trunk();
     builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
     // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
     let is_per_leg = attempt.is_parallel || peer::is_prack_per_leg(caller, callee);
-    let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION, "precondition"].contains(option);
+    let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION, peer::PRECONDITION].contains(option);
     let mut supported = String::from(capabilities::SUPPORTED);
-    for option in caller.options.iter().filter(passes).chain(offers_prack.then_some(&reliability::OPTION)) {
+    let own: &[&str] = match callee.and_then(|trunk| trunk.preconditions) {
+        _ if !offers_prack => &[],
+        Some(Preconditions::Local) => &[reliability::OPTION, peer::PRECONDITION],
+        Some(Preconditions::Off) | None => &[reliability::OPTION],
+    };
+    for option in caller.options.iter().filter(passes).chain(own) {
         supported.push_str(", ");
         supported.push_str(option);
     }
     builder.add(Name::Supported, supported);
-    for required in caller.required.iter().filter(|option| !is_per_leg || **option != reliability::OPTION) {
+    for required in caller.required.iter().filter(passes) {
         builder.add(Name::Require, required);
     }
     if attempt.asks_session || attempt.raised {

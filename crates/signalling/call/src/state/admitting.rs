@@ -11,7 +11,7 @@ use crate::effect::{Delivery, Effect, Point};
 use crate::inquiry::{Inquiry, Reply};
 use crate::records::charging::Ending;
 use crate::setup::lookups::{self, Rejected};
-use crate::setup::{portability, shaken};
+use crate::setup::{final_response, portability, shaken};
 use crate::state::{Calling, Clearing, State};
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -73,7 +73,10 @@ impl Admitting {
     fn verify(self, core: &mut Core, env: &Env<'_>) -> State {
         match shaken::verify(core, env) {
             Ok(()) => self.look_up(core, env),
-            Err(failure) => Clearing::refused(core, env, failure.code(), 21, &failure.to_string()),
+            Err(failure) => {
+                final_response::refuse_as(core, env, failure.code(), failure.phrase().as_bytes(), 21);
+                Clearing::refused(core, env, failure.code(), 21, &failure.to_string())
+            }
         }
     }
 

@@ -7,6 +7,7 @@ use crate::core::Core;
 use crate::core::attempt::{Route, Try, failure_of};
 use crate::core::caller::Caller;
 use crate::core::event::Event;
+use crate::core::large::Transports;
 use crate::core::transactions::{Client, Purpose};
 use crate::dialog::local;
 use crate::effect::MediaSide;
@@ -89,7 +90,7 @@ impl PagerMessage {
         let uri = request_uri(hop, &self.attempt.called_out, "", &to.notation);
         let forwards = self.message.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
         let mut builder = hop.request(Method::Message, &uri, core.via(env, &flow, number), forwards);
-        write_from(&mut builder, &to, self.message.from().map_or("", |from| from.display));
+        write_from(&mut builder, &to, self.message.from().map_or("", |from| from.display), "");
         write_to(&mut builder, &self.attempt, &to.host, hop);
         builder.add(Name::CallId, format_args!("{:016x}{number:x}", core.rng.next()));
         builder.add_cseq(1, Method::Message.token());
@@ -98,6 +99,8 @@ impl PagerMessage {
         let kind = self.message.get(Name::ContentType).unwrap_or("text/plain");
         let bytes = builder.finish_with(kind, &self.message.body());
         let mut client = Client::new(env, number, Method::Message, MediaSide::B, flow, bytes.clone());
+        let trunk = callee.origin().trunk().filter(|_| hop.flow.is_none());
+        client.transports = Transports::new(env, trunk, &flow, &bytes, false);
         client.purpose = Purpose::Setup;
         core.begin(client, bytes);
         Some(())

@@ -1,4 +1,4 @@
-//! STIR/SHAKEN in calls: privacy, the trust in a peer's `verstat`, and takeovers.
+//! STIR/SHAKEN in calls: the signed numbers, Date and To, privacy, the trust in a peer's `verstat`, and takeovers.
 
 use call::record::StirRecord;
 use primitives::clock::Wall;
@@ -10,6 +10,13 @@ use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const VERIFIED: (&str, &str) = ("P-Asserted-Identity", "<sip:+442071239999;verstat=TN-Validation-Passed@a;user=phone>");
+/// The number in the caller's From.
+const FROM: &str = "442071230001";
+/// The number in [`VERIFIED`].
+const ASSERTED: &str = "442071239999";
+const CALLED: &str = "442071230000";
+const TECH_PREFIX: &str = "tech_prefix = \"99\"";
+const NO_KEY: (&str, &str) = ("sign = 'k'", "max_age_seconds = 30");
 
 fn key() -> stir::Key {
     let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().expect("a key"));
@@ -81,12 +88,14 @@ fn signature_and_verstat_reach_the_cdr_after_a_takeover() {
         let (attestation, origid) = claims(&invite(&world)).expect("signed");
         world.fail_over(SECOND);
         world.run_for(SECOND * 10);
+        // A call that was still ringing is signed again.
+        let identity = invite(&world).get(Name::Identity).expect("signed").to_owned();
         world.act(0, testkit::Agent::hang_up);
         world.run_for(SECOND * 120);
         let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
         let (x5u, verstat) = ("https://cr.example/1".into(), "TN-Validation-Passed".into());
         assert_eq!(row.takeovers, 1);
-        assert_eq!(row.extension.stir.as_deref(), Some(&StirRecord { attestation, origid, x5u, verstat }));
+        assert_eq!(row.extension.stir.as_deref(), Some(&StirRecord { attestation, origid, x5u, verstat, identity }));
     }
 }
 
@@ -123,4 +132,90 @@ fn emergency_call_needs_no_signature() {
     world.call("112");
     world.run_for(SECOND);
     assert!(invite(&world).uri().contains("112"));
+}
+
+fn is_signed_for(invite: &Message, caller: &str, called: &str) -> bool {
+    stir::Passports::parse(invite.lines(Name::Identity)).shaken_for(caller).any(|shaken| shaken.calls(&[called]))
+}
+
+fn to_of(invite: &Message) -> String {
+    invite.to().and_then(|to| to.parsed_uri()?.number()).expect("a number in To")
+}
+
+/// A DID of the caller's account, to put in place of `[[plan]]`.
+fn did(number: &str, to: &str) -> String {
+    format!("[[number]]\nnumber = '+{number}'\naccount = 'acme'\nto = '{to}'\n[[plan]]")
+}
+
+#[test]
+fn date_is_the_time_of_the_signature() {
+    let dates = |headers: &[(&'static str, &str)]| sent(&[], headers).lines(Name::Date).collect::<Vec<_>>().join("|");
+    let old = ("Date", "Thu, 01 Jan 1970 00:00:01 GMT");
+    assert_eq!([dates(&[]), dates(&[old])], ["Mon, 21 Sep 2026 14:13:20 GMT"; 2]);
+    let identity = key().shaken(FROM, CALLED, Wall(0), "A", "theirs");
+    let theirs = ("Identity", identity.as_str());
+    assert_eq!([dates(&[theirs]), dates(&[theirs, old])], ["Thu, 01 Jan 1970 00:00:00 GMT", old.1]);
+    assert!(!sent(&[NO_KEY], &[]).has(Name::Date));
+}
+
+#[test]
+fn signature_covers_the_numbers_that_the_rules_send() {
+    for (rule, caller, called) in [
+        ("action = 'caller', match = '0001$', value = '0177'", "442071230177", CALLED),
+        ("action = 'rewrite', header = 'P-Asserted-Identity', match = '0001', value = '0177'", "442071230177", CALLED),
+        ("action = 'called', match = '0000$', value = '0188'", FROM, "442071230188"),
+        ("action = 'caller', match = '^[+]44', value = '0'", FROM, CALLED),
+        ("action = 'called', match = '^[+]', value = '77'", FROM, CALLED),
+    ] {
+        let rules = format!("rules = [{{ {rule} }}]");
+        assert!(is_signed_for(&sent(&[(TECH_PREFIX, rules.as_str())], &[]), caller, called), "{rule}");
+    }
+}
+
+#[test]
+fn number_from_a_rule_gets_neither_the_callers_signature_nor_its_verstat() {
+    let rule = (TECH_PREFIX, "rules = [{ action = 'caller', match = '9999$', value = '0177' }]");
+    let identity = key().shaken(ASSERTED, CALLED, Wall(0), "A", "theirs");
+    let priority = "a.b.c;info=<https://cr.example/1>;ppt=rph";
+    let headers = [VERIFIED, ("Identity", identity.as_str()), ("Identity", priority)];
+    let signed = sent(&[rule], &headers);
+    assert!(is_signed_for(&signed, "442071230177", CALLED));
+    assert_eq!(signed.lines(Name::Identity).skip(1).collect::<Vec<_>>(), [priority]);
+    assert!(!String::from_utf8_lossy(signed.bytes()).contains("verstat"));
+    assert_eq!(sent(&[rule, NO_KEY], &headers).lines(Name::Identity).collect::<Vec<_>>(), [priority]);
+}
+
+#[test]
+fn attestation_a_needs_both_from_and_the_asserted_number() {
+    let dids = [ASSERTED, FROM].map(|number| did(number, "trunk:second"));
+    let [asserted, from] = dids.each_ref().map(|did| ("[[plan]]", did.as_str()));
+    let level = |changes: &[(&str, &str)]| claims(&sent(changes, &[VERIFIED])).expect("signed").0;
+    assert_eq!([level(&[asserted]), level(&[from]), level(&[asserted, from])], ["B", "B", "A"]);
+}
+
+#[test]
+fn french_trunk_signs_from_unless_it_is_anonymous() {
+    let french = [("sign = 'k'", "sign = 'k', orig = 'from'")];
+    assert!(is_signed_for(&sent(&[], &[VERIFIED]), ASSERTED, CALLED));
+    assert!(is_signed_for(&sent(&french, &[VERIFIED]), FROM, CALLED));
+    assert!(is_signed_for(&sent(&french, &[VERIFIED, ("Privacy", "id")]), ASSERTED, CALLED));
+}
+
+#[test]
+fn to_keeps_the_signed_number_in_transit() {
+    let rule = (TECH_PREFIX, "rules = [{ action = 'called', match = '0000$', value = '0188' }]");
+    let [identity, copied] = [CALLED, "442071230555"].map(|called| key().shaken(FROM, called, Wall(0), "A", "theirs"));
+    let headers = [("Identity", identity.as_str())];
+    let mut world = calling(&[rule, NO_KEY], &headers);
+    world.run_for(SECOND);
+    let outgoing = invite(&world);
+    assert!(outgoing.uri().contains("+442071230188") && to_of(&outgoing) == "+442071230000", "{}", world.trace());
+    assert!(world.agents[1].is_talking(), "{}", world.trace());
+    world.act(0, testkit::Agent::hang_up);
+    world.run_for(SECOND * 120);
+    world.assert_settled();
+
+    assert_eq!(to_of(&sent(&[rule, NO_KEY], &[("Identity", copied.as_str())])), "+442071230188");
+    let pbx = did(CALLED, "trunk:egress");
+    assert_eq!(to_of(&sent(&[rule, NO_KEY, ("[[plan]]", pbx.as_str())], &headers)), "+442071230188");
 }

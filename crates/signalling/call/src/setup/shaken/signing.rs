@@ -1,0 +1,250 @@
+//! The last stage of an outgoing INVITE: its Identity headers, and the Date and To that verifiers compare with them (RFC
+//! 8224 §6.1). It reads the finished message, so no rule can invalidate a signature.
+
+use super::signed_numbers::{Received, Sent, digits};
+use super::{policy, record_header, record_of, report};
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Try;
+use crate::core::caller::Caller;
+use crate::identity::asserted::{CallerDetails, escaped, name_before};
+use crate::identity::source::Source;
+use crate::record::StirRecord;
+use crate::setup::lookups;
+use bytes::Bytes;
+use jiff::fmt::rfc2822::DateTimePrinter;
+use primitives::clock::Wall;
+use schema::{Attestation, E164, Stir, Verification};
+use sip::{Builder, Message, Name};
+use std::sync::Arc;
+use stir::{Key, Passport, Passports};
+use trunk::{Failure, translate};
+
+/// Completes the signature of an attempt's INVITE. That is the one that it carries for its caller, else one from a
+/// lookup, else ours if the trunk asks for it.
+///
+/// # Errors
+/// Fails the attempt if the INVITE is too large to be read. An emergency call is then sent as it is.
+pub(crate) fn sign(
+    core: &mut Core,
+    env: &Env<'_>,
+    caller: &Caller,
+    details: &CallerDetails<'_>,
+    attempt: &mut Try,
+    bytes: Bytes,
+) -> Result<Bytes, Failure> {
+    let Some(trunk) = attempt.plan.target.trunk() else { return Ok(bytes) };
+    let (policy, looked_up) = (trunk.stir(), lookups::signatures(core, caller, &attempt.plan));
+    if policy.sign.is_none() && !details.is_signed && looked_up.is_empty() {
+        return Ok(bytes);
+    }
+    let looked_up = looked_up.to_vec();
+    let Ok(invite) = Message::parse(bytes.clone()) else {
+        let is_emergency = caller.emergency || attempt.flags.is_emergency;
+        return if is_emergency { Ok(bytes) } else { Err(Failure::Response { code: 513, q850: None }) };
+    };
+    let mut sent = Sent::of(env, caller, attempt, &invite);
+    if caller.hidden && !trunk.is_trusted() {
+        // A signature would reveal the withheld number.
+        sent.orig.clear();
+    }
+    let leg = Leg { env, caller, attempt: &*attempt, policy, invite: &invite, sent };
+    let carried = Passports::parse(invite.values(Name::Identity));
+    let changes = leg
+        .carry(core, &carried)
+        .or_else(|| leg.adopt(core, &looked_up))
+        .or_else(|| leg.attest(core))
+        .unwrap_or_else(|| leg.unsigned(&carried));
+    let bytes = changes.apply(&invite).unwrap_or(bytes);
+    attempt.signed = changes.record.map(Box::new);
+    Ok(bytes)
+}
+
+/// New values for the headers of an INVITE; `None` leaves one as it is.
+#[derive(Default)]
+struct Changes {
+    identities: Option<Vec<String>>,
+    date: Option<Wall>,
+    to: Option<String>,
+    /// The CDR columns, unless they are those of the caller's signature.
+    record: Option<StirRecord>,
+}
+
+impl Changes {
+    /// `None` if nothing changes.
+    fn apply(&self, invite: &Message) -> Option<Bytes> {
+        let date = self.date.and_then(write_date);
+        let headers = [
+            (Name::To, self.to.as_ref().map(std::slice::from_ref)),
+            (Name::Date, date.as_ref().map(std::slice::from_ref)),
+            (Name::Identity, self.identities.as_deref()),
+        ];
+        let replaced: Vec<Name> = headers.iter().filter(|(_, new)| new.is_some()).map(|(name, _)| *name).collect();
+        if replaced.is_empty() {
+            return None;
+        }
+        let mut builder = Builder::reopen(invite, &replaced);
+        for (name, values) in headers {
+            values.into_iter().flatten().for_each(|value| builder.add(name, value));
+        }
+        Some(builder.finish_with(invite.get(Name::ContentType).unwrap_or_default(), &invite.body()))
+    }
+}
+
+fn write_date(time: Wall) -> Option<String> {
+    let time = jiff::Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()?;
+    DateTimePrinter::new().timestamp_to_rfc9110_string(&time).ok()
+}
+
+/// An attempt with its finished INVITE.
+struct Leg<'a> {
+    env: &'a Env<'a>,
+    caller: &'a Caller,
+    attempt: &'a Try,
+    /// That of the attempt's trunk.
+    policy: &'a Stir,
+    invite: &'a Message,
+    sent: Sent,
+}
+
+impl Leg<'_> {
+    /// Keeps the signature from the caller or a redirection, if it is for the caller ID that is sent.
+    fn carry(&self, core: &mut Core, carried: &Passports<'_>) -> Option<Changes> {
+        let Sent { orig, dest, .. } = &self.sent;
+        let shaken = carried.shaken_for(orig).next()?;
+        let is_callers = core.invite.iter().flat_map(|it| it.values(Name::Identity)).any(|it| it == shaken.identity());
+        let newest = carried.diversions_for(orig).chain([shaken]).map(Passport::issued).max();
+        let mut changes = Changes {
+            identities: None,
+            date: newest.filter(|_| !is_callers || !self.invite.has(Name::Date)),
+            to: self.signed_to(core, carried),
+            record: (!is_callers).then(|| record_of(shaken, carried, orig)),
+        };
+        if self.policy.sign.is_some()
+            && let Some(from) = self.forwarder(core, carried)
+            && let Some(key) = self.key(core)
+        {
+            let div = key.div(orig, dest, self.env.now.wall, from);
+            self.report(core, "div", format!("signed as forwarded by +{from}"));
+            let record = changes.record.get_or_insert_with(|| self.caller.stir.as_deref().cloned().unwrap_or_default());
+            record_header(record, &div);
+            changes.identities = Some(self.invite.values(Name::Identity).map(str::to_owned).chain([div]).collect());
+            changes.date = Some(self.env.now.wall);
+        }
+        Some(changes)
+    }
+
+    /// Uses the Identity headers from a lookup, if they are for the numbers that are sent.
+    fn adopt(&self, core: &Core, identities: &[String]) -> Option<Changes> {
+        let Sent { orig, dest, routed, .. } = &self.sent;
+        let passports = Passports::parse(identities.iter().map(String::as_str));
+        let shaken = passports.shaken_for(orig).find(|it| it.calls(&[dest.as_str(), routed.as_str()]))?;
+        Some(Changes {
+            identities: Some(self.with_other_types(identities.to_vec())),
+            date: Some(shaken.issued()),
+            to: self.signed_to(core, &passports),
+            record: Some(record_of(shaken, &passports, orig)),
+        })
+    }
+
+    /// Signs with our key.
+    fn attest(&self, core: &mut Core) -> Option<Changes> {
+        let (key, attestation, now) = (self.key(core)?, self.attestation().as_str(), self.env.now.wall);
+        // All attempts have the same one, also after a takeover.
+        let origid = stir::origid(&format!("{} {}", core.id, self.caller.call_id));
+        let identity = key.shaken(&self.sent.orig, &self.sent.dest, now, attestation, &origid);
+        self.report(core, attestation, format!("signed with attestation {attestation}, origid {origid}"));
+        let identities = Some(self.with_other_types(vec![identity.clone()]));
+        let (attestation, x5u) = (attestation.into(), key.url().into());
+        let record = Some(StirRecord { attestation, origid, x5u, identity, verstat: String::new() });
+        Some(Changes { identities, date: Some(now), to: None, record })
+    }
+
+    /// Removes a signature whose number a rule has replaced, because it would fail verification and reveal that number.
+    fn unsigned(&self, carried: &Passports<'_>) -> Changes {
+        let is_signed = |number: &str| carried.shaken_for(digits(number)).next().is_some();
+        let identity = &self.caller.identity;
+        let is_replaced = identity.asserted.iter().chain(&identity.from).any(|number| is_signed(number))
+            && !self.sent.callers.iter().any(|number| is_signed(&number.to_string()));
+        Changes { identities: is_replaced.then(|| self.with_other_types(Vec::new())), ..Changes::default() }
+    }
+
+    /// Appends the INVITE's PASSporTs of other types. Its remaining ones are dropped, as a verifier may read only one.
+    fn with_other_types(&self, mut identities: Vec<String>) -> Vec<String> {
+        identities.extend(self.invite.values(Name::Identity).filter(|it| stir::is_other_type(it)).map(str::to_owned));
+        identities
+    }
+
+    /// The key to sign with. If the trunk names one and the call cannot be signed, the reason is reported.
+    fn key(&self, core: &mut Core) -> Option<Arc<Key>> {
+        let name = self.policy.sign.as_deref()?;
+        if self.sent.orig.is_empty() || self.sent.dest.is_empty() {
+            self.report(core, "no_number", "not signed: the caller or callee has no phone number to sign".into());
+            return None;
+        }
+        let key = self.env.settings.stir.key(name);
+        if key.is_none() {
+            self.report(core, "no_key", format!("not signed: node.toml has no key `{name}` in [stir]"));
+        }
+        key
+    }
+
+    /// A To with the number that the call was signed for, if it now has another one.
+    fn signed_to(&self, core: &Core, passports: &Passports<'_>) -> Option<String> {
+        let is_signed = |number: &str| passports.shaken_for(&self.sent.orig).any(|shaken| shaken.calls(&[number]));
+        // A PBX may find its DID by To.
+        let uses_stir = self.policy.sign.is_some() || self.policy.verify != Verification::Off;
+        if is_signed(&self.sent.dest) || self.attempt.plan.plan.is_none() && !uses_stir {
+            return None;
+        }
+        // Only a number of this call qualifies, or a signature copied from another call would appear to be forwarded.
+        let received = Received::of(core, self.env, self.caller);
+        let mut known = received.to().into_iter().chain(received.called()).chain([self.sent.routed.as_str()]);
+        let signed = known.find(|number| number.len() >= translate::MIN_INTERNATIONAL && is_signed(number))?;
+        let mut signed = format!("+{signed}");
+        if signed.parse::<E164>().is_ok() {
+            signed =
+                translate::egress(&signed, "", &self.env.view.notation(self.attempt.plan.target.as_origin()), false);
+        }
+        let to = self.invite.to()?;
+        let (scheme, rest) = to.uri.split_once(':')?;
+        let (user, rest) = rest.split_at(rest.find([';', '@'])?);
+        let (name, parameters) = (name_before(to.display), to.params.as_str());
+        // A number that a rule for To has written stays.
+        (*user == *escaped(&self.attempt.called_out))
+            .then(|| format!("{name}<{scheme}:{}{rest}>{parameters}", escaped(&signed)))
+    }
+
+    /// The number that a signed call was placed to, if it now goes to another one and we may vouch for that: the number
+    /// is the DID that was called here, or belongs to the account that sent the call back to us.
+    fn forwarder<'p>(&self, core: &Core, carried: &'p Passports<'_>) -> Option<&'p str> {
+        let (view, caller) = (self.env.view, self.caller);
+        carried.diverted_from(&self.sent.orig, &[self.sent.dest.as_str()]).into_iter().find(|from| {
+            let is_did = caller.called.parse().is_ok_and(|number| view.number(number).is_some());
+            is_did && Received::of(core, self.env, caller).called().contains(from)
+                || format!("+{from}").parse().is_ok_and(|number| view.owns(&caller.source.account(), number))
+        })
+    }
+
+    /// The attestation that the caller's right to its numbers supports (RFC 8588 §4). The callee may be shown either of
+    /// them, so A needs both.
+    fn attestation(&self) -> Attestation {
+        let source = &self.caller.source;
+        let account = source.account();
+        let assigned = match source {
+            Source::User(user) => user.caller,
+            Source::Trunk(trunk) => trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller),
+        };
+        // A carrier that delivers a call to a DID has an account too, but is not the call's originator.
+        let is_customer = !account.is_empty() && self.attempt.plan.forwarded_by.is_none();
+        let is_own = |number: &E164| self.env.view.owns(&account, *number) || is_customer && assigned == Some(*number);
+        if self.sent.callers.iter().all(is_own) {
+            return Attestation::A;
+        }
+        policy(source).attestation.unwrap_or(if is_customer { Attestation::B } else { Attestation::C })
+    }
+
+    fn report(&self, core: &mut Core, result: &'static str, text: String) {
+        report(core, Some(self.attempt.number), result, text);
+    }
+}
