@@ -112,14 +112,29 @@ fn hop(gateway: &Gateway, proxy: Option<&Name>, target: Target) -> Hop {
     }
 }
 
-/// Describes the registrar of `trunk`, or its outbound proxy, as a gateway, so that it can be resolved like one. It uses
-/// TLS if all the trunk's gateways do. `None` if we do not register.
+/// Describes the registrar of `trunk`, or its outbound proxy, as a gateway, so that it can be resolved like one. `None`
+/// if we do not register.
 pub(crate) fn registrar(trunk: &Trunk) -> Option<Gateway> {
     let egress = trunk.egress.as_ref()?;
     let address = Arc::clone(egress.proxy.as_ref().unwrap_or(&egress.register.as_ref()?.registrar));
-    let is_secure = !egress.gateways.is_empty() && egress.gateways.iter().all(is_secure);
-    let transport = if is_secure { schema::Transport::Tls } else { schema::Transport::Udp };
-    Some(Gateway { address, transport, priority: 1, weight: 1, ping_seconds: 0 })
+    Some(Gateway { address, transport: schema::Transport::Udp, priority: 1, weight: 1, ping_seconds: 0 })
+}
+
+/// The transport of REGISTER. A carrier may accept calls only on the transport of the registration, so it follows the
+/// gateways unless it is configured. `None` leaves the choice to DNS (RFC 3263 §4.1).
+pub(crate) fn registration_transport(trunk: &Trunk) -> Option<Transport> {
+    let (egress, registrar) = (trunk.egress.as_ref()?, registrar(trunk)?);
+    let of_same_host = || {
+        let same = first_hops(trunk).filter(|hop| hop.host_port().0.eq_ignore_ascii_case(registrar.host_port().0));
+        same.min_by_key(|hop| (hop.address != registrar.address, hop.priority)).map(|hop| hop.transport)
+    };
+    // UDP is the default of a gateway, so it says nothing about another host.
+    let of_all = || {
+        let first = egress.gateways.first()?.transport;
+        (first != schema::Transport::Udp && egress.gateways.iter().all(|it| it.transport == first)).then_some(first)
+    };
+    let transport = egress.register.as_ref()?.transport.or_else(of_same_host).or_else(of_all)?;
+    Some(transport_of(&Gateway { transport, ..registrar }))
 }
 
 fn is_secure(gateway: &Gateway) -> bool {
@@ -199,6 +214,25 @@ mod tests {
 
     fn remotes(hops: &Hops) -> Vec<String> {
         hops.iter().map(|hop| hop.remote.to_string()).collect()
+    }
+
+    #[test]
+    fn registration_follows_the_transport_of_the_gateways() {
+        let transport = |gateways: &[Gateway], proxy: Option<&str>, transport| {
+            let (registrar, username, password) = ("ims.test".into(), "u".into(), "p".into());
+            let row =
+                schema::Registration { registrar, username, password, expires: 60, auth_username: None, transport };
+            let (gateways, proxy, register) = (gateways.to_vec(), proxy.map(Name::from), Some(row));
+            let egress = schema::Egress { gateways, proxy, register, ..schema::Egress::default() };
+            registration_transport(&Trunk { egress: Some(egress), ..Trunk::named("carrier") })
+        };
+        let tcp = |address: &str| Gateway { transport: schema::Transport::Tcp, priority: 0, ..gateway(address) };
+        assert_eq!(transport(&[tcp("sbc.test")], None, None), Some(Transport::Tcp));
+        assert_eq!(transport(&[tcp("sbc.test")], None, Some(schema::Transport::Udp)), Some(Transport::Udp));
+        assert_eq!(transport(&[gateway("sbc.test")], None, None), None);
+        let mixed = [gateway("ims.test"), tcp("sbc.test")];
+        assert_eq!(transport(&mixed, None, None), Some(Transport::Udp));
+        assert_eq!(transport(&mixed, Some("proxy.test:5060"), None), Some(Transport::Tcp));
     }
 
     #[test]

@@ -65,8 +65,7 @@ pub(crate) struct Gate {
     pub(crate) mailbox: ActorHandle<Ask>,
     /// Since when we have been registered with the carrier, if we are.
     pub(crate) registered: Mutex<Option<Instant>>,
-    /// The carrier's service route for calls, as a Route header value.
-    way: Mutex<Option<Arc<str>>>,
+    binding: Mutex<service_route::Binding>,
     followed: Followed,
 }
 
@@ -185,7 +184,7 @@ impl Trunks {
             figures: Figures::default(),
             mailbox: ActorHandle::default(),
             registered: Mutex::new(None),
-            way: Mutex::new(None),
+            binding: Mutex::default(),
             followed: Followed::default(),
         });
         configure(&gate, trunk);

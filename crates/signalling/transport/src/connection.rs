@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use supervise::Task;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Write timeout, after which the peer is considered dead.
@@ -63,6 +63,8 @@ impl Default for Timeouts {
 struct Entry {
     actor: ActorRef<Act>,
     remote: Remote,
+    /// Never sends. Its receivers notice when the entry is dropped.
+    closed: Option<watch::Sender<()>>,
     pending: Arc<AtomicUsize>,
     silence: Arc<Silence>,
     names: Arc<OnceLock<Names>>,
@@ -78,8 +80,9 @@ pub(super) struct Shared {
     pub(super) names: Arc<OnceLock<Names>>,
 }
 
-/// A connection key. It includes the transport, since plain and TLS connections to one address are distinct.
-type Remote = (Transport, SocketAddr);
+/// A connection key. It includes the transport, since plain and TLS connections to one address are distinct. A
+/// connection that we opened also has our address, by which a carrier may tell two trunks apart.
+type Remote = (Transport, SocketAddr, Option<IpAddr>);
 
 #[derive(Default)]
 struct Table {
@@ -89,6 +92,15 @@ struct Table {
     by_host: FxHashMap<(Transport, IpAddr), u64>,
     by_source: FxHashMap<IpAddr, usize>,
     by_actor: FxHashMap<ActorId, u64>,
+}
+
+impl Table {
+    /// The connections that lead to a flow's remote address, newest first.
+    fn leading_to(&self, flow: &Flow) -> impl Iterator<Item = u64> + use<> {
+        let id = |local| self.by_remote.get(&(flow.transport, flow.remote, local)).copied();
+        let (opened, accepted) = (id(Some(flow.local.ip())), id(None));
+        [opened.max(accepted), opened.min(accepted)].into_iter().flatten()
+    }
 }
 
 /// The open connections.
@@ -114,7 +126,7 @@ impl Connections {
     /// Registers a connection. `is_ours` means that this node opened it, so the peer is known.
     pub(super) fn add(&self, flow: Flow, actor: ActorRef<Act>, shared: Shared, is_ours: bool) {
         let Shared { silence, pending, names } = shared;
-        let (mut table, remote) = (self.table.lock(), (flow.transport, flow.remote));
+        let (mut table, remote) = (self.table.lock(), (flow.transport, flow.remote, is_ours.then(|| flow.local.ip())));
         // Connecting from a carrier's address does not prove identity (RFC 5923 §9), so an inbound TLS connection is
         // not reused for that address.
         if is_ours || flow.transport != Transport::Tls {
@@ -125,7 +137,7 @@ impl Connections {
         }
         *table.by_source.entry(network(flow.remote.ip())).or_default() += 1;
         table.by_actor.insert(actor.get_id(), flow.connection);
-        let entry = Entry { actor, remote, pending, silence, names };
+        let entry = Entry { actor, remote, closed: None, pending, silence, names };
         table.by_id.insert(flow.connection, entry);
     }
 
@@ -167,6 +179,13 @@ impl Connections {
         self.table.lock().by_id.get(&connection).and_then(|entry| entry.names.get().cloned())
     }
 
+    /// A channel that closes with the connection to a flow's remote address; `None` if there is no connection.
+    pub(super) fn watch(&self, flow: &Flow) -> Option<watch::Receiver<()>> {
+        let mut table = self.table.lock();
+        let id = table.leading_to(flow).next()?;
+        Some(table.by_id.get_mut(&id)?.closed.get_or_insert_with(|| watch::Sender::new(())).subscribe())
+    }
+
     /// Waits until the messages queued so far are written, for at most [`CLOSE_TIMEOUT`].
     pub(super) async fn flush(&self) {
         let mut queues = Vec::new();
@@ -189,7 +208,7 @@ impl Connections {
     pub(super) fn enqueue(&self, flow: &Flow, outgoing: Outgoing) -> Result<(), Option<Outgoing>> {
         let table = self.table.lock();
         let living = |id: &u64| table.by_id.get(id).filter(|entry| !entry.is_given_up());
-        let by_remote = || table.by_remote.get(&(flow.transport, flow.remote)).and_then(living);
+        let by_remote = || table.leading_to(flow).find_map(|id| living(&id));
         let entry = match flow.connection {
             Flow::ANY_CONNECTION => table.by_host.get(&(flow.transport, flow.remote.ip())).and_then(living),
             connection => living(&connection).or_else(by_remote),

@@ -81,7 +81,13 @@ impl Egress {
     #[must_use]
     pub fn credentials(&self) -> Option<(&str, &str)> {
         let own = self.login.as_ref().map(|login| (&*login.username, &*login.password));
-        own.or_else(|| self.register.as_ref().map(|register| (&*register.username, &*register.password)))
+        own.or_else(|| self.register.as_ref().map(|register| (register.digest_name(), &*register.password)))
+    }
+
+    /// The user part that identifies our account in From.
+    #[must_use]
+    pub fn account_name(&self) -> Option<&str> {
+        self.login.as_ref().map(|login| &*login.username).or_else(|| self.register.as_ref().map(Registration::user))
     }
 }
 
@@ -140,20 +146,53 @@ table! {
     pub struct Registration {
         /// The carrier's registrar. Its name is also used as the From domain in calls to the carrier.
         registrar: Name = HOST.required(),
-        /// Your user name at the carrier.
+        /// Your user name at the carrier, or the whole address of record as `user@domain`. That domain then replaces
+        /// the registrar's in From and To.
         username: Name = USERNAME.required(),
         /// Your password at the carrier. Also used to answer digest challenges on calls.
         // It is stored unhashed, because the realm of the carrier's challenge is not known in advance.
         password: Name = PASSWORD.required(),
         /// Registration expiry to request.
         expires: u32 = seconds(60..=86_400).or(300),
+        /// The user name in digest authentication, if it differs from `username`. IMS calls it the private identity.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        auth_username: Option<Name> = USERNAME.optional().since(18),
+        /// The transport of REGISTER, if it is not [that of the gateways](../partners/trunk-options.md#registration).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        transport: Option<Transport> = keyword().optional().since(18),
+    }
+}
+
+impl Registration {
+    /// The user part of the address of record.
+    #[must_use]
+    pub fn user(&self) -> &str {
+        self.address_of_record().0
+    }
+
+    /// The host of the address of record, with a port if one was written.
+    #[must_use]
+    pub fn domain(&self) -> &str {
+        self.address_of_record().1
+    }
+
+    /// The user name in digest credentials (RFC 3261 §22.4).
+    #[must_use]
+    pub fn digest_name(&self) -> &str {
+        self.auth_username.as_deref().unwrap_or(&self.username)
+    }
+
+    fn address_of_record(&self) -> (&str, &str) {
+        let written = self.username.rsplit_once('@');
+        let valid = written.filter(|(user, domain)| !user.is_empty() && split_host_port(domain).is_some());
+        valid.unwrap_or((&*self.username, &*self.registrar))
     }
 }
 
 /// Omits the password.
 impl fmt::Debug for Registration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Registration({}@{})", self.username, self.registrar)
+        write!(f, "Registration({}@{})", self.user(), self.domain())
     }
 }
 

@@ -1,6 +1,6 @@
 //! The two requests that a trunk's actor sends: OPTIONS to a gateway and REGISTER to a carrier.
 
-use super::service_route;
+use super::service_route::{self, Binding};
 use super::trouble::Trouble;
 use crate::clients::Clients;
 use crate::transport::resolver::Resolver;
@@ -8,7 +8,7 @@ use crate::{hops, random};
 use ::call::input::Hop;
 use ::trunk::gateway::Outcome;
 use ::trunk::registration::Answer;
-use schema::{Gateway, Registration, Transport as Wire, Trunk};
+use schema::{Gateway, Registration, Trunk};
 use sip::addr::NameAddr;
 use sip::digest::Challenge;
 use sip::header::expires_seconds;
@@ -26,15 +26,22 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Credentials {
     call_id: String,
     cseq: u32,
-    challenge: Option<Challenge>,
+    /// The latest challenges of a proxy and of the registrar.
+    challenges: Vec<Challenge>,
     seed: u64,
     /// The carrier's service route.
-    pub(super) way: Option<Arc<str>>,
+    way: Option<Arc<str>>,
+    /// The flow of the last successful REGISTER.
+    pub(super) flow: Option<Flow>,
 }
 
 impl Credentials {
     pub(super) fn new(seed: u64) -> Self {
-        Self { call_id: format!("r{seed:016x}"), cseq: 0, challenge: None, seed, way: None }
+        Self { call_id: format!("r{seed:016x}"), cseq: 0, challenges: Vec::new(), seed, way: None, flow: None }
+    }
+
+    pub(super) fn binding(&self) -> Binding {
+        Binding { route: self.way.clone(), server: self.flow.map(|flow| flow.remote) }
     }
 }
 
@@ -152,8 +159,8 @@ impl Prober {
     }
 
     /// Registers with the carrier for `expires` seconds, or unregisters with 0. Returns the registrar's answer, and the
-    /// cause to report if that answer is a failure. Transport and address come from NAPTR and SRV; TLS is used if calls
-    /// to the carrier use it. Fails over to the next server on timeout or overload (RFC 3263 §4.3).
+    /// cause to report if that answer is a failure. Fails over to the next server on timeout or overload (RFC 3263
+    /// §4.3).
     pub(super) async fn register(
         &self,
         trunk: &Trunk,
@@ -163,7 +170,7 @@ impl Prober {
         let mut last = (Answer::Silence, Trouble::Silent);
         let Some(row) = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()) else { return last };
         let Some(registrar) = hops::registrar(trunk) else { return last };
-        let transport = (registrar.transport == Wire::Tls).then_some(Transport::Tls);
+        let transport = hops::registration_transport(trunk);
         // The same seed every time: a refresh goes to the server that holds the binding.
         let (host, port) = registrar.host_port();
         let targets = match self.resolver.targets(host, port, transport, credentials.seed).await {
@@ -198,7 +205,7 @@ impl Prober {
     ) -> (Answer, u16) {
         let branch = self.clients.branch(random::seed());
         let uri = format!("sip:{}", row.registrar);
-        let us = format!("<sip:{}@{}>", row.username, row.registrar);
+        let us = format!("<sip:{}@{}>", row.user().replace('@', "%40"), row.domain());
         let contact = format!("sip:{trunk}@{}{}", way.contact, way.uri_parameter());
         credentials.cseq += 1;
         let mut builder = head(Method::Register, &uri, way, &branch)
@@ -207,14 +214,16 @@ impl Prober {
             .header(Name::CallId, &credentials.call_id)
             .header(Name::CSeq, format_args!("{} REGISTER", credentials.cseq))
             .header(Name::Contact, format_args!("<{contact}>"))
+            // An edge proxy may refuse a client that does not support its Path header (RFC 3327 §5.2).
+            .header(Name::Supported, "path")
             .header(Name::Expires, expires);
         // Once challenged, send credentials pre-emptively, to save a round trip on every refresh.
-        if let Some(challenge) = credentials.challenge.as_mut() {
-            let value = challenge.authorize(&row.username, &row.password, "REGISTER", &uri, random::seed());
+        for challenge in &mut credentials.challenges {
+            let value = challenge.authorize(row.digest_name(), &row.password, "REGISTER", &uri, random::seed());
             builder.add(challenge.header(), value);
         }
         match self.clients.request(&branch, builder.finish(), way.flow).await {
-            Ok(response) => (answer(&response, credentials, &contact), response.code().unwrap_or(0)),
+            Ok(response) => (answer(&response, credentials, &contact, way.flow), response.code().unwrap_or(0)),
             Err(_) => (Answer::Silence, 0),
         }
     }
@@ -224,22 +233,27 @@ fn pause(response: &Message) -> Option<Duration> {
     response.retry_after().map(|seconds| Duration::from_secs(seconds.into()))
 }
 
-fn answer(response: &Message, credentials: &mut Credentials, contact: &str) -> Answer {
+fn answer(response: &Message, credentials: &mut Credentials, contact: &str, flow: Flow) -> Answer {
     let refused = || Answer::Refused { retry_after: pause(response) };
     match response.code().unwrap_or(0) {
         200..300 => {
-            credentials.way = service_route::in_answer(response);
+            (credentials.way, credentials.flow) = (service_route::in_answer(response), Some(flow));
             Answer::Accepted { expires: granted(response, contact) }
         }
         401 | 407 => Challenge::choose(response).map_or_else(refused, |challenge| {
-            credentials.challenge = Some(challenge);
+            credentials.challenges.retain(|former| former.header() != challenge.header());
+            credentials.challenges.push(challenge);
             Answer::Challenged
         }),
         423 => response
             .get(Name::MinExpires)
             .and_then(|seconds| seconds.trim().parse().ok())
             .map_or_else(refused, |min_expires| Answer::TooBrief { min_expires }),
-        _ => refused(),
+        _ => {
+            // Some registrars answer a nonce that they have forgotten with 403 instead of a new challenge.
+            credentials.challenges.clear();
+            refused()
+        }
     }
 }
 

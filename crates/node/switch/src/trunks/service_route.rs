@@ -1,5 +1,6 @@
 //! Service-Route (RFC 3608): the route for calls that a carrier, such as an IMS network, returns on registration. One
-//! node registers for the cluster and distributes the route to the others.
+//! node registers for the cluster and distributes the route to the others, together with the server that accepted the
+//! registration.
 
 use super::wire;
 use super::{Gate, Trunks};
@@ -8,12 +9,22 @@ use crate::hops::Hops;
 use schema::Trunk;
 use sip::Message;
 use sip::addr::NameAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The first inter-node protocol version with [`wire::Message::ServiceRoute`].
 const SPOKEN: u32 = 4;
 /// Maximum number of Service-Route entries.
 const MOST: usize = 8;
+
+/// What a registration determines for the calls to its carrier.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Binding {
+    /// The Service-Route, as a Route header value.
+    pub(super) route: Option<Arc<str>>,
+    /// The server that accepted the REGISTER. Other proxies of an IMS network do not know the registration.
+    pub(super) server: Option<SocketAddr>,
+}
 
 /// The Service-Route of a REGISTER response, as a Route header value.
 pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
@@ -26,22 +37,17 @@ pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
 }
 
 impl Gate {
-    /// Stores the carrier's Service-Route (`way`), if any, after a successful registration, and sends it to the other
-    /// nodes.
-    pub(super) fn guided(&self, cluster: &Cluster, way: Option<Arc<str>>) {
-        let has_changed = way.is_some() || self.way.lock().is_some();
-        *self.way.lock() = way;
-        if has_changed {
-            self.send_service_route(cluster);
-        }
+    /// Stores the result of a registration, and sends it to the other nodes.
+    pub(super) fn guided(&self, cluster: &Cluster, binding: Binding) {
+        *self.binding.lock() = binding;
+        self.send_service_route(cluster);
     }
 
     /// Sends the service route to the other nodes, including newly joined ones.
     pub(super) fn send_service_route(&self, cluster: &Cluster) {
-        let message = wire::Message::ServiceRoute {
-            trunk: Arc::clone(&self.name),
-            way: self.way.lock().as_deref().map(Box::from),
-        };
+        let Binding { route, server } = self.binding.lock().clone();
+        let message =
+            wire::Message::ServiceRoute { trunk: Arc::clone(&self.name), way: route.as_deref().map(Box::from), server };
         let replicated = cluster.replicated();
         let others = replicated.members().values().filter(|member| member.id != cluster.me() && !member.witness);
         for member in others.filter(|member| member.protocol >= SPOKEN) {
@@ -49,25 +55,30 @@ impl Gate {
         }
     }
 
-    /// Whether the carrier has set a service route.
+    /// Whether a registration has succeeded.
     pub(super) fn is_guided(&self) -> bool {
-        self.way.lock().is_some()
+        *self.binding.lock() != Binding::default()
     }
 }
 
 impl Trunks {
     /// Stores a service route received from the node that registered with the carrier.
-    pub(super) fn heard_way(&self, trunk: &str, way: Option<Box<str>>) {
+    pub(super) fn heard_way(&self, trunk: &str, way: Option<Box<str>>, server: Option<SocketAddr>) {
         if let Some(gate) = self.known(trunk) {
-            *gate.way.lock() = way.map(Arc::from);
+            *gate.binding.lock() = Binding { route: way.map(Arc::from), server };
         }
     }
 
-    /// Adds the carrier's service route to an attempt's targets.
+    /// Adds the carrier's service route to an attempt's targets, and puts the server of the registration first among
+    /// those of its gateway.
     pub(crate) fn guide(&self, trunk: &Trunk, mut hops: Hops) -> Hops {
-        if trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some())
-            && let Some(way) = self.known(&trunk.name).and_then(|gate| gate.way.lock().clone())
-        {
+        let registers = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref());
+        let Some(gate) = registers.and_then(|_| self.known(&trunk.name)) else { return hops };
+        let Binding { route, server } = gate.binding.lock().clone();
+        for servers in hops.chunk_by_mut(|one, next| one.gateway == next.gateway) {
+            servers.sort_by_key(|hop| Some(hop.remote) != server);
+        }
+        if let Some(way) = route {
             // The outbound proxy comes first (RFC 3608 §6.1).
             let behind = |proxy: Arc<str>| format!("{proxy}, {way}").into();
             for hop in &mut hops {

@@ -316,8 +316,8 @@ impl Trunks {
                 }
                 true
             }
-            Some(Message::ServiceRoute { trunk, way }) => {
-                self.heard_way(&trunk, way);
+            Some(Message::ServiceRoute { trunk, way, server }) => {
+                self.heard_way(&trunk, way, server);
                 true
             }
             Some(Message::Quality { node, counts }) => {

@@ -1,9 +1,10 @@
 //! The actor of one trunk: pings its gateways and keeps our registration with the carrier.
 
 use super::probe::{self, Credentials};
+use super::service_route::Binding;
 use super::trouble::Trouble;
 use super::{Gate, Trunks};
-use crate::random;
+use crate::{hops, random};
 use ::trunk::gateway::{self, State as Health};
 use ::trunk::quota;
 use ::trunk::registration::{self, Registration};
@@ -25,6 +26,8 @@ pub(crate) enum Ask {
     Pinged(Arc<str>, probe::Shown),
     /// A REGISTER has completed. The [`Trouble`] applies only if it failed.
     Registered(registration::Answer, Trouble, Box<Credentials>),
+    /// The connection over which we registered has closed.
+    Disconnected,
     /// Members, shards or liveness have changed.
     Follow,
     /// A node's request for channel or CPS quota, addressed to the trunk's quota coordinator.
@@ -33,6 +36,9 @@ pub(crate) enum Ask {
 
 /// Timeout for unregistering from the carrier.
 const UNREGISTER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The least time between registrations that a closed connection causes, for servers that close idle ones.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct TrunkActor;
 
@@ -46,6 +52,10 @@ pub(super) struct State {
     registration: Option<Registration>,
     credentials: Box<Credentials>,
     timer: Option<(Instant, JoinHandle<()>)>,
+    /// Waits for the connection to the registrar to close.
+    connection: Option<supervise::Task>,
+    /// The earliest time for the next [`Ask::Disconnected`].
+    reconnects_at: Instant,
 }
 
 impl Actor for TrunkActor {
@@ -61,7 +71,17 @@ impl Actor for TrunkActor {
         let gate = trunks.gate(&trunk);
         gate.mailbox.open(myself.clone());
         let credentials = Box::new(Credentials::new(random::seed()));
-        let mut state = State { trunks, trunk, gate, leads: false, registration: None, credentials, timer: None };
+        let mut state = State {
+            trunks,
+            trunk,
+            gate,
+            leads: false,
+            registration: None,
+            credentials,
+            timer: None,
+            connection: None,
+            reconnects_at: Instant::ORIGIN,
+        };
         state.follow().await;
         state.settle(&myself);
         Ok(state)
@@ -72,10 +92,21 @@ impl Actor for TrunkActor {
         match ask {
             Ask::Look => {}
             Ask::Changed(trunk) => {
-                let row = |trunk: &Trunk| trunk.egress.as_ref().and_then(|egress| egress.register.clone());
-                let moves = row(&state.trunk) != row(&trunk);
+                let path = |trunk: &Trunk| {
+                    let row = trunk.egress.as_ref()?.register.clone()?;
+                    Some((
+                        row,
+                        hops::registrar(trunk),
+                        hops::registration_transport(trunk),
+                        trunk.local_address.clone(),
+                    ))
+                };
+                let moves = path(&state.trunk) != path(&trunk);
                 if moves {
                     state.leave().await;
+                    if state.leads && state.gate.is_guided() {
+                        state.gate.guided(&state.trunks.cluster, Binding::default());
+                    }
                 }
                 state.trunk = trunk;
                 if moves {
@@ -94,6 +125,16 @@ impl Actor for TrunkActor {
             Ask::Registered(answer, trouble, credentials) => {
                 state.credentials = credentials;
                 state.answered(now, answer, trouble);
+                if let registration::Answer::Accepted { .. } = answer {
+                    state.watch_connection(myself.clone());
+                }
+            }
+            Ask::Disconnected => {
+                state.reconnects_at = now + RECONNECT_INTERVAL;
+                // After a failure, the backoff decides.
+                if let Some(registration) = state.registration.as_mut().filter(|it| it.failures() == 0) {
+                    registration.refresh(now);
+                }
             }
         }
         state.settle(&myself);
@@ -115,8 +156,23 @@ impl State {
     fn configure(&mut self) {
         let row = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()).filter(|_| self.leads);
         self.registration = row.map(|row| Registration::new(row.expires, supervise::now().mono, random::seed()));
+        self.connection = None;
         *self.gate.registered.lock() = None;
         self.gate.troubles.lock().registration = None;
+    }
+
+    /// Registers again when the connection closes, because the carrier may send its calls only over that connection
+    /// (RFC 5626 §4.5).
+    fn watch_connection(&mut self, myself: ActorRef<Ask>) {
+        let Some(flow) = self.credentials.flow.filter(|flow| flow.transport.is_reliable()) else { return };
+        let (closed, earliest) = (self.trunks.prober.clients.outlet.transports.closed(&flow), self.reconnects_at);
+        let waiting = async move {
+            closed.await;
+            tokio::time::sleep(earliest.since(supervise::now().mono)).await;
+            let _ = myself.cast(Ask::Disconnected);
+            String::new()
+        };
+        self.connection = Some(supervise::Task::spawn(waiting, drop));
     }
 
     /// Handles a registrar's response or timeout. Each failure reason is logged once.
@@ -230,7 +286,7 @@ impl State {
                         let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
                         if let registration::Answer::Accepted { .. } = answer {
                             // Do this before notifying the actor, since the next call may already be arriving.
-                            gate.guided(&trunks.cluster, credentials.way.clone());
+                            gate.guided(&trunks.cluster, credentials.binding());
                         }
                         let _ = myself.cast(Ask::Registered(answer, trouble, credentials));
                     });

@@ -9,6 +9,7 @@ use proto::{Convert, QualityReport, ServiceRoute, TrunkMessage};
 use routing::quality::Count;
 use schema::Name;
 use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
 
 /// An inter-node message about a trunk.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub(super) enum Message {
         trunk: Name,
         /// The carrier's service route, if any.
         way: Option<Box<str>>,
+        /// The server that accepted the registration.
+        #[serde(skip)]
+        server: Option<SocketAddr>,
     },
     /// One node's trunk quality statistics. Requires protocol 5.
     Quality {
@@ -63,8 +67,9 @@ impl Wire for Message {
             Self::Reply { trunk, version, reply } => {
                 TrunkMessage { version, ..message(&trunk, Content::Reply(reply.into_wire())) }
             }
-            Self::ServiceRoute { trunk, way } => {
-                message(&trunk, Content::ServiceRoute(ServiceRoute { route: way.map(String::from) }))
+            Self::ServiceRoute { trunk, way, server } => {
+                let server = server.map(|server| server.to_string());
+                message(&trunk, Content::ServiceRoute(ServiceRoute { route: way.map(String::from), server }))
             }
             Self::Quality { node, counts } => {
                 message("", Content::Quality(QualityReport { node, counts: counts.into_wire() }))
@@ -77,7 +82,11 @@ impl Wire for Message {
         Some(match content? {
             Content::Request(request) => Self::Request { trunk, request: Convert::from_wire(request)? },
             Content::Reply(reply) => Self::Reply { trunk, version, reply: Convert::from_wire(reply)? },
-            Content::ServiceRoute(ServiceRoute { route }) => Self::ServiceRoute { trunk, way: route.map(Box::from) },
+            Content::ServiceRoute(ServiceRoute { route, server }) => Self::ServiceRoute {
+                trunk,
+                way: route.map(Box::from),
+                server: server.and_then(|server| server.parse().ok()),
+            },
             Content::Quality(QualityReport { node, counts }) => {
                 Self::Quality { node, counts: Convert::from_wire(counts)? }
             }

@@ -97,7 +97,7 @@ async fn a_name_that_does_not_exist_is_no_route_and_holds_no_channel() {
 }
 
 #[tokio::test]
-async fn a_registrar_is_found_by_naptr_and_srv_and_the_next_one_taken_when_it_is_overloaded() {
+async fn registration_fails_over_to_the_next_server_and_calls_follow_it() {
     let (caller, first, second) = (Peer::bind(34).await, Peer::bind(35).await, Peer::bind(36).await);
     let names = names::serve(&[first.address, second.address]).await;
     let row = format!("register = {{ registrar = \"{}\", username = \"u\", password = \"p\" }}", names::DOMAIN);
@@ -112,5 +112,13 @@ async fn a_registrar_is_found_by_naptr_and_srv_and_the_next_one_taken_when_it_is
         bench.node.parts().trunks.standings(&view).iter().any(|trunk| trunk.registered == Some(true))
     };
     until("registered", registered).await;
+    let invite = caller
+        .request_to(Method::Invite, &format!("sip:447700900000@{}", bench.address), "442071230000")
+        .header(Name::Contact, format_args!("<sip:442071230000@{}>", caller.address))
+        .finish_with("application/sdp", SDP.as_bytes());
+    caller.send(&invite, bench.address).await;
+    let (called, from) = second.request(Method::Invite).await;
+    assert_eq!(called.cseq().map(|cseq| cseq.number), Some(1), "the server of the registration is called first");
+    second.answer(&called, from, 486, &[]).await;
     bench.stop().await;
 }
