@@ -13,14 +13,14 @@ const WAIT: Duration = Duration::from_secs(20);
 
 /// Places a call and waits until both parties hear each other.
 #[track_caller]
-fn talk(label: &str, [caller, callee]: [&Peer; 2], number: &str, server: Ipv4Addr) {
+pub(crate) fn talk(label: &str, [caller, callee]: [&Peer; 2], number: &str, server: Ipv4Addr) {
     caller.dial(label, number, server, Duration::ZERO);
     wait_until(&format!("audio in `{label}`"), WAIT, || caller.hears(label) && callee.hears(label));
 }
 
 /// Waits until both parties have received two seconds of audio after a failure, then hangs up at the first of them.
 #[track_caller]
-fn survives(label: &str, parties: [&Peer; 2], failure: Instant) {
+pub(crate) fn survives(label: &str, parties: [&Peer; 2], failure: Instant) {
     let has_resumed = |party: &&Peer| party.legs(label)[0].audio.iter().filter(|at| **at > failure).count() >= 20;
     wait_until(&format!("audio resumes in `{label}`"), WAIT, || parties.iter().all(has_resumed));
     let silence = parties.map(|party| party.legs(label)[0].silence(failure));

@@ -5,6 +5,7 @@
 
 mod deployments;
 mod life_cycle;
+mod multihomed;
 mod outcome;
 mod sites;
 mod trial;

@@ -105,6 +105,11 @@ impl Network {
         self.lan(self.backbone.clone(), gateway)
     }
 
+    /// A /24 without a link to the backbone.
+    pub fn island(&self, gateway: Ipv4Addr) -> Lan<'_> {
+        self.lan(Host::create(), gateway)
+    }
+
     /// Delays every packet between any two of these addresses by `one_way`.
     pub fn delay(&self, addresses: &[Ipv4Addr], one_way: Duration) {
         let device = self.interface();
@@ -160,6 +165,15 @@ impl Lan<'_> {
             self.gateway
         ));
         host
+    }
+
+    /// Gives `host` a further interface on this segment, and returns its name.
+    pub fn attach(&self, host: &Host, address: Ipv4Addr) -> String {
+        let link = self.network.interface();
+        self.router
+            .run(&format!("ip link add {link} up master lan type veth peer name to-{link} netns {}", host.path()));
+        host.run(&format!("ip address add {address}/24 dev to-{link}; ip link set to-{link} up"));
+        format!("to-{link}")
     }
 }
 

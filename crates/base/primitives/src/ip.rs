@@ -1,4 +1,4 @@
-//! IP address blocks, and the classification of addresses by scope.
+//! IP address blocks, routes, and the classification of addresses by scope.
 
 use std::net::IpAddr;
 
@@ -26,6 +26,28 @@ pub fn common_bits(one: IpAddr, other: IpAddr) -> Option<u32> {
         (IpAddr::V4(one), IpAddr::V4(other)) => Some((u32::from(one) ^ u32::from(other)).leading_zeros()),
         (IpAddr::V6(one), IpAddr::V6(other)) => Some((u128::from(one) ^ u128::from(other)).leading_zeros()),
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => None,
+    }
+}
+
+/// The local network through which an address is reached. Addresses with equal routes can reach each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// An address that identifies the network.
+    pub network: IpAddr,
+    /// The default route leads through this network too. It may then not be the only way to the address.
+    pub is_default: bool,
+}
+
+/// A read-only view of a machine's routing table.
+pub trait Routes: std::fmt::Debug + Send + Sync {
+    /// The route to a peer, or the network of a local address. `None` if there is no route.
+    fn to(&self, address: IpAddr) -> Option<Route>;
+}
+
+/// A fixed table, in which the first block that contains an address applies.
+impl Routes for Vec<(Network, Route)> {
+    fn to(&self, address: IpAddr) -> Option<Route> {
+        self.iter().find(|(block, _)| block.holds(address)).map(|(_, route)| *route)
     }
 }
 

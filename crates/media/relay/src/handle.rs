@@ -179,8 +179,8 @@ impl Handle {
     /// ignores the reserve, so ask this first for any other call.
     #[must_use]
     pub fn has_spare(&self, ports: &[[Port; 2]]) -> bool {
-        let pool = self.shared.pool.lock();
-        ports.iter().flatten().all(|port| self.shared.keeps(port) || pool.has_spare(&self.shared.interfaces, port.peer))
+        let (pool, interfaces) = (self.shared.pool.lock(), &self.shared.interfaces);
+        ports.iter().flatten().all(|port| pool.keeps(interfaces, port) || pool.has_spare(interfaces, port.peer))
     }
 
     /// Adds streams to a session, and allocates new ports for sides whose party has moved to another network or address
@@ -445,14 +445,8 @@ impl Shared {
         self.pool.lock().take(&self.interfaces, peer)
     }
 
-    /// Whether a side can keep the port that it already has, because that port's address is one that the party would
-    /// still be given.
     fn keeps(&self, port: &Port) -> bool {
-        let is_advertised = |held: SocketAddr| {
-            let mut suiting = self.interfaces.suiting(port.peer).into_iter();
-            suiting.any(|index| self.interfaces.advertised(index, port.peer) == held.ip())
-        };
-        port.held.is_some_and(is_advertised)
+        port.held.is_some() && self.pool.lock().keeps(&self.interfaces, port)
     }
 
     pub(crate) fn least_loaded(&self, shards: Range<usize>) -> usize {

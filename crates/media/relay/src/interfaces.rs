@@ -3,13 +3,17 @@
 //! A node may sit between two networks, such as phones on a LAN or VPN and carriers on the internet. A party in a local
 //! network gets one of our addresses in a local network, advertised as is. Any other party gets a non-local address,
 //! advertised as its public NAT address. If one address serves both, only the advertised address differs.
+//!
+//! A specific route to the party overrides that division. The default route only decides within it, because a machine
+//! may route by source address.
 
 use crate::Options;
-use primitives::ip::{Network, common_bits};
+use primitives::ip::{Network, Realm, Routes, common_bits};
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// One local media address.
 #[derive(Clone, Debug)]
@@ -26,6 +30,7 @@ struct Interface {
 pub(crate) struct Interfaces {
     interfaces: SmallVec<[Interface; 2]>,
     local: Vec<Network>,
+    routes: Option<Arc<dyn Routes>>,
     ports: RangeInclusive<u16>,
 }
 
@@ -49,7 +54,7 @@ impl Interfaces {
                 rivals.clone().find(|other| options.addresses[*other] == shown[*other]).or(rivals.clone().next());
             Interface { bound: *bound, shown: shown[index], serves: [inside, outside && first == Some(index)] }
         });
-        Self { interfaces: interfaces.collect(), local, ports: options.ports.clone() }
+        Self { interfaces: interfaces.collect(), local, routes: options.routes.clone(), ports: options.ports.clone() }
     }
 
     /// The local media addresses that are never given to any party.
@@ -68,7 +73,7 @@ impl Interfaces {
 
     /// The indices of the local media addresses suitable for a party, nearest first. Falls back to all addresses if
     /// none has the party's address family.
-    pub(crate) fn suiting(&self, peer: IpAddr) -> SmallVec<[u8; 4]> {
+    fn suiting(&self, peer: IpAddr) -> SmallVec<[u8; 4]> {
         let side = usize::from(!self.is_local(peer));
         let mut suiting: SmallVec<[u8; 4]> = (0_u8..)
             .zip(&self.interfaces)
@@ -80,6 +85,28 @@ impl Interfaces {
         }
         suiting.sort_by_key(|index| Reverse(self.nearness(*index, peer)));
         suiting
+    }
+
+    /// The indices of the addresses on the route to a party, and of those to use when these have no ports left. Without
+    /// a route through any media address, the former are all that suit the party.
+    pub(crate) fn routed(&self, peer: IpAddr) -> [SmallVec<[u8; 4]>; 2] {
+        let suiting = self.suiting(peer);
+        let Some(routes) = &self.routes else { return [suiting, SmallVec::new()] };
+        let at = |index: &u8| &self.interfaces[usize::from(*index)];
+        // One of our advertised addresses stands for a party in the same network.
+        let own = suiting.iter().map(at).find(|interface| interface.shown == peer);
+        let Some(route) = routes.to(own.map_or(peer, |own| own.bound)) else { return [suiting, SmallVec::new()] };
+        // The NAT forwards only to the addresses that serve the outside.
+        let is_direct = |index: &u8| !route.is_default && self.advertised(*index, peer) == at(index).bound;
+        let usable = self.used().filter(|index| suiting.contains(index) || is_direct(index));
+        let routed: SmallVec<[u8; 4]> = usable.filter(|index| routes.to(at(index).bound) == Some(route)).collect();
+        if routed.is_empty() {
+            return [suiting, routed];
+        }
+        // Further public addresses are often added for their ports, and need not be in the same subnet.
+        let is_spare = |index: &u8| route.is_default && Realm::of(self.advertised(*index, peer)) == Realm::Internet;
+        let spare = suiting.iter().copied().filter(|index| !routed.contains(index) && is_spare(index)).collect();
+        [routed, spare]
     }
 
     /// How near the local address at `index` is to a party's address: the number of whole leading bytes that they

@@ -5,6 +5,7 @@ use crate::{Error, Network};
 use dtls::Identity;
 use fastpath::FastPath;
 use primitives::clock::Instant;
+use primitives::ip::Routes;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
@@ -23,6 +24,8 @@ pub struct Options {
     /// Networks on this node's side of a NAT, or on the inner side of a dual-homed node. Parties there get a bound
     /// address from these networks, if there is one, advertised as is.
     pub local: Vec<Network>,
+    /// The routing table. With it, a party gets an address in the network through which it is reached.
+    pub routes: Option<Arc<dyn Routes>>,
     /// Networks from which a party's media is accepted even if the source host is neither in its SDP nor the source of
     /// its SIP messages.
     pub latch_from: Arc<[Network]>,
@@ -72,6 +75,7 @@ impl Options {
             addresses,
             advertise: Vec::new(),
             local: Vec::new(),
+            routes: None,
             latch_from: Arc::default(),
             ports,
             start: 0,

@@ -3,8 +3,8 @@
 //! Allocation is FIFO, so a pair stays unused as long as possible and late packets from its previous call do not reach
 //! a new one.
 
-use crate::Options;
 use crate::interfaces::Interfaces;
+use crate::{Options, Port};
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 
@@ -42,17 +42,33 @@ impl PortPool {
 
     /// Whether an address that `peer` can reach has a free pair besides the reserved ones.
     pub(crate) fn has_spare(&self, interfaces: &Interfaces, peer: IpAddr) -> bool {
-        interfaces.suiting(peer).iter().any(|address| self.free[usize::from(*address)].len() > self.reserved)
+        interfaces.routed(peer).iter().any(|addresses| self.has_spare_at(addresses))
+    }
+
+    fn has_spare_at(&self, addresses: &[u8]) -> bool {
+        addresses.iter().any(|address| self.free[usize::from(*address)].len() > self.reserved)
+    }
+
+    /// Whether a side can keep the port that it already has, because that port's address is one that the party would
+    /// still be given. A port that is requested for its own address is always kept.
+    pub(crate) fn keeps(&self, interfaces: &Interfaces, port: &Port) -> bool {
+        let Some(held) = port.held else { return false };
+        let [routed, spare] = interfaces.routed(port.peer);
+        let is_held = |index: &u8| interfaces.advertised(*index, port.peer) == held.ip();
+        held.ip() == port.peer
+            || routed.iter().any(is_held)
+            || (spare.iter().any(is_held) && !self.has_spare_at(&routed))
     }
 
     /// Takes an RTP/RTCP port pair that `peer` can reach. Among the nearest addresses, it picks the one with the most
     /// free pairs, to spread the load.
     pub(crate) fn take(&mut self, interfaces: &Interfaces, peer: IpAddr) -> Option<Pair> {
         let free = |address: u8| self.free[usize::from(address)].len();
-        let suiting = interfaces.suiting(peer);
-        let has_some = suiting.iter().copied().filter(|address| free(*address) > 0);
-        // Reversed so that the first wins a tie.
-        let best = has_some.rev().max_by_key(|address| (interfaces.nearness(*address, peer), free(*address)))?;
+        let best = interfaces.routed(peer).iter().find_map(|addresses| {
+            let has_some = addresses.iter().copied().filter(|address| free(*address) > 0);
+            // Reversed so that the first wins a tie.
+            has_some.rev().max_by_key(|address| (interfaces.nearness(*address, peer), free(*address)))
+        })?;
         self.free[usize::from(best)].pop_front()
     }
 
@@ -136,6 +152,34 @@ mod tests {
         let all = drained(&mut pool, V4);
         assert_eq!(all.iter().map(|pair| pair.address).take(6).collect::<Vec<_>>(), [0, 1, 2, 0, 1, 2]);
         assert_eq!(all.into_iter().collect::<std::collections::HashSet<_>>().len(), 12);
+    }
+
+    #[test]
+    fn ports_are_on_the_route_to_the_peer_and_only_public_addresses_take_the_overflow() {
+        use primitives::ip::{Network, Route};
+        let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
+        let addresses = ["10.1.0.5", "10.1.0.6", "10.2.0.5", "203.0.113.5", "192.0.2.5"].map(ip);
+        let route = |(block, bits, index): (&str, u8, usize)| {
+            (Network { address: ip(block), bits }, Route { network: addresses[index], is_default: bits == 0 })
+        };
+        let routes = [
+            ("10.1.0.0", 16, 0),
+            ("10.2.0.0", 16, 2),
+            ("198.51.100.0", 24, 2),
+            ("203.0.113.5", 32, 3),
+            ("0.0.0.0", 0, 4),
+        ];
+        let mut options = Options::new(addresses.to_vec(), 20000..=20003);
+        options.local = vec![Network { address: ip("10.0.0.0"), bits: 8 }];
+        options.routes = Some(std::sync::Arc::new(routes.map(route).to_vec()));
+        let given = |peer: &str| drained(&mut pool(&options), ip(peer)).iter().map(|it| it.address).collect::<Vec<_>>();
+        assert_eq!(given("10.1.9.9"), [0, 1, 0, 1]);
+        assert_eq!(given("198.51.100.9"), [2, 2], "a public address behind a private link");
+        assert_eq!(given("198.18.0.9"), [4, 4, 3, 3]);
+        let (ports, interfaces) = pool(&options);
+        let keeps =
+            |peer: &str| ports.keeps(&interfaces, &Port { peer: ip(peer), held: Some((addresses[2], 20000).into()) });
+        assert!(keeps("10.2.9.9") && !keeps("10.1.9.9"));
     }
 
     #[test]

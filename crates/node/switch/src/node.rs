@@ -145,8 +145,8 @@ impl Node {
     pub async fn start_in(tree: Tree, options: Options) -> Result<Self, Error> {
         let claim = Claim::new(&options.data_dir)?;
         let transports = Transports::bind(options.sip.clone(), &*options.environment.net)?;
-        let locals = locals(&transports, &options.media.local);
-        let mut media = options.media.clone();
+        let locals = locals(&transports, &options.media);
+        let mut media = relay::Options { routes: locals.routes.clone(), ..options.media.clone() };
         media.clock = || supervise::now().mono;
         if !media.still {
             media.identity = Some(Arc::new(dtls::Identity::generate(std::time::Instant::now())?));
@@ -329,16 +329,19 @@ fn surrounded(mut options: mesh::Options, locals: &Locals, net: &Arc<dyn transpo
     options
 }
 
-fn locals(transports: &Transports, networks: &[primitives::ip::Network]) -> Locals {
+fn locals(transports: &Transports, media: &relay::Options) -> Locals {
     let local = |(transport, bound, advertised): (sip::Transport, SocketAddr, SocketAddr)| Local {
         transport,
         bound,
         advertised: transports.host(transport, advertised).into(),
     };
     let network = |network: &primitives::ip::Network| Cidr::holding(network.address, network.bits);
+    let bound: Vec<_> = transports.locals().iter().map(|(_, bound, _)| bound.ip()).collect();
     Locals {
         sip: transports.locals().into_iter().map(local).collect(),
-        networks: networks.iter().filter_map(network).collect(),
+        networks: media.local.iter().filter_map(network).collect(),
+        // A simulation must not depend on the machine's routes.
+        routes: transport::routes::for_addresses(&bound, &media.addresses).filter(|_| !media.still),
     }
 }
 

@@ -75,7 +75,7 @@ impl Call {
         let mut event = None;
         match input {
             Input::Message { message, flow } => {
-                event = receive::receive(core, &env, message, &flow).and_then(|event| core.make_room(event));
+                event = receive::receive(core, &env, message, &flow).and_then(|event| core.make_room(&env, event));
             }
             Input::Admitted(result) => {
                 core.resources.admitted(result.is_ok());
@@ -90,7 +90,7 @@ impl Call {
             Input::Reserved { attempt, account, total } => self.on_reserved(&env, attempt, &account, total),
             Input::Anchored(ports) => {
                 core.resources.anchored(ports.is_some());
-                event = core.room_made(ports);
+                event = core.room_made(&env, ports);
             }
             Input::MediaUnheard { heard } => self.count_unheard(heard),
             Input::MediaUnreadable(side) => event = self.on_undecryptable(side),
@@ -313,11 +313,15 @@ impl Call {
             siprec::update(core, env);
             linked_pause::update(core, env);
         }
-        let event = core.events.pop_front().or_else(|| self.moving.is_none().then(|| core.let_on())?).or_else(|| {
-            digits::send_next(core, env);
-            let call = self.state.connected();
-            bridge::update(core, env, call.filter(|_| is_ready)).or_else(|| steps::run(core, env, call, is_ready))
-        });
+        let event =
+            core.events.pop_front().or_else(|| self.moving.is_none().then(|| core.let_on(env))?).or_else(|| {
+                digits::send_next(core, env);
+                let call = self.state.connected();
+                bridge::update(core, env, call.filter(|_| is_ready)).or_else(|| steps::run(core, env, call, is_ready))
+            });
+        if event.is_none() && is_ready {
+            core.check_ports(env);
+        }
         if event.is_some() || !is_ready || core.transfer.is_none() {
             return event;
         }
@@ -353,7 +357,7 @@ impl Call {
             .chain(undone)
             .chain(own)
             .chain(pays)
-            .chain(self.core.reliability.as_ref().and_then(|own| Some(own.resend?.0)))
+            .chain(self.core.reliability.as_ref().and_then(|own| own.poll_timeout()))
             .chain(steps::poll_timeout(&self.core).filter(|_| self.is_ready()))
             .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
             .chain(self.state.answered().and_then(|_| linked_pause::poll_timeout(&self.core)))

@@ -2,10 +2,12 @@
 
 use crate::settings::Settings;
 use primitives::clock::{Instant, Now};
+use primitives::ip::{Realm, Routes};
 use schema::{Cidr, Trunk};
 use sip::{Flow, Transport};
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A local SIP listener.
@@ -27,25 +29,47 @@ impl Local {
 }
 
 /// The node's SIP listeners.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Locals {
     /// The listeners, in order of preference.
     pub sip: Vec<Local>,
     /// Local networks: those on our side of a NAT, or one of two networks that we bridge. Peers there reach our bound
     /// addresses directly.
     pub networks: Vec<Cidr>,
+    /// The routing table, if the node has several addresses to choose from.
+    pub routes: Option<Arc<dyn Routes>>,
 }
 
 impl Locals {
-    /// Picks the listener for reaching `remote`, among those with the same transport and address family. Prefers the
-    /// first that is in a local network exactly when `remote` is, and falls back to the first.
+    /// Picks the listener for reaching `remote`, among those with the same transport and address family. Prefers one on
+    /// a specific route to `remote`, then one that is in a local network exactly when `remote` is, then one on the
+    /// default route, and then the first.
     #[must_use]
     pub fn pick(&self, transport: Transport, remote: SocketAddr) -> Option<&Local> {
         let is_local = self.is_local(remote.ip());
         let fits = |local: &&Local| local.transport == transport && local.bound.is_ipv4() == remote.is_ipv4();
-        let mut fitting = self.sip.iter().filter(fits);
-        let beside = fitting.clone().find(|local| self.is_local(local.bound.ip()) == is_local);
-        beside.or_else(|| fitting.next())
+        let route_to = |address| self.routes.as_ref()?.to(address);
+        let route = route_to(remote.ip());
+        self.sip.iter().filter(fits).min_by_key(|local| {
+            let shared = route.filter(|_| route_to(local.bound.ip()) == route);
+            (shared.is_none_or(|route| route.is_default), self.is_local(local.bound.ip()) != is_local, shared.is_none())
+        })
+    }
+
+    /// The listener for another transport to a peer that knows us as `local`. It has the same address if possible.
+    pub(crate) fn beside(&self, local: IpAddr, transport: Transport, remote: SocketAddr) -> Option<&Local> {
+        let same = self.sip.iter().find(|it| it.transport == transport && it.bound.ip() == local);
+        same.filter(|_| local.is_ipv4() == remote.is_ipv4()).or_else(|| self.pick(transport, remote))
+    }
+
+    /// The address by which to choose the media address for a party whose SIP comes from `heard`, and whose SDP has
+    /// `declared`. A private address without a specific route is taken to be behind NAT.
+    pub(crate) fn media_peer(&self, heard: IpAddr, declared: IpAddr) -> IpAddr {
+        let Some(routes) = &self.routes else { return declared };
+        let heard = heard.to_canonical();
+        let may_be_hidden =
+            [heard, declared].map(Realm::of) == [Realm::Private; 2] && heard.is_ipv4() == declared.is_ipv4();
+        if may_be_hidden && routes.to(declared).is_none_or(|route| route.is_default) { heard } else { declared }
     }
 
     /// A flow from this node to `remote`, without a connection, that takes the place of `former`.
@@ -82,7 +106,11 @@ impl Locals {
             return Cow::Borrowed(self);
         };
         let is_allowed = |local: &&Local| allowed.iter().any(|block| block.holds(local.bound.ip()));
-        Cow::Owned(Self { sip: self.sip.iter().filter(is_allowed).cloned().collect(), networks: self.networks.clone() })
+        Cow::Owned(Self {
+            sip: self.sip.iter().filter(is_allowed).cloned().collect(),
+            networks: self.networks.clone(),
+            routes: self.routes.clone(),
+        })
     }
 
     fn is_local(&self, address: IpAddr) -> bool {
@@ -149,7 +177,11 @@ mod tests {
             bound: address(bound),
             advertised: (*advertised).into(),
         };
-        Locals { sip: listeners.iter().map(local).collect(), networks: vec![network.parse().expect("a network")] }
+        Locals {
+            sip: listeners.iter().map(local).collect(),
+            networks: vec![network.parse().expect("a network")],
+            routes: None,
+        }
     }
 
     /// The address advertised to a peer, and the local address from which it is reached.
@@ -166,6 +198,28 @@ mod tests {
         let locals = locals(&listeners, "10.0.0.0/8");
         assert_eq!(advertised(&locals, "10.9.9.9:5060"), own("10.0.0.5:5060"));
         assert_eq!(advertised(&locals, "198.51.100.9:5060"), own("203.0.113.5:5060"));
+    }
+
+    #[test]
+    fn specific_route_outranks_local_networks_which_outrank_the_default_route() {
+        use primitives::ip::{Network, Route};
+        let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
+        let route = |(block, bits, network)| {
+            (Network { address: ip(block), bits }, Route { network: ip(network), is_default: bits == 0 })
+        };
+        let routes = [
+            ("10.1.0.0", 16, "10.1.0.5"),
+            ("198.51.100.0", 24, "10.1.0.5"),
+            ("203.0.113.0", 24, "203.0.113.5"),
+            ("0.0.0.0", 0, "10.2.0.5"),
+        ];
+        let listeners = ["10.1.0.6:5060", "10.1.0.5:5060", "10.2.0.5:5060", "203.0.113.5:5060"].map(|at| (at, at));
+        let locals = Locals { routes: Some(Arc::new(routes.map(route).to_vec())), ..locals(&listeners, "10.0.0.0/8") };
+        for (peer, listener) in [("198.51.100.9:5060", 0), ("10.9.9.9:5060", 2), ("192.0.2.9:5060", 3)] {
+            assert_eq!(advertised(&locals, peer).1, listeners[listener].0, "{peer}");
+        }
+        assert_eq!(locals.media_peer(ip("10.1.7.7"), ip("192.168.1.2")), ip("10.1.7.7"));
+        assert_eq!(locals.media_peer(ip("10.9.9.9"), ip("10.1.7.7")), ip("10.1.7.7"));
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod link;
 pub mod net;
 mod notices;
 pub mod resolver;
+pub mod routes;
 mod silence;
 mod socket;
 pub mod stall;
@@ -223,6 +224,16 @@ impl Transports {
         let is_ours = flow.edge == 0 && matches!(flow.transport, Transport::Tls | Transport::Wss);
         let names = if is_ours { self.connections.names(flow.connection) } else { None };
         names.filter(|names| !names.is_empty())
+    }
+
+    /// Completes when the current connection to a flow's remote address has closed, and at once if there is none.
+    pub fn closed(&self, flow: &Flow) -> impl Future<Output = ()> + use<> {
+        let watch = self.connections.watch(flow);
+        async move {
+            if let Some(mut watch) = watch {
+                let _ = watch.changed().await;
+            }
+        }
     }
 
     /// Logs a rate-limited warning that SRTP keys are sent unencrypted on this flow.

@@ -204,8 +204,9 @@ impl Leg {
             let connection = if remote.ip() == heard.remote.ip() { heard.connection } else { 0 };
             self.flow = Flow { remote, connection, ..*heard };
         } else {
-            self.flow =
-                locals.pick(transport, remote).map_or(*heard, |local| Flow::new(transport, local.bound, remote));
+            self.flow = locals
+                .beside(heard.local.ip(), transport, remote)
+                .map_or(*heard, |local| Flow::new(transport, local.bound, remote));
         }
     }
 }

@@ -61,6 +61,15 @@ impl TransferReinvite {
     }
 }
 
+/// The check that a party which has answered can reach its relay ports. They were chosen by the SIP address of the
+/// first hop, but another gateway or phone may answer, and its media may be in yet another network.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct PortCheck {
+    pub(crate) side: MediaSide,
+    /// The relay's result is outstanding.
+    pub(crate) is_requested: bool,
+}
+
 /// The step of an answered call that replaces one party with a new one.
 #[derive(Clone, Debug)]
 pub(crate) struct Transfer {

@@ -67,12 +67,12 @@ impl Core {
     }
 
     /// Returns the request that was deferred until the ACK of our 2xx, once it may proceed.
-    pub(crate) fn let_on(&mut self) -> Option<Event> {
+    pub(crate) fn let_on(&mut self, env: &Env<'_>) -> Option<Event> {
         if self.held.as_ref().is_none_or(|event| self.is_too_soon(event)) {
             return None;
         }
         let event = *self.held.take()?;
-        self.make_room(event)
+        self.make_room(env, event)
     }
 
     fn is_too_soon(&self, event: &Event) -> bool {

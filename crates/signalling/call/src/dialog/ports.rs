@@ -1,7 +1,10 @@
-//! Allocates relay ports for a mid-call offer before it is forwarded, including for added streams (RFC 3264 §8.1).
+//! Allocates relay ports for a mid-call offer before it is forwarded, including for added streams (RFC 3264 §8.1), and
+//! moves a party whose ports are in the wrong network.
 
+use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::{Event, Incoming};
+use crate::core::pending::{PortCheck, TransferReinvite};
 use crate::effect::{MediaSide, Port};
 use crate::media::{Ports, place};
 use bytes::Bytes;
@@ -11,16 +14,16 @@ use std::net::IpAddr;
 impl Core {
     /// Ensures that the call has the relay ports for the SDP offer in `event`, if it has one. Returns the event if it
     /// can be handled now. Otherwise requests the ports, defers the event and returns `None`.
-    pub(crate) fn make_room(&mut self, event: Event) -> Option<Event> {
+    pub(crate) fn make_room(&mut self, env: &Env<'_>, event: Event) -> Option<Event> {
         let hosts = self.media.hosts().filter(|_| !self.resources.is_anchoring());
         let Some(mut peers) = hosts else { return Some(event) };
         let offer = self.offer_of(&event).and_then(|(side, body)| Some((side, self.media.read(body).ok()?)));
         // An unparsable offer is rejected later, when it would be forwarded.
         let Some((side, offer)) = offer else { return Some(event) };
         let heard = self.host_of(side).unwrap_or(peers[side.index()]);
-        peers[side.index()] = place(heard, Some(&offer));
+        peers[side.index()] = env.locals.media_peer(heard, place(heard, Some(&offer)));
         let ports = self.media.wanted(offer.media_count(), peers);
-        if ports.iter().flatten().all(Port::fits) {
+        if env.locals.routes.is_none() && ports.iter().flatten().all(Port::fits) {
             return Some(event);
         }
         self.resources.anchor(&mut self.out, ports);
@@ -30,12 +33,43 @@ impl Core {
 
     /// Handles the result of a relay port request. Returns the event that was deferred for these ports, whether or not
     /// they were granted, or `Event::Anchored` if none was deferred.
-    pub(crate) fn room_made(&mut self, ports: Option<Ports>) -> Option<Event> {
+    pub(crate) fn room_made(&mut self, env: &Env<'_>, ports: Option<Ports>) -> Option<Event> {
+        if let Some(PortCheck { side, .. }) = self.port_check.take_if(|check| check.is_requested) {
+            let moved = ports.filter(|ports| !self.media.bypasses() && *ports != self.media.ports)?;
+            self.media.anchor(moved);
+            self.reinvite = Some(TransferReinvite::news(side, env.now.mono));
+            return Some(Event::Timer);
+        }
         let Some(event) = self.delayed.take() else { return Some(Event::Anchored(ports)) };
         if let Some(ports) = ports {
             self.media.anchor(ports);
         }
         Some(*event)
+    }
+
+    /// Makes a pending [`PortCheck`] of a connected call, unless the session is being changed.
+    pub(crate) fn check_ports(&mut self, env: &Env<'_>) {
+        let Some(PortCheck { side, is_requested: false }) = self.port_check else { return };
+        let is_changing = self.reinvite.is_some() || self.transfer.is_some() || self.media.open_offer().is_some();
+        if is_changing || self.resources.is_anchoring() {
+            return;
+        }
+        self.port_check = None;
+        let Some(mut peers) = self.media.hosts() else { return };
+        peers[side.index()] = self.routed_peer(env, side, peers[side.index()]);
+        self.resources.anchor(&mut self.out, self.media.wanted(0, peers));
+        self.port_check = Some(PortCheck { side, is_requested: true });
+    }
+
+    /// The address for which to choose the ports of a connected party that now sends its media to `ours`. That address
+    /// stands in for the party's if routes do not matter.
+    pub(crate) fn routed_peer(&self, env: &Env<'_>, side: MediaSide, ours: IpAddr) -> IpAddr {
+        let leg = self.leg(side).filter(|leg| !leg.is_local() && !leg.flow.is_between_calls());
+        let Some(leg) = leg.filter(|_| env.locals.routes.is_some()) else { return ours };
+        let heard = leg.flow.remote.ip();
+        let sdp = self.media.received(side).filter(|_| !leg.pinned);
+        let peer = env.locals.media_peer(heard, place(heard, sdp.as_ref()));
+        if peer.is_ipv4() == ours.is_ipv4() { peer } else { ours }
     }
 
     /// The IP address of a party's SIP signalling, if the party on that side is unambiguous.

@@ -13,8 +13,9 @@ use crate::effect::{Port, Wanted};
 use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::media::{LinkSecurity, Media, Ports, place};
+use crate::setup::preconditions;
 use bytes::Bytes;
-use schema::{E164, Srtp};
+use schema::{E164, Preconditions, Srtp};
 use sip::sdp::{Error, Session};
 use std::sync::Arc;
 use trunk::Failure;
@@ -36,11 +37,13 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Opti
     let offer = standing(core, attempt).ok().flatten();
     let (media, stays) = (attempt.media.as_deref().unwrap_or(&core.media), attempt.side().other());
     let kept = media.hosts().filter(|_| core.invite.is_none()).map(|hosts| hosts[stays.index()]);
-    let mut peers =
-        [kept.unwrap_or_else(|| place(core.host_of(stays).unwrap_or(hop.remote.ip()), offer.as_deref())); 2];
+    let heard = core.host_of(stays).unwrap_or(hop.remote.ip());
+    let mut peers = [kept.unwrap_or_else(|| env.locals.media_peer(heard, place(heard, offer.as_deref()))); 2];
     peers[attempt.side().index()] = hop.media_peer(peers[0]);
     let ports = media.wanted(offer.map_or(1, |offer| offer.media_count()), peers);
-    (core.resources.is_anchoring() || !ports.iter().flatten().all(Port::fits)).then_some(ports)
+    // Only the relay can tell whether a port is on the route to its party.
+    (core.resources.is_anchoring() || env.locals.routes.is_some() || !ports.iter().flatten().all(Port::fits))
+        .then_some(ports)
 }
 
 /// Applies the settings of the party that takes an attempt. Returns whether its media goes through the relay.
@@ -54,12 +57,15 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: New
     let dialled = E164::dialled(&attempt.payer().or(core.caller.as_deref())?.called);
     let dids = [dialled.and_then(|number| env.view.number(number)), attempt.plan.forwarded_by.as_ref()];
     let may_bypass = [&other, &party.source].into_iter().all(|party| party.as_ref().is_some_and(allows_bypass));
-    let needs_relay = !may_bypass || attempt.is_parallel || makes_offer(core, attempt);
+    let preconditions = preconditions::of_legs(core, attempt);
+    let negotiates = attempt.requester.is_none() && preconditions.is_some_and(|it| it.contains(&Preconditions::Local));
+    let needs_relay = !may_bypass || attempt.is_parallel || negotiates || makes_offer(core, attempt);
     let party = Newcomer { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
     let (srtp, recording) = core.pair(env, &party, attempt.media.as_deref_mut());
     let is_relayed = needs_relay || recording.is_some() || core.resources.is_anchored();
     let media = attempt.media.as_deref_mut().unwrap_or(&mut core.media);
     media.add_recording(recording);
+    media.preconditions = preconditions;
     if attempt.requester.as_ref().and_then(|it| it.origin.as_ref()).is_some_and(|origin| origin.is_late_offer) {
         // Its other codecs are unknown, so the destination need not share the one that it chose for the menu.
         media.allow_transcoding(env);
@@ -74,7 +80,8 @@ fn allows_bypass(party: &Source) -> bool {
     })
 }
 
-fn makes_offer(core: &Core, attempt: &Try) -> bool {
+/// Whether an attempt's INVITE has an offer of ours in place of the caller's.
+pub(super) fn makes_offer(core: &Core, attempt: &Try) -> bool {
     core.invite.is_some() && core.caller.as_ref().is_some_and(|it| peer::makes_offer(it, attempt.plan.target.trunk()))
 }
 
@@ -99,7 +106,7 @@ pub(super) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result
     attempt.secure_hop(env, media, side);
     let written = match attempt.unfit(env, media.is_secured()) {
         Some(unfit) => Err((unfit, Failure::Unfit)),
-        None if is_ours => media.own_offer().map(Some).map_err(|error| failure(media, error)),
+        None if is_ours => media.own_offer(attempt.flags.is_emergency).map(Some).map_err(|error| failure(media, error)),
         None => standing
             .and_then(|offer| offer.map(|offer| media.offer_read(side.other(), offer)).transpose())
             .map_err(|error| failure(media, error)),

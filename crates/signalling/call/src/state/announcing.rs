@@ -62,7 +62,9 @@ impl Announcing {
         core.media.security = None;
         core.media.secure([srtp_policy_of(&caller.source, false), Srtp::Off], links, maker);
         let state = Box::new(Self { until: env.now.mono + env.settings.max_wait, rejection, sound });
-        let ports = core.media.wanted(offer.media_count(), [place(caller.flow.remote.ip(), Some(&offer)); 2]);
+        let heard = caller.flow.remote.ip();
+        let ports =
+            core.media.wanted(offer.media_count(), [env.locals.media_peer(heard, place(heard, Some(&offer))); 2]);
         if core.resources.is_anchored() || ports.iter().flatten().all(Port::fits) {
             return state.play(core, env);
         }

@@ -4,7 +4,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::leg::Leg;
-use crate::core::pending::Transferor;
+use crate::core::pending::{PortCheck, Transferor};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, local};
 use crate::effect::{Effect, MediaSide, Point};
@@ -39,6 +39,7 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Optio
     let call = attempt.map(|attempt| Connected::open(core, env, attempt, former)).or_else(|| former.cloned());
     core.out.extend(sends_answer.then_some(Effect::Checkpoint(Point::C2)));
     core.route = None;
+    core.port_check = env.locals.routes.is_some().then_some(PortCheck { side, is_requested: false });
     match attempt.filter(|attempt| attempt.plan.target.is_local_party()) {
         Some(attempt) => steps::start(core, env, attempt),
         None => core.set_program(side, None),
@@ -61,10 +62,12 @@ fn replace(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide, le
         None => core.bye(env, side, &ByeReason::Unspecified),
     }
     let credentials = core.credentials_for(core.paths[0].leg(side));
+    // The leg's last messages depend on its trunk, which is no longer found by its channel.
+    let guest = core.party(side).map(Box::new);
     core.forget_leg(env, side);
     let old = std::mem::replace(core.paths[0].leg_mut(side), leg);
     core.count_end(&call.end_of(side, env), &old, side, call);
     if subscription.is_some() && !old.gone {
-        core.transferor = Some(Box::new(Transferor { side, leg: old, credentials }));
+        core.transferor = Some(Box::new(Transferor { side, leg: Leg { guest, ..old }, credentials }));
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct Moving {
     /// As in [`Undone`]. Each 2xx is kept until this node has resent it.
     pub(super) answers: [Option<Bytes>; 2],
     pub(super) owed: Option<(u32, bool)>,
+    /// The 2xx to the caller has no SDP, so it cannot move the caller's media.
+    lacks_sdp: bool,
 }
 
 impl Moving {
@@ -65,7 +67,10 @@ impl Moving {
         }
         let is_late = owed.is_some_and(|(_, late)| late);
         let spare = core.spare();
-        let ports = core.media.take_over(is_late, spare);
+        let mut ports = core.media.take_over(is_late, spare);
+        for (port, side) in ports.iter_mut().flat_map(|sides| sides.iter_mut().zip(SIDES)) {
+            port.peer = core.routed_peer(env, side, port.peer);
+        }
         core.resources.forget_ports();
         let returning = SIDES.map(|side| core.registrant(0, side).is_some_and(|party| !party.is_certified()));
         // Without the trunk's local address here, another one at least gives the call a chance.
@@ -94,7 +99,7 @@ impl Moving {
                 callee.stage = Stage::Waiting;
             }
         }
-        let mut moving = Self { ports_until: None, heard, legs, answers, owed };
+        let mut moving = Self { ports_until: None, heard, legs, answers, owed, lacks_sdp: false };
         if ports.is_empty() {
             moving.answer_again(core, env);
             core.events.push_back(Event::Timer);
@@ -157,7 +162,7 @@ impl Moving {
                 self.follow(core, env, call, result.map_err(|why| (side, why)))
             }
             Event::Acknowledged { side: MediaSide::A, message, .. } if core.paths[0].legs[0].guest.is_none() => {
-                let has_read = ack::is_for_this_node(core, env, &message);
+                let has_read = !self.lacks_sdp && ack::is_for_this_node(core, env, &message);
                 self.legs[MediaSide::A.index()].acknowledged(core, env.now.mono, has_read);
                 if let (Some((_, true)), Some(body)) = (self.owed, message.sdp()) {
                     let _ = core.media.repeated(&mut core.out, MediaSide::A, &body);
@@ -189,6 +194,7 @@ impl Moving {
     fn answer_again(&mut self, core: &mut Core, env: &Env<'_>) {
         for (side, answer) in SIDES.into_iter().zip(std::mem::take(&mut self.answers)) {
             let Some(former) = answer.and_then(|bytes| Message::parse(bytes).ok()) else { continue };
+            self.lacks_sdp |= side == MediaSide::A && !former.has_sdp();
             final_response::answer_again(core, env, side, &former);
             self.legs[side.index()] = TakeoverReinvite::new(side, env.now.mono + GRACE);
         }
@@ -199,7 +205,9 @@ impl Moving {
         if let Some((invite, true)) = self.owed {
             self.owed = Some((invite, false));
             let callee = &mut self.legs[MediaSide::B.index()];
-            callee.owed = Some((invite, core.media.last(MediaSide::B).unwrap_or_default()));
+            // A callee that has answered an offer of ours expects no SDP in the ACK.
+            let answer = core.media.last(MediaSide::B).filter(|_| !core.needs_offer(MediaSide::B));
+            callee.owed = Some((invite, answer.unwrap_or_default()));
             callee.stage = Stage::Due(env.now.mono);
             core.events.push_back(Event::Timer);
         }
