@@ -7,6 +7,7 @@ pub(crate) mod emergency;
 pub(crate) mod encryption;
 pub(crate) mod event;
 pub(crate) mod forwarded;
+pub(crate) mod large;
 pub(crate) mod leg;
 pub(crate) mod pairing;
 pub(crate) mod peer;
@@ -18,6 +19,7 @@ mod request;
 pub(crate) mod requester;
 pub(crate) mod resources;
 pub(crate) mod rng;
+pub(crate) mod sip_i;
 pub(crate) mod siprec;
 pub(crate) mod transactions;
 pub(crate) mod trunk_rules;
@@ -30,7 +32,7 @@ use crate::core::caller::Caller;
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::leg::{Leg, Path};
-use crate::core::pending::{Replacement, Transfer, TransferReinvite, Transferor};
+use crate::core::pending::{PortCheck, Replacement, Transfer, TransferReinvite, Transferor};
 use crate::core::program::Program;
 use crate::core::reliability::Reliability;
 use crate::core::resources::Resources;
@@ -41,7 +43,6 @@ use crate::id::{CallId, hex};
 use crate::identity::source::Source;
 use crate::media::Media;
 use crate::note::Note;
-use crate::record::RecordedHeader;
 use bytes::Bytes;
 use schema::Trunk;
 use sip::addr::NameAddr;
@@ -104,8 +105,8 @@ pub(crate) struct Core {
     pub(crate) reliability: Option<Box<Reliability>>,
     /// Why no destination with compatible media could be called.
     pub(crate) unfit: Option<Unfit>,
-    /// The headers that trunk rules have copied for the CDR.
-    pub(crate) recorded: Vec<RecordedHeader>,
+    /// The state of trunk rules.
+    pub(crate) rules: Option<Box<trunk_rules::RuleState>>,
     /// The number of takeovers by another node.
     pub(crate) takeovers: u32,
     /// The age of the checkpoint from which the call was restored, in tenths of a second.
@@ -114,6 +115,8 @@ pub(crate) struct Core {
     pub(crate) transferor: Option<Box<Transferor>>,
     /// The pending re-INVITE that sends one party the SDP of its new peer, for example after a transfer.
     pub(crate) reinvite: Option<TransferReinvite>,
+    /// Set only on a node with several networks. Not checkpointed, because a takeover chooses new ports.
+    pub(crate) port_check: Option<PortCheck>,
     /// The transfer in progress, or the one that a restored call is about to resume.
     pub(crate) transfer: Option<Box<Transfer>>,
     /// The programs of the menus and streams on sides A and B.
@@ -310,7 +313,7 @@ impl Core {
     pub(crate) fn rest(&mut self) {
         if !std::mem::replace(&mut self.rests, true) {
             self.caller = None;
-            self.recorded = Vec::new();
+            self.rules = self.rules.take().and_then(|state| state.of_ended_call());
             self.paths = SmallVec::new();
             self.transferor = None;
             self.tx.rest();
@@ -328,9 +331,8 @@ impl Core {
 
     /// Adds the client transaction `client` to the call and sends its request, `bytes`.
     pub(crate) fn begin(&mut self, client: Client, bytes: Bytes) {
-        let (outline, to, id) = (client.outline, client.to, client.id);
+        self.out.push_back(client.transports.send(client.outline, bytes, client.to, client.id));
         self.tx.clients.push(Box::new(client));
-        self.send(outline, bytes, to, id);
     }
 
     /// Sends the message that a transaction's action contains, if any.
@@ -380,9 +382,10 @@ impl Core {
         Some((server, reply))
     }
 
-    /// Sends a serialised response, after applying the rules of the caller's trunk.
+    /// Sends a serialised response, after applying the rules of its recipient's trunk.
     pub(crate) fn respond(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
         let (code, bytes) = trunk_rules::sent_response(self, server, code, bytes);
+        let bytes = sip_i::sent_response(self, server, code, bytes);
         self.respond_as_is(env, server, code, bytes);
     }
 

@@ -42,6 +42,7 @@ mod steps;
 mod stored;
 mod summary;
 mod takeover;
+mod tcp_support;
 mod test_calls;
 mod transfer;
 
@@ -57,8 +58,10 @@ pub use identity::rejected::record_wrong_credentials;
 pub use input::Input;
 pub use lines::{Engaged, Line, Lines};
 pub use media::RecordingState;
+pub use message::rewriting::rewrite_probe;
 pub use note::Note;
 pub use settings::{KeySecret, Settings, UnknownSource};
 pub use summary::Summary;
 pub use takeover::checkpoint::Checkpoint;
+pub use tcp_support::TcpSupport;
 pub use test_calls::{TestCalls, TestTicket};

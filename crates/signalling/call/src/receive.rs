@@ -2,8 +2,9 @@
 
 use crate::context::Env;
 use crate::core::event::{Event, Incoming, Loss};
+use crate::core::large::{self, TCP_MARK};
 use crate::core::transactions::Purpose;
-use crate::core::{Core, reliability};
+use crate::core::{Core, reliability, sip_i, trunk_rules};
 use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
 use crate::effect::MediaSide;
 use crate::setup::fork;
@@ -22,18 +23,24 @@ fn number_in(branch: &str) -> Option<u32> {
     u32::from_str_radix(branch.rsplit_once('-')?.1, 16).ok()
 }
 
-fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
+fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -> Option<Event> {
     let branch = number_in(message.top_via()?.branch())?;
     let method = message.method();
     let recovering = core.tx.client_of(branch, method).filter(|client| client.recovery.is_some());
     if let Some(id) = recovering.map(|client| client.id) {
         core.end_recovery(id, flow);
     }
+    let setup = core.tx.client_of(branch, method).filter(|it| it.purpose == Purpose::Setup).map(|it| it.attempt);
+    sip_i::received(core, env, &mut message, setup).ok()?;
     let client = core.tx.client_of(branch, method)?;
     let (side, to, id, ack) = (client.side, client.to, client.id, client.ack_outline());
+    if !client.transports.on_response(env, &to, &message) {
+        return None;
+    }
     let code = message.code().unwrap_or(0);
     let is_2xx = (200..300).contains(&code) && method == Method::Invite;
-    let challenged = matches!(code, 401 | 407).then(|| client.repeatable()).flatten();
+    let challenged = (400..500).contains(&code).then(|| client.repeatable()).flatten();
+    let unsupported = (code == 415).then(|| client.repeatable()).flatten();
     let action = client.handle_response(env.now.mono, &message);
     let about = client.about();
     if let Action::Nothing | Action::Over | Action::Timeout = action {
@@ -47,8 +54,13 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
         client.won = Some(message.to_tag().unwrap_or("").into());
     }
     let delivers = matches!(action, Action::Deliver | Action::SendAndDeliver(_));
-    core.perform(action, ack, to);
+    if let Action::Send(bytes) | Action::SendAndDeliver(bytes) = action {
+        core.out.push_back(client.transports.send(ack, bytes, to, 0));
+    }
     if !delivers || challenged.is_some_and(|sent| challenge::answer(core, env, id, sent, &message)) {
+        return None;
+    }
+    if unsupported.is_some_and(|sent| challenge::repeat_without_isup(core, env, id, sent)) {
         return None;
     }
     if about.purpose == Purpose::Abandoned {
@@ -59,6 +71,9 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
         siprec::on_result(core, env, id, Ok(&message));
         return None;
     }
+    // Call setup applies the rules itself, together with those for its responses.
+    let rewritten = if about.purpose == Purpose::Setup { None } else { trunk_rules::received(core, &message, flow) };
+    let message = rewritten.unwrap_or(message);
     linked_pause::on_response(core, env, side, id, code);
     Some(Event::Response { about, message: Box::new(message) })
 }
@@ -79,6 +94,10 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
             acked.to = heard;
         }
         let (outline, ack, to) = (acked.outline, acked.ack.clone(), acked.to);
+        // No response would show that an ACK over TCP has failed, so a large one tries TCP second.
+        if client.transports.applies(env, &to, &ack) {
+            core.out.push_back(large::tcp_copy(outline, &ack, to, 0));
+        }
         let mut legs = core.paths.iter_mut().map(|path| path.leg_mut(side));
         if let Some(leg) = legs.find(|leg| misses && leg.dialog.matches(message)) {
             (leg.flow, leg.pinned) = (heard, true);
@@ -99,7 +118,7 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
 /// second.
 const MAX_TRANSACTIONS: usize = 4_096;
 
-fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
+fn request(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -> Option<Event> {
     let method = message.method();
     if let Some(server) = core.tx.server_of(&message, if method == Method::Ack { Method::Invite } else { method }) {
         let action = server.handle_request(env.now.mono, method);
@@ -115,6 +134,10 @@ fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Opt
         core.out.push_back(crate::Effect::Event(crate::effect::Event::TooManyTransactions));
         return None;
     }
+    // A request that begins a dialog gets its rules once its sender is authenticated.
+    let is_within = core.rules.is_some() && (message.to_tag().is_some() || method == Method::Cancel);
+    let message = if is_within { trunk_rules::received(core, &message, flow).unwrap_or(message) } else { message };
+    sip_i::received(core, env, &mut message, None).ok()?;
     if method == Method::Cancel {
         return cancelled(core, env, message, flow);
     }
@@ -150,8 +173,9 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         // Both parties may hang up at the same time.
         let heard = is_ended && message.method() == Method::Prack
             || (is_ended || core.rests) && message.method() == Method::Bye;
-        let code = if heard || crate::transfer::transferor::takes(core, &message) { 200 } else { 481 };
-        core.refuse(env, server, code);
+        if !crate::transfer::transferor::takes(core, env, server, &message) {
+            core.refuse(env, server, if heard { 200 } else { 481 });
+        }
         // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
         let setup = core.caller.as_ref().filter(|_| is_ended)?.server;
         // After a PRACK, the answer that has waited for it may proceed.
@@ -233,6 +257,15 @@ pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
 
 /// Handles a transport failure for an outgoing message.
 pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32, tls: Option<sip::TlsFault>) {
+    if mark & TCP_MARK != 0 {
+        if let Some(client) = core.tx.client(mark & !TCP_MARK).filter(|client| client.is_needed())
+            && client.transports.tcp_failed()
+            && let Some(request) = client.sent()
+        {
+            core.out.push_back(client.transports.send(client.outline, request, client.to, client.id));
+        }
+        return;
+    }
     // A peer that has responded is reachable, so leave it to the transaction's timers.
     if core.tx.client(mark).is_none_or(|client| !client.is_calling()) || core.recover_unsent(env.now.mono, mark) {
         return;

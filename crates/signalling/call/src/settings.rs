@@ -94,6 +94,8 @@ pub struct Settings {
     pub stir: Arc<stir::Service>,
     /// The DIDs that expect a callback from an emergency service.
     pub callbacks: Arc<crate::Callbacks>,
+    /// Which UDP peers accept large requests over TCP.
+    pub tcp_support: Arc<crate::TcpSupport>,
 }
 
 impl Settings {
@@ -141,6 +143,7 @@ impl Default for Settings {
             test_calls: Arc::default(),
             stir: Arc::default(),
             callbacks: Arc::default(),
+            tcp_support: Arc::default(),
         }
     }
 }

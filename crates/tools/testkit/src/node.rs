@@ -462,7 +462,13 @@ impl Node {
         mark: u32,
     ) -> Option<Input> {
         let is_cut = to.edge != 0 && self.policy.is_edge_down;
-        if is_cut || self.policy.unreachable.contains(&to.remote) {
+        if self.policy.drops_large == Some(to.transport) && bytes.len() > 1300 {
+            return None;
+        }
+        if is_cut
+            || (self.policy.refuses_tcp && to.transport == Transport::Tcp)
+            || self.policy.unreachable.contains(&to.remote)
+        {
             return Some(Input::Unreachable { mark, tls: None });
         }
         if self.edge_of(to.remote).is_some_and(|edge| edge != to.edge) {

@@ -2,8 +2,8 @@
 
 use super::cidr::ADDRESSES;
 use super::{
-    CallerPolicy, Cidr, Egress, Extension, Hold, Ingress, LateOffer, Location, Name, Numbering, Prack, Recording, Stir,
-    words,
+    CallerPolicy, Cidr, Egress, Extension, ForwardingHeader, Hold, Ingress, Inheritance, Isup, LateOffer, Location,
+    Name, Numbering, Prack, Preconditions, Recording, Stir, words,
 };
 use crate::column::fields::Fields;
 use crate::column::syntax::{COUNT, CPS, FLAG, NAME, SECONDS, Syntax, TEXT, TIME, keyword, name_of, seconds};
@@ -85,7 +85,7 @@ words! {
 table! {
     /// A SIP trunk to a carrier or customer. `[trunk.ingress]` configures calls received from the peer, and
     /// `[trunk.egress]` configures calls sent to it. At least one of the two is required.
-    #[section(heading = "`[[trunk]]`")]
+    #[section(heading = "`[[trunk]]`", export_order = &["name", "profile", "unset"])]
     #[check(check)]
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct Trunk {
@@ -166,6 +166,14 @@ table! {
         /// [no INVITE without SDP](../partners/trunk-options.md#peers-that-need-sdp-in-every-invite).
         #[serde(default)]
         late_offer: LateOffer = keyword().or(LateOffer::Pass).since(12),
+        /// [Preconditions](../partners/trunk-options.md#preconditions-on-one-leg) (RFC 3312): between Tandem and this
+        /// peer only, or never offered to this peer.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        preconditions: Option<Preconditions> = keyword().optional().unset("end to end").since(18),
+        /// The headers in which this peer learns [who forwarded a call](../partners/trunk-options.md#forwarded-calls).
+        /// Received headers are converted.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        forwarding_headers: Vec<ForwardingHeader> = keyword().set().unset("Diversion, without conversion").since(18),
         /// Put before the node's TLS host name in Contact. It also selects the trunk among those with the same
         /// `certificate`; see [Several tenants](../partners/teams.md#several-tenants).
         #[serde(default)]
@@ -196,6 +204,16 @@ table! {
         /// The address and callback number for the trunk's emergency calls that get none from a DID.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         location: Option<Arc<Location>> = nested().optional().since(14),
+        /// Keeps [requests above 1,300 bytes](../partners/trunk-options.md#large-requests) on UDP instead of trying TCP.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keep_udp: bool = FLAG.or(false).since(18),
+        /// The trunk's profile. Its settings are already merged into the other fields.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        profile: Option<Box<Inheritance>> = flattened().optional(),
+        /// [ISUP bodies (SIP-I)](../partners/sip-i.md). `pass` forwards them, `strip` removes them, and `generate`
+        /// also creates them for calls that have none. A trunk that does not get withheld numbers never gets ISUP.
+        #[serde(default, skip_serializing_if = "Isup::is_pass")]
+        isup: Isup = keyword().or(Isup::Pass).since(18),
     }
 }
 
@@ -359,8 +377,15 @@ fn check(row: &Trunk, fields: &Fields<'_, '_>) {
             fields.wrong("dtmf", "tones cannot be generated in any of the trunk's codecs", &hint);
         }
     }
+    if row.preconditions == Some(Preconditions::Local) && row.prack == Prack::Off {
+        fields.wrong("preconditions", "preconditions need reliable provisional responses", "set `prack = \"local\"`");
+    }
     if row.dtmf == Some(Dtmf::Rfc4733) && row.codecs.iter().any(|codec| codec == NO_DIGITS) {
         fields.wrong("dtmf", "`codecs` excludes RFC 4733 events", &format!("remove \"{NO_DIGITS}\" from `codecs`"));
+    }
+    if row.isup == Isup::Generate && !row.is_trusted() {
+        let hint = "write `caller_policy = \"pass\"` without `registers` in [trunk.ingress], or remove `isup`";
+        fields.wrong("isup", "ISUP discloses withheld numbers, which this trunk is not trusted with", hint);
     }
     if !fields.has("ingress") && !fields.has("egress") {
         fields.wrong(

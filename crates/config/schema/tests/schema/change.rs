@@ -183,8 +183,14 @@ fn trunk() -> impl Strategy<Value = Row> {
         weight: 100,
         ping_seconds: 0,
     });
-    let register =
-        || Registration { registrar: "r".into(), username: "u".into(), password: "p\"\\".into(), expires: 300, auth_username: None, transport: None };
+    let register = || Registration {
+        registrar: "r".into(),
+        username: "u".into(),
+        password: "p\"\\".into(),
+        expires: 300,
+        auth_username: None,
+        transport: None,
+    };
     (name(), 0..3u32, maybe(name()), gateway, any::<bool>()).prop_map(move |(name, channels, plan, gateway, out)| {
         let ingress = plan.is_some().then(|| Ingress {
             from: vec!["10.0.0.0/8".parse().expect("it reads")],

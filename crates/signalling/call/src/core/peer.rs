@@ -7,9 +7,12 @@ use crate::core::credentials::Credentials;
 use crate::core::leg::Leg;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
-use schema::{EarlyMedia, Hold, LateOffer, Prack, Trunk};
+use schema::{EarlyMedia, Hold, LateOffer, Prack, Preconditions, Trunk};
 use std::borrow::Cow;
 use std::sync::Arc;
+
+/// The option tag of RFC 3312.
+pub(crate) const PRECONDITION: &str = "precondition";
 
 impl Core {
     /// The trunk of the party on one side, in an early or confirmed dialog.
@@ -25,7 +28,7 @@ impl Core {
         if leg.attempt == 0 { Some(&self.caller.as_ref()?.source) } else { leg.guest.as_deref() }
     }
 
-    fn trunk_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Arc<Trunk>> {
+    pub(crate) fn trunk_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Arc<Trunk>> {
         self.sender_of(leg).map_or_else(|| self.resources.acquired_target(leg.attempt)?.trunk(), Source::trunk)
     }
 
@@ -67,29 +70,42 @@ impl Core {
 }
 
 /// Whether this callee gets an offer of ours, because it needs one and the caller has made none. Its answer is then the
-/// offer to the caller. An emergency call does not risk a codec that its caller lacks.
+/// offer to the caller.
 pub(crate) fn makes_offer(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
-    caller.is_late_offer && !caller.emergency && needs_offer(callee)
+    caller.is_late_offer && needs_offer(callee)
 }
 
 fn needs_offer(trunk: Option<&Arc<Trunk>>) -> bool {
     trunk.is_some_and(|trunk| trunk.late_offer == LateOffer::Never)
 }
 
+/// A trunk's `prack`, which local preconditions imply.
 pub(crate) fn prack_of(trunk: Option<&Arc<Trunk>>) -> Prack {
-    trunk.map_or(Prack::Pass, |trunk| trunk.prack)
+    trunk.map_or(Prack::Pass, |it| if it.preconditions == Some(Preconditions::Local) { Prack::Local } else { it.prack })
 }
 
-/// Whether this callee's early media is kept from the caller. An emergency caller must hear every announcement.
+/// Whether we negotiate preconditions with the caller, if they do not pass end to end. A caller that only supports them
+/// goes ahead without them.
+pub(crate) fn wants_preconditions(caller: &Caller) -> bool {
+    let is_local = caller.source.trunk().is_some_and(|trunk| trunk.preconditions == Some(Preconditions::Local));
+    (caller.required.contains(&PRECONDITION) || (is_local && caller.options.contains(&PRECONDITION)))
+        && !caller.is_late_offer
+}
+
+/// Whether this callee's early SDP is not forwarded as the answer to the caller.
 pub(crate) fn suppresses_early_media(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
+    makes_offer(caller, callee) || forbids_early_media(caller, callee)
+}
+
+/// Whether this callee's trunk keeps early media from the caller. An emergency caller must hear every announcement.
+pub(crate) fn forbids_early_media(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
     let egress = callee.and_then(|trunk| trunk.egress.as_ref());
-    makes_offer(caller, callee)
-        || (!caller.emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress))
+    !caller.emergency && egress.is_some_and(|egress| egress.early_media == EarlyMedia::Suppress)
 }
 
 /// Whether each leg acknowledges provisional responses on its own. The caller cannot acknowledge an SDP answer that is
 /// suppressed.
 pub(crate) fn is_prack_per_leg(caller: &Caller, callee: Option<&Arc<Trunk>>) -> bool {
-    [caller.source.trunk(), callee].into_iter().any(|trunk| prack_of(trunk) != Prack::Pass)
-        || suppresses_early_media(caller, callee)
+    let is_separate = |trunk: &Arc<Trunk>| trunk.prack != Prack::Pass || trunk.preconditions.is_some();
+    [caller.source.trunk(), callee].into_iter().flatten().any(is_separate) || suppresses_early_media(caller, callee)
 }

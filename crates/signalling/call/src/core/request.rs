@@ -1,10 +1,12 @@
 //! Builds and sends requests within a dialog.
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::credentials::Credentials;
+use crate::core::large::Transports;
 use crate::core::leg::Leg;
+use crate::core::sip_i;
 use crate::core::transactions::{Client, Purpose};
+use crate::core::{Core, trunk_rules};
 use crate::effect::{Effect, MediaSide, Point};
 use sip::dialog::Dialog;
 use sip::{Builder, Message, Method, Name};
@@ -68,8 +70,9 @@ impl Core {
             builder.add(Name::MinSe, request.min_se);
         }
         Self::sign(env, &mut builder, Name::UserAgent);
-        let bytes = builder.finish_with(request.content_type, &body);
+        let bytes = trunk_rules::sent(self, builder.finish_with(request.content_type, &body));
         let method = Method::of(request.method.as_bytes());
+        let bytes = sip_i::sent_request(self, self.paths[request.path].leg(side), method, request.content_type, bytes);
         let timers = &env.settings.timers;
         let mut client = Client::new(env, number, method, side, flow, bytes.clone());
         if let Purpose::Bridge { .. } = request.purpose {
@@ -80,7 +83,8 @@ impl Core {
         client.credentials = credentials;
         self.prepare_recovery(env, request.path, &mut client);
         client.outline = client.outline.within();
-        let outline = client.outline;
+        client.transports = self.transports_on(env, self.paths[request.path].leg(side), &bytes);
+        let (outline, transports) = (client.outline, client.transports);
         self.tx.clients.push(Box::new(client));
         // A node that takes over must use higher CSeq numbers than this one.
         if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::FireAndForget
@@ -89,9 +93,15 @@ impl Core {
         }
         // Connecting anyway would take seconds and report a misleading handshake failure.
         if !is_away || !self.seek(env.now.mono, number) {
-            self.send(outline, bytes, flow, number);
+            self.out.push_back(transports.send(outline, bytes, flow, number));
         }
         Some(number)
+    }
+
+    /// Chooses the first transport of a request on a leg.
+    fn transports_on(&self, env: &Env<'_>, leg: &Leg, request: &[u8]) -> Transports {
+        let trunk = self.trunk_of(leg).filter(|trunk| !leg.pinned && !trunk.registers());
+        Transports::new(env, trunk.map(|trunk| &**trunk), &leg.flow, request, false)
     }
 
     /// Creates the leg that a response to the INVITE of transaction `client` establishes.
@@ -112,7 +122,8 @@ impl Core {
         let (number, flow) = (self.number(), leg.flow);
         let mut builder = leg.dialog.request(method, self.via(env, &flow, number), None, env.settings.max_forwards);
         Self::sign(env, &mut builder, Name::UserAgent);
-        let bytes = builder.finish();
+        let bytes = trunk_rules::sent(self, builder.finish());
+        let bytes = sip_i::sent_request(self, &leg, method, "", bytes);
         let mut client = Client::new(env, number, method, side, flow, bytes.clone());
         (client.purpose, client.credentials, client.outline) = (purpose, credentials, client.outline.within());
         self.begin(client, bytes);

@@ -4,6 +4,7 @@
 use crate::context::Env;
 use crate::core::attempt::Abandoned;
 use crate::core::credentials::Credentials;
+use crate::core::large::{self, Transports};
 use crate::effect::{Effect, MediaSide};
 use crate::identity::source::Source;
 use bytes::Bytes;
@@ -221,6 +222,7 @@ pub(crate) struct Client {
     /// The leg that the request was sent on.
     pub(crate) side: MediaSide,
     pub(crate) to: Flow,
+    pub(crate) transports: Transports,
     /// The attempt that the request belongs to.
     pub(crate) attempt: u32,
     /// Summary of the request.
@@ -235,6 +237,8 @@ pub(crate) struct Client {
     pub(crate) reason: Option<Box<str>>,
     /// The request went to a registered contact, which may be behind NAT.
     pub(crate) roams: bool,
+    /// The INVITE went to a SIP-I trunk, so the BYE for an unwanted answer needs a REL.
+    pub(crate) is_sip_i: bool,
     /// Credentials for answering challenges; `None` if we have no password.
     pub(crate) credentials: Option<Box<Credentials>>,
     /// Alternative flows to the recipient, kept until the first response.
@@ -263,6 +267,7 @@ impl Client {
             purpose: Purpose::FireAndForget,
             side,
             to,
+            transports: Transports::default(),
             attempt: 0,
             outline,
             request,
@@ -271,6 +276,7 @@ impl Client {
             cancelling: Cancelling::No,
             reason: None,
             roams: false,
+            is_sip_i: false,
             credentials: None,
             recovery: None,
             abandoned: None,
@@ -299,12 +305,13 @@ impl Client {
         either!(&mut self.machine, prolong(by))
     }
 
-    /// Returns the sent request if it can be repeated with credentials after a digest challenge, without involving the
-    /// state machine. That excludes the setup INVITE, whose failures call setup handles, and abandoned requests. A
-    /// CANCEL is never resubmitted (RFC 3261 §22.1).
+    /// Returns the sent request if it can be repeated, with credentials or over UDP, without involving the state
+    /// machine. That excludes the setup INVITE, whose failures call setup handles, and abandoned requests. A CANCEL is
+    /// never resubmitted (RFC 3261 §22.1).
     pub(crate) fn repeatable(&self) -> Option<Bytes> {
-        let apart = matches!(self.purpose, Purpose::Setup | Purpose::Abandoned) || self.method == Method::Cancel;
-        if apart || self.cancelling != Cancelling::No || self.credentials.is_none() {
+        let is_setup = self.purpose == Purpose::Setup && self.method == Method::Invite;
+        let apart = is_setup || self.purpose == Purpose::Abandoned || self.method == Method::Cancel;
+        if apart || self.cancelling != Cancelling::No {
             return None;
         }
         self.sent()
@@ -449,21 +456,25 @@ impl Transactions {
     /// Processes the expired timers of all transactions. Returns the client transactions that have timed out, and the
     /// sides that have never acknowledged our 2xx.
     pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut VecDeque<Effect>) -> (Vec<u32>, Vec<MediaSide>) {
-        let mut has_expired = |action, outline, to, mark| {
+        let has_expired = |out: &mut VecDeque<Effect>, action, outline, to, mark| {
             let Action::Send(bytes) = action else { return action == Action::Timeout };
             out.push_back(Effect::Send { bytes, to, mark, outline });
             false
         };
         let (mut silent, mut sides) = (Vec::new(), Vec::new());
         for it in &mut self.servers {
-            has_expired(it.handle_timeout(now), it.outline, it.to, 0);
+            has_expired(out, it.handle_timeout(now), it.outline, it.to, 0);
         }
         for it in &mut self.clients {
             let action = either!(&mut it.machine, handle_timeout(now));
-            silent.extend(has_expired(action, it.outline, it.to, it.id).then_some(it.id));
+            let tries_tcp = matches!(action, Action::Send(_)) && it.transports.retransmits(&it.to);
+            silent.extend(has_expired(out, action, it.outline, it.to, it.id).then_some(it.id));
+            if tries_tcp {
+                out.extend(it.sent().map(|request| large::tcp_copy(it.outline, &request, it.to, it.id)));
+            }
         }
         for it in &mut self.answers {
-            sides.extend(has_expired(it.machine.handle_timeout(now), it.outline, it.to, 0).then_some(it.side));
+            sides.extend(has_expired(out, it.machine.handle_timeout(now), it.outline, it.to, 0).then_some(it.side));
         }
         (silent, sides)
     }

@@ -2,9 +2,10 @@
 //! §13.2.2.4).
 
 use crate::context::Env;
-use crate::core::Core;
 use crate::core::event::About;
+use crate::core::sip_i;
 use crate::core::transactions::{Cancelling, Client, Purpose};
+use crate::core::{Core, trunk_rules};
 use crate::dialog::ack;
 use sip::{Message, Method, Name};
 
@@ -33,8 +34,9 @@ pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: O
     let Some(bytes) = entry.cancel(env.now.mono) else { return };
     entry.cancelling = Cancelling::Sent;
     let (to, side, branch) = (entry.to, entry.side, entry.branch);
+    let bytes = trunk_rules::sent(core, bytes);
     let mut cancel = Client::new(env, id, Method::Cancel, side, to, bytes.clone());
-    cancel.branch = branch;
+    (cancel.branch, cancel.transports) = (branch, entry.transports.of_cancel());
     core.begin(cancel, bytes);
 }
 
@@ -58,13 +60,15 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: About, message:
 pub(crate) fn end_fork(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) {
     let Some(entry) = core.tx.client(client) else { return };
     let (side, credentials) = (entry.side, entry.credentials.as_ref().and_then(|credentials| credentials.renewed()));
+    let is_sip_i = entry.is_sip_i;
     let Some(mut leg) = core.called_leg(env, client, message) else { return };
     ack::acknowledge_on(core, env, client, &leg);
     // The discarded early dialog may have used CSeq numbers for PRACKs.
     leg.dialog.take_over(core.spare());
     let number = core.number();
     let bye = leg.dialog.request(Method::Bye, core.via(env, &leg.flow, number), None, env.settings.max_forwards);
-    let bye = bye.header(Name::Reason, "SIP;cause=487").finish();
+    let bye = trunk_rules::sent(core, bye.header(Name::Reason, "SIP;cause=487").finish());
+    let bye = if is_sip_i { sip_i::request_for(schema::Isup::Generate, bye) } else { bye };
     let mut teardown = Client::new(env, number, Method::Bye, side, leg.flow, bye.clone());
     teardown.credentials = credentials;
     core.begin(teardown, bye);

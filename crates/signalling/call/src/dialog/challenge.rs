@@ -1,44 +1,47 @@
-//! Resends a request with credentials after a carrier has challenged it (RFC 3261 §22).
+//! Resends a request with credentials after a carrier has challenged it (RFC 3261 §22), or over UDP after it was
+//! refused over TCP.
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::sip_i;
 use crate::core::transactions::Purpose;
 use crate::effect::{Effect, Point};
 use bytes::Bytes;
-use sip::{Builder, Message, Name};
+use sip::{Builder, Message, Method, Name};
 
 /// The headers that are regenerated, rather than copied, in the resent request.
 const RENEWED: [Name; 6] =
     [Name::Via, Name::CSeq, Name::Authorization, Name::ProxyAuthorization, Name::ContentType, Name::ContentLength];
 
-/// Resends a challenged request with credentials, and returns whether that was possible. The code waiting for the
+/// Resends a challenged or refused request, and returns whether that was possible. The code waiting for the
 /// response does not see the challenge. `sent` is the original request.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, challenge: &Message) -> bool {
-    let seed = core.rng.next();
-    let Ok(former) = Message::parse(sent) else { return false };
     let Some(entry) = core.tx.client(client) else { return false };
-    let (flow, is_fire_and_forget) = (entry.to, entry.purpose == Purpose::FireAndForget);
-    let Some(credentials) = entry.credentials.as_mut() else { return false };
-    if !credentials.accept(challenge) {
+    let (flow, transports, is_fire_and_forget) = (entry.to, entry.transports, entry.purpose == Purpose::FireAndForget);
+    let code = challenge.code().unwrap_or(0);
+    let is_challenged = matches!(code, 401 | 407) && entry.credentials.as_mut().is_some_and(|it| it.accept(challenge));
+    if !is_challenged && !transports.is_refused(env, &flow, code, entry.outline.is_within) {
         return false;
     }
-    let method = former.method_text();
-    let headers = credentials.headers(method, former.uri(), seed);
+    let Ok(former) = Message::parse(sent) else { return false };
+    let (method, seed) = (former.method_text(), core.rng.next());
+    let headers = entry.credentials.as_mut().map(|it| it.headers(method, former.uri(), seed)).unwrap_or_default();
     let seq = next_seq(core, &former, is_fire_and_forget);
     let (branch, spare) = (core.number(), core.number());
     let mut again = Builder::request_as(method, former.uri());
     again.add(Name::Via, core.via(env, &flow, branch));
     for field in former.fields().iter().filter(|field| !RENEWED.contains(&field.name)) {
-        again.field_ref(&former, field);
+        again.field_ref(former, field);
     }
     again.add_cseq(seq, method);
-    for (name, value) in &headers {
+    for (name, value) in headers {
         again.add(*name, value);
     }
     let bytes = again.finish_with(former.get(Name::ContentType).unwrap_or(""), &former.body());
     core.tx.renew(env, client, (branch, spare), bytes.clone());
-    let Some(outline) = core.tx.client(client).map(|client| client.outline) else { return false };
-    core.send(outline, bytes, flow, client);
+    let Some(entry) = core.tx.client(client) else { return false };
+    entry.transports = transports.renewed(env, &flow, &bytes, !is_challenged);
+    core.out.push_back(entry.transports.send(entry.outline, bytes, flow, client));
     true
 }
 

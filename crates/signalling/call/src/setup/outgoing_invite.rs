@@ -26,8 +26,6 @@ use trunk::Failure;
 
 /// The CANCEL reason that keeps a SIP user's other phones from logging a missed call (RFC 3326).
 pub(crate) const ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
-/// How long an INVITE that moved to TCP waits for any response. A firewall may drop the connection attempt silently.
-const TCP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The outstanding INVITEs of one attempt, with the hops not tried yet and the ringing timeouts.
 #[derive(Clone, Debug)]
@@ -56,10 +54,6 @@ struct Branch {
     progress_until: Instant,
     /// The hop has sent a response other than 100 or 503.
     heard: bool,
-    /// The hop has sent any response.
-    has_responded: bool,
-    /// The hop is configured for UDP, but the INVITE went over TCP because of its size.
-    moved_to_tcp: bool,
     /// The hop's earlier 480 response, kept while another key exchange is tried because it may have been a rejection of
     /// the offered SRTP keys.
     absent: Option<Box<Message>>,
@@ -96,30 +90,24 @@ pub(crate) enum AttemptAction {
 impl Branch {
     /// Creates the branch for an INVITE that was just sent.
     fn called(core: &mut Core, env: &Env<'_>, attempt: Try) -> Self {
-        let mut moved_to_tcp = false;
         if let Some(client) = core.tx.client(attempt.client) {
             client.credentials = attempt.login.clone().or_else(|| Credentials::of(attempt.plan.target.trunk()));
             client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
-            moved_to_tcp = attempt.hops.front().is_some_and(|hop| hop.carrier() != client.to.transport);
         }
         let [silence, progress] = attempt.timeout(env).map(|timeout| env.now.mono + timeout);
-        let silent_until = Some(if moved_to_tcp { silence.min(env.now.mono + TCP_TIMEOUT) } else { silence });
-        Self {
-            attempt,
-            silent_until,
-            progress_until: progress,
-            heard: false,
-            has_responded: false,
-            moved_to_tcp,
-            absent: None,
-        }
+        Self { attempt, silent_until: Some(silence), progress_until: progress, heard: false, absent: None }
     }
 
-    /// Selects UDP after an INVITE that moved to TCP has failed (RFC 3261 §18.1.1), and returns whether it had moved.
-    /// Such a failure says nothing about the gateway's health.
-    const fn return_to_udp(&mut self) -> bool {
-        self.attempt.stays_on_udp |= self.moved_to_tcp;
-        self.moved_to_tcp
+    /// Selects UDP if the INVITE may have got this status only because it moved to TCP, and returns whether it did.
+    fn return_to_udp(&mut self, core: &mut Core, env: &Env<'_>, code: u16) -> bool {
+        let attempt = &mut self.attempt;
+        let client = core.tx.client(attempt.client);
+        let is_refused =
+            client.is_some_and(|it| it.transports.is_refused(env, &it.to, code, attempt.flags.is_emergency));
+        if is_refused {
+            (attempt.stays_on_udp, attempt.login, attempt.credentials) = (true, None, Headers::new());
+        }
+        is_refused
     }
 
     /// Handles a carrier's digest challenge (RFC 3261 §22.3) and returns whether we can answer it.
@@ -222,6 +210,11 @@ impl OutgoingInvite {
         &self.branches[self.current].attempt
     }
 
+    /// The attempt of the branch whose INVITE is the transaction `client`.
+    pub(crate) fn attempt_of(&self, client: u32) -> Option<&Try> {
+        self.branches.iter().map(|branch| &branch.attempt).find(|attempt| attempt.client == client)
+    }
+
     /// Returns the attempt of the branch that responded last, discarding the other branches.
     pub(crate) fn into_attempt(mut self) -> Try {
         self.branches.swap_remove(self.current).attempt
@@ -242,7 +235,7 @@ impl OutgoingInvite {
 
     /// Whether a client transaction is one of this attempt's INVITEs.
     pub(crate) fn awaits(&self, client: u32) -> bool {
-        self.branches.iter().any(|branch| branch.attempt.client == client)
+        self.attempt_of(client).is_some()
     }
 
     pub(crate) fn poll_timeout(&self) -> Instant {
@@ -295,7 +288,6 @@ impl OutgoingInvite {
         let branch = &mut self.branches[self.current];
         // A 100 shows that the hop is alive, not that the call is progressing.
         branch.silent_until = branch.silent_until.filter(|_| code == 100).map(|_| branch.progress_until);
-        branch.has_responded = true;
         let is_first = !branch.heard;
         if is_first && code > 100 && code != 503 {
             branch.heard = true;
@@ -316,9 +308,12 @@ impl OutgoingInvite {
             }
             300..=399 => self.on_redirection(core, env, message),
             401 | 407 if branch.authorize(core, message) => AttemptAction::Again,
-            // A carrier may recognise the trunk only on its configured transport.
-            401 | 403 | 404 | 407 if is_first && branch.return_to_udp() => AttemptAction::Again,
+            400..500 if is_first && branch.return_to_udp(core, env, code) => AttemptAction::Again,
             422 if !branch.attempt.raised && branch.lengthen(message) => AttemptAction::Again,
+            415 if branch.attempt.has_isup => {
+                branch.attempt.refuses_isup = true;
+                AttemptAction::Again
+            }
             415 | 488 | 606 if branch.insist(env) => AttemptAction::Again,
             // This is how PJSIP rejects SDES when it wants DTLS-SRTP.
             480 if is_first && branch.is_mute_on_keys(message) && branch.insist(env) => {
@@ -436,9 +431,6 @@ impl OutgoingInvite {
         if self.turn(client).is_none() {
             return AttemptAction::Wait;
         }
-        if self.branches[self.current].return_to_udp() {
-            return AttemptAction::Again;
-        }
         let (outcome, failure) = match loss {
             Loss::Timeout => (Outcome::Timeout, Failure::Timeout),
             Loss::Unreachable(None) => (Outcome::Unreachable, Failure::Transport),
@@ -461,10 +453,6 @@ impl OutgoingInvite {
         let is_silent = |branch: &Branch| branch.silent_until.is_some_and(|until| now >= until);
         if let Some(at) = self.branches.iter().position(is_silent) {
             self.current = at;
-            if !self.branches[at].has_responded && self.branches[at].return_to_udp() {
-                leave(core, env, self.attempt(), true, None);
-                return AttemptAction::Again;
-            }
             report(core, self.attempt(), Outcome::Timeout);
             // Keep the INVITE as abandoned, to handle a late answer. The attempt keeps its channel if another hop
             // remains.

@@ -5,6 +5,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::credentials::Credentials;
 use crate::core::event::Loss;
+use crate::core::large::Transports;
 use crate::core::siprec::{Awaited, Origin, Session};
 use crate::core::transactions::{Client, Purpose};
 use crate::dialog::{abandoned_invite, ack};
@@ -106,6 +107,7 @@ impl Session {
     fn begin(&mut self, core: &mut Core, env: &Env<'_>, (method, number): (Method, u32), to: Flow, bytes: Bytes) {
         let mut client = Client::new(env, number, method, MediaSide::B, to, bytes.clone());
         client.purpose = Purpose::Siprec;
+        client.transports = Transports::new(env, Some(&self.trunk), &to, &bytes, false);
         client.credentials = Credentials::of(Some(&self.trunk));
         // A node without a lease holds back in-dialog requests, and all that follows them. A probe changes nothing at
         // the recorder, so it must not block the call.

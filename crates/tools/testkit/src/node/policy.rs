@@ -49,6 +49,10 @@ pub struct Policy {
     pub previous: Option<(u64, bool)>,
     /// Addresses that cannot be reached.
     pub unreachable: Vec<SocketAddr>,
+    /// The transport on which messages above 1,300 bytes are silently lost.
+    pub drops_large: Option<Transport>,
+    /// TCP connections are refused.
+    pub refuses_tcp: bool,
     /// The address from which a disconnected party has registered again.
     pub returned: Option<SocketAddr>,
     /// Calls that the cluster has delivered to customers.

@@ -1,0 +1,152 @@
+//! Sends requests that are too large for UDP over TCP (RFC 3261 §18.1.1), because firewalls drop IP fragments.
+//!
+//! The transaction and its dialog stay on UDP, and only one transmission goes over TCP: the first or, to a peer that is
+//! known to need UDP, the second. The copies differ only in the transport of their Via, so the peer takes them for
+//! retransmissions (§17.2.3), and the Via of its response shows which one arrived. A blocked transport thus costs T1.
+
+use crate::context::Env;
+use crate::effect::Effect;
+use bytes::Bytes;
+use schema::Trunk;
+use sip::{Flow, Message, Method, Outline, Transport};
+
+/// The largest request in bytes that is safe over UDP.
+const LARGEST_DATAGRAM: usize = 1300;
+/// Set in the send mark of a TCP copy, whose failure must not end the transaction.
+pub(crate) const TCP_MARK: u32 = 1 << 31;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Stage {
+    /// The recipient is reached only over the transaction's flow.
+    #[default]
+    Fixed,
+    /// The request stays on its flow, but a larger one might not.
+    Small,
+    SentTcp,
+    SentUdp,
+    SentBoth,
+    AnsweredTcp,
+    AnsweredUdp,
+}
+
+/// The transports that one client transaction has used.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Transports {
+    stage: Stage,
+    /// The request repeats one that was refused over TCP.
+    is_retry: bool,
+}
+
+impl Transports {
+    /// Chooses the first transport of a request to `trunk`. Pass `None` for a party that may be behind NAT, where the
+    /// TCP port of the same number belongs to another host or to none.
+    pub(crate) fn new(env: &Env<'_>, trunk: Option<&Trunk>, to: &Flow, request: &[u8], is_retry: bool) -> Self {
+        let stage = if trunk.is_some_and(|trunk| !trunk.keep_udp) { Stage::Small } else { Stage::Fixed };
+        Self { stage, is_retry }.renewed(env, to, request, false)
+    }
+
+    /// Chooses the first transport of a request that replaces this one, which `was_refused` over TCP or challenged.
+    pub(crate) fn renewed(self, env: &Env<'_>, to: &Flow, request: &[u8], was_refused: bool) -> Self {
+        let is_retry = self.is_retry || was_refused;
+        let stage = match self.applies(env, to, request) {
+            false if self.stage == Stage::Fixed => Stage::Fixed,
+            false => Stage::Small,
+            true if !is_retry && env.settings.tcp_support.tries_tcp(to.remote) => Stage::SentTcp,
+            true => Stage::SentUdp,
+        };
+        Self { stage, is_retry }
+    }
+
+    /// Whether a request to the same recipient is large and may use TCP.
+    pub(crate) fn applies(self, env: &Env<'_>, to: &Flow, request: &[u8]) -> bool {
+        request.len() > LARGEST_DATAGRAM
+            && self.stage != Stage::Fixed
+            && is_own_udp(to)
+            && env.locals.at(Transport::Tcp, to.local).is_some()
+    }
+
+    /// The state for the CANCEL of this INVITE, which must take the same transport (RFC 3261 §9.1).
+    pub(crate) fn of_cancel(self) -> Self {
+        if self.stage == Stage::AnsweredTcp { self } else { Self::default() }
+    }
+
+    /// The effect that sends the request for the first time, or the ACK of its failure response.
+    pub(crate) fn send(self, outline: Outline, bytes: Bytes, to: Flow, mark: u32) -> Effect {
+        if matches!(self.stage, Stage::SentTcp | Stage::AnsweredTcp) {
+            return tcp_copy(outline, &bytes, to, mark);
+        }
+        Effect::Send { bytes, to, mark, outline }
+    }
+
+    /// Notes a retransmission over UDP, and returns whether to send a TCP copy with it.
+    pub(crate) fn retransmits(&mut self, to: &Flow) -> bool {
+        let before = self.stage;
+        if matches!(before, Stage::SentTcp | Stage::SentUdp) {
+            self.stage = Stage::SentBoth;
+        }
+        before == Stage::SentUdp && is_own_udp(to)
+    }
+
+    /// Notes that the TCP copy could not be sent, and returns whether to send the request over UDP now.
+    pub(crate) fn tcp_failed(&mut self) -> bool {
+        let is_unsent = self.stage == Stage::SentTcp;
+        if is_unsent {
+            self.stage = Stage::SentBoth;
+        }
+        is_unsent
+    }
+
+    /// Learns from a response. Returns `false` if it only rejects the second copy, and must be ignored.
+    pub(crate) fn on_response(&mut self, env: &Env<'_>, to: &Flow, response: &Message) -> bool {
+        if matches!(self.stage, Stage::Fixed | Stage::Small) || response.method() == Method::Cancel {
+            return true;
+        }
+        let code = response.code().unwrap_or(0);
+        let over_tcp = response.top_via().is_some_and(|via| via.transport.eq_ignore_ascii_case("TCP"));
+        let answered = if over_tcp { Stage::AnsweredTcp } else { Stage::AnsweredUdp };
+        if matches!(self.stage, Stage::AnsweredTcp | Stage::AnsweredUdp) && self.stage != answered {
+            return code != 482 && !may_concern_transport(code);
+        }
+        let before = std::mem::replace(&mut self.stage, answered);
+        let is_accepted = code > 100 && !may_concern_transport(code);
+        let is_conclusive = if over_tcp || self.is_retry { is_accepted } else { before == Stage::SentBoth };
+        if is_conclusive {
+            env.settings.tcp_support.accepted(to.remote, over_tcp);
+        }
+        true
+    }
+
+    /// Whether to repeat the request over UDP after this final status, because a peer may recognise the trunk only on
+    /// its configured transport. A peer that has accepted TCP is taken at its word, unless the request `is_vital`.
+    pub(crate) fn is_refused(self, env: &Env<'_>, to: &Flow, code: u16, is_vital: bool) -> bool {
+        if self.stage != Stage::AnsweredTcp || self.is_retry || !may_concern_transport(code) {
+            return false;
+        }
+        let support = &env.settings.tcp_support;
+        let is_proven = support.has_accepted_tcp(to.remote);
+        // The peer may have been reconfigured, so a second refusal in a row is checked. Wrong numbers are too common.
+        if is_proven && code != 404 {
+            support.forget(to.remote);
+        }
+        is_vital || !is_proven
+    }
+}
+
+/// Whether peers give this status to a request from a trunk that they do not know on TCP.
+const fn may_concern_transport(code: u16) -> bool {
+    matches!(code, 401 | 403 | 404 | 407 | 481)
+}
+
+fn is_own_udp(flow: &Flow) -> bool {
+    flow.transport == Transport::Udp && flow.edge == 0 && !flow.is_between_calls()
+}
+
+/// The effect that sends a request for the UDP flow `to` over TCP, between the same addresses.
+pub(crate) fn tcp_copy(outline: Outline, request: &[u8], to: Flow, mark: u32) -> Effect {
+    const VIA: &[u8] = b"\nVia: SIP/2.0/UDP";
+    let mut copy = request.to_vec();
+    if let Some(at) = copy.windows(VIA.len()).position(|window| window == VIA) {
+        copy[at..at + VIA.len()].copy_from_slice(b"\nVia: SIP/2.0/TCP");
+    }
+    Effect::Send { bytes: copy.into(), to: Flow { transport: Transport::Tcp, ..to }, mark: mark | TCP_MARK, outline }
+}

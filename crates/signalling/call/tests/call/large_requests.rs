@@ -1,0 +1,113 @@
+//! Requests that are too large for UDP (RFC 3261 §18.1.1).
+
+use sip::{Message, Method, Transport};
+use std::time::Duration;
+use testkit::tables::{PARTNERS, view};
+use testkit::{Agent, Faults, Script, World};
+
+/// Less than T1.
+const MOMENT: Duration = Duration::from_millis(100);
+const SECOND: Duration = Duration::from_secs(1);
+
+fn large() -> Script {
+    Script { headers: vec![("X-Padding", "x".repeat(1300))], ..Script::default() }
+}
+
+fn world(caller: Script, callee: Script) -> World {
+    let mut world = World::new(1, Faults::default(), caller, vec![callee]);
+    let tcp = call::Local { transport: Transport::Tcp, ..world.node.locals.sip[0].clone() };
+    world.node.locals.sip.push(tcp);
+    world
+}
+
+/// A world for another large call, whose node knows what that of `before` has learned.
+fn after(before: &World, callee: Script) -> World {
+    let mut next = world(large(), callee);
+    next.node.settings.tcp_support = before.node.settings.tcp_support.clone();
+    next
+}
+
+fn via(request: &Message) -> &str {
+    request.top_via().expect("a Via").transport
+}
+
+/// Places a call, and returns the transport of the INVITE that has reached the carrier after `time`.
+fn dial(world: &mut World, time: Duration) -> Option<&str> {
+    world.call("33142685300");
+    world.run_for(time);
+    world.callee().seen.invite.as_ref().map(via)
+}
+
+fn assert_answered(world: &mut World) {
+    world.run_for(5 * SECOND);
+    assert!(world.agents.iter().all(Agent::is_talking), "{}", world.trace());
+    assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::Outcome::Alive));
+}
+
+#[test]
+fn only_the_large_requests_of_a_dialog_use_tcp() {
+    for (caller, first) in [(large(), "TCP"), (Script::default(), "UDP")] {
+        let mut world = world(caller, Script::default());
+        assert_eq!(dial(&mut world, MOMENT), Some(first));
+        assert_answered(&mut world);
+        world.caller().script = Script::default();
+        for (size, transport) in [(1300, "TCP"), (10, "UDP")] {
+            world.act(0, |agent, now| agent.request(now, "INFO", "text/plain", &vec![b'x'; size]));
+            world.run_for(MOMENT);
+            assert_eq!(world.callee().seen.within.last().map(via), Some(transport));
+        }
+    }
+}
+
+#[test]
+fn cancel_and_its_ack_follow_the_invite_to_tcp() {
+    let mut world =
+        world(Script { cancel: Some(SECOND), ..large() }, Script { answers: Vec::new(), ..Script::default() });
+    dial(&mut world, 2 * SECOND);
+    let seen = &world.callee().seen;
+    assert_eq!(seen.cancel.as_ref().map(via), Some("TCP"));
+    assert_eq!(seen.last.as_ref().map(|last| (last.method(), via(last))), Some((Method::Ack, "TCP")));
+}
+
+#[test]
+fn refused_connection_and_keep_udp_cause_no_delay() {
+    let [mut refusing, mut keeping] = [(); 2].map(|()| world(large(), Script::default()));
+    refusing.node.policy.refuses_tcp = true;
+    keeping.node.view = view(&PARTNERS.replace("name = \"egress\"", "name = 'egress'\nkeep_udp = true"));
+    for mut world in [refusing, keeping] {
+        assert_eq!(dial(&mut world, MOMENT), Some("UDP"));
+        assert_answered(&mut world);
+    }
+}
+
+#[test]
+fn silently_blocked_transport_delays_only_one_call() {
+    let node = world(large(), Script::default());
+    for (blocked, open) in [(Transport::Tcp, "UDP"), (Transport::Udp, "TCP")] {
+        for at_once in [None, Some(open)] {
+            let mut world = after(&node, Script::default());
+            world.node.policy.drops_large = Some(blocked);
+            assert_eq!(dial(&mut world, MOMENT), at_once);
+            assert_answered(&mut world);
+        }
+    }
+}
+
+#[test]
+fn carrier_that_refuses_the_trunk_on_tcp_is_called_over_udp() {
+    let mut first = world(large(), Script::refuses(403));
+    assert_eq!(dial(&mut first, Duration::from_millis(2)), Some("TCP"));
+    first.callee().script = Script::default();
+    assert_answered(&mut first);
+    assert_eq!(dial(&mut after(&first, Script::default()), MOMENT), Some("UDP"));
+}
+
+#[test]
+fn wrong_number_is_not_repeated_once_the_carrier_has_accepted_tcp() {
+    let mut first = world(large(), Script::default());
+    dial(&mut first, 5 * SECOND);
+    let mut second = after(&first, Script::refuses(404));
+    dial(&mut second, 5 * SECOND);
+    assert_eq!(second.callee().seen.requests, [Method::Invite]);
+    assert_eq!(second.caller().seen.finals, [404]);
+}
