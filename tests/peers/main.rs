@@ -24,6 +24,7 @@ mod media;
 mod metrics;
 mod operator;
 mod phones;
+mod profiles;
 mod registered;
 mod releases;
 mod sip_i;

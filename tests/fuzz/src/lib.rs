@@ -11,15 +11,16 @@ mod signalling;
 pub use calls::{call, checkpoint};
 pub use media::{rtp, stun};
 pub use nodes::node;
-pub use signalling::{sdp, sip};
+pub use signalling::{isup, sdp, sip};
 
 /// A function under test.
 pub type Target = fn(&[u8]) -> bool;
 
 /// Every target, with its name.
-pub const TARGETS: [(&str, Target); 8] = [
+pub const TARGETS: [(&str, Target); 9] = [
     ("call", call),
     ("checkpoint", checkpoint),
+    ("isup", isup),
     ("node", node),
     ("rtp", rtp),
     ("sdp", sdp),

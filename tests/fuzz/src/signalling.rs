@@ -1,4 +1,4 @@
-//! SIP framing, SIP messages and SDP.
+//! SIP framing, SIP messages, SDP and ISUP.
 
 use bytes::Bytes;
 use primitives::clock::Wall;
@@ -70,5 +70,46 @@ pub fn sdp(data: &[u8]) -> bool {
             assert_eq!(written.media_count(), session.media_count(), "rewriting changed the number of streams");
         }
     }
+    true
+}
+
+/// An ISUP message, or a multipart body with the boundary `b`. It is read, removed, and adapted for the other leg.
+pub fn isup(data: &[u8]) -> bool {
+    let kind = if data.starts_with(b"--") { "multipart/mixed;boundary=b" } else { "application/isup" };
+    let Ok(carrier) = Message::parse(Builder::request_as("INVITE", "sip:1@h").finish_with(kind, data)) else {
+        return false;
+    };
+    let with = |message: Option<isup::Message>| {
+        let mut body = isup::Body::of(&carrier);
+        body.set(message);
+        Message::parse(body.finish(&[])).ok()
+    };
+    assert!(with(None).is_none_or(|stripped| !isup::is_present(&stripped)));
+    let Some(Ok(message)) = isup::Body::of(&carrier).decode() else { return false };
+    assert!(
+        isup::headers(&message, &carrier, Some("44"))
+            .iter()
+            .all(|(_, value)| value.bytes().all(|byte| byte.is_ascii_graphic()))
+    );
+    let redirections = [isup::Redirection { number: "+442071230002".into(), cause: 486, is_private: true, counter: 1 }];
+    let parties = isup::Parties {
+        called: "+442071230000",
+        calling: "+442071230001",
+        presented: "+448001234567",
+        is_withheld: true,
+        redirections: &redirections,
+        ..isup::Parties::default()
+    };
+    let passed = || Some(message.clone());
+    let mut adapted = vec![message.clone(), isup::release(passed(), 17)];
+    adapted.extend(isup::initial_address(passed(), &parties));
+    for has_acm in [false, true] {
+        adapted.extend([isup::progress(passed(), 180, true, has_acm), isup::answer(passed(), true, has_acm)]);
+    }
+    for new in adapted {
+        assert_eq!(isup::Message::parse(&new.to_bytes()).as_ref(), Ok(&new));
+    }
+    let complete = isup::Message::release_complete();
+    assert!(with(Some(complete.clone())).is_none_or(|sent| isup::Body::of(&sent).decode() == Some(Ok(complete))));
     true
 }

@@ -40,7 +40,6 @@ fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -
     let code = message.code().unwrap_or(0);
     let is_2xx = (200..300).contains(&code) && method == Method::Invite;
     let challenged = (400..500).contains(&code).then(|| client.repeatable()).flatten();
-    let unsupported = (code == 415).then(|| client.repeatable()).flatten();
     let action = client.handle_response(env.now.mono, &message);
     let about = client.about();
     if let Action::Nothing | Action::Over | Action::Timeout = action {
@@ -58,9 +57,6 @@ fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -
         core.out.push_back(client.transports.send(ack, bytes, to, 0));
     }
     if !delivers || challenged.is_some_and(|sent| challenge::answer(core, env, id, sent, &message)) {
-        return None;
-    }
-    if unsupported.is_some_and(|sent| challenge::repeat_without_isup(core, env, id, sent)) {
         return None;
     }
     if about.purpose == Purpose::Abandoned {

@@ -59,11 +59,20 @@ impl Multipart {
     /// The Content-Type of a part; empty if it has none (which means plain text) or there is no such part.
     #[must_use]
     pub fn content_type(&self, part: usize) -> &str {
-        let Some(part) = self.parts.get(part) else { return "" };
-        header_lines(&self.body[part.headers.clone()])
+        self.headers(part).find(|(name, _)| Name::of(name.as_bytes()) == Name::ContentType).map_or("", |(_, it)| it)
+    }
+
+    /// The name and value of each header of a part. Folded values keep their line ends.
+    pub fn headers(&self, part: usize) -> impl Iterator<Item = (&str, &str)> {
+        header_lines(&self.body[self.parts.get(part).map_or(0..0, |part| part.headers.clone())])
             .filter_map(|line| std::str::from_utf8(line).ok()?.split_once(':'))
-            .find(|(name, _)| Name::of(name.trim_end().as_bytes()) == Name::ContentType)
-            .map_or("", |(_, value)| value.trim())
+            .map(|(name, value)| (name.trim_end(), value.trim()))
+    }
+
+    /// The headers and content of a part as they were written; empty if there is no such part.
+    #[must_use]
+    pub fn part(&self, part: usize) -> &[u8] {
+        &self.body[self.parts.get(part).map_or(0..0, |part| part.headers.start..part.content.end)]
     }
 
     /// The content of a part; empty if there is no such part.

@@ -3,6 +3,7 @@
 
 mod client;
 mod dialogue;
+mod isup;
 mod negotiation;
 mod script;
 mod server;
@@ -39,6 +40,8 @@ pub struct Seen {
     pub within: Vec<Message>,
     /// The last SDP.
     pub sdp: Option<Bytes>,
+    /// Every message with ISUP, retransmissions included.
+    pub isup: Vec<Message>,
     /// The last message received.
     pub last: Option<Message>,
     /// The last initial INVITE.

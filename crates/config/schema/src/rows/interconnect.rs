@@ -37,6 +37,44 @@ words! {
 }
 
 words! {
+    /// How ISUP bodies are exchanged with a peer (SIP-I, ITU-T Q.1912.5).
+    Isup {
+        /// Between peers that both send them.
+        Pass = "pass",
+        /// The peer gets none, and its own are not passed on.
+        Strip = "strip",
+        /// The peer gets them in every call.
+        Generate = "generate",
+    }
+}
+
+impl Isup {
+    pub(super) const fn is_pass(&self) -> bool {
+        matches!(self, Self::Pass)
+    }
+}
+
+words! {
+    /// How preconditions (RFC 3312) are used on a trunk's leg, if not end to end.
+    Preconditions {
+        /// Between us and the peer, whatever the other party supports.
+        Local = "local",
+        /// Only if the peer requires them.
+        Off = "off",
+    }
+}
+
+words! {
+    /// A header that lists who has forwarded a call.
+    ForwardingHeader {
+        /// Diversion (RFC 5806).
+        Diversion = "diversion",
+        /// History-Info (RFC 7044).
+        HistoryInfo = "history-info",
+    }
+}
+
+words! {
     /// What happens to a callee's audio before the answer (RFC 3960).
     EarlyMedia {
         /// The caller hears it.

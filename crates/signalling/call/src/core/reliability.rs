@@ -6,9 +6,9 @@
 use crate::context::Env;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
-use crate::core::peer::{is_prack_per_leg, prack_of};
+use crate::core::peer::{is_prack_per_leg, makes_offer, prack_of, wants_preconditions};
 use crate::core::transactions::Purpose;
-use crate::core::{Core, Request, trunk_rules};
+use crate::core::{Core, Request, sip_i, trunk_rules};
 use crate::effect::MediaSide;
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -30,18 +30,18 @@ pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &Try) -> bool {
     // Towards the members of a ring-all group and the target of a transfer, we acknowledge in place of the caller.
     let is_absorbed = core.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION));
     let stands_in = is_absorbed && !is_prack_per_leg(caller, callee);
-    (stands_in || prack_of(callee) == Prack::Local) && has_offer(core)
+    (stands_in || prack_of(callee) == Prack::Local) && (has_offer(core) || makes_offer(caller, callee))
 }
 
-/// Whether our INVITE has an offer. That of a transfer always has.
+/// Whether the party that a new leg will meet has made an offer. In a transfer it always has.
 pub(crate) fn has_offer(core: &Core) -> bool {
     core.invite.as_ref().is_none_or(|invite| invite.has_sdp())
 }
 
 /// Whether the caller wants reliable responses from us, when the legs are separate.
 pub(crate) fn is_wanted(caller: &Caller) -> bool {
-    caller.required.contains(&OPTION)
-        || (prack_of(caller.source.trunk()) == Prack::Local && caller.options.contains(&OPTION))
+    let is_local = prack_of(caller.source.trunk()) == Prack::Local || wants_preconditions(caller);
+    caller.required.contains(&OPTION) || (is_local && caller.options.contains(&OPTION))
 }
 
 /// Our own reliable provisional responses to the caller.
@@ -52,7 +52,18 @@ pub(crate) struct Reliability {
     /// Responses without a PRACK. Only the first has been sent (RFC 3262 §3).
     waiting: VecDeque<Waiting>,
     /// When the first response is next retransmitted, and the interval before that.
-    pub(crate) resend: Option<(Instant, Duration)>,
+    resend: Option<(Instant, Duration)>,
+    /// Our tag in the last dialog in which a response has carried an offer.
+    pub(crate) offered_in: Option<Box<str>>,
+    /// Until when the callee's 2xx waits for the caller to meet its preconditions.
+    pub(crate) reserves_until: Option<Instant>,
+}
+
+impl Reliability {
+    /// When [`on_timer`] is due.
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.resend.map(|(at, _)| at).into_iter().chain(self.reserves_until).min()
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -106,6 +117,7 @@ pub(crate) fn send(
     reply.add_number(Name::RSeq, rseq);
     reply.add(Name::Require, OPTION);
     let (code, bytes) = trunk_rules::sent_response(core, server, code, finish(reply));
+    let bytes = sip_i::sent_response(core, server, code, bytes);
     let has_sdp = Message::parse(bytes.clone()).is_ok_and(|response| response.has_sdp());
     core.reliability.get_or_insert_default().waiting.push_back(Waiting { tag: tag.into(), rseq, code, bytes, has_sdp });
     if is_first {
@@ -134,6 +146,7 @@ pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Message) {
 /// §3 suggests rejecting it after 64 T1, but an answer that waits for the PRACK would be lost by then.
 pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
     let Some(own) = &mut core.reliability else { return };
+    own.reserves_until.take_if(|until| *until <= env.now.mono);
     let Some((_, interval)) = own.resend.filter(|(at, _)| *at <= env.now.mono) else { return };
     if interval >= 8 * env.settings.timers.t1() {
         own.waiting.clear();
@@ -141,7 +154,8 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
     transmit(core, env, 2 * interval);
 }
 
-/// Whether the 2xx must wait, because a response with SDP was sent and has no PRACK yet (RFC 3262 §3).
+/// Whether the 2xx must wait for the PRACK of a response with SDP (RFC 3262 §3), or for the caller's preconditions.
 pub(crate) fn delays_answer(core: &Core) -> bool {
-    core.reliability.as_ref().is_some_and(|own| own.waiting.iter().any(|waiting| waiting.has_sdp))
+    let waits = |own: &Reliability| own.reserves_until.is_some() || own.waiting.iter().any(|waiting| waiting.has_sdp);
+    core.reliability.as_deref().is_some_and(waits)
 }

@@ -3,9 +3,10 @@
 use crate::context::Env;
 use crate::core::leg::Leg;
 use crate::core::transactions::Acked;
-use crate::core::{Core, trunk_rules};
+use crate::core::{Core, sip_i, trunk_rules};
 use crate::effect::{Effect, MediaSide};
 use bytes::Bytes;
+use sip::uri::Uri;
 use sip::{Method, Name, Outline, Sent};
 
 /// Acknowledges the 2xx of an INVITE of ours, with the SDP answer to a late offer if there is one.
@@ -37,6 +38,7 @@ fn build(core: &Core, env: &Env<'_>, (client, number): (u32, u32), leg: &Leg, sd
 }
 
 fn send(core: &mut Core, client: u32, acked: Option<Acked>) {
+    let acked = acked.map(|acked| Acked { ack: trunk_rules::sent(core, acked.ack), ..acked });
     let (Some(client), Some(acked)) = (core.tx.client(client), acked) else { return };
     core.out.push_back(Effect::Send { bytes: acked.ack.clone(), to: acked.to, mark: 0, outline: acked.outline });
     client.won.get_or_insert_with(|| acked.tag.clone());
@@ -47,6 +49,7 @@ fn send(core: &mut Core, client: u32, acked: Option<Acked>) {
 pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, code: u16, bytes: Bytes, late: Option<u32>) {
     let cseq = core.tx.server(server).and_then(|server| server.request.as_ref()?.cseq()).map_or(1, |cseq| cseq.number);
     let (code, bytes) = trunk_rules::sent_response(core, server, code, bytes);
+    let bytes = sip_i::sent_response(core, server, code, bytes);
     core.respond_as_is(env, server, code, bytes.clone());
     let answer = core.tx.server(server).and_then(|sent| sent.await_ack(env, bytes, cseq, late));
     core.tx.answers.extend(answer.map(Box::new));
@@ -56,5 +59,9 @@ pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, code: u16, byt
 pub(crate) fn is_for_this_node(core: &Core, env: &Env<'_>, ack: &sip::Message) -> bool {
     let flow = core.paths.first().map(|path| path.leg(MediaSide::A).flow);
     let ours = flow.map(|flow| core.contact(env, &flow, MediaSide::A));
-    !core.has_same_address && ours.is_some_and(|ours| ours.trim_matches(['<', '>']) == ack.uri())
+    let Some(ours) = ours.as_deref().map(|ours| ours.trim_matches(['<', '>'])) else { return false };
+    // Rules may change everything in our Contact but its address.
+    let address = |uri| Uri::parse(uri).map(|uri| (uri.host, uri.port));
+    !core.has_same_address
+        && (ours == ack.uri() || core.rules_for(ack).is_some() && address(ours) == address(ack.uri()))
 }

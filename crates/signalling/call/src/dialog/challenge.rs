@@ -1,5 +1,5 @@
-//! Resends a request with credentials after a carrier has challenged it (RFC 3261 §22), or over UDP after it was
-//! refused over TCP.
+//! Resends a request with credentials after a carrier has challenged it (RFC 3261 §22), without ISUP after a 415
+//! (§8.1.3.5), or over UDP after it was refused over TCP.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -20,10 +20,13 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
     let (flow, transports, is_fire_and_forget) = (entry.to, entry.transports, entry.purpose == Purpose::FireAndForget);
     let code = challenge.code().unwrap_or(0);
     let is_challenged = matches!(code, 401 | 407) && entry.credentials.as_mut().is_some_and(|it| it.accept(challenge));
-    if !is_challenged && !transports.is_refused(env, &flow, code, entry.outline.is_within) {
+    // An INFO exists only for its body.
+    let stripped = if code == 415 && entry.method != Method::Info { sip_i::stripped(&sent) } else { None };
+    let is_changed = is_challenged || stripped.is_some();
+    if !is_changed && !transports.is_refused(env, &flow, code, entry.outline.is_within) {
         return false;
     }
-    let Ok(former) = Message::parse(sent) else { return false };
+    let Ok(former) = Message::parse(stripped.unwrap_or(sent)) else { return false };
     let (method, seed) = (former.method_text(), core.rng.next());
     let headers = entry.credentials.as_mut().map(|it| it.headers(method, former.uri(), seed)).unwrap_or_default();
     let seq = next_seq(core, &former, is_fire_and_forget);
@@ -31,16 +34,16 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
     let mut again = Builder::request_as(method, former.uri());
     again.add(Name::Via, core.via(env, &flow, branch));
     for field in former.fields().iter().filter(|field| !RENEWED.contains(&field.name)) {
-        again.field_ref(former, field);
+        again.field_ref(&former, field);
     }
     again.add_cseq(seq, method);
-    for (name, value) in headers {
+    for (name, value) in &headers {
         again.add(*name, value);
     }
     let bytes = again.finish_with(former.get(Name::ContentType).unwrap_or(""), &former.body());
     core.tx.renew(env, client, (branch, spare), bytes.clone());
     let Some(entry) = core.tx.client(client) else { return false };
-    entry.transports = transports.renewed(env, &flow, &bytes, !is_challenged);
+    entry.transports = transports.renewed(env, &flow, &bytes, !is_changed);
     core.out.push_back(entry.transports.send(entry.outline, bytes, flow, client));
     true
 }

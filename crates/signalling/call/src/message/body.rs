@@ -1,5 +1,5 @@
 //! Forwards message bodies. SDP is replaced, also inside a multipart body (emergency calls with a location,
-//! encapsulated ISUP). All other parts and bodies pass byte for byte.
+//! encapsulated ISUP). All other parts and bodies pass byte for byte here; `core/sip_i.rs` then decides on ISUP.
 
 use bytes::Bytes;
 use sip::multipart::Multipart;
@@ -31,5 +31,13 @@ fn parts_with_sdp(message: &Message, kind: &str) -> Option<(Multipart, usize)> {
 /// Finishes a message with the forwarded body of another.
 pub(crate) fn finish(builder: Builder, message: &Message, sdp: Option<&Bytes>) -> Bytes {
     let (kind, body) = dress(message, sdp.map(|sdp| &**sdp));
-    builder.finish_with(kind, &body)
+    let bytes = builder.finish_with(kind, &body);
+    if !isup::is_present(message) || sdp.is_some() == message.has_sdp() {
+        return bytes;
+    }
+    // Adding or omitting SDP has replaced the whole body, but the ISUP still applies.
+    let Ok(finished) = Message::parse(bytes.clone()) else { return bytes };
+    let mut body = isup::Body::of(&finished);
+    body.copy_from(message);
+    body.finish(&[])
 }

@@ -14,8 +14,8 @@ use crate::identity::asserted::{
 };
 use crate::identity::numbers;
 use crate::input::Hop;
-use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted};
+use crate::message::{body, pidf};
 use crate::note::Note;
 use crate::setup::{emergency, forwarding, gate, lookups, offer, portability, redirect, shaken};
 use bytes::Bytes;
@@ -89,9 +89,12 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     }
     let invite = core.invite.clone().ok_or(Failure::Transport)?;
     let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
+    let located = offer.as_deref().and_then(|offer| pidf::with_offer(&invite, &attempt.call_id, offer));
     let (content_type, body) = if core.caller.as_ref().is_some_and(|caller| emergency::omits_location(caller, attempt))
     {
         ("application/sdp", Cow::Borrowed(offer.as_deref().unwrap_or_default()))
+    } else if let Some((content_type, body)) = &located {
+        (content_type.as_str(), Cow::Borrowed(body.as_slice()))
     } else {
         body::dress(&invite, offer.as_deref())
     };
@@ -184,7 +187,7 @@ pub(crate) fn send(
     builder.add_pieces(Name::CallId, &[&attempt.call_id]);
     builder.add_cseq(attempt.seq, Method::Invite.token());
     write_identity(&mut builder, &to, details);
-    forwarding::write(&mut builder, core, env, &to);
+    forwarding::write(&mut builder, core, env, caller, attempt, &to.host);
     builder.add(Name::Contact, core.contact_as(env, &flow, is_sips(&uri), attempt.plan.target.as_origin().trunk()));
     write_capabilities(&mut builder, env, caller, attempt, reliability::is_offered(core, caller, attempt));
     fill(&mut builder, &to.host);
@@ -220,8 +223,8 @@ fn transmit(core: &mut Core, env: &Env<'_>, attempt: &mut Try, (hop, flow): (Hop
 
 /// Whose addresses a request has, and how its recipient wants them written.
 pub(crate) struct Addressing<'a> {
-    pub(super) caller: &'a Caller,
-    pub(super) attempt: &'a Try,
+    caller: &'a Caller,
+    attempt: &'a Try,
     pub(crate) host: Cow<'a, str>,
     pub(crate) notation: Notation,
 }

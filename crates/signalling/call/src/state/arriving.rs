@@ -6,7 +6,7 @@ use crate::core::caller::{self, Caller};
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
 use crate::core::trunk_rules::{self, TooLarge};
-use crate::core::{Core, forwarded};
+use crate::core::{Core, forwarded, sip_i};
 use crate::dialog::{local, session_timers};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
 use crate::identity::authentication::{self, AuthOutcome};
@@ -67,7 +67,7 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
     }
 }
 
-/// Makes `source` the call's caller, and returns its INVITE as the trunk's rules leave it.
+/// Makes `source` the call's caller, and returns its INVITE as its ISUP and the trunk's rules leave it.
 ///
 /// # Errors
 /// Fails if the rules make the INVITE too large. An emergency call then continues without them.
@@ -80,15 +80,21 @@ pub(crate) fn adopt(
     flow: &Flow,
 ) -> Result<Arc<Message>, TooLarge> {
     let tag = core.tag(MediaSide::A);
+    let read = sip_i::received_invite(core, env, &source, invite);
+    let is_too_large = read.is_err();
+    let read = read.ok().flatten().map(Arc::new);
+    let invite = read.as_ref().unwrap_or(invite);
     let mut caller = Caller::of_invite(env, source, server, invite, flow, tag);
     core.invite = Some(Arc::clone(invite));
     let rewritten = trunk_rules::received_invite(core, &caller, invite).map(|new| new.map(Arc::new));
+    let rewritten = if is_too_large { Err(TooLarge) } else { rewritten };
     let rewritten = if caller.emergency { rewritten.or(Ok(None)) } else { rewritten };
     if let Ok(Some(invite)) = &rewritten {
         caller = Caller::of_invite(env, caller.source, server, invite, flow, caller.tag);
         core.invite = Some(Arc::clone(invite));
     }
     caller.stir = core.invite.as_ref().and_then(|invite| shaken::claims(env, &caller.source, invite));
+    trunk_rules::begin_leg(core, &caller, None);
     trunk_rules::note_received_numbers(core, env.view, &caller);
     core.caller = Some(Box::new(caller));
     Ok(rewritten?.unwrap_or_else(|| Arc::clone(invite)))

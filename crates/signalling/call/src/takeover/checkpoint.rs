@@ -144,7 +144,9 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
         security,
         reserved: reserved(callees.clone()),
         extension: Extension {
-            recorded: core.recorded.clone(),
+            recorded: core.recorded().to_vec(),
+            ruled_legs: core.ruled_legs(),
+            isup_acm: core.isup.acm.into(),
             services,
             dropped_codecs: u16::from_le_bytes(core.media.legs.each_ref().map(|leg| leg.dropped_codecs)).into(),
             attempt_payers,

@@ -7,6 +7,7 @@ use crate::core::leg::{Leg, Path};
 use crate::core::pairing::codecs_between;
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
+use crate::core::trunk_rules::RuleState;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::numbers;
 use crate::identity::source::{Source, trunk_named};
@@ -38,7 +39,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     core.takeovers = snapshot.takeovers;
     core.note_age(age);
     core.attempts = snapshot.attempts;
-    core.recorded = std::mem::take(&mut snapshot.extension.recorded);
+    core.rules = RuleState::restored(env, &mut snapshot.extension);
     core.siprec = snapshot.extension.siprec.take().and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
@@ -60,6 +61,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
             if let Ok(invite) = Message::parse(setup.invite.clone()) {
                 let invite = Arc::new(invite.from_source(caller.flow.remote));
                 caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
+                core.isup = crate::core::sip_i::Status::restored(&invite, snapshot.extension.isup_acm);
                 core.invite = Some(invite);
             }
             setup.complete(&snapshot.extension);
@@ -89,6 +91,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
             [core.media.legs[0].dropped_codecs, core.media.legs[1].dropped_codecs] =
                 (snapshot.extension.dropped_codecs as u16).to_le_bytes();
             core.media.restore_playback();
+            core.media.restore_preconditions();
             core.media.identify(env.settings.fingerprint.clone());
             core.reinvite.iter_mut().for_each(|reinvite| reinvite.vital = !snapshot.is_reinvite_news);
             let gone = SIDES.into_iter().find(|side| undone.waiting.is_some() && core.paths[0].leg(*side).gone);

@@ -9,9 +9,15 @@ use crate::core::transactions::Purpose;
 use primitives::clock::Instant;
 use sip::{Message, Method};
 
-/// Returns whether `message` is a BYE from the detached transferor, and if so drops the transferor's leg.
-pub(crate) fn takes(core: &mut Core, message: &Message) -> bool {
-    core.transferor.take_if(|it| message.method() == Method::Bye && it.leg.dialog.matches(message)).is_some()
+/// Returns whether `message` is a BYE from the detached transferor, and if so answers it and drops the leg.
+pub(crate) fn takes(core: &mut Core, env: &Env<'_>, server: u32, message: &Message) -> bool {
+    let is_its =
+        core.transferor.as_ref().is_some_and(|it| message.method() == Method::Bye && it.leg.dialog.matches(message));
+    if is_its {
+        core.refuse(env, server, 200);
+        core.transferor = None;
+    }
+    is_its
 }
 
 /// When the transferor's leg must be ended: immediately, if it still exists and no NOTIFY is pending.

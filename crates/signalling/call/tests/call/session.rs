@@ -370,7 +370,7 @@ fn a_bye_passes_with_its_reasons_and_pstn_details() {
                 0,
                 "BYE",
                 "application/isup;version=itu-t92+",
-                b"\x0c\x02\x00\x02\x83\x90",
+                b"\x0c\x02\x00\x02\x83\x9f",
                 |builder| {
                     builder.add(Name::Reason, "SIP;cause=200;text=\"done\"");
                     builder.add(Name::Reason, "Q.850;cause=31");
@@ -381,7 +381,7 @@ fn a_bye_passes_with_its_reasons_and_pstn_details() {
         let bye = world.agents[1 - who].seen.within.last().expect("a BYE");
         let reasons: Vec<_> = bye.lines(Name::Reason).collect();
         assert_eq!(reasons, ["SIP;cause=200;text=\"done\"", "Q.850;cause=31"], "{}", world.trace());
-        assert_eq!(&bye.body()[..], b"\x0c\x02\x00\x02\x83\x90");
+        assert_eq!(&bye.body()[..], b"\x0c\x02\x00\x02\x83\x9f");
         assert_eq!(bye.get(Name::ContentType), Some("application/isup;version=itu-t92+"));
         world.run_for(SECOND * 60);
         assert_eq!(world.node.rows[0].q850, 31);

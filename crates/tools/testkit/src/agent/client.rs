@@ -34,7 +34,7 @@ impl Agent {
             );
             builder.finish_with("multipart/mixed;boundary=b1", parts.as_bytes())
         } else {
-            builder.finish_with("application/sdp", &body)
+            self.finish(builder, 0, &body)
         };
         self.begin(now, branch, Method::Invite, bytes);
         if let Some(after) = self.script.cancel {
@@ -177,7 +177,13 @@ impl Agent {
         {
             let index = self.dialogs.iter().position(|dialog| dialog.remote_tag() == tag).unwrap_or(0);
             let rack = format!("{rseq} 1 INVITE");
-            self.request_in(now, index, "PRACK", "", b"", |builder| builder.add(Name::RAck, rack));
+            // The PRACK of an offer carries its answer (RFC 3262 §5).
+            let mut sdp = Bytes::new();
+            if self.script.negotiates && message.has_sdp() && !self.clients[at].request.has_sdp() {
+                self.heed(message);
+                sdp = self.sdp_for(message);
+            }
+            self.request_in(now, index, "PRACK", "application/sdp", &sdp, |builder| builder.add(Name::RAck, rack));
         }
     }
 

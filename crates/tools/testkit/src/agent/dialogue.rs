@@ -16,6 +16,9 @@ impl Agent {
         let Ok(message) = Message::parse(bytes) else { return };
         message.check().expect("the switch sends valid messages");
         self.seen.last = Some(message.clone());
+        if super::isup::has_isup(&message) {
+            self.seen.isup.push(message.clone());
+        }
         if message.is_request() {
             self.on_request(now, from, message);
         } else {

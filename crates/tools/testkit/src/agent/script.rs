@@ -39,6 +39,10 @@ pub struct Script {
     pub quiet_answer: bool,
     /// As caller: the body is multipart, with SDP and a location.
     pub multipart: bool,
+    /// The ISUP message in each response to an INVITE, by status code; 0 stands for its own INVITE.
+    pub isup: Vec<(u16, &'static [u8])>,
+    /// Rejects requests that have ISUP with 415.
+    pub refuses_isup: bool,
     /// Answers an offer with one shared codec and the matching direction, or rejects it with 488.
     pub negotiates: bool,
     /// Offers SRTP with an SDES key. If it negotiates, it rejects offers without a key.
@@ -104,6 +108,8 @@ impl Default for Script {
             sdp: true,
             quiet_answer: false,
             multipart: false,
+            isup: Vec::new(),
+            refuses_isup: false,
             negotiates: false,
             requires_sdes: false,
             prefers_sdes: false,

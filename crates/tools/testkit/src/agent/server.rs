@@ -43,6 +43,9 @@ impl Agent {
         if self.script.guards && method != Method::Cancel && !self.lets_in(now, &message) {
             return;
         }
+        if self.script.refuses_isup && super::isup::has_isup(&message) {
+            return self.answer_last(now, 415, None);
+        }
         if let Some(code) = self.objection(&message) {
             return self.answer_last(now, code, None);
         }
@@ -241,7 +244,7 @@ impl Agent {
             builder.add(Name::RSeq, 1);
         }
         let body = if sdp { self.sdp_for(&request) } else { Bytes::new() };
-        let bytes = builder.finish_with("application/sdp", &body);
+        let bytes = self.finish(builder, code, &body);
         let cseq = request.cseq().expect("checked");
         if reliable {
             self.reliable.push(ReliableProvisional::new(now.mono, bytes.clone(), 1, cseq, &self.timers));
