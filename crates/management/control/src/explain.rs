@@ -75,8 +75,8 @@ pub fn route(
         let asserted = asserted.as_ref().map(|number| format!("<sip:{number}@caller.invalid>"));
         let mut headers = invite_preview::headers(query.headers.as_deref().unwrap_or_default())?;
         headers.extend(asserted.as_deref().map(|address| ("P-Asserted-Identity", address)));
-        let sample =
-            Sample { origin, called: &called, caller: &caller, headers: &headers, is_emergency: route.emergency };
+        let (sdp, is_emergency) = (query.sdp.as_deref(), route.emergency);
+        let sample = Sample { origin, called: &called, caller: &caller, headers: &headers, sdp, is_emergency };
         let planned = view.explain_from(identity.caller_id(), &asked).0.into_iter().flat_map(|plan| plan.attempts);
         for (planned, shown) in planned.zip(&mut route.attempts) {
             invite_preview::add(&Context { view, settings, locals }, at, &sample, &planned, shown)?;

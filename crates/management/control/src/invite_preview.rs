@@ -45,9 +45,7 @@ pub(crate) fn add(
             shown.rules.push(rule_text(attempt, &trunk, rule, &what));
         }
     }
-    if preview.invite.is_empty() {
-        shown.rules.push("this node has no listener for the trunk's transport and `local_address`".to_owned());
-    }
+    shown.rules.extend(preview.failure.map(|why| format!("no INVITE is sent: {why}")));
     shown.invite = preview.invite;
     Ok(())
 }

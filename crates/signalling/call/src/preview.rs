@@ -10,16 +10,21 @@ use crate::identity::asserted::escaped;
 use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::note::Note;
-use crate::setup::write_invite::{self, Content};
+use crate::setup::{offer, portability, write_invite};
 use crate::state::arriving;
 use primitives::clock::Now;
 use routing::{Attempt, Origin};
+use schema::Srtp;
 use sip::{Builder, Flow, Message, Method, Name, Transport};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use trunk::Failure;
 
 /// Stands for addresses that only a real call has (RFC 5737).
 const SOMEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+
+/// Stands for the relay's port.
+const RELAY_PORT: u16 = 20_000;
 
 /// The caller's INVITE in a preview.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +37,8 @@ pub struct Sample<'a> {
     pub caller: &'a str,
     /// Further headers, as names and values.
     pub headers: &'a [(&'a str, &'a str)],
+    /// The SDP offer; empty for a late offer, and `None` for one with the common audio codecs.
+    pub sdp: Option<&'a str>,
     /// Whether routing found it to be an emergency call.
     pub is_emergency: bool,
 }
@@ -39,8 +46,10 @@ pub struct Sample<'a> {
 /// The result of a preview.
 #[derive(Clone, Debug, Default)]
 pub struct Preview {
-    /// The request line and headers; empty if this node has no listener from which to send them.
+    /// The lines of the INVITE, without secrets; empty if none would be sent.
     pub invite: Vec<String>,
+    /// Why none would be sent.
+    pub failure: Option<&'static str>,
     /// The [`Note::Rule`]s of both legs.
     pub notes: Vec<Note>,
 }
@@ -57,26 +66,34 @@ impl Sample<'_> {
         let mut core = Core::new(CallId { shard: 0, epoch: 0, call: 0 }, 0);
         let remote = SocketAddr::new(SOMEWHERE, Transport::Udp.default_port());
         let flow = Flow::new(Transport::Udp, remote, remote);
-        arriving::adopt(&mut core, &env, source, 0, &Arc::new(self.invite()?), &flow).ok()?;
+        let invite = Arc::new(self.invite(source.srtp())?);
+        arriving::adopt(&mut core, &env, source, 0, &invite, &flow).ok()?;
         if self.is_emergency {
             crate::setup::emergency::prepare(&mut core, &env, &routing::Plan::default());
+        } else {
+            portability::read_invite(&mut core, &env);
         }
-        let (invite, caller) = (core.invite.clone()?, core.caller.as_mut()?);
-        caller.emergency = self.is_emergency;
+        core.caller.as_mut()?.emergency = self.is_emergency;
         let mut attempt = Try::new(1, attempt.clone(), now, now.mono);
+        attempt.flags.is_emergency = self.is_emergency;
         attempt.hops = GrantedHops::unchecked(vec![hop(&attempt)]);
         write_invite::prepare(&mut core, &env, &mut attempt);
-        let forwards = env.settings.max_forwards.saturating_sub(1);
-        let content = Content { forwards, content_type: "", body: b"" };
-        let _ = write_invite::forward(&mut core, &env, &invite, &mut attempt, &content);
-        let mut preview = Preview::default();
+        if let Some(streams) = offer::prepare(&mut core, &env, &mut attempt) {
+            core.resources.anchored(true);
+            core.media.anchor(streams.iter().map(|_| [SocketAddr::new(SOMEWHERE, RELAY_PORT); 2]).collect());
+        }
+        let failure = write_invite::invite(&mut core, &env, &mut attempt).err();
+        let failure = failure.map(|failure| match core.unfit {
+            Some(unfit) => unfit.reason(),
+            None if matches!(failure, Failure::Transport) => {
+                "this node has no listener for the trunk's transport and `local_address`"
+            }
+            None => failure.reject().reason,
+        });
+        let mut preview = Preview { failure, ..Preview::default() };
         for effect in core.out {
             if let Effect::Send { bytes, .. } = effect {
-                let text = String::from_utf8_lossy(&bytes);
-                let lines = text.lines().take_while(|line| !line.starts_with("Content-Length:"));
-                // A real signature would let a token with read access place a call with any caller ID.
-                let masked = |line| if str::starts_with(line, "Identity:") { "Identity: (not shown)" } else { line };
-                preview.invite = lines.map(masked).map(str::to_owned).collect();
+                preview.invite = bytes.split_inclusive(|byte| *byte == b'\n').map(shown).collect();
             } else if let Effect::Note(note @ Note::Rule { .. }) = effect {
                 preview.notes.push(note);
             }
@@ -84,7 +101,7 @@ impl Sample<'_> {
         Some(preview)
     }
 
-    fn invite(&self) -> Option<Message> {
+    fn invite(&self, srtp: Srtp) -> Option<Message> {
         let uri = |user: &str| format!("sip:{}@{SOMEWHERE}", escaped(user));
         let caller = uri(if self.caller.is_empty() { "unknown" } else { self.caller });
         let mut builder = Builder::request(Method::Invite, &uri(self.called))
@@ -95,8 +112,36 @@ impl Sample<'_> {
             .header(Name::CSeq, "1 INVITE")
             .header(Name::Contact, format_args!("<{caller}>"));
         self.headers.iter().for_each(|(name, value)| builder.add_as(name, value));
-        Message::parse(builder.finish()).ok().filter(|invite| invite.check().is_ok())
+        let sdp = self.sdp.map_or_else(|| usual_offer(srtp), str::to_owned);
+        let sdp: String = sdp.trim().lines().flat_map(|line| [line, "\r\n"]).collect();
+        Message::parse(builder.finish_with("application/sdp", sdp.as_bytes())).ok().filter(|it| it.check().is_ok())
     }
+}
+
+fn usual_offer(srtp: Srtp) -> String {
+    let key = format!("a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:{}", "B".repeat(40));
+    let (protocol, key) = if srtp == Srtp::Required { ("RTP/SAVP", &*key) } else { ("RTP/AVP", "") };
+    format!(
+        "v=0\no=- 1 1 IN IP4 {SOMEWHERE}\ns=-\nc=IN IP4 {SOMEWHERE}\nt=0 0\nm=audio 4000 {protocol} 8 0 9 18 96 101\n\
+         a=rtpmap:8 PCMA/8000\na=rtpmap:0 PCMU/8000\na=rtpmap:9 G722/8000\na=rtpmap:18 G729/8000\n\
+         a=rtpmap:96 opus/48000/2\na=rtpmap:101 telephone-event/8000\n{key}"
+    )
+}
+
+/// A line of the INVITE as text. Binary data, such as ISUP, is written in hexadecimal.
+fn shown(line: &[u8]) -> String {
+    let line = line.strip_suffix(b"\r\n").unwrap_or(line);
+    let is_text = |text: &&str| !text.contains(|sign: char| sign.is_control() && !sign.is_ascii_whitespace());
+    let Some(text) = str::from_utf8(line).ok().filter(is_text) else {
+        return line.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ");
+    };
+    // A real signature would let a token with read access place a call with any caller ID.
+    if text.starts_with("Identity:") {
+        return "Identity: (not shown)".to_owned();
+    }
+    // SRTP keys derive from the cluster's secret.
+    text.split_once(" inline:")
+        .map_or_else(|| text.trim_end().to_owned(), |(start, _)| format!("{start} (key not shown)"))
 }
 
 /// The first gateway, or a stand-in for a registered contact. Names are not resolved.

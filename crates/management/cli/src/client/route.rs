@@ -3,8 +3,10 @@
 use super::{Client, escape, rows, text_table};
 use crate::client::ClientArgs;
 use crate::output::print_line;
+use anyhow::Context as _;
 use clap::Args;
 use serde_json::Value;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// `tandem route TRUNK CALLED`
@@ -29,6 +31,9 @@ pub(crate) struct Arguments {
     /// A header of the caller's INVITE, as `Name: value`; may be repeated.
     #[arg(long, value_name = "HEADER", requires = "invite")]
     header: Vec<String>,
+    /// The caller's SDP offer, or an empty file for none. By default it has the common audio codecs.
+    #[arg(long, value_name = "FILE", requires = "invite")]
+    sdp: Option<PathBuf>,
     /// How to reach the node.
     #[command(flatten)]
     pub reach: ClientArgs,
@@ -53,6 +58,10 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     }
     if arguments.invite {
         path.push_str(&format!("&invite=true&headers={}", escape(&arguments.header.join("\n"))));
+    }
+    if let Some(file) = &arguments.sdp {
+        let sdp = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+        path.push_str(&format!("&sdp={}", escape(&sdp)));
     }
     let answer = client.get(&path)?;
     let refused = answer.get("refused").is_some_and(|refused| !refused.is_null());
