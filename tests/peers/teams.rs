@@ -112,7 +112,10 @@ fn start(lab: &Lab) -> Node<'_> {
     let node = page.blocks("Configure the node").concat().replace("192.0.2.11", &lab.host(HOST).to_string());
     let node = node.replace("/etc/tandem/sip", &lab.path("sip").display().to_string());
     let node = node.replace("/etc/ssl/certs/ca-certificates.crt", &lab.path("ca.pem").display().to_string());
-    let mut trunk = page.blocks("Configure the trunk").concat().replace("ping_seconds = 60", "ping_seconds = 1");
+    let profile = include_str!("../../crates/config/schema/profiles/teams.toml");
+    let mut trunk = [profile, &page.blocks("Configure the trunk").concat()]
+        .concat()
+        .replace("ping_seconds = 60", "ping_seconds = 1");
     for (proxy, host) in [("sip.", HUB), ("sip2.", HUB + 1), ("sip3.", HUB + 2)] {
         trunk = trunk.replace(&format!("{proxy}pstnhub.microsoft.com:5061"), &format!("{}:5061", lab.host(host)));
     }

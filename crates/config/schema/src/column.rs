@@ -9,6 +9,7 @@ pub(crate) mod fields;
 mod hours;
 mod json;
 pub(crate) mod output;
+pub(crate) mod partial;
 pub(crate) mod syntax;
 pub(crate) mod table;
 pub(crate) mod value;
@@ -26,6 +27,8 @@ pub struct Section {
     pub columns: Vec<Column>,
     /// The first inter-node protocol version that stores the table.
     pub since: u32,
+    /// Whether it repeats some columns of another table, without their defaults.
+    pub is_partial: bool,
     short_form: Option<&'static str>,
     export_order: &'static [&'static str],
 }
@@ -179,6 +182,11 @@ impl Column {
     #[must_use]
     pub const fn is_secret(&self) -> bool {
         self.value.is_secret
+    }
+
+    /// Whether exports have the key even at its default.
+    pub(crate) fn is_always_exported(&self) -> bool {
+        self.exported == Exported::Always
     }
 
     /// The only values of a column that takes a keyword.

@@ -239,6 +239,9 @@ impl Document {
     }
 
     fn read_row(&mut self, source: &Source, kind: Kind, mut fields: Fields<'_, '_>) {
+        if kind == Kind::Trunk && fields.has("profile") {
+            fields.allow_partial();
+        }
         let row = kind.read(&mut fields);
         let Some(child) = kind.child() else { return self.add(source, row, fields) };
         let name = row.as_ref().map(|head| Name::from(head.key().id()));

@@ -1,6 +1,6 @@
 //! Exports the tables as TOML, in a stable order. Default values are omitted.
 
-use crate::column::output::Entry;
+use crate::column::output::{Entry, Output};
 use crate::row::Row;
 use crate::tables::Tables;
 use std::fmt::Write;
@@ -19,13 +19,13 @@ impl Tables {
     }
 }
 
-fn write_row(text: &mut String, row: &Row) {
+pub(crate) fn write_row(text: &mut String, row: &Row) {
     let kind = row.key().kind();
     let header = kind.parent().map_or_else(|| kind.to_string(), |parent| format!("{parent}.{kind}"));
     if !text.is_empty() {
         text.push('\n');
     }
-    for section in sections(row) {
+    for section in split(row.own_output().unwrap_or_else(|| row.output())) {
         if section.name.is_empty() {
             let _ = writeln!(text, "[[{header}]]");
         } else {
@@ -51,8 +51,12 @@ impl Section {
 
 /// The TOML sections of a row. Tables that are nested more deeply stay inline.
 pub(crate) fn sections(row: &Row) -> Vec<Section> {
+    split(row.output())
+}
+
+fn split(output: Output) -> Vec<Section> {
     let mut sections = vec![Section { name: "", keys: Vec::new() }];
-    for entry in row.output().entries {
+    for entry in output.entries {
         match entry.nested {
             Some(keys) => sections.push(Section { name: entry.key, keys }),
             None => sections[0].keys.push(entry),

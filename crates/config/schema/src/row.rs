@@ -8,7 +8,8 @@ use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
     Account, Announcement, Band, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
-    PlanHead, Ported, Price, Rate, Route, Schedule, Screen, State, Storage, Stream, Trunk, TrunkProfile, User, Webhook, Zone, words,
+    PlanHead, Ported, Price, Rate, Route, Schedule, Screen, State, Storage, Stream, Trunk, TrunkProfile, User, Webhook,
+    Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};

@@ -43,7 +43,8 @@ pub use self::billing::{
     Rerated, ReratedAccount,
 };
 pub use self::tables::{
-    Applied, Apply, Attempt, Candidate, Charge, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
+    Applied, Apply, Attempt, Candidate, Charge, File, History, ProfileCatalogue, ProfileEntry, Revision,
+    RevisionDetail, Rollback, Route, RouteQuery,
 };
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalance};
 pub use actors::{Actor, Actors};

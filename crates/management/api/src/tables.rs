@@ -3,6 +3,31 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The profiles that a trunk can name.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ProfileCatalogue {
+    /// The stored and the shipped profiles, by name.
+    pub profiles: Vec<ProfileEntry>,
+}
+
+/// A profile that a trunk can name.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ProfileEntry {
+    /// The value for a trunk's `profile`.
+    pub name: String,
+    /// The kind of peer; may be empty.
+    pub description: String,
+    /// `shipped`, `own`, or `differs` if the stored profile is not the one that this node's release ships.
+    pub origin: String,
+    /// The number of trunks that use it.
+    pub trunks: usize,
+    /// The profile as a TOML file.
+    pub toml: String,
+    /// The file that this node's release ships under this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shipped_toml: Option<String>,
+}
+
 /// A document to apply.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -140,6 +165,9 @@ pub struct RouteQuery {
     /// Further headers of the caller's INVITE, one `Name: value` per line. They affect only the INVITEs shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub headers: Option<String>,
+    /// The SDP offer of the caller's INVITE; empty for none. By default it has the common audio codecs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sdp: Option<String>,
 }
 
 /// The routing decision for a call.
@@ -200,7 +228,7 @@ pub struct Attempt {
     /// That profit in percent of the payer's price, as a decimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub margin: Option<String>,
-    /// The request line and headers of the INVITE, if the query asks for it.
+    /// The lines of the INVITE, including its body, if the query asks for it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub invite: Vec<String>,
     /// What the rules of both trunks did to that INVITE.

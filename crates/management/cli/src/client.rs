@@ -29,6 +29,7 @@ pub(crate) mod mail;
 pub(crate) mod mock;
 mod moment;
 pub(crate) mod operations;
+pub(crate) mod profiles;
 pub(crate) mod reconcile;
 pub(crate) mod rejections;
 pub(crate) mod report;

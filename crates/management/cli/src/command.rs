@@ -51,6 +51,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List the trunk profiles for carriers and PBXs, or print one.
+    Profiles {
+        #[command(flatten)]
+        arguments: client::profiles::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List account balances and today's spend, manage payments, or suspend or divert an account.
     Accounts {
         #[command(subcommand)]
@@ -279,6 +286,7 @@ impl Command {
             },
             Self::Trunks { action: Some(action), reach, .. } => client::operations::on_trunk(&reach.client()?, &action),
             Self::Trunks { account, reach, .. } => client::lists::trunks(&reach.client()?, account.as_deref()),
+            Self::Profiles { arguments, reach } => client::profiles::run(&reach.client()?, &arguments),
             Self::Schedule { arguments, reach } => client::schedule::run(&reach.client()?, &arguments),
             Self::Accounts { what, reach } => match what {
                 None => client::accounts::list(&reach.client()?),

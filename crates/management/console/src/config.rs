@@ -136,7 +136,21 @@ async fn index(cx: Cx) -> Reply {
 
 async fn list(cx: Cx, kind: Option<Kind>) -> Reply {
     let table = Table::requested(&cx, kind)?;
-    cx.page_with(table_title(table.kind), table.add_button(&cx), html! { div.card { (table.list(&cx)?) } })
+    let body = html! { div.card { (table.list(&cx)?) } @if table.kind == Kind::Profile { (shipped_profiles(&cx)) } };
+    cx.page_with(table_title(table.kind), table.add_button(&cx), body)
+}
+
+/// A shipped profile is not a row until a trunk names it.
+fn shipped_profiles(cx: &Cx) -> Markup {
+    let catalogue = cx.view().tables().profile_catalogue();
+    let files = html! {
+        @for listed in &catalogue {
+            @if let Some(text) = listed.shipped_toml {
+                details { summary { (&*listed.profile.name) } (ui::code(text)) }
+            }
+        }
+    };
+    ui::card("Shipped profiles", files)
 }
 
 fn title(key: &RowKey) -> String {

@@ -57,6 +57,8 @@ pub struct Endpoint {
     pub routes_by_contact: bool,
     /// Whether a 2xx from another fork replaces the dialog. Otherwise that fork gets a BYE (RFC 3261 §13.2.2.4).
     pub keeps_last_fork: bool,
+    /// Appended to the URI of its Contact over UDP, such as `;rinstance=1`.
+    pub contact_parameters: &'static str,
     user: String,
     dialogs: BTreeMap<DialogId, Dialog>,
     transactions: Transactions,
@@ -74,6 +76,7 @@ impl Endpoint {
             outbound: None,
             routes_by_contact: false,
             keeps_last_fork: false,
+            contact_parameters: "",
             user: user.to_owned(),
             dialogs: BTreeMap::new(),
             transactions: Transactions::default(),
@@ -338,7 +341,7 @@ impl Endpoint {
     fn contact(&self, dialog: &Dialog, flow: Flow) -> String {
         let (user, own) = (dialog.user.as_ref().unwrap_or(&self.user), self.local(flow));
         match flow.transport {
-            Transport::Udp => format!("Contact: <sip:{user}@{own}>"),
+            Transport::Udp => format!("Contact: <sip:{user}@{own}{}>", self.contact_parameters),
             Transport::Tcp => format!("Contact: <sip:{user}@{own};transport=tcp>"),
             Transport::Tls => format!("Contact: <sip:{user}@{own};transport=tls>"),
             // A browser does not know its own address (RFC 7118 §5.2).

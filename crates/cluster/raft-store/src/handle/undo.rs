@@ -77,6 +77,7 @@ fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, Er
     if !found.is_empty() {
         return Err(alone(format!("its rows have changed since:\n{}", found.join("\n"))));
     }
+    let change = now.with_profiles(change).map_err(Error::Refused)?;
     if limits::length(&change) > limits::ENTRY {
         return Err(alone("it has changed too many rows".to_owned()));
     }

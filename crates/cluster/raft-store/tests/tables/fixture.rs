@@ -144,6 +144,10 @@ name = "billing"
 kind = "postgres"
 url = "postgres://db.example/cdr"
 
+[[profile]]
+name = "pbx"
+trunk = { codecs = ["PCMA"] }
+
 [[stream]]
 name = "agent"
 url = "wss://agent.example/calls"
@@ -176,6 +180,7 @@ pub(crate) fn altered(row: &Row) -> Option<Row> {
         Kind::Mailer => json.replace("mail.example", "other.example"),
         Kind::Storage => json.replace("3650", "3651"),
         Kind::Sink => json.replace("db.example", "other.example"),
+        Kind::Profile => json.replace("PCMA", "PCMU"),
         Kind::Stream => json.replace("agent.example", "other.example"),
         Kind::Webhook => json.replace("portal.example", "other.example"),
         Kind::Zone => json.replace("\"33\"", "\"34\""),

@@ -1,6 +1,6 @@
 //! Reads the keys of one row by name, and rejects any key that was not requested.
 
-use super::value::{Problem, Read, Value, items, kind_of};
+use super::value::{Problem, Read, Value, items, kind_of, table_to_json};
 use std::borrow::Cow;
 use std::ops::Range;
 use toml::Spanned;
@@ -56,6 +56,7 @@ pub(crate) struct Fields<'t, 'i> {
     span: Range<usize>,
     asked: Vec<&'static str>,
     marks: Marks,
+    is_partial: bool,
 }
 
 impl<'t, 'i> Fields<'t, 'i> {
@@ -73,7 +74,18 @@ impl<'t, 'i> Fields<'t, 'i> {
         };
         // The span of a `[header]` may cover only the header, or be empty. Its first key is on a later line.
         let span = value.span();
-        Some(Self { source, owner, list: None, table, span, asked: Vec::new(), marks: Vec::new() })
+        Some(Self { source, owner, list: None, table, span, asked: Vec::new(), marks: Vec::new(), is_partial: false })
+    }
+
+    /// Stops reporting missing and conflicting keys, also of nested tables, because more keys are added later. The
+    /// entries of lists must still be complete.
+    pub(crate) const fn allow_partial(&mut self) {
+        self.is_partial = true;
+    }
+
+    /// The keys as written.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        table_to_json(self.table)
     }
 
     /// The byte range in the source text at which the TOML table begins.
@@ -121,6 +133,9 @@ impl<'t, 'i> Fields<'t, 'i> {
 
     /// Reports that a required key is missing.
     pub(crate) fn lacks(&self, key: &str) {
+        if self.is_partial {
+            return;
+        }
         self.misses(key);
         self.source.report(self.span(), format!("`{}` has no `{key}`", self.owner), format!("write `{key} = …`"));
     }
@@ -152,7 +167,8 @@ impl<'t, 'i> Fields<'t, 'i> {
 
     /// A nested table.
     pub(crate) fn table(&mut self, key: &'static str) -> Option<Self> {
-        Self::of_value(self.source, key, self.ask(key)?)
+        let inner = Self::of_value(self.source, key, self.ask(key)?)?;
+        Some(Self { is_partial: self.is_partial, ..inner })
     }
 
     /// A nested list of tables; `None` if the key is absent.
@@ -201,11 +217,16 @@ impl<'t, 'i> Fields<'t, 'i> {
     /// Attributes the next error to `key`, which is missing from the table. JSON has no lines, so its errors name a
     /// field.
     pub(crate) fn misses(&self, key: &str) {
-        self.source.misses(self.span.start, key);
+        if !self.is_partial {
+            self.source.misses(self.span.start, key);
+        }
     }
 
     /// Reports conflicting keys, at `key` or else at the table.
     pub(crate) fn wrong(&self, key: &str, what: &str, hint: &str) {
+        if self.is_partial {
+            return;
+        }
         if !self.has(key) {
             self.misses(key);
         }

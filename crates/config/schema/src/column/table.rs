@@ -110,7 +110,7 @@ impl Section {
         // Adjacent fields may share a key. The first describes it.
         columns.dedup_by_key(|column| column.key);
         let about = about.trim().replace("\n ", "\n");
-        Self { heading: "", about, columns, since: 1, short_form: None, export_order: &[] }
+        Self { heading: "", about, columns, since: 1, is_partial: false, short_form: None, export_order: &[] }
     }
 
     pub(crate) fn heading(self, heading: &'static str) -> Self {

@@ -337,6 +337,23 @@ pub(crate) fn items<'v, 'i>(value: &'v Value<'i>) -> Read<Vec<&'v Value<'i>>> {
     }
 }
 
+/// The value as JSON, in which a time is a string.
+pub(crate) fn to_json(value: &DeValue<'_>) -> Option<serde_json::Value> {
+    Some(match value {
+        DeValue::String(text) => text.to_string().into(),
+        DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix()).ok()?.into(),
+        DeValue::Float(number) => number.as_str().parse::<f64>().ok()?.into(),
+        DeValue::Boolean(flag) => (*flag).into(),
+        DeValue::Datetime(date) => date.to_string().into(),
+        DeValue::Array(items) => items.iter().filter_map(|item| to_json(item.get_ref())).collect(),
+        DeValue::Table(table) => table_to_json(table),
+    })
+}
+
+pub(super) fn table_to_json(table: &toml::de::DeTable<'_>) -> serde_json::Value {
+    table.iter().filter_map(|(key, field)| Some((key.get_ref().to_string(), to_json(field.get_ref())?))).collect()
+}
+
 /// A list whose items are all read the same way. Only the first invalid item is reported.
 pub(crate) fn list<T>(value: &Value<'_>, read: impl Fn(&Value<'_>) -> Read<T>) -> Read<Vec<T>> {
     items(value)?.into_iter().map(read).collect()

@@ -22,7 +22,7 @@ pub(crate) struct JsonRowError {
 }
 
 impl JsonRowError {
-    fn new(field: &str, what: &str, hint: &str) -> Self {
+    pub(crate) fn new(field: &str, what: &str, hint: &str) -> Self {
         Self { field: field.into(), what: what.into(), hint: hint.into() }
     }
 }

@@ -65,7 +65,10 @@ impl Tables {
         }
         match (was, now) {
             (Row::Number(was), Row::Number(now)) => Ok(Row::Number(self.forwarded(was, now, nodes)?.into())),
-            (Row::Trunk(was), Row::Trunk(now)) => Ok(Row::Trunk(self.with_sources(was, now, nodes)?.into())),
+            (Row::Trunk(was), Row::Trunk(now)) => match self.override_forbidden_to_customer(was, now) {
+                Some(path) => Err(vec![forbidden(format!("a customer may not change `{path}`")).field(path)]),
+                None => Ok(Row::Trunk(self.with_sources(was, now, nodes)?.into())),
+            },
             _ => Ok(now.clone()),
         }
     }

@@ -134,7 +134,7 @@ impl Edits {
             };
             refusals.into_iter().map(of_edit).collect::<Vec<_>>()
         };
-        let faults = after.faults_since(before);
+        let faults = after.follow_profiles(before).err().unwrap_or_else(|| after.faults_since(before));
         if !faults.is_empty() {
             return Err(placed(faults.into_iter().map(|fault| self.refusal(before, &after, fault)).collect()));
         }
@@ -263,6 +263,9 @@ impl Edits {
             tables.unmask(was, &self.audience, &mut new);
             self.check_before_parsing(kind, old.clone(), new.clone())?;
         }
+        if let Row::Trunk(trunk) = was {
+            trunk.remove_inherited(&old, patch, self.audience.is_customer(), &mut new);
+        }
         let mut rows = read(tables, kind, key.parent(), new)?;
         let Some(now) = rows.first_mut().filter(|now| now.key() == key) else {
             let field =
@@ -276,7 +279,8 @@ impl Edits {
         if self.audience.is_customer() {
             let mut fields = patch::changed_fields(&old, &now.to_full_json());
             // The hashes and the realm follow the password, and validation ties the realm to the account's.
-            fields.retain(|field| field != "realm" && !HASHES.contains(&field.as_str()));
+            // `changed_by_customer` checks the overrides.
+            fields.retain(|field| field != "realm" && field != "overrides" && !HASHES.contains(&field.as_str()));
             self.audience.may_change(kind, &fields)?;
             *now = tables.changed_by_customer(was, now, nodes)?;
         } else {
@@ -359,7 +363,8 @@ fn bare_tag(tag: &str) -> &str {
     tag.trim().trim_start_matches("W/").trim_matches('"').split('-').next().unwrap_or_default()
 }
 
-/// Reads a row. The password of a user in a SIP domain is hashed for its account's realm.
+/// Reads a row. The password of a user in a SIP domain is hashed for its account's realm, and a trunk is
+/// merged with its profile.
 fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> Refused<Vec<Row>> {
     let is_in_domain = kind == Kind::User && row["name"].as_str().is_some_and(|name| name.contains('@'));
     if is_in_domain
@@ -370,7 +375,9 @@ fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> R
         row["realm"] = account.digest_realm().into();
     }
     let refusal = |json::JsonRowError { field, what, hint }| Refusal::new(Code::Invalid, what, hint).field(field);
-    json::read(kind, parent, &row).map_err(|errors| errors.into_iter().map(refusal).collect())
+    let merged = |row: Row| if let Row::Trunk(trunk) = &row { tables.merged(trunk).map(Row::Trunk) } else { Ok(row) };
+    let rows = json::read(kind, parent, &row).and_then(|rows| rows.into_iter().map(merged).collect());
+    rows.map_err(|errors| errors.into_iter().map(refusal).collect())
 }
 
 /// Checks that the request's fields are an object, and that its passwords are long enough. A carrier chooses the

@@ -2,6 +2,7 @@
 
 use super::Audience;
 use crate::column::output::Entry;
+use crate::column::value::to_json;
 use crate::export::sections;
 use crate::row::{Row, RowKey};
 use crate::tables::Tables;
@@ -34,7 +35,7 @@ impl Row {
     }
 
     /// All fields, including secrets.
-    pub(super) fn to_full_json(&self) -> Value {
+    pub(crate) fn to_full_json(&self) -> Value {
         object(self, |entry| parsed(&entry.value))
     }
 }
@@ -64,6 +65,9 @@ fn object(row: &Row, value: impl Fn(&Entry) -> Option<Value>) -> Value {
         *section.name.split('.').filter(|name| !name.is_empty()).fold(&mut object, |table, name| &mut table[name]) =
             Value::Object(fields);
     }
+    if let Row::Trunk(trunk) = row {
+        trunk.add_overriding_defaults(&mut object);
+    }
     object
 }
 
@@ -77,22 +81,5 @@ fn without_secrets(value: Value) -> Option<Value> {
 }
 
 fn parsed(toml: &str) -> Option<Value> {
-    converted(DeValue::parse(toml).ok()?.get_ref())
-}
-
-fn converted(value: &DeValue<'_>) -> Option<Value> {
-    Some(match value {
-        DeValue::String(text) => text.to_string().into(),
-        DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix()).ok()?.into(),
-        DeValue::Float(number) => number.as_str().parse::<f64>().ok()?.into(),
-        DeValue::Boolean(flag) => (*flag).into(),
-        DeValue::Datetime(date) => date.to_string().into(),
-        DeValue::Array(items) => items.iter().filter_map(|item| converted(item.get_ref())).collect(),
-        DeValue::Table(table) => Value::Object(
-            table
-                .iter()
-                .filter_map(|(key, field)| Some((key.get_ref().to_string(), converted(field.get_ref())?)))
-                .collect(),
-        ),
-    })
+    to_json(DeValue::parse(toml).ok()?.get_ref())
 }

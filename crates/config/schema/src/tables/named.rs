@@ -93,6 +93,8 @@ small_tables! {
     storages: Storage(Storage),
     /// The CDR sinks by name.
     sinks: Sink(CdrSink),
+    /// The trunk profiles by name, including the shipped ones that are in use.
+    profiles: Profile(TrunkProfile),
 }
 
 /// A table whose rows are keyed by name.

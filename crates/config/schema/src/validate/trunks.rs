@@ -14,6 +14,7 @@ impl Rules<'_> {
         for trunk in self.trunk_rows() {
             let key = RowKey::Trunk(trunk.name.clone());
             self.refer(&key, "account", Kind::Account, trunk.account.as_ref());
+            self.profile(&key, trunk);
             self.recording(&key, trunk.recording.as_deref());
             let deck = trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref());
             self.refer(&key, "buy_deck", Kind::Deck, deck);
@@ -56,6 +57,15 @@ impl Rules<'_> {
                 }
             }
         }
+    }
+
+    fn profile(&mut self, key: &RowKey, trunk: &Trunk) {
+        let Some(profile) = &trunk.profile else { return };
+        if profile.unmerged.is_some() {
+            let what = "the trunk has not been merged with its profile".to_owned();
+            return self.fault(key.clone(), "profile", what, "write it with `tandem apply`");
+        }
+        self.refer(key, "profile", Kind::Profile, Some(&profile.name));
     }
 
     fn owner(&mut self, key: &RowKey, trunk: &Trunk, ingress: &Ingress) {

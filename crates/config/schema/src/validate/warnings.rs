@@ -184,7 +184,7 @@ impl WarningKinds<'_> {
         let key = RowKey::Trunk(row.name.clone());
         self.callback(&key, row.location.as_deref());
         for (field, text) in self.after.doubtful_overrides(row) {
-            self.doubt(field, &key, field, || text);
+            self.doubt("override", &key, field, || text);
         }
         if (1..30).contains(&row.max_call_seconds) {
             let text = format!(

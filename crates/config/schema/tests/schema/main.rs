@@ -9,6 +9,7 @@ mod lookups;
 mod mailers;
 mod ownership;
 mod pieces;
+mod profiles;
 mod released;
 mod resources;
 mod schedules;
@@ -55,5 +56,6 @@ pub(crate) fn tables_of(text: &str) -> Tables {
 /// All tables and nested tables, by their headings.
 pub(crate) fn sections() -> BTreeMap<&'static str, &'static Section> {
     let nested = Kind::all().flat_map(|kind| kind.section().all_columns()).filter_map(Column::nested);
+    let nested = nested.filter(|section| !section.is_partial);
     Kind::all().map(Kind::section).chain(nested).map(|section| (section.heading, section)).collect()
 }

@@ -11,8 +11,8 @@ use schema::Kind;
 use schema::column::{Column, Section, Type, plain};
 use serde_json::{Map, Value};
 
-/// The keys that the form leaves alone: hashes follow the password, and the others are written by imports.
-const OMITTED: [&str; 5] = ["ha1", "ha1_sha256", "import", "audio", "file"];
+/// The keys that the form leaves alone: hashes follow the password, and Tandem or imports write the others.
+const OMITTED: [&str; 6] = ["ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
 /// How many empty entries a list of tables offers.
 const SPARE: usize = 2;
 const QUOTES: &str = "Write \"\" for empty text, and use quotes to keep a leading or trailing space.";
@@ -138,7 +138,9 @@ fn field(cx: &Cx, column: &Column, name: &str, value: &Value, has_hint: bool) ->
         (_, Some(words)) => select(words),
         _ => Field::text(cx, name, &label).placeholder(&default),
     };
-    if let Some(kind) = referenced(column) {
+    if referenced(column) == Some(Kind::Profile) {
+        field = field.suggest(cx.view().tables().profile_names());
+    } else if let Some(kind) = referenced(column) {
         field = field.suggest(cx.view().tables().list((kind, None), None, (None, None)).map(|row| row.key().id()));
     }
     if has_hint {

@@ -79,7 +79,23 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/api/v1/route", "Explains how a call would be routed", route)
             .query::<RouteQuery>()
             .response::<api::Route>(),
+        Route::new(Method::GET, "/api/v1/catalogue/profiles", "The stored and the shipped trunk profiles", profiles)
+            .response::<api::ProfileCatalogue>(),
     ]
+}
+
+async fn profiles(State(state): State<AppState>) -> Answered<api::ProfileCatalogue> {
+    let entry = |listed: schema::profiles::Listed| api::ProfileEntry {
+        name: listed.profile.name.to_string(),
+        description: listed.profile.description.as_deref().unwrap_or_default().to_owned(),
+        origin: listed.origin.to_string(),
+        trunks: listed.trunks,
+        toml: listed.toml,
+        shipped_toml: listed.shipped_toml.map(str::to_owned),
+    };
+    let view = state.tables.view();
+    let listed = blocking(move || Ok(view.tables().profile_catalogue())).await?;
+    Ok(Json(api::ProfileCatalogue { profiles: listed.into_iter().map(entry).collect() }))
 }
 
 async fn export(State(state): State<AppState>, headers: HeaderMap) -> Result<impl IntoResponse, Problem> {

@@ -27,6 +27,7 @@ const EXAMPLES: &[&str] = &[
     "tandem trunks approve acme-pbx 192.0.2.10",
     "tandem trunks reject acme-pbx 198.51.100.0/24",
     "tandem trunks test alpha +442079460000 --caller +442071230000",
+    "tandem profiles telnyx",
     "tandem accounts --json",
     "tandem accounts pay acme 250.00 --ref INV-2041",
     "tandem accounts charge acme 49.00 Installation --ref order-17",

@@ -1,0 +1,58 @@
+//! `[[profile]]`: the trunk settings for a kind of peer.
+
+use super::{Name, Trunk};
+use crate::column::partial::partial;
+use crate::column::syntax::{NAME, TEXT};
+use crate::column::table::{Declared as _, table};
+use crate::column::{Column, Section};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::sync::LazyLock;
+
+/// The keys that identify one trunk or record its state.
+const PER_TRUNK: [&str; 13] = [
+    "name",
+    "external_id",
+    "disabled",
+    "disabled_until",
+    "tenant",
+    "extensions",
+    "location",
+    "username",
+    "auth_username",
+    "unverified",
+    "requested",
+    "unset",
+    "overrides",
+];
+
+table! {
+    /// The trunk settings for a kind of peer. A [shipped profile](../partners/profiles.md) is copied into this table
+    /// when a trunk first names it.
+    #[section(heading = "`[[profile]]`", since = 18)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct TrunkProfile {
+        /// Unique profile name.
+        name: Name = NAME.required(),
+        /// The kind of peer.
+        description: Option<Name> = TEXT.optional(),
+        /// The documents that the settings come from.
+        sources: Vec<Name> = TEXT.list(),
+        /// What a trunk must add, and how the profile was tested.
+        notes: Vec<Name> = TEXT.list(),
+        /// Any keys of a trunk except [those that belong to one trunk](../partners/profiles.md#your-own-profiles).
+        trunk: Value = partial::<Trunk>(TrunkProfile::settings()).required().label("[table](#trunk)"),
+    }
+}
+
+impl TrunkProfile {
+    /// The columns of a trunk that a profile can set.
+    pub(crate) fn settings() -> &'static Section {
+        fn is_shared(column: &Column) -> bool {
+            !column.value.is_sensitive && column.value.refers.is_none() && !PER_TRUNK.contains(&column.key)
+        }
+        static SETTINGS: LazyLock<&Section> =
+            LazyLock::new(|| Trunk::section().partial("profile.trunk".to_owned(), is_shared));
+        &SETTINGS
+    }
+}
