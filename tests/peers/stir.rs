@@ -1,6 +1,7 @@
 //! STIR/SHAKEN against `secsipidx`, and the blocking of callers, with the examples of the manual as the tables.
 
 mod kamailio;
+mod lists;
 mod provider;
 
 use base64::Engine as _;
@@ -42,12 +43,16 @@ struct Outcome {
 
 impl<'lab> Exchange<'lab> {
     fn start(lab: &'lab Lab, tables: &str, has_keys: bool) -> Self {
+        let stir = example(0).replace("/etc/tandem", &lab.dir().to_string_lossy());
+        let stir = if has_keys { format!("{stir}private_networks = ['{}']\n", lab.host(30)) } else { String::new() };
+        Self::with_section(lab, tables, &stir)
+    }
+
+    fn with_section(lab: &'lab Lab, tables: &str, stir: &str) -> Self {
         let hosts = [CALLER, GATEWAY].into_iter();
         let tables =
             hosts.fold(tables.to_owned(), |text, at| text.replace(&format!("192.0.2.{at}"), &lab.host(at).to_string()));
-        let stir = example(0).replace("/etc/tandem", &lab.dir().to_string_lossy());
-        let stir = if has_keys { format!("{stir}private_networks = ['{}']\n", lab.host(30)) } else { String::new() };
-        let node = Node::start_with(lab, &Tables::default().with(&tables), &stir);
+        let node = Node::start_with(lab, &Tables::default().with(&tables), stir);
         let [pbx, carrier] = [CALLER, GATEWAY].map(|host| Datagrams::bind(lab, host, PORT));
         Self { node, pbx, carrier, calls: Cell::new(0) }
     }

@@ -486,6 +486,16 @@ groups:
             cluster when a connection breaks. For [sip.tls], calls over TLS will fail. Install a new certificate now;
             the node reloads it automatically.
           runbook_url: "{{ $externalURL }}/consoles/certificates.html"
+      - alert: StirListOverdue
+        expr: tandem_stir_list_due_timestamp_seconds < time()
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "STIR/SHAKEN list {{ $labels.list }} on {{ $labels.node }} in {{ $labels.site }} is expired or missing"
+          description: >-
+            The node may accept revoked certificates, or reject valid ones. Replace the file, or see the node's log for
+            why the download fails.
+          runbook_url: "{{ $externalURL }}/consoles/certificates.html#stirshaken-lists"
       - alert: Overload
         expr: |
           max by (node, site) (tandem_overload_level) > 0

@@ -273,6 +273,19 @@ tests:
           - labels: ALERTS{alertname="CertificateExpiresSoon",alertstate="firing",file="/etc/tandem/lon-1.crt",node="lon-1",severity="ticket",site="lon"}
             value: 1
 
+  - name: an expired STIR/SHAKEN list and a current one
+    interval: 1m
+    input_series:
+      - {series: 'tandem_stir_list_due_timestamp_seconds{list="crl",node="fra-1",site="fra"}', values: 60x40}
+      - {series: 'tandem_stir_list_due_timestamp_seconds{list="ca",node="fra-1",site="fra"}', values: 86400x40}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 35m
+        exp_samples:
+          - labels: ALERTS{alertname="StirListOverdue",alertstate="firing",list="crl",node="fra-1",severity="ticket",site="fra"}
+            value: 1
+
   - name: overload by the level, by refusals, and a refusal for another reason
     interval: 10s
     input_series:

@@ -65,6 +65,24 @@ impl<'lab> Provider<'lab> {
         self.lists("-gencrl -out sti.crl");
     }
 
+    /// Makes the policy administrator's root `sti-pa`, and `list-signer` under it.
+    pub(super) fn administrator(&self) {
+        self.authority("sti-pa");
+        self.key("list-signer");
+        self.must("openssl req -x509 -key list-signer.key -subj /CN=lists -CA sti-pa.pem -CAkey sti-pa.key -out list-signer.pem");
+    }
+
+    /// Publishes `sti-ca` in the list `cas`, signed with the key `name`.
+    pub(super) fn publish_cas(&self, name: &str, x5u: &str, sequence: u32) {
+        let ca = std::fs::read_to_string(self.lab.path("sti-ca.pem")).expect("made");
+        let header = serde_json::json!({ "alg": "ES256", "typ": "JWT", "x5u": x5u });
+        let claims = serde_json::json!({ "sequence": sequence, "exp": u32::MAX, "trustList": [ca] });
+        self.lab.write("claims.json", &claims.to_string());
+        let token = self.must(&format!("secsipidx -sign -k {name}.key -header {header} -fpayload claims.json"));
+        let list = self.lab.write("cas.new", &serde_json::json!({ "caList": token }).to_string());
+        std::fs::rename(list, self.lab.path("cas.pem")).expect("renamed");
+    }
+
     fn lists(&self, action: &str) {
         self.must(&format!("openssl ca -config openssl.cnf -cert sti-ca.pem -keyfile sti-ca.key {action}"));
     }

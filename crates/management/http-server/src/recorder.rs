@@ -94,6 +94,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
         "Outgoing INVITEs on trunks that sign, by attestation or by why they were not signed",
     ),
     ("tandem_stir_verifications_total", "Incoming calls on trunks that verify STIR/SHAKEN signatures, by result"),
+    ("tandem_stir_list_downloads_total", "Downloads of lists of CAs and of revoked certificates, by result"),
     ("tandem_stir_downloads_total", "Downloads of signers' certificates, by result"),
     ("tandem_otlp_spans_total", "Spans of traced calls for the OTLP collector, sent or failed"),
     ("tandem_parcels_refused_total", "Messages from other nodes that could not be decoded"),
@@ -105,6 +106,10 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     (
         "tandem_accounts_unclosed",
         "Accounts whose month is due to be closed automatically, but is not; 0 except on the Raft leader",
+    ),
+    (
+        "tandem_stir_list_due_timestamp_seconds",
+        "When a list must be replaced, in Unix time; 0 before its first download",
     ),
     ("tandem_media_engine_budget_ratio", "CPU use of the media engine, as a fraction of its budget"),
     ("tandem_media_engine_sessions", "Media sessions on the media engine's threads"),
@@ -347,6 +352,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
     ("tandem_siprec_sessions_total", "result", &["started", "unreachable", "timeout", "rejected", "media", "ended"]),
     ("tandem_stir_signatures_total", "result", &["A", "B", "C", "div", "no_number", "no_key"]),
     ("tandem_stir_verifications_total", "result", &["passed", "failed", "unsigned"]),
+    ("tandem_stir_list_downloads_total", "result", &["accepted", "failed"]),
     ("tandem_stir_downloads_total", "result", &["valid", "invalid", "failed", "too_many"]),
     ("tandem_otlp_spans_total", "result", &["sent", "failed"]),
     ("tandem_ladders_evicted_total", "reason", &["lives", "room", "time"]),

@@ -32,7 +32,7 @@ pub(crate) use node::Node;
 pub(crate) use otlp::Otlp;
 pub(crate) use records::Records;
 pub(crate) use sip_section::{Sip, Tls as SipTls};
-pub(crate) use stir::Stir;
+pub(crate) use stir::{Stir, StirFiles};
 
 use cli::toml_input;
 use reader::Reader;

@@ -17,6 +17,7 @@ mod load_command;
 mod logging;
 mod node_command;
 mod reload;
+mod stir_lists;
 mod watchdog;
 
 use std::process::ExitCode;

@@ -216,7 +216,7 @@ fn options(config: &Config) -> anyhow::Result<switch::Options> {
         file_every: config.records.file_every(),
         hep: config.hep.as_ref().map(crate::config::Hep::options),
         otlp: config.otlp.as_ref().map(crate::config::Otlp::options),
-        stir: config.stir.options()?,
+        stir: config.stir.options(),
         environment: switch::Environment::default(),
     })
 }
@@ -288,8 +288,9 @@ async fn serve(
         mesh.runtime = cluster.handle();
     }
     let machine = Arc::new(machine(file, config, &options, fast_path));
+    let lists = crate::stir_lists::Lists::open(config, Arc::clone(&options.stir.service))?;
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
-    let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;
+    let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&lists), Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
     let (server, opening) = listener.early(recorder);
     let address = server.address();
@@ -299,6 +300,7 @@ async fn serve(
     let tree = Tree::default();
     let mut process = vec![http, renewal.service(hangup), Service::new("log", (), |_| logging::watch())];
     process.extend(options.media.kernel.clone().map(fast_path::service));
+    process.extend(lists.service());
     let process = tree.start(process).await;
     #[cfg(debug_assertions)]
     tree.start(vec![panic_injection(&tree)?]).await;

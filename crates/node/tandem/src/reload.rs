@@ -5,6 +5,7 @@
 use crate::config::{self, Config, Problem};
 use crate::limits;
 use crate::node_command::tokens;
+use crate::stir_lists::Lists;
 use control::Machine;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -108,6 +109,7 @@ impl Renewal {
         config: &Config,
         access: http_server::Access,
         options: &switch::Options,
+        lists: Arc<Lists>,
         machine: Arc<Machine>,
     ) -> Result<Self, Problem> {
         let mut certificates = Vec::new();
@@ -137,15 +139,8 @@ impl Renewal {
                 renew,
             ));
         }
-        let (stir, service) = (config.stir.clone(), Arc::clone(&options.stir.service));
-        let own = stir.keys.iter().flat_map(|key| [key.cert.clone(), key.key.clone()]).collect();
-        let trusted = stir.ca.iter().chain(&stir.crl).cloned().collect();
-        certificates.push(Certificates::new(own, trusted, move || {
-            for warning in stir.load(&service)? {
-                tracing::warn!("{warning}");
-            }
-            Ok(())
-        }));
+        let own = config.stir.keys.iter().flat_map(|key| [key.cert.clone(), key.key.clone()]).collect();
+        certificates.push(Certificates::new(own, config.stir.list_files(), move || Ok(lists.reload()?)));
         certificates.iter().for_each(|one| one.update_metrics(&machine));
         let table = config::read(path)?.parse().unwrap_or_default();
         let drain_seconds = Arc::new(AtomicU32::new(config.node.drain_seconds));

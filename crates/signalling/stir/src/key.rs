@@ -1,18 +1,17 @@
 //! The authentication service: signs PASSporTs with ES256 (RFC 8224 §6.1).
 
+use crate::certificate::Certificate;
 use crate::failure::Unusable;
 use crate::passport::{Claims, Header, Number, Numbers, encode};
-use crate::trust::{expiry, has_provider_code};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use primitives::clock::Wall;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
+use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{Any, FromDer as _};
-use x509_parser::parse_x509_certificate;
 
 /// A signing key, with the URL at which its certificate is published.
 #[derive(Debug)]
@@ -28,12 +27,11 @@ impl Key {
     /// # Errors
     /// Fails unless the certificate is a SHAKEN certificate for this key.
     pub fn from_pem(key: &[u8], certificate: &[u8], url: &str) -> Result<Self, Unusable> {
-        let certificate = CertificateDer::from_pem_slice(certificate).map_err(|_| Unusable::Certificate)?;
-        let (_, certificate) = parse_x509_certificate(&certificate).map_err(|_| Unusable::Certificate)?;
-        if !has_provider_code(&certificate) {
+        let certificate = Certificate::all_in(certificate).next().flatten().ok_or(Unusable::Certificate)?;
+        if !certificate.has_provider_code {
             return Err(Unusable::NotShaken);
         }
-        let public: &[u8] = &certificate.public_key().subject_public_key.data;
+        let public: &[u8] = &certificate.key.bytes;
         let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| Unusable::Key)?;
         let pair = if let PrivateKeyDer::Sec1(_) = key {
@@ -43,7 +41,7 @@ impl Key {
             EcdsaKeyPair::from_pkcs8(algorithm, key.secret_der(), &random)
         };
         let pair = pair.ok().filter(|pair| pair.public_key().as_ref() == public).ok_or(Unusable::Key)?;
-        Ok(Self { pair, url: url.into(), expires: expiry(&certificate) })
+        Ok(Self { pair, url: url.into(), expires: certificate.not_after })
     }
 
     /// When the key's certificate expires. Verifiers reject its signatures from then on.

@@ -1,9 +1,11 @@
 //! A node's keys, trusted CAs and cache of validated certificates, shared by all its calls.
 
+use crate::certificate::Certificate;
 use crate::chain::Chain;
 use crate::failure::Failure;
 use crate::key::Key;
-use crate::trust::{Signer, Trust};
+use crate::path::{EXPIRED, Path};
+use crate::trust::Trust;
 use parking_lot::RwLock;
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
@@ -18,40 +20,63 @@ const RETRY_MS: u64 = 60_000;
 
 /// Signs and verifies for a node. The default has no key and trusts no CA.
 #[derive(Debug, Default)]
-pub struct Service(RwLock<Arc<Configured>>);
+pub struct Service {
+    /// Held from a validation until its verdict is cached, so that no verdict outlives the lists that it was based on.
+    /// Calls never take this lock.
+    trust: RwLock<Trust>,
+    state: RwLock<State>,
+}
 
-/// The cache belongs to one configuration, so that no verdict outlives the CAs and revocations that it was based on.
+/// What calls read.
 #[derive(Debug, Default)]
-struct Configured {
+struct State {
     keys: BTreeMap<String, Arc<Key>>,
-    trust: Trust,
-    cache: RwLock<BTreeMap<Arc<str>, Cached>>,
+    cache: BTreeMap<Arc<str>, Cached>,
+    /// A copy of [`Trust::deadline`].
+    deadline: Option<Wall>,
 }
 
 #[derive(Debug)]
 struct Cached {
-    signer: Result<Signer, Failure>,
+    /// The path with which the certificate was last valid; empty if it never was.
+    path: Path,
+    verdict: Result<(), Failure>,
     /// When to fetch it again.
     until: Wall,
 }
 
+impl Cached {
+    /// The entry under new lists. `None` for a certificate that never was valid, so that the next call fetches it.
+    fn revalidated(&self, trust: &Trust) -> Option<Self> {
+        (!self.path.is_empty()).then(|| match trust.revalidate(&self.path) {
+            Ok(path) => Self { path, verdict: Ok(()), until: self.until },
+            // The signer may already have published a replacement.
+            Err(failure) => Self { path: self.path.clone(), verdict: Err(failure), until: Wall(0) },
+        })
+    }
+}
+
 impl Service {
-    /// Replaces the named keys and the CAs, and empties the cache.
+    /// Replaces the named keys and the lists, and validates the cached certificates against those.
     pub fn configure(&self, keys: BTreeMap<String, Arc<Key>>, trust: Trust) {
-        *self.0.write() = Arc::new(Configured { keys, trust, cache: RwLock::default() });
+        let mut current = self.trust.write();
+        let revalidated = |(url, cached): (&Arc<str>, &Cached)| Some((Arc::clone(url), cached.revalidated(&trust)?));
+        let cache = self.state.read().cache.iter().filter_map(revalidated).collect();
+        // Freed after the lock is released, so that calls do not wait for that.
+        let _previous = std::mem::replace(&mut *self.state.write(), State { keys, cache, deadline: trust.deadline });
+        *current = trust;
     }
 
     /// The signing key with this name.
     #[must_use]
     pub fn key(&self, name: &str) -> Option<Arc<Key>> {
-        self.0.read().keys.get(name).cloned()
+        self.state.read().keys.get(name).cloned()
     }
 
     /// The URLs to fetch and [`store`](Self::store) before `chain` is verified.
     #[must_use]
     pub fn missing(&self, chain: &Chain<'_>, now: Wall) -> Vec<Arc<str>> {
-        let configured = self.configured();
-        let cache = configured.cache.read();
+        let cache = &self.state.read().cache;
         let urls = chain.0.iter().map(|passport| passport.x5u());
         urls.filter(|url| cache.get(*url).is_none_or(|cached| cached.until <= now)).map(Arc::from).collect()
     }
@@ -62,22 +87,27 @@ impl Service {
     /// # Errors
     /// Returns why the URL gave no valid certificate.
     pub fn store(&self, url: &Arc<str>, body: Option<&[u8]>, now: Wall) -> Result<(), Failure> {
-        let configured = self.configured();
-        let fetched = body.ok_or(Failure::Unavailable).and_then(|pem| configured.trust.validate(pem, now));
+        let chain: Vec<_> = body.into_iter().flat_map(Certificate::all_in).flatten().collect();
+        let trust = self.trust.read();
+        let fetched = trust.validate(&chain, Some(now));
         let outcome = fetched.as_ref().map(|_| ()).map_err(|failure| *failure);
-        let until =
-            fetched.as_ref().map_or(Wall(now.0 + RETRY_MS), |signer| signer.expires.min(Wall(now.0 + VALID_MS)));
-        let mut cache = configured.cache.write();
-        let signer = match cache.remove(url) {
-            Some(Cached { signer: Ok(former), .. }) if outcome == Err(Failure::Unavailable) => Ok(former),
-            Some(_) | None => fetched,
+        let (mut state, retry) = (self.state.write(), Wall(now.0 + RETRY_MS));
+        let cache = &mut state.cache;
+        let entry = match (fetched, cache.remove(url)) {
+            (Ok(path), _) => {
+                let until =
+                    path.iter().map(|certificate| certificate.not_after).fold(Wall(now.0 + VALID_MS), Wall::min);
+                Cached { path, verdict: Ok(()), until }
+            }
+            (Err(Failure::Unavailable), Some(former)) if !former.path.is_empty() => Cached { until: retry, ..former },
+            (Err(failure), _) => Cached { path: Path::new(), verdict: Err(failure), until: retry },
         };
         if cache.len() >= MAX_CACHED
             && let Some(first) = cache.iter().min_by_key(|(_, cached)| cached.until).map(|(url, _)| Arc::clone(url))
         {
             cache.remove(&first);
         }
-        cache.insert(Arc::clone(url), Cached { signer, until });
+        cache.insert(Arc::clone(url), entry);
         outcome
     }
 
@@ -86,21 +116,25 @@ impl Service {
     /// # Errors
     /// Fails if a certificate is missing or unacceptable, or a signature is wrong.
     pub fn verify(&self, chain: &Chain<'_>, now: Wall) -> Result<(), Failure> {
-        let configured = self.configured();
         for passport in &chain.0 {
-            let cached = configured.cache.read().get(passport.x5u()).map(|cached| cached.signer.clone());
-            let signer = cached.unwrap_or(Err(Failure::Unavailable))?;
-            if signer.expires < now {
-                return Err(Failure::Untrusted("signer's certificate has expired"));
-            }
-            if !passport.is_signed_by(&signer.public_key) {
+            if !passport.is_signed_by(&self.signer(passport.x5u(), now)?.key.bytes) {
                 return Err(Failure::Invalid("signature is wrong"));
             }
         }
         Ok(())
     }
 
-    fn configured(&self) -> Arc<Configured> {
-        Arc::clone(&self.0.read())
+    /// The valid certificate of a URL.
+    fn signer(&self, url: &str, now: Wall) -> Result<Arc<Certificate>, Failure> {
+        let state = self.state.read();
+        let cached = state.cache.get(url).ok_or(Failure::Unavailable)?;
+        cached.verdict?;
+        if cached.path.iter().any(|certificate| certificate.not_after < now) {
+            return Err(EXPIRED);
+        }
+        if state.deadline.is_some_and(|deadline| deadline < now) {
+            return Err(Failure::Untrusted("signer's certificate cannot be checked without a current CRL"));
+        }
+        cached.path.first().cloned().ok_or(Failure::Unavailable)
     }
 }

@@ -46,7 +46,7 @@ impl Config {
             unfit.extend(wrong);
         }
         unfit.extend(self.node.ca_file().and_then(|file| file.authorities().err()));
-        unfit.extend(self.stir.options().err());
+        unfit.extend(self.stir.read().err());
         unfit
     }
 }

@@ -2,25 +2,104 @@
 
 use super::networks::Block;
 use net::certificates::{Named, Unfit};
+use primitives::clock::Wall;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use stir::{Key, Service, Trust, Unusable};
+use stir::{Key, List, ListKind, Unusable};
+use ureq::http::Uri;
 
 /// The `[stir]` section.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Stir {
     /// The signing keys, which trunks refer to by name.
     pub keys: Vec<SigningKey>,
-    /// The file of trusted STI-CAs.
-    pub ca: Option<PathBuf>,
-    /// Files of certificate revocation lists.
-    pub crl: Vec<PathBuf>,
+    /// The list of trusted STI-CAs.
+    pub ca: Option<Location>,
+    /// Certificate revocation lists.
+    pub crl: Vec<Location>,
+    /// The file of certificates that may sign lists, or may issue those that do.
+    pub list_signers: Option<PathBuf>,
+    /// The longest time between two downloads of a list.
+    pub refresh_seconds: u32,
+    /// How long signatures still pass while a CRL is overdue; `None` for no limit.
+    pub crl_grace_seconds: Option<u32>,
     /// Networks from which certificates are fetched although they are not public.
     pub private_networks: Vec<Block>,
+}
+
+impl Default for Stir {
+    fn default() -> Self {
+        let (keys, crl, private_networks) = Default::default();
+        Self {
+            keys,
+            ca: None,
+            crl,
+            list_signers: None,
+            refresh_seconds: 3600,
+            crl_grace_seconds: None,
+            private_networks,
+        }
+    }
+}
+
+/// Where a list is.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) enum Location {
+    File(PathBuf),
+    Url(Uri),
+}
+
+impl TryFrom<String> for Location {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        if !text.contains("://") {
+            return Ok(Self::File(text.into()));
+        }
+        let url = text.parse::<Uri>().ok().filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
+        url.map(Self::Url).ok_or("not an HTTP or HTTPS URL; write one, or the path of a file")
+    }
+}
+
+/// The contents of the files that `[stir]` names.
+#[derive(Default)]
+pub(crate) struct StirFiles {
+    pub keys: BTreeMap<String, Arc<Key>>,
+    pub signers: Option<List>,
+    /// Each list with its path.
+    pub lists: Vec<(ListKind, String, List)>,
+    /// What has expired or cannot be verified. That is no error, because the node must still start and carry calls.
+    pub warnings: Vec<String>,
+}
+
+impl StirFiles {
+    /// The trusted CAs, if they are in a file.
+    pub(crate) fn authorities(&self) -> Option<&List> {
+        self.lists.iter().find(|(kind, ..)| *kind == ListKind::Authorities).map(|(.., list)| list)
+    }
+
+    fn add_list(&mut self, kind: ListKind, path: &Path, now: Wall) -> Result<(), Unfit> {
+        let file = named(if kind == ListKind::Authorities { "ca" } else { "crl" }, path);
+        let (list, name) = (read_list(kind, file)?, path.display().to_string());
+        match list.verify(self.signers.as_ref(), self.authorities(), None) {
+            Ok(()) => {}
+            // The operator has supplied this file, and ignoring it would accept the certificates that it revokes.
+            Err(fault @ Unusable::UnknownSigner) if kind == ListKind::Revocations && self.signers.is_none() => {
+                self.warnings.push(format!("{name}: the CRL is used unverified, because it {fault}"));
+            }
+            Err(fault) => return Err(file.unfit(fault.to_string())),
+        }
+        if list.next_update().is_some_and(|due| due < now) {
+            self.warnings
+                .push(format!("{name}: the list has expired; replace it, or name its URL in [stir] {}", file.key));
+        }
+        self.lists.push((kind, name, list));
+        Ok(())
+    }
 }
 
 /// A signing key with its certificate.
@@ -48,51 +127,74 @@ impl Stir {
         if self.ca.is_none() && !self.crl.is_empty() {
             return Err(("stir.crl", "no certificate is trusted without `ca`; name the file of STI-CAs".into()));
         }
+        if !(1..=86_400).contains(&self.refresh_seconds) {
+            return Err(("stir.refresh_seconds", "the interval is out of range; write 1 to 86400".into()));
+        }
+        if self.crl.is_empty() && self.crl_grace_seconds.is_some() {
+            return Err(("stir.crl_grace_seconds", "it has no effect without `crl`; name a CRL, or remove it".into()));
+        }
         Ok(())
     }
 
-    /// Reads all files into `service`, which stays unchanged if one is unusable. Returns a warning for each expired
-    /// certificate. That is no error, because the node must still start and carry calls.
-    pub(crate) fn load(&self, service: &Service) -> Result<Vec<String>, Unfit> {
-        let (mut keys, mut warnings) = (BTreeMap::new(), Vec::new());
+    /// All lists, beginning with the CAs.
+    fn lists(&self) -> impl Iterator<Item = (ListKind, &Location)> {
+        let authorities = self.ca.iter().map(|location| (ListKind::Authorities, location));
+        authorities.chain(self.crl.iter().map(|location| (ListKind::Revocations, location)))
+    }
+
+    /// The lists to download, beginning with the CAs.
+    pub(crate) fn urls(&self) -> impl Iterator<Item = (ListKind, &Uri)> {
+        self.lists().filter_map(|(kind, at)| if let Location::Url(url) = at { Some((kind, url)) } else { None })
+    }
+
+    fn paths(&self) -> impl Iterator<Item = (ListKind, &PathBuf)> {
+        self.lists().filter_map(|(kind, at)| if let Location::File(path) = at { Some((kind, path)) } else { None })
+    }
+
+    /// The files with lists and their signers.
+    pub(crate) fn list_files(&self) -> Vec<PathBuf> {
+        self.paths().map(|(_, path)| path).chain(&self.list_signers).cloned().collect()
+    }
+
+    /// Reads and checks all files.
+    pub(crate) fn read(&self) -> Result<StirFiles, Unfit> {
+        let (mut files, now) = (StirFiles::default(), supervise::now().wall);
         for SigningKey { name, cert, key, url } in &self.keys {
             let (cert, key) = (named("keys", cert), named("keys", key));
             let blame = |fault: Unusable| (if fault == Unusable::Key { key } else { cert }).unfit(fault.to_string());
             let signer = Key::from_pem(&key.read()?, &cert.read()?, url).map_err(blame)?;
-            if UNIX_EPOCH + Duration::from_millis(signer.expires().0) < SystemTime::now() {
+            if signer.expires() < now {
                 let hint = "verifiers reject the calls that it signs; renew it";
-                warnings.push(format!(
+                files.warnings.push(format!(
                     "{}: the certificate of [stir] key `{name}` has expired, so {hint}",
                     cert.path.display()
                 ));
             }
-            keys.insert(name.clone(), Arc::new(signer));
+            files.keys.insert(name.clone(), Arc::new(signer));
         }
-        let mut trust = Trust::default();
-        if let Some(file) = self.ca.as_deref().map(|path| named("ca", path)) {
-            trust = Trust::from_pem(&file.read()?).map_err(|fault| file.unfit(fault.to_string()))?;
+        if let Some(path) = &self.list_signers {
+            files.signers = Some(read_list(ListKind::Authorities, named("list_signers", path))?);
         }
-        for file in self.crl.iter().map(|path| named("crl", path)) {
-            trust.revoke(&file.read()?).map_err(|fault| file.unfit(fault.to_string()))?;
+        for (kind, path) in self.paths() {
+            files.add_list(kind, path, now)?;
         }
-        service.configure(keys, trust);
-        Ok(warnings)
+        Ok(files)
     }
 
-    /// The warnings of [`load`](Self::load); none if a file is unusable.
+    /// The warnings of [`read`](Self::read); none if a file is unusable.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.load(&Service::default()).unwrap_or_default()
+        self.read().unwrap_or_default().warnings
     }
 
-    /// Converts the section to the switch's options, reading its files.
-    pub(crate) fn options(&self) -> Result<switch::StirOptions, Unfit> {
-        let service = Arc::new(Service::default());
-        self.load(&service)?;
-        Ok(switch::StirOptions {
-            service,
-            private_networks: self.private_networks.iter().map(|block| block.0).collect(),
-        })
+    /// Converts the section to the switch's options. [`crate::stir_lists::Lists`] supplies their keys and lists.
+    pub(crate) fn options(&self) -> switch::StirOptions {
+        let private_networks = self.private_networks.iter().map(|block| block.0).collect();
+        switch::StirOptions { service: Arc::default(), private_networks }
     }
+}
+
+fn read_list(kind: ListKind, file: Named<'_>) -> Result<List, Unfit> {
+    List::parse(kind, &file.read()?).map_err(|fault| file.unfit(fault.to_string()))
 }
 
 const fn named<'p>(key: &'static str, path: &'p Path) -> Named<'p> {
@@ -102,6 +204,37 @@ const fn named<'p>(key: &'static str, path: &'p Path) -> Named<'p> {
 #[cfg(test)]
 mod tests {
     use super::{SigningKey, Stir};
+
+    #[test]
+    fn crl_file_is_checked_for_its_signature_and_age() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let authority = |name: &str| {
+            let mut params = rcgen::CertificateParams::default();
+            params.distinguished_name.push(rcgen::DnType::CommonName, name);
+            params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+            rcgen::CertifiedIssuer::self_signed(params, rcgen::KeyPair::generate().expect("a key")).expect("signed")
+        };
+        let (root, ca, crl) = (authority("root"), folder.path().join("ca.pem"), folder.path().join("sti.crl"));
+        std::fs::write(&ca, root.pem()).expect("written");
+        let read = |issuer: &rcgen::Issuer<'_, rcgen::KeyPair>, due_year: i32, more: &str| {
+            let list = rcgen::CertificateRevocationListParams {
+                this_update: rcgen::date_time_ymd(2020, 1, 1),
+                next_update: rcgen::date_time_ymd(due_year, 1, 1),
+                crl_number: 1_u64.into(),
+                issuing_distribution_point: None,
+                revoked_certs: Vec::new(),
+                key_identifier_method: rcgen::KeyIdMethod::Sha256,
+            };
+            std::fs::write(&crl, list.signed_by(issuer).expect("signed").der()).expect("written");
+            let stir: Stir = toml::from_str(&format!("ca = {ca:?}\ncrl = [{crl:?}]\n{more}")).expect("valid");
+            stir.read().map(|files| files.warnings.concat()).map_err(|unfit| unfit.what)
+        };
+        assert_eq!(read(&root, 2200, ""), Ok(String::new()));
+        assert!(read(&root, 2021, "").unwrap().contains("sti.crl: the list has expired"));
+        assert!(read(&authority("root"), 2200, "").unwrap_err().contains("wrong signature"));
+        assert!(read(&authority("other"), 2200, "").unwrap().contains("used unverified"));
+        assert!(read(&authority("other"), 2200, &format!("list_signers = {ca:?}")).is_err());
+    }
 
     #[test]
     fn expired_certificate_is_loaded_with_a_warning() {

@@ -5,7 +5,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DistinguishedName, DnType, IsCa, KeyPair,
     date_time_ymd,
 };
-use stir::{Service, Trust};
+use stir::{List, ListKind, Service, Trust};
 
 /// A time in 2027.
 pub(crate) const NOW: Wall = Wall(1_800_000_000_000);
@@ -49,7 +49,7 @@ impl Authority {
     pub(crate) fn trust(&self, crl: Option<&[u8]>) -> Trust {
         let mut trust = Trust::from_pem(self.root.as_bytes()).expect("a CA");
         if let Some(crl) = crl {
-            trust.revoke(crl).expect("a CRL");
+            trust.add(&List::parse(ListKind::Revocations, crl).expect("a CRL"));
         }
         trust
     }
@@ -61,21 +61,7 @@ impl Authority {
     }
 }
 
-/// A policy administrator's CRL, which `rcgen` cannot write. Its first entry names `issuer`, and its second, with
-/// `serial`, inherits that (RFC 5280 §5.3.3).
+/// A policy administrator's CRL that revokes one certificate.
 pub(crate) fn indirect_crl((issuer, serial): (&str, u8)) -> Vec<u8> {
-    let der = |tag: u8, parts: &[&[u8]]| {
-        let body = parts.concat();
-        let length = u8::try_from(body.len()).expect("a short body");
-        [&[tag][..], if length < 128 { &[] } else { &[0x81] }, &[length], &body].concat()
-    };
-    let sequence = |parts: &[&[u8]]| der(0x30, parts);
-    let name =
-        |name: &str| sequence(&[&der(0x31, &[&sequence(&[b"\x06\x03\x55\x04\x03", &der(0x0c, &[name.as_bytes()])])])]);
-    let (time, algorithm) = (der(0x17, &[b"260101000000Z"]), sequence(&[b"\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02"]));
-    let names = der(0x04, &[&sequence(&[&der(0xa4, &[&name(issuer)])])]);
-    let extensions = sequence(&[&sequence(&[b"\x06\x03\x55\x1d\x1d\x01\x01\xff", &names])]);
-    let entries = sequence(&[&sequence(&[&[2, 1, 99], &time, &extensions]), &sequence(&[&[2, 1, serial], &time])]);
-    let list = sequence(&[&[2, 1, 1], &algorithm, &name("administrator"), &time, &entries]);
-    sequence(&[&list, &algorithm, &[3, 1, 0]])
+    crate::pki::Subject::ca("administrator").crl(27, (issuer, &[serial]), &[])
 }

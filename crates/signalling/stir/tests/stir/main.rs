@@ -1,7 +1,10 @@
 //! Signing and verification with a CA made for each test. `tests/peers/stir.rs` checks against another implementation.
 
 mod authority;
+mod certificates;
+mod lists;
 mod passports;
+mod pki;
 
 use authority::{Authority, NOW, SPC, URL};
 use primitives::clock::Wall;
@@ -123,8 +126,21 @@ fn cached_certificate_outlasts_an_outage_but_not_a_revocation() {
     assert_eq!((service.verify(&chain, seconds(3600)), [3659, 3660].map(is_missing)), (Ok(()), [false, true]));
     assert_eq!(service.verify(&chain, seconds(500_000_000)).map_err(Failure::code), Err(437), "expired meanwhile");
 
-    service.configure([].into(), authority.trust(Some(&authority::indirect_crl(("root intermediate", 7)))));
-    assert_eq!((service.verify(&chain, NOW), is_missing(0)), (Err(Failure::Unavailable), true));
+    let under = |trust: Trust| {
+        service.configure([].into(), trust);
+        verify(&service, &[&identity], &CALL).map_err(Failure::code)
+    };
+    let revoking = |serial| authority.trust(Some(&authority::indirect_crl(("root intermediate", serial))));
+    assert_eq!((under(revoking(8)), is_missing(0)), (Ok(()), false));
+    assert_eq!((under(revoking(7)), is_missing(0)), (Err(437), true));
+    assert_eq!(service.store(&URL.into(), None, NOW), Err(Failure::Unavailable));
+    assert_eq!(verify(&service, &[&identity], &CALL).map_err(Failure::code), Err(437), "an outage does not undo it");
+    assert_eq!(under(Authority::new("root").trust(None)), Err(437), "its CA was removed");
+    for (offset, expected) in [(0, Ok(())), (-1, Err(437))] {
+        let mut trust = authority.trust(None);
+        trust.deadline = Some(seconds(offset));
+        assert_eq!(under(trust), expected);
+    }
 }
 
 #[test]
@@ -136,7 +152,7 @@ fn unusable_files_are_named() {
     assert_eq!(fault(&other, &plain), Some(Unusable::NotShaken));
     assert_eq!(fault(&key, &key), Some(Unusable::Certificate));
     assert_eq!(Trust::from_pem(key.as_bytes()).err(), Some(Unusable::Certificate));
-    assert_eq!(Trust::default().revoke(pem.as_bytes()), Err(Unusable::Crl));
+    assert_eq!(stir::List::parse(stir::ListKind::Revocations, pem.as_bytes()).err(), Some(Unusable::Crl));
 }
 
 #[test]
