@@ -1,7 +1,7 @@
 //! Lookups by HTTP: builds the URL of a GET request, and reads the response as JSON or plain text.
 
 use crate::portability::routing_number;
-use crate::{Answer, Failure, MOST_TARGETS, Request, caller_name};
+use crate::{Answer, Failure, MOST_SIGNATURES, MOST_TARGETS, Request, caller_name};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use schema::{E164, LookupResult, LookupServer};
 use serde_json::Value;
@@ -30,8 +30,11 @@ pub fn authorization(request: &Request) -> Option<String> {
 ///
 /// # Errors
 /// Fails for an unexpected status, and for a body that has none of the lookup's results or an invalid one. An invalid
-/// name counts as none, and a block holds whatever else is invalid.
+/// name or signature counts as none, and a block holds whatever else is invalid.
 pub fn answer(request: &Request, status: u16, body: &[u8]) -> Result<Answer, Failure> {
+    if let Some(answer) = request.configured_answer(status) {
+        return answer;
+    }
     match status {
         200 => {}
         204 | 404 => return Ok(Answer::no_data()),
@@ -53,7 +56,7 @@ pub fn answer(request: &Request, status: u16, body: &[u8]) -> Result<Answer, Fai
         if let Some(value) = document.pointer(&pointer) {
             let is_read = read(request, *result, value, &mut answer).is_ok();
             has_any |= is_read;
-            is_invalid |= !is_read && *result != LookupResult::Name;
+            is_invalid |= !is_read && !matches!(result, LookupResult::Name | LookupResult::Signature);
         }
     }
     // Some servers report errors, such as a used-up account, with 200.
@@ -68,12 +71,15 @@ fn read(request: &Request, result: LookupResult, value: &Value, answer: &mut Ans
         (LookupResult::Lrn, Value::Number(number)) => answer.lrn = routing_number(request.called, &number.to_string())?,
         (LookupResult::Name, Value::String(text)) => answer.name = caller_name(text)?,
         (LookupResult::Block, Value::Bool(is_blocked)) => answer.is_blocked = *is_blocked,
-        (LookupResult::Route, Value::String(target)) => answer.route = vec![target.clone()],
-        (LookupResult::Route, Value::Array(targets)) => {
-            let targets = targets.iter().take(MOST_TARGETS).map(|target| target.as_str().map(str::to_owned));
-            answer.route = targets.collect::<Option<_>>().ok_or(Failure::Invalid)?;
-        }
+        (LookupResult::Route, _) => answer.route = strings(value, MOST_TARGETS)?,
+        (LookupResult::Signature, _) => answer.signatures = request.signatures(strings(value, MOST_SIGNATURES)?)?,
         _ => return Err(Failure::Invalid),
     }
     Ok(())
+}
+
+/// One string, or the first strings of an array.
+fn strings(value: &Value, most: usize) -> Result<Vec<String>, Failure> {
+    let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    values.iter().take(most).map(|value| value.as_str().map(str::to_owned).ok_or(Failure::Invalid)).collect()
 }

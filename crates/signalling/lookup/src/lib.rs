@@ -25,6 +25,10 @@ use std::time::Duration;
 const LONGEST_NAME: usize = 64;
 /// The most targets of a route.
 const MOST_TARGETS: usize = 16;
+/// The most Identity values of an answer.
+const MOST_SIGNATURES: usize = 4;
+/// The most bytes of an Identity value.
+const LONGEST_SIGNATURE: usize = 2048;
 
 /// A query about one call.
 #[derive(Clone, Debug)]
@@ -43,6 +47,31 @@ impl Request {
     pub fn timeout(&self) -> Duration {
         Duration::from_millis(self.lookup.timeout_ms.into())
     }
+
+    /// The meaning that the operator has given to a status code, if any.
+    fn configured_answer(&self, status: u16) -> Option<Result<Answer, Failure>> {
+        if self.lookup.no_data_on.contains(&status) {
+            Some(Ok(Answer::no_data()))
+        } else if self.lookup.block_on.contains(&status) {
+            Some(Ok(Answer { is_blocked: true, ..Answer::default() }))
+        } else {
+            self.lookup.fail_on.contains(&status).then_some(Err(Failure::Status(status)))
+        }
+    }
+
+    /// Checks a server's Identity values: each must be safe to send as a header, and one must attest this caller. The
+    /// called number is compared when the INVITE is complete.
+    fn signatures(&self, identities: Vec<String>) -> Result<Vec<String>, Failure> {
+        let is_safe = |value: &String| {
+            (1..=LONGEST_SIGNATURE).contains(&value.len()) && value.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+        };
+        let attests = |caller: E164| {
+            let passports = stir::Passports::parse(identities.iter().map(String::as_str));
+            passports.shaken_for(&caller.digits().to_string()).next().is_some()
+        };
+        let is_valid = identities.is_empty() || (identities.iter().all(is_safe) && self.caller.is_some_and(attests));
+        if is_valid { Ok(identities) } else { Err(Failure::Invalid) }
+    }
 }
 
 /// A server's answer. It holds only results that the lookup `provides`, and is empty if the server has no data.
@@ -58,6 +87,8 @@ pub struct Answer {
     pub is_blocked: bool,
     /// The targets to try, in order: trunk names, or the addresses of their gateways.
     pub route: Vec<String>,
+    /// The values of the Identity headers (RFC 8224) with which the server has signed the call.
+    pub signatures: Vec<String>,
 }
 
 impl Answer {

@@ -1,11 +1,11 @@
 //! Lookups by SIP: reads a redirect server's final response to our INVITE (RFC 3261 §8.3).
 
 use crate::portability::{Portability, routing_number};
-use crate::{Answer, Failure, MOST_TARGETS, Request, caller_name};
+use crate::{Answer, Failure, MOST_SIGNATURES, MOST_TARGETS, Request, caller_name};
 use schema::LookupResult;
 use sip::addr::NameAddr;
 use sip::param::Params;
-use sip::uri::Uri;
+use sip::uri::{Uri, unescape};
 use sip::{Message, Name};
 
 /// Reads a final response.
@@ -13,7 +13,11 @@ use sip::{Message, Name};
 /// # Errors
 /// Fails for an unexpected status, and for a redirection without a usable Contact.
 pub fn answer(request: &Request, response: &Message) -> Result<Answer, Failure> {
-    match response.code().unwrap_or_default() {
+    let status = response.code().unwrap_or_default();
+    if let Some(answer) = request.configured_answer(status) {
+        return answer;
+    }
+    match status {
         300..=302 => redirection(request, response),
         404 | 604 => Ok(Answer::no_data()),
         // Declined, unwanted (RFC 8197) and rejected (RFC 8688). A 403 may mean that our account is closed.
@@ -49,7 +53,23 @@ fn redirection(request: &Request, response: &Message) -> Result<Answer, Failure>
         // An invalid name must not cost the other results.
         answer.name = if lookup.provides.len() > 1 { name.unwrap_or_default() } else { name? };
     }
+    if lookup.provides(LookupResult::Signature) {
+        let signatures = request.signatures(identities(response, uris.first()));
+        answer.signatures = if lookup.provides.len() > 1 { signatures.unwrap_or_default() } else { signatures? };
+    }
     Ok(answer)
+}
+
+/// The Identity values for one Contact of a 3xx: those embedded in it (RFC 3261 §19.1.1), or else the response's own.
+#[must_use]
+pub fn identities(response: &Message, contact: Option<&Uri<'_>>) -> Vec<String> {
+    let embedded = contact.into_iter().flat_map(|uri| uri.header_values("Identity")).filter_map(unescape);
+    let found: Vec<String> = embedded.take(MOST_SIGNATURES).collect();
+    if found.is_empty() {
+        response.values(Name::Identity).take(MOST_SIGNATURES).map(Into::into).collect()
+    } else {
+        found
+    }
 }
 
 /// The `q` of a Contact value.

@@ -159,3 +159,44 @@ fn breaker_opens_after_five_outages_in_a_row_and_closes_after_a_probe() {
     assert_eq!(client.record(now, &request, &Ok(Answer::default())), Some(Transition::Closed));
     assert_eq!(client.decide(now, &request), Decision::Query);
 }
+
+#[test]
+fn configured_status_codes_replace_the_usual_meanings() {
+    let keys = "provides = 'block'\nno_data_on = [503, 603]\nblock_on = [403]\nfail_on = [404]";
+    let by_http = request(&format!("url = 'http://h/{{called}}'\n{keys}"));
+    for (status, expected) in [
+        (503, Ok(Answer::no_data())),
+        (603, Ok(Answer::no_data())),
+        (403, Ok(Answer { is_blocked: true, ..Answer::default() })),
+        (404, Err(Failure::Status(404))),
+        (500, Err(Failure::Status(500))),
+    ] {
+        assert_eq!([&redirected(keys, status, ""), &http::answer(&by_http, status, b"")], [&expected; 2], "{status}");
+    }
+    assert!(redirected(keys, 608, "").is_ok_and(|answer| answer.is_blocked));
+}
+
+#[test]
+fn signature_is_read_from_a_header_a_contact_or_a_body_if_it_attests_the_caller() {
+    // A PASSporT for the numbers of `request`.
+    let identity = "eyJhbGciOiJFUzI1NiIsInBwdCI6InNoYWtlbiIsInR5cCI6InBhc3Nwb3J0IiwieDV1IjoiaHR0cHM6Ly9oLzEifQ.\
+        eyJhdHRlc3QiOiJBIiwiZGVzdCI6eyJ0biI6WyIxMjAyNTU1MDEyMiJdfSwiaWF0IjoxLCJvcmlnIjp7\
+        InRuIjoiMTMxMjU1NTAxMDAifSwib3JpZ2lkIjoiMSJ9.AAAA;info=<https://h/1>;alg=ES256;ppt=shaken";
+    let signed = Ok(Answer { signatures: vec![identity.into()], ..Answer::default() });
+    let escaped = percent_encoding::utf8_percent_encode(identity, percent_encoding::NON_ALPHANUMERIC);
+    for headers in [format!("Identity: {identity}\r\n"), format!("Contact: <sip:1@h?Identity={escaped}>\r\n")] {
+        assert_eq!(redirected("provides = 'signature'", 302, &headers), signed);
+        assert_eq!(redirected("provides = 'block'", 302, &headers), Ok(Answer::default()));
+    }
+    let headers = "Contact: <sip:16502530000@h>\r\nIdentity: junk\r\n";
+    assert_eq!(redirected("provides = ['lrn', 'signature']", 302, headers), Ok(ported()));
+
+    let by_http = request("url = 'http://h/{called}'\nprovides = 'signature'\nsignature_field = '/id'");
+    for body in [identity.to_owned(), format!(r#"{{"id": "{identity}"}}"#), format!(r#"{{"id": ["{identity}"]}}"#)] {
+        assert_eq!(http::answer(&by_http, 200, body.as_bytes()), signed);
+    }
+    let two_lines = format!(r#"{{"id": ["{identity}", "a\r\nRoute: <sip:h>"]}}"#);
+    assert_eq!(http::answer(&by_http, 200, two_lines.as_bytes()), Err(Failure::Invalid));
+    let of_another = Request { caller: LRN.parse().ok(), ..by_http };
+    assert_eq!(http::answer(&of_another, 200, identity.as_bytes()), Err(Failure::Invalid));
+}

@@ -21,6 +21,8 @@ words! {
         Block = "block",
         /// The trunks to try.
         Route = "route",
+        /// The call's STIR/SHAKEN signature (RFC 8224).
+        Signature = "signature",
     }
 }
 
@@ -60,7 +62,11 @@ table! {
         /// API key of an HTTP server. It replaces `{password}` in the URL, or else is sent as a bearer token.
         password: Option<Name> = PASSWORD.optional(),
         /// The results to use. Others in an answer are ignored.
-        provides: Vec<LookupResult> = keyword().set().required().label(r#"`"lrn"`, `"name"`, `"block"` or `"route"`"#),
+        provides: Vec<LookupResult> = keyword()
+            .set()
+            .required()
+            .label(r#"`"lrn"`, `"name"`, `"block"`, `"route"` or `"signature"`"#)
+            .value_since("signature", 18),
         /// The calls that it applies to. Inbound calls are those to your DIDs.
         calls: LookupCalls = keyword().or(LookupCalls::Outbound).always_exported(),
         /// Restricts it to called numbers with these prefixes.
@@ -79,6 +85,16 @@ table! {
         on_failure: LookupFallback = keyword().or(LookupFallback::Continue).always_exported(),
         /// The JSON Pointers (RFC 6901) to the results in an HTTP answer that are not at their default place.
         fields: Vec<(LookupResult, Name)> = pointers(),
+        /// Further SIP or HTTP [status codes](../partners/lookups.md#status-codes) that mean that the server has no data
+        /// for the call and does not block it.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        no_data_on: Vec<u16> = number(201..=699).called("status codes").set().since(18),
+        /// Further status codes that block the call.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        block_on: Vec<u16> = number(201..=699).called("status codes").set().since(18),
+        /// Status codes that count as a failure instead of having their usual meaning.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        fail_on: Vec<u16> = number(201..=699).called("status codes").set().since(18),
     }
 }
 
@@ -97,7 +113,7 @@ impl Lookup {
 
 impl LookupResult {
     /// All results.
-    pub const ALL: [Self; 4] = [Self::Lrn, Self::Name, Self::Block, Self::Route];
+    pub const ALL: [Self; 5] = [Self::Lrn, Self::Name, Self::Block, Self::Route, Self::Signature];
 
     /// The configuration key for the place of this result in an HTTP answer.
     pub(crate) const fn field_key(self) -> &'static str {
@@ -106,6 +122,7 @@ impl LookupResult {
             Self::Name => "name_field",
             Self::Block => "block_field",
             Self::Route => "route_field",
+            Self::Signature => "signature_field",
         }
     }
 }
@@ -158,11 +175,14 @@ impl LookupServer {
 
 fn pointers() -> Field<Vec<(LookupResult, Name)>> {
     let of = |result: LookupResult, meaning| (result, TEXT.read_by(pointer).field().named(result.field_key(), meaning));
+    let (signature, field) =
+        of(LookupResult::Signature, "JSON Pointer to the Identity value, if it is not `/signature`");
     tagged(vec![
         of(LookupResult::Lrn, "JSON Pointer to the LRN in an HTTP answer, if it is not `/lrn`"),
         of(LookupResult::Name, "JSON Pointer to the caller's name, if it is not `/name`"),
         of(LookupResult::Block, "JSON Pointer to the flag that blocks the call, if it is not `/block`"),
         of(LookupResult::Route, "JSON Pointer to the list of trunks, if it is not `/route`"),
+        (signature, field.since(18)),
     ])
 }
 
@@ -183,10 +203,18 @@ fn check(row: &Lookup, fields: &Fields<'_, '_>) {
         fields.wrong("provides", "calls to DIDs are not routed by an LRN or by a lookup", hint);
     }
     if matches!(server, Some(LookupServer::Enum { .. }))
-        && (row.provides(LookupResult::Name) || row.provides(LookupResult::Block))
+        && row.provides.iter().any(|result| !matches!(result, LookupResult::Lrn | LookupResult::Route))
     {
         fields.wrong("provides", "ENUM provides only \"lrn\" and \"route\"", "remove the others");
     }
+    if row.provides(LookupResult::Signature) && row.cache_seconds > 0 {
+        fields.wrong(
+            "cache_seconds",
+            "a signature is valid for one call and cannot be cached",
+            "remove `cache_seconds`",
+        );
+    }
+    check_status_codes(row, server.as_ref(), fields);
     if server != Some(LookupServer::Http) {
         let keys = LookupResult::ALL.map(LookupResult::field_key);
         for key in keys.into_iter().chain(["password"]).filter(|key| fields.has(key)) {
@@ -194,6 +222,21 @@ fn check(row: &Lookup, fields: &Fields<'_, '_>) {
         }
     } else if row.url.contains("{password}") && !fields.has("password") {
         fields.wrong("url", "`url` contains {password}, but the lookup has no `password`", "write `password`");
+    }
+}
+
+fn check_status_codes(row: &Lookup, server: Option<&LookupServer>, fields: &Fields<'_, '_>) {
+    if !row.block_on.is_empty() && !row.provides(LookupResult::Block) {
+        fields.wrong("block_on", "`block_on` has no effect", "add \"block\" to `provides`, or remove `block_on`");
+    }
+    let mut seen: Vec<u16> = Vec::new();
+    for (key, codes) in [("no_data_on", &row.no_data_on), ("block_on", &row.block_on), ("fail_on", &row.fail_on)] {
+        if !codes.is_empty() && matches!(server, Some(LookupServer::Enum { .. })) {
+            fields.wrong(key, &format!("`{key}` is for SIP and HTTP lookups"), "remove it");
+        } else if let Some(code) = codes.iter().find(|code| seen.contains(code)) {
+            fields.wrong(key, &format!("status {code} has two meanings"), "remove it from one of the lists");
+        }
+        seen.extend(codes);
     }
 }
 

@@ -48,6 +48,10 @@ fn lookup_that_cannot_work_is_rejected() {
         ("url = 'sip:h'\nprovides = 'route'", "needs `routes`"),
         ("url = 'sip:h'\nprovides = 'route'\nroutes = ['alpah']", "did you mean `alpha`"),
         ("url = 'dns:e164.arpa'\nprovides = 'name'", "ENUM provides only"),
+        ("url = 'dns:e164.arpa'\nprovides = 'lrn'\nno_data_on = [503]", "is for SIP and HTTP lookups"),
+        ("url = 'sip:h'\nprovides = 'signature'\ncache_seconds = 5", "cannot be cached"),
+        ("url = 'sip:h'\nprovides = 'lrn'\nblock_on = [403]", "has no effect"),
+        ("url = 'sip:h'\nprovides = 'block'\nblock_on = [403]\nfail_on = [403]", "403 has two meanings"),
     ] {
         assert_rejected(&format!("[[lookup]]\nname = 'l'\n{keys}"), because);
     }
@@ -92,5 +96,18 @@ fn address_of_a_trunk_or_account_covers_its_dids_and_needs_protocol_14() {
         // Without an address, the stored rows and so their digests are those of protocol 13.
         let mut rows = document.rows().filter(|row| matches!(row, schema::Row::Account(_) | schema::Row::Trunk(_)));
         assert_eq!(rows.any(|row| serde_json::to_string(row).expect("JSON").contains("location")), is_covered);
+    }
+}
+
+#[test]
+fn signatures_and_status_codes_need_protocol_18() {
+    for keys in ["'block'", "'signature'", "'block'\nsignature_field = '/a'", "'block'\nno_data_on = [503]"] {
+        let document =
+            read(&format!("[[lookup]]\nname = 'l'\nurl = 'http://h/{{called}}'\nprovides = {keys}")).expect("valid");
+        assert_eq!(
+            schema::Withheld::from_node("old", 17).check(document.rows(), None).is_ok(),
+            keys == "'block'",
+            "{keys}"
+        );
     }
 }

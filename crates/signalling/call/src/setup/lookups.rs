@@ -7,7 +7,7 @@ use crate::core::caller::Caller;
 use crate::inquiry::Reply;
 use crate::note::Note;
 use crate::record::Findings;
-use crate::setup::gate;
+use crate::setup::{gate, shaken};
 use lookup::{Answer, Failure, Outcome, Request};
 use rating::Role;
 use routing::{Attempt, View};
@@ -29,7 +29,7 @@ const FAILED: Rejected = Rejected { code: 503, q850: 41, reason: "lookup failed"
 
 /// The first lookup that applies to the call, has not been made, and could provide a result that is still missing. A
 /// second lookup for the same result is thereby a backup of the first.
-pub(crate) fn next(env: &Env<'_>, caller: &Caller) -> Option<Request> {
+pub(crate) fn next(core: &Core, env: &Env<'_>, caller: &Caller) -> Option<Request> {
     let lookups = env.view.tables().lookups();
     // Providers charge per query, and a suspended account's call is rejected anyway.
     let is_suspended = || env.view.is_suspended(caller.source.origin().account());
@@ -46,6 +46,7 @@ pub(crate) fn next(env: &Env<'_>, caller: &Caller) -> Option<Request> {
         LookupResult::Name => shown.is_some() && !caller.hidden && known.caller_name.is_empty(),
         LookupResult::Route => did.is_none() && known.route.is_empty(),
         LookupResult::Block => true,
+        LookupResult::Signature => lacks_signature(core, env, caller, known),
     };
     let row =
         lookups.values().find(|row| applies(row) && row.provides.iter().any(is_missing) && !is_made(known, row))?;
@@ -67,10 +68,28 @@ pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attem
     let payer = attempt.payer(&caller.source.account());
     // A number to which a carrier has redirected the attempt keeps that carrier.
     let lacks_lrn = !known.is_dipped && env.view.lrn(called).is_none() && payer.number == attempt.called;
-    let is_useful = |row: &Lookup| row.provides(LookupResult::Block) || (lacks_lrn && row.provides(LookupResult::Lrn));
+    let is_useful = |row: &Lookup| {
+        row.provides(LookupResult::Block)
+            || (lacks_lrn && row.provides(LookupResult::Lrn))
+            || (row.provides(LookupResult::Signature) && lacks_signature(core, env, caller, known))
+    };
     let mut rows = lookups.values().filter(|row| is_useful(row) && !is_made(known, row));
     let row = rows.find(|row| applies(row, called, false, trunk, Some(&payer.account)))?;
     Some(Request { lookup: row.clone(), called, caller: caller.number() })
+}
+
+/// Whether the call has a caller ID that neither a lookup nor the caller has signed.
+fn lacks_signature(core: &Core, env: &Env<'_>, caller: &Caller, known: &Findings) -> bool {
+    let invite = core.invite.as_deref().filter(|_| caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty()));
+    let signed = invite.and_then(|invite| shaken::originator(env, &caller.source, invite));
+    let is_signed = signed.is_some() && (signed == caller.identity.asserted || signed == caller.identity.from);
+    caller.number().is_some() && known.signatures.is_empty() && !is_signed
+}
+
+/// The Identity values from the lookups for an attempt's number, or else from those for the dialled number.
+pub(crate) fn signatures<'a>(core: &'a Core, caller: &'a Caller, attempt: &Attempt) -> &'a [String] {
+    let own = core.route.as_ref().and_then(|route| route.findings_of(attempt));
+    own.or(caller.findings.as_deref()).map(|findings| findings.signatures.as_slice()).unwrap_or_default()
 }
 
 fn is_made(known: &Findings, row: &Lookup) -> bool {
@@ -165,6 +184,9 @@ fn record(
             if findings.route.is_empty() {
                 findings.route = answer.route;
             }
+            if findings.signatures.is_empty() {
+                findings.signatures = answer.signatures;
+            }
             Ok(answer.name)
         }
         Err(_) if row.on_failure == LookupFallback::Reject => Err(FAILED),
@@ -201,6 +223,7 @@ fn describe(answer: &Answer) -> String {
         answer.lrn.map(|lrn| format!("LRN {lrn}")),
         answer.name.as_ref().map(|name| format!("name {name:?}")),
         (!answer.route.is_empty()).then(|| format!("route {}", answer.route.join(" "))),
+        (!answer.signatures.is_empty()).then(|| "signature".to_owned()),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() { "nothing".to_owned() } else { parts.join(", ") }

@@ -19,7 +19,7 @@ use routing::{Attempt, Origin, Plan, Refusal, Target};
 use schema::Redirect;
 use sip::addr::NameAddr;
 use sip::param::Params;
-use sip::uri::{Uri, unescape};
+use sip::uri::Uri;
 use sip::{Message, Name};
 use trunk::Failure;
 
@@ -126,7 +126,8 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
             refused = Some(UNAVAILABLE);
             continue;
         };
-        if route.sign(&number, identities(message, &uri)) {
+        let identities = lookup::redirect::identities(message, Some(&uri));
+        if route.sign(&number, identities) {
             signed.push(number.clone());
         }
         found.push(next.with_parameters_of(&ported(number, &uri)));
@@ -204,12 +205,6 @@ fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attem
     Ok(plan)
 }
 
-/// The Identity headers for one Contact of a 3xx: those embedded in the Contact, or else the response's own.
-fn identities(message: &Message, uri: &Uri<'_>) -> Vec<Box<str>> {
-    let found: Vec<_> = uri.header_values("Identity").filter_map(unescape).map(Into::into).take(MOST).collect();
-    if found.is_empty() { message.lines(Name::Identity).take(MOST).map(Into::into).collect() } else { found }
-}
-
 /// A called number without its parameters.
 fn number_of(called: &str) -> &str {
     called.split_once(';').map_or(called, |(number, _)| number)
@@ -226,14 +221,16 @@ pub(crate) fn signatures(core: &Core, called: &str, is_known: bool) -> Vec<Box<s
 impl Route {
     /// Stores the Identity headers for the number `called`, replacing earlier ones. Returns whether they are the first
     /// for that number.
-    fn sign(&mut self, called: &str, identities: Vec<Box<str>>) -> bool {
+    fn sign(&mut self, called: &str, identities: Vec<String>) -> bool {
         if identities.is_empty() {
             return false;
         }
         let before = self.signatures.len();
         self.signatures.retain(|signature| *signature.called != *called);
         let is_first = self.signatures.len() == before;
-        self.signatures.extend(identities.into_iter().map(|identity| Signature { called: called.into(), identity }));
+        self.signatures.extend(
+            identities.into_iter().map(|identity| Signature { called: called.into(), identity: identity.into() }),
+        );
         is_first
     }
 }

@@ -83,7 +83,7 @@ impl Admitting {
     /// Makes the next lookup, or routes the call if there is none. The call's results so far decide which one is next,
     /// so a node that takes over repeats only the one that was pending.
     fn look_up(self, core: &mut Core, env: &Env<'_>) -> State {
-        match core.caller.as_deref().and_then(|caller| lookups::next(env, caller)) {
+        match core.caller.as_deref().and_then(|caller| lookups::next(core, env, caller)) {
             Some(request) => self.wait(core, env, request.timeout(), Inquiry::Lookup(request)),
             None => Calling::plan(core, env, Ok(()), self.since),
         }

@@ -209,3 +209,28 @@ fn rn_in_a_302_replaces_the_route_unless_it_is_from_a_paid_carrier() {
     assert_eq!(recorded(world), ["", LRN, "JANE DOE"]);
     assert!(redirected(ALPHA, DIALLED).agents[BRAVO].seen.invite.is_none());
 }
+
+#[test]
+fn signing_server_signs_dialled_and_forwarded_calls_that_lack_a_signature() {
+    let forwarding = "+13125550199";
+    let did = format!("[[number]]\nnumber = '{forwarding}'\naccount = 'acme'\nto = 'number:{DIALLED}'\n");
+    let tables = TABLES.replace("KEYS", "").replace(r#"currency = "USD", "#, r#"currency = "USD", plan = "us", "#);
+    let tables = [tables, did, lookup("a", "provides = 'signature'"), lookup("b", "provides = 'signature'")].concat();
+    let sign = |origid| crate::shaken::key().shaken("13125550100", &DIALLED[1..], Default::default(), "A", origid);
+    let (servers, callers) = (sign("server"), sign("caller"));
+    for (number, received, queries) in
+        [(DIALLED, None, "a=answered"), (forwarding, None, ""), (DIALLED, Some(&callers), "")]
+    {
+        let mut headers = vec![("P-Asserted-Identity", "<sip:+13125550100@a>".to_owned())];
+        headers.extend(received.map(|identity| ("Identity", identity.clone())));
+        let mut world =
+            World::new(4, Faults::default(), Script { headers, ..Script::default() }, vec![Script::default()]);
+        world.node.view = view(&tables);
+        let answer = Answer { signatures: vec![servers.clone()], ..Answer::default() };
+        world.node.policy.replies = [Some(Reply::Lookup(Outcome::Answered(answer)))].into();
+        let world = call(world, number);
+        let sent: Vec<_> = invite(&world, ALPHA).lines(Name::Identity).collect();
+        assert_eq!(sent, [received.unwrap_or(&servers).as_str()], "{}", world.trace());
+        assert_eq!(recorded(world)[0], queries);
+    }
+}

@@ -18,7 +18,7 @@ const CALLED: &str = "442071230000";
 const TECH_PREFIX: &str = "tech_prefix = \"99\"";
 const NO_KEY: (&str, &str) = ("sign = 'k'", "max_age_seconds = 30");
 
-fn key() -> stir::Key {
+pub(crate) fn key() -> stir::Key {
     let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().expect("a key"));
     let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
     params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list));
