@@ -21,6 +21,7 @@ mod moving;
 mod pause;
 mod playback;
 mod port_needs;
+mod preconditions;
 mod recoding;
 mod recording;
 mod relay_config;
@@ -40,6 +41,7 @@ use crate::media::keying::Keyed;
 use crate::media::leg::LegMedia;
 use crate::media::recoding::History;
 use bytes::Bytes;
+use schema::Preconditions;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{
     Direction, DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following,
@@ -108,6 +110,9 @@ pub(crate) struct Media {
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,
+    /// How legs A and B use preconditions; `None` if they pass end to end. A takeover reads it from the SDP.
+    #[serde(skip)]
+    pub(crate) preconditions: Option<[Preconditions; 2]>,
     /// The SRTP state; `None` if keys pass end to end. A checkpoint stores it after the other fields.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
@@ -312,6 +317,7 @@ impl Media {
         }
         let recoded = self.recoding().and_then(|services| services.answer(to, offer, answer, &self.history(to)));
         let recoded = self.with_music(to.other(), recoded.as_ref().unwrap_or(answer)).or(recoded);
+        let recoded = self.with_preconditions(to, recoded.as_ref().unwrap_or(answer), Some(offer)).or(recoded);
         write(&mut self.legs[to.index()].local, &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 
@@ -355,6 +361,8 @@ impl Media {
         let session = reordered.as_ref().unwrap_or(session);
         let with_music = self.with_music(to.other(), session);
         let session = with_music.as_ref().unwrap_or(session);
+        let with_preconditions = self.with_preconditions(to, session, None);
+        let session = with_preconditions.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;
         let local = &mut self.legs[to.index()].local;
         let plan = Rewrite { codecs: codecs.as_deref(), direction, ..Rewrite::default() };

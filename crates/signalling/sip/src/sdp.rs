@@ -19,6 +19,7 @@ mod origin;
 mod payload;
 mod plan;
 mod policy;
+pub mod preconditions;
 mod protocol;
 mod recode;
 mod rewrite;

@@ -33,6 +33,7 @@ impl Media {
         let side = media.open_offer().ok_or(Error::NoOffer)?.other();
         let mut next = Self { ports: media.ports, security: media.security, offer: media.offer, ..self.clone() };
         next.legs[side.index()] = media.legs[side.index()].clone();
+        next.preconditions = media.preconditions;
         next.allow(media.legs.map(|leg| leg.codecs));
         services::replace(&mut next.services, media.services.map(|services| *services));
         next.inherit(self, side.other());

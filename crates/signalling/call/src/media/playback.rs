@@ -195,6 +195,8 @@ impl Media {
     ) -> Option<Bytes> {
         let (mut local, mut effects) = (self.clone(), VecDeque::new());
         local.renew_callee(0);
+        // This dialog takes no UPDATE, so the caller must not be asked to confirm a reservation in it.
+        local.preconditions = None;
         let services = local.services.insert(Box::new(Services::of([Profile::default(), Profile::local()])));
         if let Some(trunk) = trunk.filter(|trunk| !trunk.licensed_codecs.is_empty()) {
             let caller = &mut services.profiles[MediaSide::A.index()];

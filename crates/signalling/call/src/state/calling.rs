@@ -13,7 +13,7 @@ use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::setup::caller_probe::CallerProbe;
 use crate::setup::dialling::{Dialling, Progress};
-use crate::setup::{emergency, final_response, fork, gate};
+use crate::setup::{emergency, final_response, fork, gate, preconditions};
 use crate::state::announcing::Rejection;
 use crate::state::{Announcing, Answering, Clearing, State};
 use crate::transfer::{passing, refer};
@@ -28,7 +28,7 @@ pub(crate) struct Calling {
     pub(crate) dialling: Dialling,
     /// Periodically probes whether the caller is still waiting. Only set after a takeover.
     caller_probe: Option<Box<CallerProbe>>,
-    /// The callee's 2xx, while it waits for the caller's PRACK.
+    /// The callee's 2xx, while it waits for the caller's PRACK or preconditions.
     held: Option<Box<Event>>,
 }
 
@@ -89,9 +89,17 @@ impl Calling {
         caller_probe.into_iter().chain(self.dialling.poll_timeout()).filter(|_| self.held.is_none()).min()
     }
 
-    /// Handles an event. The answer is held back while a reliable response with SDP has no PRACK (RFC 3262 §3).
+    /// Handles an event. The answer is held back while a reliable response with SDP has no PRACK (RFC 3262 §3), or
+    /// the caller has not met its preconditions.
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         let is_prack = matches!(&event, Event::Request(Incoming { message, .. }) if message.method() == Method::Prack);
+        if core.media.has_local_preconditions(MediaSide::A)
+            && let (None, Event::Response { about, message }) = (&self.held, &event)
+            && matches!(message.code(), Some(200..300))
+            && let Some(attempt) = self.dialling.outgoing().and_then(|outgoing| outgoing.attempt_of(about.client))
+        {
+            preconditions::delay_answer(core, env, attempt, message);
+        }
         let (mut waits, is_awaited) = (reliability::delays_answer(core), self.dialling.awaits(&event));
         let answer = match (self.held.take(), &event) {
             (None, Event::Response { message, .. })
@@ -100,6 +108,11 @@ impl Calling {
                 Box::new(event)
             }
             (None, _) => return self.handle(core, env, event),
+            (Some(answer), Event::Request(request)) if preconditions::is_report(core, request) => {
+                preconditions::answer_report(core, env, request);
+                waits = reliability::delays_answer(core);
+                answer
+            }
             (Some(answer), Event::Request(request)) if is_prack => {
                 forward::request(core, env, request, None);
                 answer
@@ -183,6 +196,8 @@ impl Calling {
         let Incoming { server, side, ref message, .. } = *request;
         if self.dialling.outgoing().is_none() || replaces::has_caller_left(core) || message.method() == Method::Bye {
             fork::answer_locally(core, env, server, message);
+        } else if preconditions::is_report(core, request) {
+            preconditions::answer_report(core, env, request);
         } else if message.method() != Method::Refer {
             forward::request(core, env, request, None);
         } else if refer::policy(core, side) == Referral::Refuse {

@@ -1,0 +1,58 @@
+//! The SDP of a leg whose preconditions (RFC 3312) end at this node.
+
+use crate::effect::{Effect, MediaSide, SIDES};
+use crate::media::{Media, recoding};
+use bytes::Bytes;
+use schema::Preconditions;
+use sip::sdp::preconditions::{Status, are_in, replaced};
+use sip::sdp::{Error, Session, resumed};
+use std::collections::VecDeque;
+
+impl Media {
+    /// Whether we negotiate preconditions with the party on `side` ourselves.
+    pub(crate) fn has_local_preconditions(&self, side: MediaSide) -> bool {
+        self.preconditions.is_some_and(|legs| legs[side.index()] == Preconditions::Local)
+    }
+
+    /// `sdp` with the preconditions for the party on `to`, whose `offer` it may answer; `None` if it needs no change.
+    pub(super) fn with_preconditions(&self, to: MediaSide, sdp: &Session, offer: Option<&Session>) -> Option<Session> {
+        if self.preconditions.filter(|_| !self.bypasses())?[to.index()] == Preconditions::Off {
+            return replaced(sdp, Status::Omitted);
+        }
+        let received = self.received(to);
+        let status = offer.map(Status::Answer).or_else(|| received.as_ref().map(Status::Offer));
+        replaced(sdp, status.unwrap_or(Status::FirstOffer))
+    }
+
+    /// Continues with a party the preconditions that it uses, without the other party.
+    pub(crate) fn preconditions_in_use(&self, side: MediaSide) -> Preconditions {
+        let is_used = self.legs[side.index()].remote.as_deref().is_some_and(are_in);
+        if is_used { Preconditions::Local } else { Preconditions::Off }
+    }
+
+    /// Recognises after a takeover that a party's preconditions were kept from the other party.
+    pub(crate) fn restore_preconditions(&mut self) {
+        let legs = SIDES.map(|side| self.preconditions_in_use(side));
+        let was_sent = |side: MediaSide| self.legs[side.index()].local.last().is_none_or(|sent| are_in(sent));
+        let is_kept =
+            SIDES.into_iter().any(|side| legs[side.index()] == Preconditions::Local && !was_sent(side.other()));
+        self.preconditions = is_kept.then_some(legs);
+    }
+
+    /// Answers the caller's new `offer` in an early dialog from the callee's `early` answer. A caller may keep its
+    /// streams inactive until it has resources, so that answer is taken off hold.
+    pub(crate) fn answer_early_offer(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        offer: Bytes,
+        early: Bytes,
+    ) -> Result<Bytes, Error> {
+        let (offer, early) = (Session::from_bytes(offer)?, resumed(Session::from_bytes(early)?));
+        // The callee cannot be asked, so the offer must keep a negotiated codec, and any keys that are required.
+        self.sent(MediaSide::A).and_then(|sent| recoding::narrowed(&sent, &offer)).ok_or(Error::NoCommonCodec)?;
+        self.key_offer(MediaSide::B, &offer)?;
+        let answer = self.exchange(out, MediaSide::A, &offer, early.body())?;
+        self.take_offer();
+        Ok(answer)
+    }
+}

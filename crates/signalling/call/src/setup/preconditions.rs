@@ -1,0 +1,77 @@
+//! Preconditions (RFC 3312) on one leg only. They work end to end only if reliable provisional responses do (§11).
+//!
+//! Our SDP answer depends on the callee's, so the callee is called without waiting for the caller's reservation. Its
+//! 2xx waits instead.
+
+use crate::context::Env;
+use crate::core::attempt::Try;
+use crate::core::event::Incoming;
+use crate::core::pending::TransferReinvite;
+use crate::core::{Core, peer, reliability};
+use crate::dialog::local;
+use crate::effect::{Effect, MediaSide, Point};
+use crate::setup::{fork, offer};
+use sip::sdp::preconditions::are_unmet;
+use sip::{Message, Method, Name};
+use std::time::Duration;
+
+/// The longest wait of a callee's 2xx for the caller's reservation. The callee hears silence meanwhile.
+const MAX_WAIT: Duration = Duration::from_secs(4);
+
+/// Whether a request is an offer with which the caller may report its reservation to us.
+pub(crate) fn is_report(core: &Core, request: &Incoming) -> bool {
+    core.media.has_local_preconditions(MediaSide::A)
+        && core.media.is_agreed()
+        && request.side == MediaSide::A
+        && matches!(request.message.method(), Method::Update | Method::Prack)
+        && request.message.has_sdp()
+}
+
+/// Answers such a request. If it also changes the session, the callee gets a re-INVITE once it has answered.
+pub(crate) fn answer_report(core: &mut Core, env: &Env<'_>, request: &Incoming) {
+    let early = core.paths.get(request.path).and_then(|path| path.early.clone());
+    let Some((offer, early)) = request.message.sdp().zip(early) else {
+        return fork::answer_locally(core, env, request.server, &request.message);
+    };
+    let (before, moves) = (core.media.terms(), core.media.moves(MediaSide::A, &offer));
+    let answer = match core.media.answer_early_offer(&mut core.out, offer, early) {
+        Ok(answer) => Some(answer),
+        // A PRACK cannot be rejected (RFC 3262 §3).
+        Err(_) if request.message.method() == Method::Prack => core.media.last(MediaSide::A),
+        Err(error) => return core.refuse_description(env, request.server, error),
+    };
+    if moves || core.media.terms() != before {
+        core.reinvite = Some(TransferReinvite::news(MediaSide::B, env.now.mono));
+    }
+    if !is_reserving(core) {
+        core.reliability.iter_mut().for_each(|own| own.reserves_until = None);
+    }
+    local::respond(core, env, request, None, answer, None);
+}
+
+fn is_reserving(core: &Core) -> bool {
+    core.media.received(MediaSide::A).is_some_and(|sdp| are_unmet(&sdp))
+}
+
+/// Makes the callee's `answer` wait if the caller has not reserved its resources yet. The caller needs the SDP answer
+/// for that, and gets it in a 183 unless it has it already.
+pub(crate) fn delay_answer(core: &mut Core, env: &Env<'_>, attempt: &Try, answer: &Message) -> Option<()> {
+    core.caller.as_deref().filter(|caller| reliability::is_wanted(caller))?;
+    let first = core.callers_offer().ok()?.filter(|offer| are_unmet(offer))?;
+    let path = fork::path_of(core, env, attempt, answer)?;
+    if core.paths[path].early.is_none() || offer::suppresses_early_media(core, attempt) {
+        let body = answer.sdp().or_else(|| core.paths[path].early.clone())?;
+        core.media.reopen(MediaSide::A, first);
+        core.recall_offer(env, attempt);
+        let sdp = core.media.answer(&mut core.out, MediaSide::B, &body, true, false).ok()?;
+        let path = &mut core.paths[path];
+        (path.early, path.is_announced) = (Some(body), true);
+        let tag = path.leg(MediaSide::A).dialog.local_tag().to_owned();
+        core.out.push_back(Effect::Checkpoint(Point::C1));
+        reliability::send(core, env, (183, b""), (&tag, true), |reply| {
+            reply.header(Name::Require, peer::PRECONDITION).finish_with("application/sdp", &sdp)
+        });
+    }
+    core.reliability.as_mut()?.reserves_until = is_reserving(core).then_some(env.now.mono + MAX_WAIT);
+    Some(())
+}
