@@ -15,6 +15,7 @@ pub mod digest;
 pub mod flow;
 pub mod frame;
 pub mod header;
+pub mod history;
 pub mod locate;
 pub mod message;
 pub mod method;

@@ -46,6 +46,9 @@ pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer
     if message.to_tag().is_none() && !replaces::pair(core, env, incoming) {
         return core.refuse(env, server, 488);
     }
+    if method == Method::Invite && !message.has_sdp() && core.needs_offer(side.other()) {
+        return local::offer_for_peer(core, env, incoming);
+    }
     let Ok(sdp) = describe(core, side, message).map_err(|error| core.refuse_description(env, server, error)) else {
         return;
     };
@@ -60,9 +63,10 @@ pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer
     let token = if as_invite { Method::Invite.token() } else { message.method_text() };
     let request = Request::new(env, token, Purpose::Bridge { server }, &body);
     let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
+    let required = local::required(core, message);
     core.request(env, side.other(), Request { path, max_forwards: forwards, content_type, ..request }, |builder| {
         hiding.copy_all(builder, message);
-        for option in local::required(message) {
+        for option in required {
             builder.add(Name::Require, option);
         }
         if let Some(rack) = rack {
@@ -195,7 +199,13 @@ pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, clien
         core.media.settle_own_offer();
         core.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
     }
+    let (other, before) = (side.other(), core.media.last(side.other()));
     let answered = answered(core, side, message);
+    if client == local::OWN_OFFER && core.needs_offer(other) && core.media.last(other) != before {
+        // That party has had no part in this exchange, which may have begun or ended a hold.
+        core.reinvite =
+            core.reinvite.filter(|it| it.side == other).or(Some(TransferReinvite::news(other, env.now.mono)));
+    }
     if let Err(sip::sdp::Error::NoKeys) = answered {
         // No further negotiation is possible, and unencrypted media is not allowed.
         core.events.push_back(Event::Hangup { reason: "no keys for encrypted media" });

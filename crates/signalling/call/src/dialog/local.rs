@@ -6,7 +6,7 @@ use crate::context::Env;
 use crate::core::event::Incoming;
 use crate::core::pending::Accepted;
 use crate::core::transactions::Purpose;
-use crate::core::{Core, Request};
+use crate::core::{Core, Request, peer};
 use crate::dialog::session_timers::agree_session;
 use crate::dialog::{ack, digits, replaces};
 use crate::effect::{Effect, MediaSide, Point};
@@ -14,6 +14,9 @@ use crate::media::local_sdp;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
 use sip::{Message, Method, Name};
+
+/// In place of a transaction of ours that waits for the SDP answer in an ACK, when the offer was our own.
+pub(super) const OWN_OFFER: u32 = 0;
 
 /// Answers a request locally. Returns `false` if it has to be forwarded.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
@@ -24,16 +27,31 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool
         (Method::Update, false) => refresh(core, env, request),
         (Method::Refer, _) if replaces::names_dialog(message) => core.refuse(env, server, 603),
         (Method::Info, _) => return digits::convert(core, env, server, side, message, false),
-        (Method::Prack, has_offer) if core.is_prack_per_leg(core.trunk_at(MediaSide::B)) => {
-            // An offer in a PRACK cannot be forwarded or rejected, so the session stays as it is (RFC 3262 §5).
-            respond(core, env, request, None, core.media.last(side).filter(|_| has_offer), None);
-        }
-        (Method::Invite, false) if message.to_tag().is_some() && core.needs_offer(side.other()) => {
-            renew(core, env, request)
-        }
+        (Method::Prack, _) if core.is_prack_per_leg(core.trunk_at(MediaSide::B)) => answer_prack(core, env, request),
         _ => return false,
     }
     true
+}
+
+/// Answers the PRACK of a reliable response of ours (RFC 3262 §5).
+fn answer_prack(core: &mut Core, env: &Env<'_>, request: &Incoming) {
+    let (side, mut sdp) = (request.side, request.message.sdp());
+    let is_answer = core.invite.is_some() && core.has_made_offer() && core.media.open_offer() == Some(side.other());
+    if let Some(answer) = sdp.take_if(|_| is_answer) {
+        core.media.settle_own_offer();
+        // After an unusable answer the offer stays open, and the 2xx repeats it.
+        let _ = core.media.answer(&mut core.out, side, &answer, true, true);
+    }
+    // An offer in a PRACK cannot be forwarded or rejected, so the session stays as it is.
+    respond(core, env, request, None, sdp.and_then(|_| core.media.last(side)), None);
+}
+
+/// Answers an INVITE without SDP, which the other party would reject, with an offer of that party's current session.
+pub(super) fn offer_for_peer(core: &mut Core, env: &Env<'_>, request: &Incoming) {
+    match core.media.offer_unasked(request.side.other()) {
+        Ok(offer) => respond(core, env, request, None, Some(offer), Some(OWN_OFFER)),
+        Err(error) => core.refuse_description(env, request.server, error),
+    }
 }
 
 /// Handles a session refresh, which concerns only one leg (RFC 4028 §7.4). Only a connected identity in it is forwarded
@@ -66,8 +84,7 @@ pub(crate) fn answer_for_player(core: &mut Core, env: &Env<'_>, request: &Incomi
     let (own, method) = (request.side.other(), request.message.method());
     let (sdp, late) = match offer {
         Some(offer) => (core.media.answer_locally(&mut core.out, own, offer), None),
-        // No transaction of ours waits for the answer in the ACK.
-        None if method == Method::Invite => (core.media.offer(own, &local_sdp::offer()), Some(0)),
+        None if method == Method::Invite => (core.media.offer(own, &local_sdp::offer()), Some(OWN_OFFER)),
         None => return core.refuse(env, request.server, if method == Method::Info { 200 } else { 403 }),
     };
     match sdp {
@@ -153,8 +170,9 @@ pub(crate) fn refuse_unknown(core: &mut Core, env: &Env<'_>, server: u32, reques
 }
 
 /// The required option tags to forward. `100rel` is excluded, because provisional responses to a re-INVITE are not
-/// forwarded.
-pub(crate) fn required(message: &Message) -> impl Iterator<Item = &'static str> {
-    let required = |option: &&'static str| *option != "100rel" && message.lists(Name::Require, option);
+/// forwarded, and so are preconditions that end here.
+pub(crate) fn required<'m>(core: &Core, message: &'m Message) -> impl Iterator<Item = &'static str> + use<'m> {
+    let ours: &[&str] = if core.media.preconditions.is_some() { &["100rel", peer::PRECONDITION] } else { &["100rel"] };
+    let required = move |option: &&'static str| !ours.contains(option) && message.lists(Name::Require, option);
     TRANSPARENT_OPTIONS.into_iter().filter(required)
 }

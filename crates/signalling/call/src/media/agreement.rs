@@ -5,7 +5,7 @@ use crate::effect::{Effect, MediaSide};
 use crate::media::Media;
 use crate::media::services::same_format;
 use bytes::Bytes;
-use sip::sdp::{Error, Media as Description, Session, negotiated, resumed};
+use sip::sdp::{Direction, Error, Media as Description, Session, negotiated, resumed};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -99,6 +99,14 @@ impl Media {
         let received = self.received(from)?;
         let received = if self.offerer == from { received } else { resumed(received) };
         self.offer_read(from, Arc::new(received)).ok()
+    }
+
+    /// Like [`Self::offer_as_before`], if `from` is only asked afterwards. After a refresh or a takeover it is unknown who
+    /// made a stream inactive, so the offer always lets the other party resume it.
+    pub(crate) fn offer_unasked(&mut self, from: MediaSide) -> Result<Bytes, Error> {
+        let received = self.received(from).ok_or(Error::NoOffer)?;
+        let holds = received.live_audio().is_some_and(|(_, audio)| audio.direction() == Direction::SendOnly);
+        self.offer_read(from, Arc::new(if holds { received } else { resumed(received) }))
     }
 
     /// Builds the SDP answer when `from` accepts an offer without sending SDP (RFC 3261 §13.2.1). It uses `from`'s last

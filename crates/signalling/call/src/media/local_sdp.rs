@@ -50,8 +50,12 @@ impl Media {
         answer(offer).and_then(|sdp| self.answer(out, side, &sdp, true, true)).inspect_err(|_| self.close_offer())
     }
 
-    /// An offer to the callee in place of the caller's: of the trunks' `codecs`, or else of G.711.
-    pub(crate) fn own_offer(&mut self) -> Result<Bytes, Error> {
+    /// An offer to the callee in place of the caller's: of the trunks' `codecs`, or else of G.711. An emergency call
+    /// is transcoded if its caller turns out to lack the callee's choice.
+    pub(crate) fn own_offer(&mut self, is_emergency: bool) -> Result<Bytes, Error> {
+        if is_emergency {
+            self.services.get_or_insert_default().transcodes = true;
+        }
         let codecs = &self.legs[MediaSide::B.index()].codecs;
         let known = Codec::STANDARD.into_iter().chain([Codec::G729]);
         let offer = Session::from_bytes(offer_of(

@@ -4,7 +4,7 @@ use primitives::clock::Wall;
 use schema::Location;
 use sip::param::Params;
 use sip::uri::unescape;
-use sip::{Builder, Message};
+use sip::{Builder, Message, Name};
 
 /// The header that refers to a location.
 const GEOLOCATION: &str = "Geolocation";
@@ -60,14 +60,7 @@ pub(crate) fn civic_address(location: &Location) -> String {
 /// token.
 pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&str, &[u8])) -> Attached {
     let content_id = format!("{id}@location.invalid");
-    let (content_type, boundary, mut body) = match open_multipart(content_type, body) {
-        Some((boundary, parts)) => (content_type.to_owned(), boundary, parts.to_vec()),
-        None => {
-            let head = format!("--{id}\r\nContent-Type: {content_type}\r\n\r\n");
-            let parts = if body.is_empty() { Vec::new() } else { [head.as_bytes(), body, b"\r\n"].concat() };
-            (format!("multipart/mixed;boundary={id}"), id, parts)
-        }
-    };
+    let (content_type, boundary, mut body) = first_parts(id, (content_type, body), "");
     let part = format!(
         "--{boundary}\r\nContent-Type: application/pidf+xml\r\nContent-ID: <{content_id}>\r\n\
          Content-Disposition: by-reference;handling=optional\r\n\r\n{}\r\n--{boundary}--\r\n",
@@ -75,6 +68,35 @@ pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&s
     );
     body.extend_from_slice(part.as_bytes());
     Attached { content_type, body, content_id }
+}
+
+/// Adds our own `offer` to the body of an INVITE that has a location but no SDP; `None` for any other INVITE. Returns the
+/// content type and the body. `id` is a random token.
+pub(crate) fn with_offer(invite: &Message, id: &str, offer: &[u8]) -> Option<(String, Vec<u8>)> {
+    if invite.has_sdp() || !invite.has_body() || !is_supplied(invite) {
+        return None;
+    }
+    let headers = invite.get_other("Content-ID").map(|id| format!("Content-ID: {id}\r\n")).unwrap_or_default();
+    let location = invite.body();
+    let (content_type, boundary, parts) = first_parts(id, (invite.get(Name::ContentType)?, &location[..]), &headers);
+    let (head, end) =
+        (format!("--{boundary}\r\nContent-Type: application/sdp\r\n\r\n"), format!("\r\n--{boundary}--\r\n"));
+    Some((content_type, [&parts[..], head.as_bytes(), offer, end.as_bytes()].concat()))
+}
+
+/// Makes a body the start of a multipart body, and returns that with its content type and boundary. A body of another
+/// type becomes a part with these further `headers`, and `id` is then the boundary.
+fn first_parts<'a>(
+    id: &'a str,
+    (content_type, body): (&'a str, &'a [u8]),
+    headers: &str,
+) -> (String, &'a str, Vec<u8>) {
+    if let Some((boundary, parts)) = open_multipart(content_type, body) {
+        return (content_type.to_owned(), boundary, parts.to_vec());
+    }
+    let head = format!("--{id}\r\nContent-Type: {content_type}\r\n{headers}\r\n");
+    let parts = if body.is_empty() { Vec::new() } else { [head.as_bytes(), body, b"\r\n"].concat() };
+    (format!("multipart/mixed;boundary={id}"), id, parts)
 }
 
 /// The boundary of a multipart body, and the body up to its closing delimiter.
@@ -96,4 +118,19 @@ fn document(civic: &str, entity: &str, now: Wall) -> String {
          </gp:location-info><gp:usage-rules/><gp:method>Manual</gp:method></gp:geopriv></status>\
          <timestamp>{time:.0}</timestamp></tuple></presence>"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn our_offer_is_added_to_the_callers_location() {
+        let location = "--b\r\nContent-Type: application/pidf+xml\r\nContent-ID: <here>\r\n\r\n<presence/>\r\n";
+        let mut invite = Builder::request(sip::Method::Invite, "sip:911@h");
+        invite.add_as(GEOLOCATION, "<cid:here>");
+        let invite = invite.finish_with("multipart/mixed;boundary=b", format!("{location}--b--\r\n").as_bytes());
+        let (_, body) = with_offer(&Message::parse(invite).unwrap(), "id", b"v=0").unwrap();
+        assert_eq!(body, format!("{location}--b\r\nContent-Type: application/sdp\r\n\r\nv=0\r\n--b--\r\n").as_bytes());
+    }
 }

@@ -213,6 +213,14 @@ impl Core {
         }
     }
 
+    /// Applies the `sdp` of a 2xx that differs from the callee's early SDP, on which we have completed an exchange with
+    /// the caller. The relay hides a new address from the caller, and unusable SDP changes nothing.
+    pub(crate) fn follow_final_sdp(&mut self, sdp: Option<&Bytes>) {
+        if let Some(body) = sdp.filter(|_| sdp != self.paths[0].early.as_ref()) {
+            let _ = self.media.repeated(&mut self.out, MediaSide::B, body);
+        }
+    }
+
     /// Drops a failed attempt's early dialogs. The next attempt appears to the caller as a new fork.
     pub(crate) fn forget_paths(&mut self, env: &Env<'_>) {
         if self.invite.is_none() {

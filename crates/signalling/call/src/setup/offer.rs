@@ -13,7 +13,6 @@ use crate::effect::{Port, Wanted};
 use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::media::{LinkSecurity, Media, Ports, place};
-use crate::setup::preconditions;
 use bytes::Bytes;
 use schema::{E164, Preconditions, Srtp};
 use sip::sdp::{Error, Session};
@@ -57,7 +56,7 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: New
     let dialled = E164::dialled(&attempt.payer().or(core.caller.as_deref())?.called);
     let dids = [dialled.and_then(|number| env.view.number(number)), attempt.plan.forwarded_by.as_ref()];
     let may_bypass = [&other, &party.source].into_iter().all(|party| party.as_ref().is_some_and(allows_bypass));
-    let preconditions = preconditions::of_legs(core, attempt);
+    let preconditions = preconditions_of(core, attempt);
     let negotiates = attempt.requester.is_none() && preconditions.is_some_and(|it| it.contains(&Preconditions::Local));
     let needs_relay = !may_bypass || attempt.is_parallel || negotiates || makes_offer(core, attempt);
     let party = Newcomer { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
@@ -72,6 +71,20 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: New
     }
     attempt.srtp = srtp;
     Some(is_relayed)
+}
+
+/// How legs A and B use preconditions if an attempt is answered; `None` if they pass end to end.
+fn preconditions_of(core: &Core, attempt: &Try) -> Option<[Preconditions; 2]> {
+    let (callee, stays) = (attempt.plan.target.trunk(), attempt.side().other());
+    let mut legs = [callee.and_then(|trunk| trunk.preconditions).unwrap_or(Preconditions::Off); 2];
+    if attempt.requester.is_some() {
+        legs[stays.index()] = core.media.preconditions_in_use(stays);
+        return Some(legs);
+    }
+    let caller = core.caller.as_deref()?;
+    let is_local = peer::wants_preconditions(caller);
+    legs[stays.index()] = if is_local { Preconditions::Local } else { Preconditions::Off };
+    (attempt.is_parallel || peer::is_prack_per_leg(caller, callee)).then_some(legs)
 }
 
 fn allows_bypass(party: &Source) -> bool {

@@ -12,7 +12,7 @@ use crate::dialog::replaces;
 use crate::effect::{Effect, MediaSide, Point};
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
-use crate::setup::{early_media, fork};
+use crate::setup::{early_media, fork, late_offer, offer};
 use bytes::Bytes;
 use sip::{Message, Name};
 
@@ -30,16 +30,22 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
         (peer::is_prack_per_leg(caller, callee), peer::suppresses_early_media(caller, callee));
     let came_reliably = path.is_some() && message.lists(Name::Require, OPTION) && message.get(Name::RSeq).is_some();
     let is_passed = !is_per_leg && came_reliably && caller.options.contains(&OPTION);
-    // Without an offer in the INVITE, the first reliable response would have to make one (RFC 3262 §5).
-    let is_own = is_per_leg && path.is_some() && reliability::is_wanted(caller) && reliability::has_offer(core);
-    let is_unsendable = is_per_leg && !is_own && caller.required.contains(&OPTION);
+    let (is_wanted, is_required) = (reliability::is_wanted(caller), caller.required.contains(&OPTION));
     if let Some(path) = path.filter(|_| is_per_leg && came_reliably)
         && !reliability::acknowledge(core, env, (path, attempt.side()), message)
     {
         return;
     }
-    let is_held_back = suppresses || is_unsendable;
-    let sdp = if is_held_back { None } else { describe(core, message, is_passed || (is_own && came_reliably)) };
+    let early_offer =
+        path.filter(|_| suppresses).and_then(|path| late_offer::offer_early(core, attempt, path, message));
+    let has_our_offer = path.is_some() && late_offer::dialog(core) == path;
+    // Without an offer in the INVITE, the first reliable response has to make one (RFC 3262 §5).
+    let is_own = is_per_leg && path.is_some() && is_wanted && (has_our_offer || reliability::has_offer(core));
+    let (is_unsendable, suppresses) = (is_per_leg && !is_own && is_required, suppresses && !has_our_offer);
+    let (is_held_back, is_settled) = (suppresses || is_unsendable, is_passed || (is_own && came_reliably));
+    let sdp = if is_held_back || has_our_offer { early_offer } else { describe(core, message, is_settled) };
+    let has_preconditions = (is_passed && message.lists(Name::Require, peer::PRECONDITION))
+        || (is_own && sdp.is_some() && core.media.has_local_preconditions(MediaSide::A));
     if let Some(path) = path {
         // A 2xx need not repeat this SDP.
         if sdp.is_some() || (is_held_back && message.has_sdp()) {
@@ -68,6 +74,9 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
             reply.copy_ref(message, &[Name::RSeq]);
             reply.add(Name::Require, OPTION);
         }
+        if has_preconditions {
+            reply.add(Name::Require, peer::PRECONDITION);
+        }
         hiding.copy_all(&mut reply, message);
         body::finish(reply, message, sdp.as_ref())
     });
@@ -82,7 +91,8 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
 /// Acknowledges a provisional response that is not forwarded, and keeps its SDP, which a 2xx need not repeat.
 fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
     let Some(path) = fork::path_of(core, env, attempt, message) else { return };
-    let needs_prack = message.lists(Name::Require, OPTION) && reliability::has_offer(core);
+    let has_offer = reliability::has_offer(core) || offer::makes_offer(core, attempt);
+    let needs_prack = message.lists(Name::Require, OPTION) && has_offer;
     if (!needs_prack || reliability::acknowledge(core, env, (path, attempt.side()), message)) && message.has_sdp() {
         core.paths[path].early = fork::sdp_of(&core.paths[path], attempt, message);
     }

@@ -11,8 +11,8 @@ use crate::records::answered::Connected;
 use crate::records::charging::Ending;
 use crate::rejection::SetupResult;
 use crate::setup::caller_probe::AckCheck;
-use crate::setup::final_response;
 use crate::setup::fork::{self, Answer};
+use crate::setup::{final_response, late_offer};
 use crate::state::join::{Party, join};
 use crate::state::{Clearing, State};
 use bytes::Bytes;
@@ -42,7 +42,8 @@ impl Answering {
         core.paths.clear();
         core.paths.push(kept);
         let offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
-        let described = describe(core, offered, answer.sdp.clone());
+        let is_negotiated = late_offer::conclude(core, env, answer);
+        let described = if is_negotiated { Ok(None) } else { describe(core, offered, answer.sdp.clone()) };
         core.paths[0].early = None;
         let sdp = described.inspect_err(|_| {
             ack::acknowledge(core, env, attempt.client, 0, b"");
@@ -137,7 +138,11 @@ fn describe(core: &mut Core, offered: bool, sdp: Option<Bytes>) -> Result<Option
     if let Some(offer) = offer.filter(|offer| !core.media.awaits_answer(MediaSide::A, offer)) {
         // An UPDATE followed a fork's reliable answer. If it was this fork, ignore any SDP in its 2xx (RFC 3261
         // §13.2.1, RFC 6337 §3.1.1).
-        if core.paths[0].early.take().is_some() {
+        if core.paths[0].early.is_some() {
+            if core.media.has_local_preconditions(MediaSide::A) {
+                // The callee has not seen that UPDATE.
+                core.follow_final_sdp(sdp.as_ref());
+            }
             return Ok(core.media.last(MediaSide::A));
         }
         core.media.reopen(MediaSide::A, offer);

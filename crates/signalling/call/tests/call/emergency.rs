@@ -196,11 +196,15 @@ fn carrier_that_rejects_the_location_of_the_pbx_is_called_once_more_without_it()
 }
 
 #[test]
-fn call_without_sdp_is_sent_even_to_a_trunk_that_needs_an_offer() {
+fn call_without_sdp_gets_an_offer_and_is_transcoded_if_its_trunk_needs_that() {
     let mut world = world("", Script::default());
+    world.agents[CARRIER].script = Script { negotiates: true, formats: "8", ..Script::default() };
     let tables = TABLES.replace("ACME", "").replace(r#"name = "e911","#, r#"name = "e911", late_offer = "never","#);
     world.node.view = view(&tables);
-    assert_eq!(dial(&mut world, PBX, Script { sdp: false, ..from(DESK) }, "911"), 200);
+    assert_eq!(dial(&mut world, PBX, Script { sdp: false, negotiates: true, formats: "0", ..from(DESK) }, "911"), 200);
+    assert!(sent(&world).has_sdp() && sent(&world).get_other("Geolocation").is_some());
+    let relayed = &world.node.media_updates;
+    assert!(!relayed.is_empty() && relayed.iter().all(|it| it.sends && it.receives), "{}", world.trace());
 }
 
 #[test]

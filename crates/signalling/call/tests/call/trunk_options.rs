@@ -7,12 +7,12 @@ use testkit::agent::Ring;
 use testkit::tables::{PARTNERS, view};
 use testkit::{Agent, Faults, Script, World};
 
-const SECOND: Duration = Duration::from_secs(1);
-const CALLER: usize = 0;
-const CALLEE: usize = 1;
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const CALLER: usize = 0;
+pub(crate) const CALLEE: usize = 1;
 
 /// A world with further keys on the trunks `ingress` and `egress`.
-fn world(ingress: &str, egress: &str, faults: Faults, seed: u64, caller: Script, callee: Script) -> World {
+pub(crate) fn world(ingress: &str, egress: &str, faults: Faults, seed: u64, caller: Script, callee: Script) -> World {
     let with = |tables: &str, name: &str, keys: &str| {
         tables.replace(&format!("name = \"{name}\""), &format!("name = \"{name}\"\n{keys}"))
     };
@@ -21,26 +21,31 @@ fn world(ingress: &str, egress: &str, faults: Faults, seed: u64, caller: Script,
     world
 }
 
-fn calling(ingress: &str, egress: &str, caller: Script, callee: Script) -> World {
+pub(crate) fn calling(ingress: &str, egress: &str, caller: Script, callee: Script) -> World {
     dial(world(ingress, egress, Faults::default(), 1, caller, callee), SECOND * 2)
 }
 
-fn dial(mut world: World, time: Duration) -> World {
+pub(crate) fn dial(mut world: World, time: Duration) -> World {
     world.call("442071230000");
     world.run_for(time);
     world
 }
 
-fn early(reliable: bool) -> Script {
+pub(crate) fn early(reliable: bool) -> Script {
     Script { rings: vec![Ring { sdp: true, reliable, ..Ring::plain(100, 183) }], ..Script::default() }
 }
 
-fn with_100rel(header: &'static str) -> Script {
+pub(crate) fn with_100rel(header: &'static str) -> Script {
     Script { headers: vec![(header, "100rel".to_owned())], ..Script::default() }
 }
 
-fn invite(world: &World) -> &Message {
+pub(crate) fn invite(world: &World) -> &Message {
     world.agents[CALLEE].seen.invite.as_ref().expect("called")
+}
+
+/// The last SDP that an agent has received.
+pub(crate) fn last_sdp(world: &World, agent: usize) -> String {
+    String::from_utf8_lossy(world.agents[agent].seen.sdp.as_deref().unwrap_or_default()).into_owned()
 }
 
 /// The number of PRACKs of the caller that got 200, and the number that the callee received.

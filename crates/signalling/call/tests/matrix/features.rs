@@ -1,7 +1,10 @@
 //! The features that the matrix combines, one per line.
 
 use super::media::Rtp;
-use super::scene::{CALLER, FIRST_CARRIER, RECORDER, TARGET, barge_in, change_codec, hold_and_resume, pause_recording};
+use super::scene::{
+    CALLER, FIRST_CARRIER, RECORDER, TARGET, barge_in, change_codec, hold_and_resume, pause_recording,
+    resume_without_offer,
+};
 use super::setup::Check::{
     Audio, Colleague, Digits, Encryption, FraudCount, Location, Outcome, Price, Recording, Ringback, Siprec,
 };
@@ -35,7 +38,10 @@ const PEERS: &[Feature] = &[
     ("100rel", |it| it.key(TargetTrunk, "prack = 'local'").party(TARGET, requires_100rel)),
     ("caller requires 100rel", |it| it.party(CALLER, |caller| caller.headers.push(("Require", "100rel".into())))),
     ("late offer", late_offer),
-    ("late to early offer", |it| late_offer(it).key(TargetTrunk, "late_offer = 'never'")),
+    ("late to early offer", |it| needs_offer(late_offer(it))),
+    ("offer in 183", offer_in_183),
+    ("resume without offer", resumed_without_offer),
+    ("preconditions", |it| it.key(TargetTrunk, "preconditions = 'local'").party(CALLER, requires_preconditions)),
     ("SDP only in 183", |it| it.party(TARGET, answers_in_183)),
     ("SRTP end to end", |it| (0..RECORDER).fold(it, |it, at| it.party(at, sdes)).expect(Encryption, "SRTP, SRTP")),
     ("SRTP caller", |it| srtp_required(it, CallerTrunk, CALLER).expect(Encryption, "SRTP, RTP")),
@@ -106,6 +112,20 @@ fn late_offer(setup: Setup) -> Setup {
     setup.party(CALLER, |caller| caller.sdp = false).ignore(Ringback)
 }
 
+fn needs_offer(setup: Setup) -> Setup {
+    setup.key(TargetTrunk, "late_offer = 'never'")
+}
+
+fn offer_in_183(setup: Setup) -> Setup {
+    let setup = needs_offer(late_offer(setup)).key(CallerTrunk, "prack = 'local'").party(TARGET, answers_in_183);
+    setup.party(CALLER, |caller| caller.headers.push(("Supported", "100rel".into())))
+}
+
+/// It comes before the steps of other features, such as a hold that must last.
+fn resumed_without_offer(setup: Setup) -> Setup {
+    needs_offer(setup).with(|it| it.talking.insert(0, resume_without_offer))
+}
+
 fn srtp_required(setup: Setup, trunk: Table, party: usize) -> Setup {
     setup.key(trunk, "srtp = 'required'").party(party, sdes)
 }
@@ -162,6 +182,11 @@ fn sdes(script: &mut Script) {
 
 fn requires_100rel(script: &mut Script) {
     (script.requires_100rel, script.rings[0].reliable) = (true, true);
+}
+
+fn requires_preconditions(script: &mut Script) {
+    script.headers.extend([("Supported", "100rel".to_owned()), ("Require", "precondition".to_owned())]);
+    script.more_sdp = "a=curr:qos local sendrecv\r\na=des:qos mandatory local sendrecv\r\n";
 }
 
 fn answers_in_183(script: &mut Script) {

@@ -182,6 +182,12 @@ pub(super) fn hold_and_resume(scene: &mut Scene) {
     scene.reinvite(TARGET, "sendrecv");
 }
 
+pub(super) fn resume_without_offer(scene: &mut Scene) {
+    scene.reinvite(CALLER, "inactive");
+    scene.world.act(CALLER, |agent, now| agent.reinvite_without_offer(now, "sendrecv"));
+    scene.wait(1);
+}
+
 /// The target moves to the G.711 variant that it did not prefer.
 pub(super) fn change_codec(scene: &mut Scene) {
     let formats = &mut scene.world.agents[TARGET].script.formats;

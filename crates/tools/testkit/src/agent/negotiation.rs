@@ -2,6 +2,7 @@
 
 use super::Agent;
 use bytes::Bytes;
+use primitives::clock::Now;
 use sip::sdp::{Direction, Session};
 use sip::{Message, Method, Name};
 
@@ -18,6 +19,12 @@ impl Agent {
         let audio = || self.audio(profile, self.script.formats, direction, tag);
         let media = self.script.media.map_or_else(audio, str::to_owned);
         self.session(&media)
+    }
+
+    /// Sends a re-INVITE without SDP. An agent that negotiates answers the offer in the 200 with this direction.
+    pub fn reinvite_without_offer(&mut self, now: Now, direction: &str) {
+        self.direction = Direction::from_attribute(direction).unwrap_or(self.direction);
+        self.request(now, "INVITE", "", b"");
     }
 
     /// The answer to the offer in `message`, or an offer if it has none.
