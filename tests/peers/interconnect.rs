@@ -88,6 +88,25 @@ fn rules_act_on_a_call_and_show_in_its_route_trace_and_cdr() {
 }
 
 #[test]
+fn rules_shape_register_and_pings_and_the_digest_covers_the_result() {
+    let lab = Lab::shared();
+    let [registrar, gateway] = [GATEWAY, SECOND_GATEWAY].map(|host| Datagrams::bind(&lab, host, PORT));
+    let trunk = example(&lab, "partners/rules.md", "REGISTER and OPTIONS");
+    let trunk = trunk.replace("192.0.2.21", &lab.host(SECOND_GATEWAY).to_string());
+    let node = Node::start(&lab, &Tables::default().with(&trunk.replace("ping_seconds = 30", "ping_seconds = 1")));
+    let first = next(&registrar, "REGISTER sip:carrier.example ");
+    respond(&registrar, &node, &first, 401, ("WWW-Authenticate", "Digest realm=\"carrier\", nonce=\"n1\""));
+    let is_answer = |request: &Message| request.has(Name::Authorization);
+    let second = std::iter::repeat_with(|| next(&registrar, "REGISTER")).find(is_answer).expect("it is endless");
+    assert!(second.get(Name::Authorization).is_some_and(|it| it.contains("uri=\"sip:carrier.example\"")));
+    assert_eq!(second.get(Name::Require), Some("gin"));
+    let contact = second.contact().and_then(|contact| contact.parsed_uri()).expect("a Contact");
+    assert_eq!((contact.user, contact.params.as_str()), (None, ";bnc"));
+    let ping = next(&gateway, "OPTIONS");
+    assert!(ping.from().is_some_and(|from| from.uri.starts_with("sip:pbx1@")) && !ping.has(Name::Require));
+}
+
+#[test]
 fn a_carrier_without_registration_gets_credentials_through_its_proxy() {
     let lab = Lab::shared();
     let carrier = Datagrams::bind(&lab, GATEWAY, PORT);

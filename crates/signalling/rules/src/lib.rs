@@ -1,16 +1,21 @@
-//! A trunk's rules for SIP headers, numbers and failure responses.
+//! A trunk's rules for SIP messages, numbers and failure responses.
 //!
 //! A [`Spec`] is a rule as the operator wrote it, and [`Rules`] is a validated, compiled list. Validation keeps rules
-//! away from the headers that a dialog depends on, and matching takes time linear in the input. This crate does not
-//! parse or write SIP messages: it changes a list of [`Header`]s.
+//! away from whatever a dialog depends on, and matching takes time linear in the input. This crate does not
+//! parse or write SIP messages: it changes a [`Draft`].
 
-mod headers;
+mod address;
+mod edit;
+mod message;
 mod names;
 mod rule;
+mod sdp;
 mod spec;
+mod target;
 mod template;
 
-pub use headers::{Header, Outcome};
+pub use address::Part;
+pub use message::{BodyPart, Draft, Header, Outcome, Scope};
 pub use rule::{Invalid, Rule};
 pub use spec::{Action, Phase, Spec};
 pub use template::{Variable, Variables};
@@ -65,6 +70,12 @@ impl Rules {
     /// The rules as they were written.
     pub fn specs(&self) -> impl Iterator<Item = &Spec> {
         self.0.iter().map(|rule| &rule.spec)
+    }
+
+    /// The rules for our REGISTER, as they were written.
+    #[must_use]
+    pub fn for_register(&self) -> Vec<Spec> {
+        self.specs().filter(|spec| spec.on == Phase::Register).cloned().collect()
     }
 
     fn numbered(&self) -> impl Iterator<Item = (u32, &Rule)> {

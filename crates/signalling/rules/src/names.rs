@@ -1,4 +1,10 @@
-//! Header names in rules, and the headers that rules may not touch.
+//! Header names and media types in rules, and those that rules may not touch.
+
+use crate::spec::Phase;
+
+/// The name by which a rule with `part` selects the Request-URI.
+pub(crate) const REQUEST_URI: &str = "Request-URI";
+pub(crate) const SDP: &str = "application/sdp";
 
 /// The headers that transactions, dialogs, session timers and bodies depend on. Rules may read them, but not change them.
 const PROTECTED: [&str; 25] = [
@@ -29,6 +35,13 @@ const PROTECTED: [&str; 25] = [
     "Retry-After",
 ];
 
+/// The further headers that transfers, subscriptions, INFO packages and registrations depend on.
+const PROTECTED_BEYOND_SETUP: [&str; 7] =
+    ["Refer-To", "Refer-Sub", "Event", "Subscription-State", "Info-Package", "Expires", "Min-Expires"];
+
+/// The protected headers on which nothing depends in REGISTER and OPTIONS. Bulk registration needs them (RFC 6140 §5.1).
+const CAPABILITIES: [&str; 4] = ["Allow", "Supported", "Require", "Proxy-Require"];
+
 /// The headers of digest authentication, which rules may neither change nor read.
 const SECRET: [&str; 5] =
     ["Authorization", "Proxy-Authorization", "WWW-Authenticate", "Proxy-Authenticate", "Authentication-Info"];
@@ -38,12 +51,28 @@ const SECRET: [&str; 5] =
 const ALWAYS_ALLOWED: [&str; 7] =
     ["P-Asserted-Identity", "Privacy", "Identity", "Date", "Geolocation", "Geolocation-Routing", "Reason"];
 
-fn is_in(list: &[&str], name: &str) -> bool {
+pub(crate) fn is_in(list: &[&str], name: &str) -> bool {
     list.iter().any(|listed| listed.eq_ignore_ascii_case(name))
 }
 
-pub(crate) fn is_protected(name: &str) -> bool {
-    is_in(&PROTECTED, name) || is_secret(name)
+/// Whether rules for these messages must leave a header's lines alone.
+pub(crate) fn is_protected(name: &str, on: Phase) -> bool {
+    if on.is_probe() && is_in(&CAPABILITIES, name) {
+        return false;
+    }
+    let is_setup = matches!(on, Phase::Invite | Phase::Responses);
+    is_in(&PROTECTED, name) || is_secret(name) || !is_setup && is_in(&PROTECTED_BEYOND_SETUP, name)
+}
+
+/// Whether a body describes the media, or the result of a transfer (RFC 3515 §2.4.5).
+pub(crate) fn is_protected_body(media_type: &str) -> bool {
+    is_in(&[SDP, "message/sipfrag"], media_type)
+}
+
+/// Whether a media type or prefix selects a body part. An emergency location goes only if it is named in full.
+pub(crate) fn selects_body(entry: &str, media_type: &str) -> bool {
+    let is_spared = is_protected_body(media_type) || media_type.eq_ignore_ascii_case("application/pidf+xml");
+    is_selected(entry, media_type) && !(is_spared && entry.ends_with('*'))
 }
 
 pub(crate) fn is_secret(name: &str) -> bool {
@@ -66,8 +95,13 @@ pub(crate) fn is_name_part(text: &str) -> bool {
 
 /// Whether one of the names or prefixes in `list` selects the header `name`.
 pub(crate) fn selects(list: &[String], name: &str) -> bool {
-    list.iter().any(|entry| match entry.strip_suffix('*') {
+    list.iter().any(|entry| is_selected(entry, name))
+}
+
+/// Whether `name` is `entry`, or begins with it if that ends in `*`.
+pub(crate) fn is_selected(entry: &str, name: &str) -> bool {
+    match entry.strip_suffix('*') {
         Some(prefix) => name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)),
         None => entry.eq_ignore_ascii_case(name),
-    })
+    }
 }

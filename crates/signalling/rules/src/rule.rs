@@ -1,6 +1,8 @@
 //! Validates and compiles one rule.
 
+use crate::edit::Edit;
 use crate::spec::{Action, Phase, Spec};
+use crate::target::{self, Target};
 use crate::template::Template;
 use crate::{Number, names};
 use regex_lite::{Regex, RegexBuilder};
@@ -13,6 +15,9 @@ const LONGEST_TEXT: usize = 512;
 const MOST_HEADERS: usize = 64;
 /// Responses that the caller must act on, or that need headers of their own.
 const UNMAPPABLE: [u16; 7] = [401, 407, 420, 421, 422, 423, 487];
+/// The methods that occur in a call.
+const METHODS: [&str; 12] =
+    ["INVITE", "ACK", "CANCEL", "BYE", "PRACK", "UPDATE", "INFO", "OPTIONS", "REFER", "NOTIFY", "SUBSCRIBE", "MESSAGE"];
 
 /// A validated rule.
 #[derive(Clone, Debug)]
@@ -25,10 +30,8 @@ pub struct Rule {
 #[derive(Clone, Debug)]
 pub(crate) enum Operation {
     Allow(Vec<String>),
-    Remove(Vec<String>, Option<Regex>),
-    Add(String, Template),
-    Set(String, Template),
-    Rewrite(String, Regex, Template),
+    Edit(Target, Edit),
+    RemoveMedia(String),
     Record(Vec<String>),
     Number(Number, Regex, Template),
     Map,
@@ -46,7 +49,7 @@ pub struct Invalid {
     pub hint: String,
 }
 
-fn invalid(key: &'static str, what: impl Into<String>, hint: impl Into<String>) -> Invalid {
+pub(crate) fn invalid(key: &'static str, what: impl Into<String>, hint: impl Into<String>) -> Invalid {
     Invalid { key, what: what.into(), hint: hint.into() }
 }
 
@@ -65,19 +68,21 @@ impl Rule {
     /// Returns the first key that is missing, has no meaning for the action, or has an invalid value.
     pub fn new(spec: Spec) -> Result<Self, Invalid> {
         check_keys(&spec)?;
+        check_methods(&spec)?;
+        let editing = |edit: Edit| Target::new(&spec, &edit).map(|target| Operation::Edit(target, edit));
         let operation = match spec.action {
-            Action::Allow => Operation::Allow(headers(&spec, |_| false)?),
-            Action::Remove => {
-                let pattern = spec.pattern.as_ref().map(|_| pattern(&spec)).transpose()?;
-                Operation::Remove(headers(&spec, names::is_protected)?, pattern)
-            }
-            Action::Record => Operation::Record(headers(&spec, names::is_secret)?),
-            Action::Add => Operation::Add(header(&spec)?, value(&spec, None)?),
-            Action::Set => Operation::Set(header(&spec)?, value(&spec, None)?),
+            Action::Allow => Operation::Allow(headers(&spec, &|_| false)?),
+            Action::Remove => match (&spec.media, &spec.sdp) {
+                (Some(kind), None) => Operation::RemoveMedia(target::removed_media(kind)?),
+                _ => editing(Edit::Remove(spec.pattern.as_ref().map(|_| pattern(&spec)).transpose()?))?,
+            },
+            Action::Record => Operation::Record(headers(&spec, &names::is_secret)?),
+            Action::Add => editing(Edit::Add(value(&spec, None)?))?,
+            Action::Set => editing(Edit::Set(value(&spec, None)?))?,
             Action::Rewrite => {
                 let pattern = pattern(&spec)?;
                 let value = value(&spec, Some(&pattern))?;
-                Operation::Rewrite(header(&spec)?, pattern, value)
+                editing(Edit::Rewrite(pattern, value))?
             }
             Action::Called => number(&spec, Number::Called)?,
             Action::Caller => number(&spec, Number::Caller)?,
@@ -87,16 +92,63 @@ impl Rule {
     }
 }
 
+impl Spec {
+    /// Checks what only a rule for calls from a trunk must meet.
+    ///
+    /// # Errors
+    /// Fails if the rule is for our own REGISTER or OPTIONS, or changes From or To, which the peer expects back as it
+    /// wrote them (RFC 3261 §8.2.6.2).
+    pub fn check_ingress(&self) -> Result<(), Invalid> {
+        if self.on.is_probe() {
+            let what = format!("`on = \"{}\"` is for requests that Tandem sends", self.on.as_str());
+            return Err(invalid("on", what, "move the rule to `[trunk.egress]`"));
+        }
+        let mut selected = self.header.iter().chain(self.headers.iter().flatten());
+        if self.part.is_some() && selected.any(|name| names::is_in(&["From", "To"], name)) {
+            let hint = "use a `caller` rule, or change the Request-URI or P-Asserted-Identity";
+            return Err(invalid("part", "the From and To of a received call belong to its caller", hint));
+        }
+        Ok(())
+    }
+}
+
+/// The keys that a rule with this action and target may have.
+fn keys_of(spec: &Spec) -> Vec<&'static str> {
+    let of_action: &[&str] = match spec.action {
+        Action::Allow | Action::Record => return vec!["headers", "on", "methods"],
+        Action::Called | Action::Caller => return vec!["match", "value"],
+        Action::Map => return vec!["code", "cause", "to_code", "to_cause"],
+        Action::Remove => &["match", "on"],
+        Action::Add | Action::Set => &["value", "on"],
+        Action::Rewrite => &["match", "value", "on"],
+    };
+    let of_target: &[&str] = match spec {
+        Spec { part: Some(_), headers: Some(_), .. } => &["headers", "part", "if_user", "methods"],
+        Spec { part: Some(_), .. } => &["header", "part", "if_user", "methods"],
+        Spec { sdp: Some(_), .. } => &["sdp", "media"],
+        Spec { body: Some(_), .. } => &["body", "methods"],
+        Spec { action: Action::Remove, media: Some(_), .. } => return vec!["media"],
+        Spec { action: Action::Remove, .. } => &["headers", "methods"],
+        Spec { .. } => &["header", "methods"],
+    };
+    [of_target, of_action].concat()
+}
+
+fn check_methods(spec: &Spec) -> Result<(), Invalid> {
+    let Some(methods) = &spec.methods else { return Ok(()) };
+    if !spec.on.is_whole_call() {
+        let hint = "write `on = \"sent\"` or `on = \"received\"`";
+        return Err(invalid("methods", "`methods` selects among the messages of a whole call", hint));
+    }
+    if !(1..=METHODS.len()).contains(&methods.len()) || methods.iter().any(|it| !METHODS.contains(&it.as_str())) {
+        return Err(invalid("methods", "`methods` is not a list of methods", format!("use {}", METHODS.join(", "))));
+    }
+    Ok(())
+}
+
 /// Rejects keys that the action does not use.
 fn check_keys(spec: &Spec) -> Result<(), Invalid> {
-    let used: &[&str] = match spec.action {
-        Action::Allow | Action::Record => &["headers", "on"],
-        Action::Remove => &["headers", "match", "on"],
-        Action::Add | Action::Set => &["header", "value", "on"],
-        Action::Rewrite => &["header", "match", "value", "on"],
-        Action::Called | Action::Caller => &["match", "value"],
-        Action::Map => &["code", "cause", "to_code", "to_cause"],
-    };
+    let used = keys_of(spec);
     let keys = [
         ("on", spec.on != Phase::default()),
         ("header", spec.header.is_some()),
@@ -107,15 +159,23 @@ fn check_keys(spec: &Spec) -> Result<(), Invalid> {
         ("cause", spec.cause.is_some()),
         ("to_code", spec.to_code.is_some()),
         ("to_cause", spec.to_cause.is_some()),
+        ("methods", spec.methods.is_some()),
+        ("part", spec.part.is_some()),
+        ("if_user", spec.if_user.is_some()),
+        ("sdp", spec.sdp.is_some()),
+        ("media", spec.media.is_some()),
+        ("body", spec.body.is_some()),
     ];
     let unused = keys.into_iter().find(|(key, is_set)| *is_set && !used.contains(key));
     unused.map_or(Ok(()), |(key, _)| {
-        let what = format!("the action `{}` has no `{key}`", spec.action.as_str());
+        let target = used.iter().find(|key| ["part", "sdp", "media", "body"].contains(key));
+        let with = target.map(|target| format!(" with `{target}`")).unwrap_or_default();
+        let what = format!("the action `{}`{with} has no `{key}`", spec.action.as_str());
         Err(invalid(key, what, format!("its keys are {}", used.join(", "))))
     })
 }
 
-fn needed<'s, T>(spec: &Spec, key: &'static str, value: Option<&'s T>) -> Result<&'s T, Invalid> {
+pub(crate) fn needed<'s, T>(spec: &Spec, key: &'static str, value: Option<&'s T>) -> Result<&'s T, Invalid> {
     let what = || format!("the action `{}` needs `{key}`", spec.action.as_str());
     value.ok_or_else(|| invalid(key, what(), format!("write `{key} = …`")))
 }
@@ -125,23 +185,18 @@ fn text<'s>(spec: &Spec, key: &'static str, value: Option<&'s String>) -> Result
     Some(needed(spec, key, value)?.as_str()).filter(|text| text.len() <= LONGEST_TEXT).ok_or_else(too_long)
 }
 
-fn check_name(key: &'static str, name: &str, is_barred: fn(&str) -> bool) -> Result<(), Invalid> {
+pub(crate) fn check_name(key: &'static str, name: &str, is_barred: &dyn Fn(&str) -> bool) -> Result<(), Invalid> {
     if !names::is_name(name) {
         return Err(invalid(key, format!("{name:?} is not a header name"), "write the full name, without a colon"));
     }
     if is_barred(name) {
         let what = format!("`{name}` is protected, because the call depends on it");
-        return Err(invalid(key, what, "use a number rule or `numbering` to change From, To and the Request-URI"));
+        return Err(invalid(key, what, "use `part` to change From, To, Contact and the Request-URI"));
     }
     Ok(())
 }
 
-fn header(spec: &Spec) -> Result<String, Invalid> {
-    let name = needed(spec, "header", spec.header.as_ref())?;
-    check_name("header", name, names::is_protected).map(|()| name.clone())
-}
-
-fn headers(spec: &Spec, is_barred: fn(&str) -> bool) -> Result<Vec<String>, Invalid> {
+pub(crate) fn headers(spec: &Spec, is_barred: &dyn Fn(&str) -> bool) -> Result<Vec<String>, Invalid> {
     let list = needed(spec, "headers", spec.headers.as_ref())?;
     if list.len() > MOST_HEADERS {
         return Err(invalid("headers", format!("there are more than {MOST_HEADERS} names"), "use prefixes: \"X-*\""));
@@ -152,15 +207,28 @@ fn headers(spec: &Spec, is_barred: fn(&str) -> bool) -> Result<Vec<String>, Inva
 }
 
 fn pattern(spec: &Spec) -> Result<Regex, Invalid> {
-    RegexBuilder::new(text(spec, "match", spec.pattern.as_ref())?).size_limit(PATTERN_SIZE).build().map_err(|error| {
+    regex(spec, "match", spec.pattern.as_ref())
+}
+
+pub(crate) fn regex(spec: &Spec, key: &'static str, value: Option<&String>) -> Result<Regex, Invalid> {
+    RegexBuilder::new(text(spec, key, value)?).size_limit(PATTERN_SIZE).build().map_err(|error| {
         let hint = "write a regular expression in single quotes, without look-around or backreferences";
-        invalid("match", format!("`match` cannot be used: {error}"), hint)
+        invalid(key, format!("`{key}` cannot be used: {error}"), hint)
     })
 }
 
 fn value(spec: &Spec, pattern: Option<&Regex>) -> Result<Template, Invalid> {
-    Template::parse(text(spec, "value", spec.value.as_ref())?, pattern.map_or(0, Regex::captures_len))
-        .map_err(|(what, hint)| invalid("value", format!("`value` cannot be used: {what}"), hint))
+    let value = Template::parse(text(spec, "value", spec.value.as_ref())?, pattern.map_or(0, Regex::captures_len))
+        .map_err(|(what, hint)| invalid("value", format!("`value` cannot be used: {what}"), hint))?;
+    if !value.variables().all(|variable| variable.is_known_in(spec.on)) {
+        let what = format!("a variable in `value` does not exist with `on = \"{}\"`", spec.on.as_str());
+        return Err(invalid(
+            "value",
+            what,
+            "`${local_user}`, `${remote_host}` and `${username}` exist in every message",
+        ));
+    }
+    Ok(value)
 }
 
 fn number(spec: &Spec, which: Number) -> Result<Operation, Invalid> {

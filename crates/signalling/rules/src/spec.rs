@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 pub enum Action {
     /// Removes all optional headers except the listed ones.
     Allow,
-    /// Removes the listed headers.
+    /// Removes headers, a part of an address, SDP lines, body parts or a kind of media.
     #[default]
     Remove,
-    /// Adds a header line.
+    /// Adds a header line, an SDP line or a body part.
     Add,
-    /// Replaces all lines of a header with one, or adds it.
+    /// Replaces all values of its target with one, or adds it.
     Set,
-    /// Replaces the matching part of a header's values.
+    /// Replaces the matching text in its target's values.
     Rewrite,
     /// Copies the listed headers into the CDR.
     Record,
@@ -49,7 +49,7 @@ impl Action {
     }
 }
 
-/// The messages that a header rule applies to.
+/// The messages that a rule applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
@@ -58,11 +58,19 @@ pub enum Phase {
     Invite,
     /// The responses to that INVITE, except 100 Trying.
     Responses,
+    /// Every message of the call that is sent to the trunk.
+    Sent,
+    /// Every message of the call that is received from the trunk.
+    Received,
+    /// Our REGISTER to the trunk.
+    Register,
+    /// Our OPTIONS ping to the trunk's gateways.
+    Options,
 }
 
 impl Phase {
     /// The configuration keywords, in the order of the variants.
-    pub const WORDS: &'static [&'static str] = &["invite", "responses"];
+    pub const WORDS: &'static [&'static str] = &["invite", "responses", "sent", "received", "register", "options"];
 
     /// The configuration keyword.
     #[must_use]
@@ -73,7 +81,17 @@ impl Phase {
     /// Parses a configuration keyword.
     #[must_use]
     pub fn of_word(word: &str) -> Option<Self> {
-        [Self::Invite, Self::Responses].into_iter().find(|phase| phase.as_str() == word)
+        let all = [Self::Invite, Self::Responses, Self::Sent, Self::Received, Self::Register, Self::Options];
+        all.into_iter().find(|phase| phase.as_str() == word)
+    }
+
+    pub(crate) const fn is_whole_call(self) -> bool {
+        matches!(self, Self::Sent | Self::Received)
+    }
+
+    /// Whether the message is a request of ours outside any call.
+    pub(crate) const fn is_probe(self) -> bool {
+        matches!(self, Self::Register | Self::Options)
     }
 }
 
@@ -82,7 +100,7 @@ impl Phase {
 pub struct Spec {
     /// What the rule does.
     pub action: Action,
-    /// The messages that a header rule applies to.
+    /// The messages that a rule applies to.
     pub on: Phase,
     /// The header that is written.
     pub header: Option<String>,
@@ -101,4 +119,22 @@ pub struct Spec {
     pub to_code: Option<u16>,
     /// The new Q.850 cause.
     pub to_cause: Option<u16>,
+    /// The methods whose requests and responses the rule is limited to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub methods: Option<Vec<String>>,
+    /// The part of an address that is changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<String>,
+    /// A regular expression that the address's user must match.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_user: Option<String>,
+    /// The start of the SDP lines that are changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sdp: Option<String>,
+    /// The SDP section of those lines or, without them, the kind of media that is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub media: Option<String>,
+    /// The media type of the body parts that are changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
 }

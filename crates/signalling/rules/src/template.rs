@@ -1,6 +1,8 @@
 //! The `value` of a rule: text with `${variables}` and the groups of its regular expression.
 
+use crate::address::Part;
 use crate::names;
+use crate::spec::Phase;
 use regex_lite::{Captures, Regex};
 use std::borrow::Cow;
 
@@ -21,18 +23,46 @@ pub enum Variable {
     SourceIp,
     /// The first line of this header in the caller's INVITE.
     Header(String),
+    /// A part of the first address in this header of the caller's INVITE.
+    HeaderPart(String, Part),
+    /// A part of the Request-URI of the caller's INVITE.
+    UriPart(Part),
+    /// The user of our own address in the dialog, which [`crate::Rules::apply`] reads from the message.
+    LocalUser,
+    /// The host of the trunk's address in the dialog, which is read likewise.
+    RemoteHost,
+    /// Our user name at the carrier.
+    Username,
+}
+
+impl Variable {
+    /// Whether the variable can have a value in these messages. A call drops its INVITE once it is answered.
+    pub(crate) const fn is_known_in(&self, phase: Phase) -> bool {
+        match self {
+            Self::LocalUser | Self::RemoteHost | Self::Username => true,
+            Self::Header(_) | Self::HeaderPart(..) | Self::UriPart(_) => {
+                matches!(phase, Phase::Invite | Phase::Responses)
+            }
+            Self::Caller | Self::Called | Self::Account | Self::IngressTrunk | Self::CallId | Self::SourceIp => {
+                !phase.is_probe()
+            }
+        }
+    }
 }
 
 /// Looks up a variable; `None` if the call has no such value, or the receiver may not see it.
 pub type Variables<'a, 'v> = &'a dyn Fn(&Variable) -> Option<Cow<'v, str>>;
 
-const NAMED: [(&str, Variable); 6] = [
+const NAMED: [(&str, Variable); 9] = [
     ("caller", Variable::Caller),
     ("called", Variable::Called),
     ("account", Variable::Account),
     ("ingress_trunk", Variable::IngressTrunk),
     ("call_id", Variable::CallId),
     ("source_ip", Variable::SourceIp),
+    ("local_user", Variable::LocalUser),
+    ("remote_host", Variable::RemoteHost),
+    ("username", Variable::Username),
 ];
 
 #[derive(Clone, Debug)]
@@ -79,6 +109,15 @@ impl Template {
         })
     }
 
+    pub(crate) fn variables(&self) -> impl Iterator<Item = &Variable> {
+        self.0.iter().filter_map(|piece| if let Piece::Variable(variable) = piece { Some(variable) } else { None })
+    }
+
+    /// The value, if it is the same for every call.
+    pub(crate) fn literal(&self) -> Option<String> {
+        self.expand(None, &|_| None)
+    }
+
     /// The value for a call; `None` if a variable is unknown or empty.
     pub(crate) fn expand(&self, groups: Option<&Captures<'_>>, variables: Variables<'_, '_>) -> Option<String> {
         let mut out = String::with_capacity(64);
@@ -110,13 +149,23 @@ fn placeholder(name: &str, groups: usize) -> Result<Piece, (String, String)> {
         return (index < groups).then_some(Piece::Group(index)).ok_or_else(missing);
     }
     if let Some(header) = name.strip_prefix("header:") {
-        let is_readable = names::is_name(header) && !names::is_secret(header);
-        let wrong = || (format!("the header {header:?} cannot be read"), "name a header without credentials".into());
-        return is_readable.then(|| Piece::Variable(Variable::Header(header.to_owned()))).ok_or_else(wrong);
+        return Ok(Piece::Variable(Variable::Header(readable(header)?)));
+    }
+    if let Some(path) = name.strip_prefix("part:") {
+        let wrong = || (format!("{path:?} is not HEADER/PART"), format!("the parts are {}", Part::FORMS));
+        let (header, part) = path.split_once('/').ok_or_else(wrong)?;
+        let (header, part) = (readable(header)?, Part::parse(part).ok_or_else(wrong)?);
+        let is_uri = header.eq_ignore_ascii_case(names::REQUEST_URI);
+        return Ok(Piece::Variable(if is_uri { Variable::UriPart(part) } else { Variable::HeaderPart(header, part) }));
     }
     let known = NAMED.into_iter().find(|(known, _)| *known == name);
     known.map(|(_, variable)| Piece::Variable(variable)).ok_or_else(|| {
         let all = NAMED.map(|(name, _)| name).join(", ");
-        (format!("there is no variable {name:?}"), format!("the variables are {all} and header:NAME"))
+        (format!("there is no variable {name:?}"), format!("the variables are {all}, header:NAME and part:NAME/PART"))
     })
+}
+
+fn readable(header: &str) -> Result<String, (String, String)> {
+    let wrong = || (format!("the header {header:?} cannot be read"), "name a header without credentials".into());
+    (names::is_name(header) && !names::is_secret(header)).then(|| header.to_owned()).ok_or_else(wrong)
 }

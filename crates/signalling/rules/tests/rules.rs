@@ -1,6 +1,8 @@
-//! Rules as an operator writes them, applied to headers, numbers and responses.
+//! Rules as an operator writes them, applied to messages, numbers and responses.
 
-use rules::{Action, Header, Number, Phase, Rule, Rules, Spec, Status, Variable};
+use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
+use rules::{Action, BodyPart, Draft, Header, Number, Phase, Rule, Rules, Scope, Spec, Status, Variable};
+use sip::addr::NameAddr;
 use sip::{Builder, Message, Name};
 use std::borrow::Cow;
 use std::time::Instant;
@@ -30,12 +32,25 @@ fn variable(variable: &Variable) -> Option<Cow<'static, str>> {
     known.into_iter().find(|(name, _)| name == variable).map(|(_, value)| value.into())
 }
 
+fn scope() -> Scope<'static> {
+    Scope { phases: &[Phase::Invite, Phase::Sent], is_our_request: true, ..Scope::default() }
+}
+
+fn of_part(part: &str, spec: Spec) -> Spec {
+    Spec { part: Some(part.into()), ..spec }
+}
+
+fn of_sdp(action: Action, key: &str, value: Option<&str>) -> Spec {
+    Spec { action, on: Phase::Sent, sdp: Some(key.into()), value: value.map(Into::into), ..Spec::default() }
+}
+
 /// The header lines after the rules.
 fn applied(rules: &Rules, lines: &[&str]) -> Vec<String> {
     let parts = lines.iter().map(|line| line.split_once(": ").expect("a header"));
-    let mut headers = parts.map(|(name, value)| Header { name, value: value.into() }).collect();
-    rules.apply(Phase::Invite, &mut headers, &variable);
-    headers.iter().map(|header| format!("{}: {}", header.name, header.value)).collect()
+    let headers = parts.map(|(name, value)| Header { name, value: value.into() }).collect();
+    let mut draft = Draft { headers, ..Draft::default() };
+    rules.apply(&scope(), &mut draft, &variable);
+    draft.headers.iter().map(|header| format!("{}: {}", header.name, header.value)).collect()
 }
 
 #[test]
@@ -57,8 +72,8 @@ fn wildcards_and_allow_lists_spare_what_the_call_needs() {
     assert_eq!(applied(&compiled([selecting(Action::Allow, &[])]), &lines), lines[..3]);
     assert_eq!(applied(&compiled([selecting(Action::Remove, &["*"])]), &lines), lines[..2]);
     let rules = compiled([selecting(Action::Record, &["*"])]);
-    let mut headers = vec![Header { name: "Authorization", value: "p".into() }];
-    assert_eq!(rules.apply(Phase::Invite, &mut headers, &variable).recorded, []);
+    let mut draft = Draft { headers: vec![Header { name: "Authorization", value: "p".into() }], ..Draft::default() };
+    assert_eq!(rules.apply(&scope(), &mut draft, &variable).recorded, []);
 }
 
 #[test]
@@ -120,6 +135,102 @@ fn invalid_rules_name_the_key_and_the_problem() {
     }
 }
 
+#[test]
+fn rules_that_could_break_a_call_are_rejected() {
+    let set = |header, part, value| of_part(part, writing(Action::Set, header, value));
+    let sent = |spec| Spec { on: Phase::Sent, ..spec };
+    for (spec, expected) in [
+        (set("From", "header-param:TAG", "x"), "is protected"),
+        (set("From", "port", "1"), "the parts are name"),
+        (set("To", "host", "a;b"), "is not a host"),
+        (set("Route", "user", "x"), "is protected"),
+        (set("Request-URI", "name", "x"), "has no such part"),
+        (set("Contact", "user", "x"), "write `on = \"sent\"`"),
+        (sent(set("Contact", "host", "x")), "is protected"),
+        (sent(set("to", "user", "x")), "cannot change within a dialog"),
+        (of_part("user", selecting(Action::Remove, &["C*"])), "is not a header name"),
+        (sent(selecting(Action::Remove, &["Refer-To"])), "is protected"),
+        (sent(writing(Action::Add, "X-A", "${header:To}")), "does not exist with `on = \"sent\"`"),
+        (Spec { on: Phase::Register, ..writing(Action::Set, "Expires", "0") }, "is protected"),
+        (Spec { methods: Some(vec!["bye".into()]), ..sent(writing(Action::Add, "X-A", "1")) }, "use INVITE, ACK"),
+        (of_sdp(Action::Remove, "a=crypto", None), "is protected"),
+        (of_sdp(Action::Set, "c=", Some("x")), "is protected"),
+        (of_sdp(Action::Set, "a=ptime:20", Some("")), "does not name an SDP line"),
+        (of_sdp(Action::Set, "b=AS", Some("x")), "write a number"),
+        (Spec { on: Phase::Invite, ..of_sdp(Action::Remove, "a=ptime", None) }, "throughout a call"),
+        (Spec { media: Some("audio".into()), ..Spec::default() }, "cannot be removed"),
+        (Spec { body: Some("application/SDP".into()), ..Spec::default() }, "is protected"),
+    ] {
+        let error = Rule::new(spec).expect_err(expected).to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert!(set("From", "user", "x").check_ingress().is_err());
+    assert!(Rule::new(selecting(Action::Remove, &["Expires", "Event"])).is_ok(), "the INVITE does not need them");
+}
+
+#[test]
+fn each_address_of_a_header_is_changed_in_its_own_form() {
+    let set = |part, value| of_part(part, writing(Action::Set, "Diversion", value));
+    let rules = compiled([
+        Spec { if_user: Some(r"^\d{4}$".into()), ..set("user-param:phone-context", "+33") },
+        set("param:user", "phone"),
+        set("host", "${remote_host}"),
+        set("user", "${source_ip}"),
+        of_part("header-param:counter", selecting(Action::Remove, &["Diversion"])),
+    ]);
+    for (old, new) in [
+        ("sip:3949@a;counter=1;x", "<sip:3949;phone-context=+33@b:5070;user=phone>;x"),
+        (r#""A, <B>" <sip:+331@a;USER=ip;y?h=1>"#, r#""A, <B>" <sip:+331@b:5070;user=phone;y?h=1>"#),
+        ("<tel:3949>, <urn:service:sos>", "<tel:3949;phone-context=+33>, <urn:service:sos>"),
+        ("<sip:anonymous@anonymous.invalid>", "<sip:anonymous@anonymous.invalid>"),
+    ] {
+        assert_eq!(
+            applied(&rules, &["To: <sip:b:5070>", &format!("Diversion: {old}")])[1],
+            format!("Diversion: {new}")
+        );
+    }
+}
+
+#[test]
+fn sdp_lines_are_changed_in_their_section_and_order() {
+    let rules = compiled([
+        of_sdp(Action::Remove, "a=rt*", None),
+        of_sdp(Action::Set, "a=ptime", Some("20")),
+        of_sdp(Action::Set, "s=", Some("SBC")),
+        of_sdp(Action::Add, "b=AS", Some("80")),
+        Spec { pattern: Some("=yes".into()), ..of_sdp(Action::Rewrite, "a=fmtp", Some("=no")) },
+        Spec { media: Some("video".into()), ..Spec::default() },
+    ]);
+    let old = "v=0|s=-|t=0 0|a=group:LS 0 1|m=audio 4 RTP/AVP 18|a=ptime:30|a=rtpmap:18 G729/8000|a=rtcp-xr|\
+        a=fmtp:18 annexb=yes|m=video 6 RTP/AVP 31|a=mid:1|m=audio 0 RTP/AVP 0|m=image 8 udptl t38|";
+    let new = "v=0|s=SBC|t=0 0|a=group:LS 0|m=audio 4 RTP/AVP 18|b=AS:80|a=rtpmap:18 G729/8000|\
+        a=fmtp:18 annexb=no|a=ptime:20|m=audio 0 RTP/AVP 0|m=image 8 udptl t38|";
+    let content = old.replace('|', "\r\n").into_bytes().into();
+    let body = vec![BodyPart { content_type: "application/sdp", headers: Vec::new(), content }];
+    let mut draft = Draft { body, ..Draft::default() };
+    rules.apply(&scope(), &mut draft, &variable);
+    assert_eq!(String::from_utf8_lossy(&draft.body[0].content).replace("\r\n", "|"), new);
+}
+
+fn address_rule() -> impl Strategy<Value = Spec> {
+    let value = r#"([a1%;:@<>"\\,?= é\[\]]|;tag=x|\$\{0\}|\$\{account\}){0,6}"#;
+    ("name|user|host|param:x|user-param:x|header-param:x", r"\^|\$|\.|\.\*", value)
+        .prop_map(|(part, pattern, value)| of_part(&part, rewriting("From", &pattern, &value)))
+}
+
+proptest! {
+    #[test]
+    fn no_value_reaches_beyond_its_part(specs in prop::collection::vec(address_rule(), 1..8)) {
+        let lines = applied(&compiled(specs), &["From: A <sip:1;x=1@h;x=1;transport=tcp>;x=1;tag=t"]);
+        let value = &lines[0]["From: ".len()..];
+        let from = NameAddr::parse(value).expect(value);
+        let uri = from.parsed_uri().expect(value);
+        prop_assert_eq!((from.tag(), uri.params.get("transport")), (Some("t"), Some("tcp")));
+        prop_assert_eq!([from.params.iter().count(), uri.params.iter().count()], [2, 2]);
+        prop_assert_eq!(sip::param::split_outside_quotes(value, b',').count(), 1);
+    }
+}
+
 const INVITE: &str = "INVITE sip:+442071230000@192.0.2.20:5060;user=phone SIP/2.0\r\n\
     Via: SIP/2.0/UDP 192.0.2.11:5060;branch=z9hG4bK417.3.8f3a9c1d2e4b5a67-2;rport\r\nMax-Forwards: 69\r\n\
     From: \"Alice\" <sip:+442071230001@192.0.2.11;user=phone>;tag=417.3.8f3a9c1d2e4b5a67-b1f2e3d4c5b6a798\r\n\
@@ -141,11 +252,12 @@ fn cost(rules: &Rules) -> f64 {
         let name = |field| std::str::from_utf8(invite.field_name(field)).expect("UTF-8");
         let fields =
             invite.fields().iter().filter(|field| ![Name::ContentType, Name::ContentLength].contains(&field.name));
-        let mut headers: Vec<_> =
+        let headers =
             fields.map(|field| Header { name: name(field), value: text(invite.field_value(field)) }).collect();
-        assert_eq!(rules.apply(Phase::Invite, &mut headers, &variable).acted.len(), 10);
+        let mut draft = Draft { headers, ..Draft::default() };
+        assert_eq!(rules.apply(&scope(), &mut draft, &variable).acted.len(), 10);
         let mut builder = Builder::request_as(invite.method_text(), invite.uri());
-        headers.iter().for_each(|header| builder.add_as(header.name, &header.value));
+        draft.headers.iter().for_each(|header| builder.add_as(header.name, &header.value));
         std::hint::black_box(builder.finish_with("application/sdp", &invite.body()));
     }
     began.elapsed().as_secs_f64() * 1e6 / f64::from(ROUNDS)

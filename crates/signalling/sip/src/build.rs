@@ -106,6 +106,22 @@ impl Builder {
         builder
     }
 
+    /// Begins a changed copy of `message`: its start line and headers, except Content-Type, Content-Length and those in
+    /// `without`.
+    #[must_use]
+    pub fn reopen(message: &Message, without: &[Name]) -> Self {
+        let mut builder = match message.code() {
+            Some(code) => Self::status_as(code, message.reason_phrase()),
+            None => Self::request_as(message.method_text(), message.uri()),
+        };
+        for field in message.fields() {
+            if !matches!(field.name, Name::ContentType | Name::ContentLength) && !without.contains(&field.name) {
+                builder.field_ref(message, field);
+            }
+        }
+        builder
+    }
+
     fn tagged_to(&mut self, request: &Message, field: &Field, to_tag: &str) {
         self.out.extend_from_slice(b"To: ");
         self.out.extend_from_slice(request.written_value(field));

@@ -14,6 +14,6 @@ pub mod world;
 pub use agent::{Agent, Script};
 pub use net::{Faults, Net};
 pub use node::Node;
-pub use play::{Play, play};
+pub use play::{Play, play, play_with};
 pub use seeds::seeds;
 pub use world::World;

@@ -86,6 +86,12 @@ fn willing(net: &mut Net) -> Script {
 /// Plays a random call to its end.
 #[must_use]
 pub fn play(seed: u64, how: &Play) -> World {
+    play_with(seed, how, |_| {})
+}
+
+/// Like [`play`], in a world that `prepare` changes before the call begins.
+#[must_use]
+pub fn play_with(seed: u64, how: &Play, prepare: impl FnOnce(&mut World)) -> World {
     let mut rng = Net::new(seed, Faults::default());
     let transfers = seed % 2 == 1;
     let callees = match transfers {
@@ -105,6 +111,7 @@ pub fn play(seed: u64, how: &Play) -> World {
     if rng.random(10) == 0 {
         world.node.policy.no_ports = true;
     }
+    prepare(&mut world);
     world.call("442071230000");
     let mut deaths = how.deaths;
     for _ in 0..rng.random(6) {

@@ -55,6 +55,12 @@ pub fn transfers() -> View {
 /// [`transfers`], with extra TOML lines in each trunk.
 #[must_use]
 pub fn transfers_with(more: &str) -> View {
+    view(&transfers_toml(more))
+}
+
+/// The text of [`transfers_with`].
+#[must_use]
+pub fn transfers_toml(more: &str) -> String {
     let mut toml = String::from("[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n");
     for (last, name) in (1..).zip(["one", "two", "three", "four"]) {
         toml += &format!(
@@ -67,7 +73,7 @@ pub fn transfers_with(more: &str) -> View {
     for (prefix, trunks) in [("44", "\"two\""), ("49", "\"three\""), ("33", "\"three\", \"four\"")] {
         toml += &format!("[[plan.route]]\nprefix = \"{prefix}\"\ntrunks = [{trunks}]\n");
     }
-    view(&toml)
+    toml
 }
 
 /// A view of the tables that `toml` describes.

@@ -2,7 +2,7 @@
 
 use super::cidr::ADDRESSES;
 use super::password::{Password, check_digest};
-use super::rule::trunk_rules;
+use super::rule::{check_ingress, trunk_rules};
 use super::{Cidr, Name, words};
 use crate::column::Refers;
 use crate::column::fields::Fields;
@@ -108,6 +108,7 @@ impl Ingress {
 
 fn check(row: &Ingress, fields: &Fields<'_, '_>) {
     check_digest(row.ha1.as_ref(), row.digest, fields);
+    check_ingress(&row.rules, fields);
     let digest = fields.has("username");
     let secret = fields.has("password") || fields.has("ha1") || fields.has("ha1_sha256");
     if !digest && !fields.has("certificate") && (!fields.has("from") || fields.is_empty_list("from")) {

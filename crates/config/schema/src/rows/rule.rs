@@ -9,22 +9,33 @@ use rules::{Action, MOST_RULES, Phase, Rule, Rules, Spec};
 
 table! {
     /// Each entry of `rules` in `[trunk.ingress]` or `[trunk.egress]` is one rule, and a list has at most 32.
-    /// [Header and number rules](../partners/rules.md) describes the actions, with examples.
+    /// [Trunk rules](../partners/rules.md) describes the actions, with examples.
     #[section(heading = "Trunk rules")]
     #[check(check)]
     impl Spec {
         /// What the rule does.
         action: Action = keyword().required(),
-        /// The messages that a header rule applies to: the INVITE that starts the call, or the responses to it.
-        on: Phase = keyword().or(Phase::default()),
+        /// The [messages that the rule applies to](../partners/rules.md#when-rules-apply).
+        on: Phase = keyword()
+            .or(Phase::default())
+            .value_since("sent", 18)
+            .value_since("received", 18)
+            .value_since("register", 18)
+            .value_since("options", 18),
         /// The header to `add`, `set` or `rewrite`.
         header: Option<String> = Syntax::text("header name", string).optional(),
-        /// The headers to `allow`, `remove` or `record`. A name that ends in `*` is a prefix.
+        /// The headers to `allow`, `remove` or `record`, where a name that ends in `*` is a prefix. With `part`, the
+        /// headers to change.
         headers: Option<Vec<String>> = Syntax::text("header names", string).list().optional(),
-        /// The part of a header or number that is replaced. For `remove`, only matching lines are removed.
+        /// The text that is replaced. For `remove`, only what matches is removed.
         pattern: Option<String> = STRING.called("regular expression").optional().key("match"),
         /// The text to write, with [variables](../partners/rules.md#variables).
-        value: Option<String> = STRING.optional(),
+        value: Option<String> = STRING
+            .optional()
+            .value_since("${part:", 18)
+            .value_since("${local_user}", 18)
+            .value_since("${remote_host}", 18)
+            .value_since("${username}", 18),
         /// The status code to `map`.
         code: Option<u16> = number(400..=699).optional(),
         /// The Q.850 cause to `map`.
@@ -33,12 +44,34 @@ table! {
         to_code: Option<u16> = number(400..=699).optional(),
         /// The new Q.850 cause.
         to_cause: Option<u16> = number(1..=127).optional(),
+        /// Limits a `sent` or `received` rule to these requests and their responses.
+        methods: Option<Vec<String>> = Syntax::text("SIP methods", string).list().optional().since(18),
+        /// The [part of an address](../partners/rules.md#addresses-and-the-request-uri) to change, such as `user` or
+        /// `param:user`.
+        part: Option<String> = STRING.optional().since(18),
+        /// Limits a rule with `part` to the addresses whose user matches.
+        if_user: Option<String> = STRING.called("regular expression").optional().since(18),
+        /// The [SDP lines](../partners/rules.md#sdp) to change, such as `a=ptime`.
+        sdp: Option<String> = STRING.optional().since(18),
+        /// The section of those lines, such as `audio` or `session`. Without `sdp`, the kind of stream to `remove`.
+        media: Option<String> = STRING.optional().since(18),
+        /// The media type of the [body parts](../partners/rules.md#body-parts) to change.
+        body: Option<String> = STRING.optional().since(18),
     }
 }
 
 fn check(row: &Spec, fields: &Fields<'_, '_>) {
     if let Err(invalid) = Rule::new(row.clone()) {
         fields.wrong(invalid.key, &invalid.what, &invalid.hint);
+    }
+}
+
+/// Reports the rules that make sense only for calls to a trunk.
+pub(super) fn check_ingress(rules: &Rules, fields: &Fields<'_, '_>) {
+    for (position, spec) in (1..).zip(rules.specs()) {
+        if let Err(invalid) = spec.check_ingress() {
+            fields.wrong("rules", &format!("rule {position}: {}", invalid.what), &invalid.hint);
+        }
     }
 }
 

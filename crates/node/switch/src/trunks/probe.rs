@@ -6,8 +6,10 @@ use crate::clients::Clients;
 use crate::transport::resolver::Resolver;
 use crate::{hops, random};
 use ::call::input::Hop;
+use ::call::rewrite_probe;
 use ::trunk::gateway::Outcome;
 use ::trunk::registration::Answer;
+use bytes::Bytes;
 use schema::{Gateway, Registration, Trunk};
 use sip::addr::NameAddr;
 use sip::digest::Challenge;
@@ -107,9 +109,10 @@ impl Prober {
         };
         let mut asked = JoinSet::new();
         for way in hops.iter().filter_map(|hop| self.way(trunk, hop.transport, hop.remote)) {
-            let (prober, gateway) = (self.clone(), gateway.clone());
+            let (prober, branch) = (self.clone(), self.clients.branch(random::seed()));
+            let request = rewrite_probe(trunk, options(gateway, &way, &branch));
             asked.spawn(async move {
-                let shown = prober.unless_tls_fails(way.flow, prober.ping_target(&gateway, way)).await;
+                let shown = prober.unless_tls_fails(way.flow, prober.ping_target(&branch, request, way.flow)).await;
                 shown.unwrap_or_else(|trouble| (Outcome::Silence, Some(trouble)))
             });
         }
@@ -136,19 +139,8 @@ impl Prober {
         }
     }
 
-    async fn ping_target(&self, gateway: &Gateway, way: RequestPath) -> Shown {
-        let branch = self.clients.branch(random::seed());
-        let uri = format!("sip:{}{}", gateway.address, way.uri_parameter());
-        let us = format!("<sip:ping@{}>", way.contact);
-        let bytes = head(Method::Options, &uri, &way, &branch)
-            .header(Name::From, format_args!("{us};tag={:x}", random::seed()))
-            .header(Name::To, format_args!("<{uri}>"))
-            .header(Name::CallId, format_args!("{:016x}", random::seed()))
-            .header(Name::CSeq, "1 OPTIONS")
-            .header(Name::Contact, us)
-            .header(Name::Accept, "application/sdp")
-            .finish();
-        match self.clients.request(&branch, bytes, way.flow).await {
+    async fn ping_target(&self, branch: &str, request: Bytes, flow: Flow) -> Shown {
+        match self.clients.request(branch, request, flow).await {
             Ok(response) => {
                 let code = response.code().unwrap_or(0);
                 let outcome = Outcome::of(code, pause(&response));
@@ -178,7 +170,7 @@ impl Prober {
             Err(why) => return (Answer::Silence, Trouble::Unresolved(why)),
         };
         for way in targets.iter().filter_map(|target| self.way(Some(trunk), target.transport, target.address)) {
-            let asked = tokio::time::timeout(TIMEOUT, self.register_at(&trunk.name, row, credentials, expires, &way));
+            let asked = tokio::time::timeout(TIMEOUT, self.register_at(trunk, row, credentials, expires, &way));
             let asked = match self.unless_tls_fails(way.flow, asked).await {
                 Ok(asked) => asked,
                 Err(trouble) => {
@@ -197,7 +189,7 @@ impl Prober {
 
     async fn register_at(
         &self,
-        trunk: &str,
+        trunk: &Trunk,
         row: &Registration,
         credentials: &mut Credentials,
         expires: u32,
@@ -206,9 +198,9 @@ impl Prober {
         let branch = self.clients.branch(random::seed());
         let uri = format!("sip:{}", row.registrar);
         let us = format!("<sip:{}@{}>", row.user().replace('@', "%40"), row.domain());
-        let contact = format!("sip:{trunk}@{}{}", way.contact, way.uri_parameter());
+        let contact = format!("sip:{}@{}{}", trunk.name, way.contact, way.uri_parameter());
         credentials.cseq += 1;
-        let mut builder = head(Method::Register, &uri, way, &branch)
+        let builder = head(Method::Register, &uri, way, &branch)
             .header(Name::From, format_args!("{us};tag={:x}", random::seed()))
             .header(Name::To, &us)
             .header(Name::CallId, &credentials.call_id)
@@ -217,13 +209,19 @@ impl Prober {
             // An edge proxy may refuse a client that does not support its Path header (RFC 3327 §5.2).
             .header(Name::Supported, "path")
             .header(Name::Expires, expires);
+        let Ok(request) = Message::parse(rewrite_probe(Some(trunk), builder.finish())) else {
+            return (Answer::Silence, 0);
+        };
+        let contact = request.contact().map_or(&*contact, |contact| contact.uri);
+        let mut builder = Builder::reopen(&request, &[]);
         // Once challenged, send credentials pre-emptively, to save a round trip on every refresh.
         for challenge in &mut credentials.challenges {
-            let value = challenge.authorize(row.digest_name(), &row.password, "REGISTER", &uri, random::seed());
+            let value =
+                challenge.authorize(row.digest_name(), &row.password, "REGISTER", request.uri(), random::seed());
             builder.add(challenge.header(), value);
         }
         match self.clients.request(&branch, builder.finish(), way.flow).await {
-            Ok(response) => (answer(&response, credentials, &contact, way.flow), response.code().unwrap_or(0)),
+            Ok(response) => (answer(&response, credentials, contact, way.flow), response.code().unwrap_or(0)),
             Err(_) => (Answer::Silence, 0),
         }
     }
@@ -267,6 +265,19 @@ fn granted(response: &Message, contact: &str) -> Option<u32> {
         .collect();
     let ours = listed.iter().find(|(ours, _)| *ours).map(|(_, seconds)| *seconds);
     ours.or_else(|| response.get(Name::Expires).map(expires_seconds)).or_else(|| listed.iter().map(|(_, s)| *s).min())
+}
+
+fn options(gateway: &Gateway, way: &RequestPath, branch: &str) -> Bytes {
+    let uri = format!("sip:{}{}", gateway.address, way.uri_parameter());
+    let us = format!("<sip:ping@{}>", way.contact);
+    head(Method::Options, &uri, way, branch)
+        .header(Name::From, format_args!("{us};tag={:x}", random::seed()))
+        .header(Name::To, format_args!("<{uri}>"))
+        .header(Name::CallId, format_args!("{:016x}", random::seed()))
+        .header(Name::CSeq, "1 OPTIONS")
+        .header(Name::Contact, us)
+        .header(Name::Accept, "application/sdp")
+        .finish()
 }
 
 fn head(method: Method, uri: &str, way: &RequestPath, branch: &str) -> Builder {

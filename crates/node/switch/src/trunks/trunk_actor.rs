@@ -99,6 +99,7 @@ impl Actor for TrunkActor {
                         hops::registrar(trunk),
                         hops::registration_transport(trunk),
                         trunk.local_address.clone(),
+                        trunk.egress.as_ref()?.rules.for_register(),
                     ))
                 };
                 let moves = path(&state.trunk) != path(&trunk);

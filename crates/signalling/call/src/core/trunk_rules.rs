@@ -1,15 +1,22 @@
-//! Applies a trunk's [`Rules`] to the INVITE that starts a call and to its responses, and reports what they did to the
-//! SIP trace and the CDR.
+//! Applies a trunk's [`Rules`] to the messages of a call, and reports what they did to the SIP trace and the CDR.
+//!
+//! Rules run at the edge: on a finished message before its transaction begins, and on a received one before the call
+//! reads it. Within a call the Call-ID selects them, which also covers forks, abandoned attempts and transferors.
 
+use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
+use crate::effect::SIDES;
+use crate::identity::source::{Source, trunk_named};
+use crate::message::rewriting::{Original, headers_of, username};
 use crate::note::Note;
 use crate::record::RecordedHeader;
+use crate::stored::{CheckpointExtension, RuledLeg};
 use bytes::Bytes;
-use rules::{Acted, Header, Number, Phase, Rules, Status, Variable, Variables};
+use rules::{Acted, Header, Number, Phase, Rules, Scope, Status, Variable};
 use schema::Trunk;
-use sip::{Builder, Message, Name};
+use sip::{Builder, Flow, Message, Name};
 use std::borrow::Cow;
 use std::sync::Arc;
 use trunk::{Failure, translate};
@@ -18,109 +25,180 @@ use trunk::{Failure, translate};
 const MOST_RECORDED: usize = 8;
 /// The length in bytes at which the name and value of a recorded header are cut.
 const LONGEST_RECORDED: usize = 256;
+/// The phases of the rules that outlast call setup.
+const WHOLE_CALL: &[Phase] = &[Phase::Sent, Phase::Received];
+
+/// What a call keeps for its trunks' rules. Most calls have none.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RuleState {
+    /// The headers that rules have copied for the CDR.
+    recorded: Vec<RecordedHeader>,
+    /// The legs that have rules for the whole call.
+    legs: Vec<Arc<LegRules>>,
+}
+
+impl RuleState {
+    pub(crate) fn restored(env: &Env<'_>, stored: &mut CheckpointExtension) -> Option<Box<Self>> {
+        let restored = |leg: RuledLeg| Arc::new(LegRules { trunk: trunk_named(env.view, &leg.trunk), leg });
+        let legs = Vec::from_iter(stored.ruled_legs.drain(..).map(restored));
+        let recorded = std::mem::take(&mut stored.recorded);
+        (!recorded.is_empty() || !legs.is_empty()).then(|| Box::new(Self { recorded, legs }))
+    }
+
+    /// What an ended call still needs, to clear a fork that answers late.
+    pub(crate) fn of_ended_call(self) -> Option<Box<Self>> {
+        (!self.legs.is_empty()).then(|| Box::new(Self { recorded: Vec::new(), legs: self.legs }))
+    }
+}
+
+impl Core {
+    /// The headers that rules have copied for the CDR.
+    pub(crate) fn recorded(&self) -> &[RecordedHeader] {
+        self.rules.as_ref().map(|state| &state.recorded[..]).unwrap_or_default()
+    }
+
+    /// The stored form of the legs that have rules for the whole call.
+    pub(crate) fn ruled_legs(&self) -> Vec<RuledLeg> {
+        self.leg_rules().iter().map(|rules| rules.leg.clone()).collect()
+    }
+
+    fn leg_rules(&self) -> &[Arc<LegRules>] {
+        self.rules.as_ref().map(|state| &state.legs[..]).unwrap_or_default()
+    }
+
+    /// The rules for the whole call of the leg that a message belongs to.
+    pub(crate) fn rules_for(&self, message: &Message) -> Option<Arc<LegRules>> {
+        self.leg_rules().iter().find(|rules| rules.leg.call_id == message.call_id()).cloned()
+    }
+
+    /// Whether a message with this Call-ID may still be sent or received.
+    fn uses_call_id(&self, call_id: &str) -> bool {
+        let apart = self.transferor.iter().map(|it| &it.leg).chain(self.replacement.iter().map(|it| &it.leg));
+        self.paths.iter().flat_map(|path| &path.legs).chain(apart).any(|leg| leg.dialog.call_id() == call_id)
+            || self.invite.as_ref().is_some_and(|invite| invite.call_id() == call_id)
+            || self.tx.clients.iter().filter_map(|client| client.request.as_ref()).any(|it| it.call_id() == call_id)
+    }
+
+    /// The last negotiated SDP of the party that a message is from or for. A transfer's target has none yet.
+    fn negotiated_with(&self, message: &Message) -> Option<Bytes> {
+        let paths = self.paths.iter().take(if self.invite.is_some() { usize::MAX } else { 1 });
+        let mut legs = paths.flat_map(|path| path.legs.iter().zip(SIDES));
+        let (_, side) = legs.find(|(leg, _)| leg.dialog.call_id() == message.call_id())?;
+        self.media.legs[side.index()].remote.clone()
+    }
+}
 
 /// The rules of one trunk for one leg.
-struct LegRules {
+#[derive(Debug)]
+pub(crate) struct LegRules {
     trunk: Arc<Trunk>,
-    /// The attempt; 0 for the caller's leg.
-    attempt: u32,
+    leg: RuledLeg,
 }
 
 /// A rewritten message would exceed the limits of a SIP message.
 pub(crate) struct TooLarge;
 
 impl LegRules {
-    /// `None` if the party has no rules for this direction.
-    fn of(trunk: Option<&Arc<Trunk>>, attempt: u32) -> Option<Self> {
-        let trunk = trunk.filter(|trunk| rules_of(trunk, attempt).is_some_and(|rules| !rules.is_empty()))?;
-        Some(Self { trunk: Arc::clone(trunk), attempt })
+    /// The rules for the leg of `attempt`, or else for the caller's; `None` if there are none for these phases.
+    fn of(caller: &Caller, attempt: Option<&Try>, phases: &[Phase]) -> Option<Self> {
+        let (trunk, number, call_id) = match attempt {
+            Some(attempt) => (attempt.plan.target.trunk()?, attempt.number.max(1), &*attempt.call_id),
+            None => (caller.source.trunk()?, 0, &*caller.call_id),
+        };
+        rules_of(trunk, number).filter(|rules| rules.has_message_rules(phases))?;
+        let leg = RuledLeg {
+            call_id: call_id.into(),
+            trunk: trunk.name.to_string(),
+            attempt: number,
+            is_hidden: caller.hidden,
+            caller: caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("").into(),
+            called: caller.called.to_string(),
+            account: caller.source.account().to_string(),
+            ingress_trunk: caller.source.trunk().map(|trunk| trunk.name.to_string()).unwrap_or_default(),
+            source_ip: caller.flow.remote.ip().to_string(),
+        };
+        Some(Self { trunk: Arc::clone(trunk), leg })
     }
 
-    fn of_callee(attempt: &Try) -> Option<Self> {
-        Self::of(attempt.plan.target.trunk(), attempt.number.max(1))
-    }
-
-    fn of_caller(core: &Core) -> Option<Self> {
-        Self::of(core.caller.as_ref()?.source.trunk(), 0)
-    }
-
-    fn rules(&self) -> Option<&Rules> {
-        rules_of(&self.trunk, self.attempt)
-    }
-
-    fn has_header_rules(&self, phase: Phase) -> bool {
-        self.rules().is_some_and(|rules| rules.has_header_rules(phase))
-    }
-
-    fn note(&self, core: &mut Core, Acted { rule, what }: Acted) {
-        core.note(Note::Rule { attempt: self.attempt, trunk: self.trunk.name.clone(), rule, what });
-    }
-
-    /// Applies the header rules to a message of `caller`'s call, and returns it if they changed it.
-    fn rewrite(&self, core: &mut Core, caller: &Caller, message: &Message) -> Option<Bytes> {
-        let phase = if message.is_request() { Phase::Invite } else { Phase::Responses };
-        let rules = self.rules().filter(|rules| rules.has_header_rules(phase))?;
-        // What the ingress rules write is checked for a withheld number when it is forwarded.
-        let is_withheld = self.attempt > 0 && caller.hidden && !self.trunk.is_trusted();
+    /// Applies the rules to a message, and returns it if they changed it. `scope` need not repeat what the message says.
+    fn rewrite(&self, core: &mut Core, message: &Message, scope: Scope<'_>) -> Option<Bytes> {
+        let Self { trunk, leg } = self;
+        let rules = rules_of(trunk, leg.attempt).filter(|_| message.code() != Some(100))?;
+        // What rules write into a received message is checked for a withheld number only during setup.
+        let is_withheld =
+            leg.is_hidden && (leg.attempt > 0 && !trunk.is_trusted() || scope.phases == [Phase::Received]);
         let (id, invite) = (core.id, core.invite.clone());
-        let variables: Variables<'_, '_> = &|variable| match variable {
-            Variable::Caller | Variable::Header(_) | Variable::SourceIp if is_withheld => None,
-            Variable::Caller => caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).map(Cow::from),
-            Variable::Called => Some(Cow::from(&*caller.called)),
-            Variable::Account => Some(caller.source.account().to_string().into()),
-            Variable::IngressTrunk => caller.source.trunk().map(|trunk| Cow::from(&*trunk.name)),
-            Variable::CallId => Some(id.to_string().into()),
-            Variable::SourceIp => Some(caller.flow.remote.ip().to_string().into()),
-            Variable::Header(name) => {
-                headers_of(invite.as_deref()?).find(|header| header.name.eq_ignore_ascii_case(name)).map(|it| it.value)
+        let header = |name: &str| headers_of(invite.as_deref()?).find(|it| it.name.eq_ignore_ascii_case(name));
+        let scope = Scope {
+            method: message.method().token(),
+            is_our_request: message.is_request() == scope.phases.contains(&Phase::Sent),
+            is_failure: message.code().is_some_and(|code| code >= 300),
+            ..scope
+        };
+        let original = Original::new(message);
+        let old = original.draft();
+        let mut new = old.clone();
+        let outcome = rules.apply(&scope, &mut new, &|variable| match variable {
+            Variable::Caller | Variable::Header(_) | Variable::HeaderPart(..) | Variable::SourceIp if is_withheld => {
+                None
             }
-        };
-        let mut headers: Vec<Header<'_>> = headers_of(message).collect();
-        let outcome = rules.apply(phase, &mut headers, variables);
-        outcome.recorded.iter().for_each(|header| record(&mut core.recorded, self.attempt, header));
-        outcome.acted.into_iter().for_each(|acted| self.note(core, acted));
-        outcome.is_changed.then(|| {
-            let start = match message.code() {
-                Some(code) => Builder::status_as(code, message.reason_phrase()),
-                None => Builder::request_as(message.method_text(), message.uri()),
-            };
-            finish(start, headers, message)
-        })
-    }
-
-    /// Maps a failure response, if a rule matches it.
-    fn map(&self, core: &mut Core, response: &Message) -> Option<(u16, Bytes)> {
-        let (new, acted) = self.rules()?.response(Status { code: response.code()?, cause: response.q850() })?;
-        self.note(core, acted);
-        let reason = new.cause.map(|cause| Header { name: "Reason", value: format!("Q.850;cause={cause}").into() });
-        let headers = headers_of(response).filter(|header| header.name != Name::Reason.text()).chain(reason);
-        Some((new.code, finish(Builder::status(new.code), headers, response)))
+            Variable::Caller => Some(Cow::from(&leg.caller)),
+            Variable::Called => Some(Cow::from(&leg.called)),
+            Variable::Account => Some(Cow::from(&leg.account)),
+            Variable::IngressTrunk => Some(Cow::from(&leg.ingress_trunk)),
+            Variable::SourceIp => Some(Cow::from(&leg.source_ip)),
+            Variable::CallId => Some(id.to_string().into()),
+            Variable::Username => username(trunk).map(Cow::from),
+            Variable::Header(name) => Some(header(name)?.value),
+            Variable::HeaderPart(name, part) => part.of_header(&header(name)?.value).map(Cow::from),
+            Variable::UriPart(part) => part.of_uri(invite.as_ref()?.uri()).map(Cow::from),
+            Variable::LocalUser | Variable::RemoteHost => None,
+        });
+        for header in &outcome.recorded {
+            record(&mut core.rules.get_or_insert_default().recorded, leg.attempt, header);
+        }
+        note(core, trunk, leg.attempt, outcome.acted);
+        original.rewritten(&old, new)
     }
 }
 
+fn scope(phases: &[Phase]) -> Scope<'_> {
+    Scope { phases, ..Scope::default() }
+}
+
+/// The rules for the leg of an attempt, or for a caller's leg if that is 0; `None` if there are none.
 fn rules_of(trunk: &Trunk, attempt: u32) -> Option<&Rules> {
-    match attempt {
-        0 => trunk.ingress.as_ref().map(|ingress| &ingress.rules),
-        _ => trunk.egress.as_ref().map(|egress| &egress.rules),
+    let rules = if attempt == 0 { &trunk.ingress.as_ref()?.rules } else { &trunk.egress.as_ref()?.rules };
+    (!rules.is_empty()).then_some(rules)
+}
+
+fn note(core: &mut Core, trunk: &Trunk, attempt: u32, acted: impl IntoIterator<Item = Acted>) {
+    for Acted { rule, what } in acted {
+        core.note(Note::Rule { attempt, trunk: trunk.name.clone(), rule, what });
     }
 }
 
-/// A message's headers under their full names, except those that [`finish`] writes.
-fn headers_of(message: &Message) -> impl Iterator<Item = Header<'_>> {
-    let fields = message.fields().iter().filter(|field| !matches!(field.name, Name::ContentType | Name::ContentLength));
-    fields.filter_map(|field| {
-        let name = match field.name.text() {
-            "" => std::str::from_utf8(message.field_name(field)).ok()?,
-            known => known,
-        };
-        Some(Header { name, value: String::from_utf8_lossy(message.field_value(field)) })
-    })
+/// Maps a failure response, if a rule matches it.
+fn map(core: &mut Core, trunk: &Trunk, attempt: u32, response: &Message) -> Option<(u16, Bytes)> {
+    let (new, acted) = rules_of(trunk, attempt)?.response(Status { code: response.code()?, cause: response.q850() })?;
+    note(core, trunk, attempt, [acted]);
+    let reason = new.cause.map(|cause| Header { name: "Reason", value: format!("Q.850;cause={cause}").into() });
+    let mut builder = Builder::status(new.code);
+    for header in headers_of(response).filter(|header| header.name != Name::Reason.text()).chain(reason) {
+        builder.add_as(header.name, &header.value);
+    }
+    Some((new.code, builder.finish_with(response.get(Name::ContentType).unwrap_or("text/plain"), &response.body())))
 }
 
-/// Completes a message with these headers and the body of `original`. The builder keeps each value on one line.
-fn finish<'m>(mut builder: Builder, headers: impl IntoIterator<Item = Header<'m>>, original: &Message) -> Bytes {
-    headers.into_iter().for_each(|header| builder.add_as(header.name, &header.value));
-    builder.finish_with(original.get(Name::ContentType).unwrap_or("text/plain"), &original.body())
+/// Keeps the rules of a new leg if they apply to the whole call, and drops those of the legs that have ended.
+pub(crate) fn begin_leg(core: &mut Core, caller: &Caller, attempt: Option<&Try>) {
+    let Some(new) = LegRules::of(caller, attempt, WHOLE_CALL) else { return };
+    let mut state = core.rules.take().unwrap_or_default();
+    state.legs.retain(|known| core.uses_call_id(&known.leg.call_id));
+    if state.legs.iter().all(|known| known.leg.call_id != new.leg.call_id) {
+        state.legs.push(Arc::new(new));
+    }
+    core.rules = Some(state);
 }
 
 /// Keeps a header for the CDR. A later line replaces an earlier one of the same name.
@@ -139,31 +217,46 @@ fn record(recorded: &mut Vec<RecordedHeader>, attempt: u32, header: &Header<'_>)
 /// # Errors
 /// Fails if the result is too large. The original INVITE must not be used instead, because it has unwanted headers.
 pub(crate) fn received_invite(core: &mut Core, caller: &Caller, invite: &Message) -> Result<Option<Message>, TooLarge> {
-    let Some(leg) = LegRules::of(caller.source.trunk(), 0) else { return Ok(None) };
-    let Some(bytes) = leg.rewrite(core, caller, invite) else { return Ok(None) };
+    let phases = &[Phase::Invite, Phase::Received];
+    let Some(leg) = LegRules::of(caller, None, phases) else { return Ok(None) };
+    let scope = Scope { keeps_uri: caller.emergency, ..scope(phases) };
+    let Some(bytes) = leg.rewrite(core, invite, scope) else { return Ok(None) };
     Message::parse(bytes).map(|new| Some(new.from_source(caller.flow.remote))).map_err(|_| TooLarge)
+}
+
+/// Begins the leg of a party that joins with Replaces, and returns its INVITE if the rules change it.
+pub(crate) fn received_replacement(
+    core: &mut Core,
+    env: &Env<'_>,
+    source: &Source,
+    invite: &Message,
+    flow: &Flow,
+) -> Option<Message> {
+    rules_of(source.trunk()?, 0)?;
+    begin_leg(core, &Caller::of_invite(env, source.clone(), 0, invite, flow, Arc::default()), None);
+    received(core, invite, flow)
 }
 
 /// Adds the ingress number rules that acted to the trace. They are applied where the numbers are read.
 pub(crate) fn note_received_numbers(core: &mut Core, view: &routing::View, caller: &Caller) {
-    let Some(leg) = LegRules::of(caller.source.trunk(), 0) else { return };
+    let Some((trunk, rules)) = caller.source.trunk().and_then(|it| Some((it, rules_of(it, 0)?))) else { return };
     let called = translate::called_by_rule(view, caller.source.origin(), &caller.called_in);
-    let shown = leg.rules().and_then(|rules| rules.number(Number::Caller, &caller.caller_in));
-    called.into_iter().chain(shown).for_each(|(_, acted)| leg.note(core, acted));
+    let shown = rules.number(Number::Caller, &caller.caller_in);
+    note(core, trunk, 0, called.into_iter().chain(shown).map(|(_, acted)| acted));
 }
 
-/// Applies the egress header rules to an attempt's finished INVITE.
+/// Applies the egress rules to an attempt's finished INVITE.
 ///
 /// # Errors
 /// Fails the attempt if the INVITE is too large to be checked.
 pub(crate) fn sent_invite(core: &mut Core, caller: &Caller, attempt: &mut Try, bytes: Bytes) -> Result<Bytes, Failure> {
-    let Some(leg) = LegRules::of_callee(attempt) else { return Ok(bytes) };
-    std::mem::take(&mut attempt.renumbered).into_iter().for_each(|acted| leg.note(core, acted));
-    if !leg.has_header_rules(Phase::Invite) {
-        return Ok(bytes);
-    }
+    let Some(trunk) = attempt.plan.target.trunk().filter(|it| rules_of(it, 1).is_some()) else { return Ok(bytes) };
+    note(core, trunk, attempt.number.max(1), std::mem::take(&mut attempt.renumbered));
+    begin_leg(core, caller, Some(attempt));
+    let phases = &[Phase::Invite, Phase::Sent];
+    let Some(leg) = LegRules::of(caller, Some(attempt), phases) else { return Ok(bytes) };
     let invite = Message::parse(bytes.clone()).map_err(|_| Failure::Response { code: 513, q850: None })?;
-    Ok(leg.rewrite(core, caller, &invite).unwrap_or(bytes))
+    Ok(leg.rewrite(core, &invite, scope(phases)).unwrap_or(bytes))
 }
 
 /// A number as an attempt's trunk gets it, with the rule that rewrote it.
@@ -174,32 +267,64 @@ pub(crate) fn sent_number<'n>(attempt: &Try, which: Number, number: Cow<'n, str>
     }
 }
 
-/// Applies the egress header rules to a response from the callee; `None` if it is unchanged.
+/// Applies the egress rules to a response to an attempt's INVITE; `None` if it is unchanged.
 pub(crate) fn received_response(core: &mut Core, attempt: &Try, response: &Message) -> Option<Message> {
-    let leg = LegRules::of_callee(attempt).filter(|_| response.code() != Some(100))?;
-    let caller = core.caller.take()?;
-    let bytes = leg.rewrite(core, &caller, response);
-    core.caller = Some(caller);
-    Message::parse(bytes?).ok()
+    let phases = &[Phase::Responses, Phase::Received];
+    let leg = LegRules::of(core.caller.as_ref()?, Some(attempt), phases)?;
+    Message::parse(leg.rewrite(core, response, scope(phases))?).ok()
 }
 
 /// Maps the callee's failure response by the egress rules; `None` if no rule matches.
 pub(crate) fn received_failure(core: &mut Core, attempt: &Try, response: &Message) -> Option<Message> {
-    Message::parse(LegRules::of_callee(attempt)?.map(core, response)?.1).ok()
+    Message::parse(map(core, attempt.plan.target.trunk()?, attempt.number.max(1), response)?.1).ok()
 }
 
-/// Applies the ingress rules to a response of transaction `server`, if that is the caller's INVITE.
+/// Applies the rules to a response of transaction `server`.
 pub(crate) fn sent_response(core: &mut Core, server: u32, code: u16, bytes: Bytes) -> (u16, Bytes) {
-    let is_setup = code > 100 && core.caller.as_ref().is_some_and(|caller| caller.server == server);
-    let leg = if is_setup { LegRules::of_caller(core) } else { None };
-    let Some(leg) = leg.filter(|leg| code >= 400 || leg.has_header_rules(Phase::Responses)) else {
+    let Some(caller) = core.caller.as_deref().filter(|caller| caller.server == server) else {
+        return (code, sent_within(core, &bytes, server).unwrap_or(bytes));
+    };
+    let Some(trunk) = caller.source.trunk().filter(|trunk| code > 100 && rules_of(trunk, 0).is_some()).cloned() else {
         return (code, bytes);
     };
+    let phases = &[Phase::Responses, Phase::Sent];
+    let leg = LegRules::of(caller, None, phases);
     let parsed = |bytes: &Bytes| Message::parse(bytes.clone()).ok();
-    let (code, bytes) = parsed(&bytes).and_then(|response| leg.map(core, &response)).unwrap_or((code, bytes));
-    let caller = core.caller.take();
-    let rewritten =
-        caller.as_deref().zip(parsed(&bytes)).and_then(|(caller, response)| leg.rewrite(core, caller, &response));
-    core.caller = caller;
+    let failure = if code >= 400 { parsed(&bytes) } else { None };
+    let (code, bytes) = failure.and_then(|response| map(core, &trunk, 0, &response)).unwrap_or((code, bytes));
+    let rewritten = leg.and_then(|leg| {
+        let response = parsed(&bytes)?;
+        let offer = core.invite.as_ref().and_then(|invite| invite.sdp());
+        let negotiated = core.negotiated_with(&response).or(offer).unwrap_or_default();
+        leg.rewrite(core, &response, Scope { negotiated: &negotiated, ..scope(phases) })
+    });
     (code, rewritten.unwrap_or(bytes))
+}
+
+/// Applies the rules to a request of ours other than an attempt's INVITE.
+pub(crate) fn sent(core: &mut Core, bytes: Bytes) -> Bytes {
+    sent_within(core, &bytes, 0).unwrap_or(bytes)
+}
+
+/// Applies the rules to a response of transaction `server`, or to a request if that is 0. `None` if the message is to be
+/// sent as it is, which includes one that would exceed the limits: the dialog must go on.
+fn sent_within(core: &mut Core, bytes: &Bytes, server: u32) -> Option<Bytes> {
+    core.leg_rules().first()?;
+    let message = Message::parse(bytes.clone()).ok()?;
+    let leg = core.rules_for(&message)?;
+    let request = core.tx.server(server).and_then(|server| server.request.as_deref());
+    // After a takeover, the transaction of a repeated 2xx holds that response in place of its request.
+    let is_repeated = request.is_some_and(|request| !request.is_request());
+    let offer = request.filter(|_| !is_repeated).and_then(Message::sdp);
+    let negotiated = offer.or_else(|| core.negotiated_with(&message)).unwrap_or_default();
+    let scope = Scope { is_repeated, negotiated: &negotiated, ..scope(&[Phase::Sent]) };
+    leg.rewrite(core, &message, scope).filter(|new| Message::parse(new.clone()).is_ok())
+}
+
+/// Applies the rules to a message that is not part of call setup; `None` if it is unchanged.
+pub(crate) fn received(core: &mut Core, message: &Message, flow: &Flow) -> Option<Message> {
+    let leg = core.rules_for(message)?;
+    let negotiated = core.negotiated_with(message).unwrap_or_default();
+    let bytes = leg.rewrite(core, message, Scope { negotiated: &negotiated, ..scope(&[Phase::Received]) })?;
+    Some(Message::parse(bytes).ok()?.from_source(flow.remote))
 }

@@ -9,7 +9,7 @@ use crate::core::event::{Event, Incoming};
 use crate::core::leg::Leg;
 use crate::core::pending::Replacement;
 use crate::core::transactions::Purpose;
-use crate::core::{Core, response_flow};
+use crate::core::{Core, response_flow, trunk_rules};
 use crate::dialog::glare;
 use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::id::CallId;
@@ -71,7 +71,9 @@ fn screen(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow) -
         core.held = None;
         core.refuse(env, former.server, 487);
     }
-    let request = admit(core, env, (side, source), message.clone(), flow).ok_or(400_u16)?;
+    let rewritten = source.as_ref().and_then(|it| trunk_rules::received_replacement(core, env, it, message, flow));
+    let message = rewritten.map_or_else(|| Arc::clone(message), Arc::new);
+    let request = admit(core, env, (side, source), message, flow).ok_or(400_u16)?;
     if !waits {
         return Ok(Some(Event::Request(request)));
     }

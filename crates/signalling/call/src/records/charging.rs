@@ -304,7 +304,7 @@ pub(crate) fn row(
     let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_string();
     let egress_user = callee.user.as_deref().unwrap_or_default().to_owned();
     let headers =
-        core.recorded.iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
+        core.recorded().iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
     let [unrated_sell_destination, unrated_buy_destination] = callee.unrated.map(|name| name.as_str().to_owned());
     let findings = caller.findings.as_deref();
     let findings = findings.and_then(|own| own.of_transfer(callee.attempt).or(callee.payer.is_none().then_some(own)));

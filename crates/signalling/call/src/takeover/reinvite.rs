@@ -7,7 +7,7 @@
 use crate::context::Env;
 use crate::core::event::Loss;
 use crate::core::transactions::Purpose;
-use crate::core::{Core, Request};
+use crate::core::{Core, Request, trunk_rules};
 use crate::dialog::{abandoned_invite, glare};
 use crate::effect::{Effect, Event as Count, MediaSide, Moved};
 use bytes::Bytes;
@@ -150,7 +150,7 @@ impl TakeoverReinvite {
         let Some(leg) = core.paths.first().map(|path| path.leg(self.side)) else { return };
         let flow = leg.flow;
         let ack = leg.dialog.ack(*invite, core.via(env, &flow, number), env.settings.max_forwards);
-        let ack = ack.finish_with("application/sdp", body);
+        let ack = trunk_rules::sent(core, ack.finish_with("application/sdp", body));
         core.send(Outline::request(Method::Ack, &ack), ack, flow, 0);
     }
 

@@ -45,7 +45,8 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     let caller = core.caller.as_ref()?;
     let stays = core.paths.first()?.leg(by.other());
     let hidden = (stays.attempt == 0 || stays.is_local()) && caller.hidden;
-    let shown = number_of(core, env, by.other())?;
+    // A trunk rule may have left no number in To.
+    let shown = number_of(core, env, by.other()).unwrap_or_default();
     let party = core.party(by.other());
     let notation = party.as_ref().map(|party| numbers::notation(env, party)).unwrap_or_default();
     let presented = Presented { from: &shown, asserted: None, privacy: hidden, notation };

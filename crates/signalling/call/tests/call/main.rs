@@ -32,6 +32,7 @@ mod lookups;
 mod memory;
 mod menu_media;
 mod menus;
+mod message_rules;
 mod numbers;
 mod offers;
 mod own;
