@@ -322,6 +322,12 @@ impl Call {
         if event.is_none() && is_ready {
             core.check_ports(env);
         }
+        if event.is_none()
+            && is_ready
+            && self.state.answered_mut().is_some_and(|call| call.end_inbound_charge(core, env))
+        {
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+        }
         if event.is_some() || !is_ready || core.transfer.is_none() {
             return event;
         }

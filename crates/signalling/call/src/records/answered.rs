@@ -55,13 +55,7 @@ impl Connected {
             // If we called the remaining party, its row stays open, because its carrier keeps charging.
             call.other = former.callee_of(side.other()).cloned().map(Box::new);
             (call.side, call.answered, call.until) = (side, former.answered, former.until);
-            // An inbound call is over when its caller leaves a bridge of only the customer's own parties.
-            let is_internal = |row: &Callee| core.media.members().iter().all(|it| it.account == *row.account);
-            let has_left = *call.callee.trunk == *schema::Trunk::BRIDGE;
-            if let Some(row) = call.other.take_if(|row| has_left && is_inbound_sale(row) && is_internal(row)) {
-                core.close_row(env, &row, &Ending::new(200, 16, EndedBy::Caller, "bye"));
-                core.count_end(env, &core.paths[0].leg(side.other()).clone(), side.other(), former);
-            }
+            call.end_inbound_charge(core, env);
         }
         if let Some((lrn, caller)) = attempt.lrn().zip(core.caller.as_mut()) {
             *call.callee.payer.as_mut().map_or(&mut caller.lrn, |payer| &mut payer.lrn) = lrn.to_string().into();
@@ -74,6 +68,20 @@ impl Connected {
         call.open_rows(core, env);
         core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
         call
+    }
+
+    /// Closes the row of an inbound call whose caller has left a bridge, once only the customer's own parties remain.
+    /// Returns whether it did.
+    pub(crate) fn end_inbound_charge(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
+        let is_internal = |row: &Callee| core.media.members().iter().all(|it| it.account == *row.account);
+        let is_over =
+            |row: &&Callee| *self.callee.trunk == *schema::Trunk::BRIDGE && is_inbound_sale(row) && is_internal(row);
+        let Some(row) = self.other.as_deref().filter(is_over) else { return false };
+        let stays = self.side.other();
+        core.close_row(env, row, &Ending::new(200, 16, EndedBy::Caller, "bye"));
+        core.count_end(env, &core.paths[0].leg(stays).clone(), stays, self);
+        self.other = None;
+        true
     }
 
     /// Opens the call's CDR rows on this node.

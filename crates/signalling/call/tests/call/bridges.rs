@@ -369,3 +369,24 @@ fn inbound_charge_ends_when_the_outside_caller_leaves() {
     let charged = world.node.rows.iter().filter(|row| row.deal.is_some());
     assert!((1..5).contains(&charged.map(|row| row.duration_ms / 1000).sum::<u64>()), "{:?}", world.node.rows);
 }
+
+#[test]
+fn inbound_charge_ends_when_the_callers_colleague_has_left_too() {
+    let tables = TABLES.replace("to = 'menu:main'", "to = 'trunk:t4'").replace("'49', rate", "'44', rate");
+    let mut world = calling_with(&tables.replace("sell_deck", "inbound_deck"), "0", [""; 4], Script::default());
+    let (address, script) = ("192.0.2.2:5062".parse().expect("an address"), world.agents[BOB].script.clone());
+    world.agents[ALICE] = Agent::new(address, world.node.address, script);
+    world.agents[ALICE].name = "colleague".into();
+    world.act(BOB, |bob, now| bob.call(now, MENU));
+    world.run_for(SECOND * 2);
+    assert_eq!([join(&mut world, CAROL, DAVE), join(&mut world, ALICE, BOB)], [200; 2]);
+    for party in [BOB, ALICE] {
+        hang_up(&mut world, party);
+        world.run_for(SECOND * 20);
+    }
+    take_over(&mut world);
+    assert_eq!(talking(&world), [CAROL, DAVE], "{}", world.trace());
+    end(&mut world);
+    let charged = world.node.rows.iter().filter(|row| row.deal.is_some());
+    assert!((22..28).contains(&charged.map(|row| row.duration_ms / 1000).sum::<u64>()), "{:?}", world.node.rows);
+}
