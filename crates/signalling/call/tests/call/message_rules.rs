@@ -89,14 +89,28 @@ fn a_dialog_keeps_the_addresses_that_rules_gave_its_invite() {
 }
 
 #[test]
-fn an_ingress_rule_routes_by_another_header_except_in_an_emergency() {
+fn a_number_that_a_rule_puts_into_the_request_uri_counts_as_dialled() {
     let rule = "rules = [{ action = 'set', header = 'Request-URI', part = 'user', value = '${part:X-Did/user}' }]";
-    let toml = transfers_toml("").replace("[trunk.ingress]", &format!("[trunk.ingress]\n{rule}"))
-        + "[[screen]]\nname = 's'\nemergency = [{ number = '112', trunks = ['two'] }]";
-    for (dialled, called) in [("pbx", "sip:+442071230555@"), ("112", "sip:112@")] {
-        let caller = Script { headers: vec![("X-Did", "<tel:+442071230555>".into())], ..Script::default() };
-        assert!(invite(&talking(view(&toml), dialled, caller)).uri().starts_with(called), "{dialled}");
+    let toml = transfers_toml("").replace("[trunk.ingress]", &format!("[trunk.ingress]\nsell_deck = 'sell'\n{rule}"))
+        + "[[screen]]\nname = 's'\nblock_called = ['4490', '11']\nemergency = [{ number = '112', trunks = ['two'] }]\n\
+           [[deck]]\nname = 'sell'\ncurrency = 'EUR'\nrate = [{ prefix = '44', rate = '1' }, { prefix = '447', rate = '5' }]";
+    let outcome = |dialled: &str, by_rule: Option<&str>| {
+        let headers = Vec::from_iter(by_rule.map(|number| ("X-Did", format!("<tel:{number}>"))));
+        let caller = Script { headers, ..Script::hanging_up(5_000) };
+        let mut world = World::new(3, Faults::default(), caller, vec![Script::default()]);
+        world.node.view = view(&toml);
+        world.call(dialled);
+        world.run_for(SECOND * 60);
+        world.node.rows
+    };
+    for (number, code, is_charged) in [("+447700900123", 200, true), ("+449012345678", 403, false), ("112", 200, false)]
+    {
+        let rows = outcome(NUMBER, Some(number));
+        assert_eq!(rows, outcome(number, None));
+        let has_charge = rows[0].bill().sell_amount.is_some_and(|amount| !amount.is_zero());
+        assert_eq!((rows[0].sip_code, has_charge), (code, is_charged), "{number}");
     }
+    assert_eq!(outcome("112", Some("+447700900123")), outcome("112", None), "an emergency call is not diverted");
 }
 
 #[test]
