@@ -294,6 +294,36 @@ fn one_valid_signature_over_from_with_a_fresh_date_passes_in_france() {
 }
 
 #[test]
+fn callee_finds_the_signature_of_a_withheld_caller_in_no_cdr_or_trace() {
+    if !has(Tool::Secsipidx) {
+        return;
+    }
+    let lab = Lab::shared();
+    let provider = Provider::new(&lab);
+    let france = Exchange::start(&lab, example(2), true);
+    let (caller, did) = ("33639980001", "33199001234");
+    let identity = provider.sign("peer", &provider.repository.url("peer"), caller, did, " -orig-id withheld");
+    let headers = format!("Privacy: id\r\nIdentity: {identity}\r\n");
+    assert!(france.call_with(&france.carrier, (caller, did), &headers, BUSY).identities().is_empty());
+
+    let row = &france.search("--call-id", "withheld")[0];
+    let (id, payload) = (row["call_id"].as_str().expect("an ID"), identity.split('.').nth(1).expect("three parts"));
+    let created = france.node.json(&["tokens", "create", "dupont", "--role", "customer", "--account", "dupont"]);
+    let bearer = format!("Bearer {}", created["token"].as_str().expect("a token"));
+    for path in ["cdrs".into(), "cdrs/search".into(), format!("calls/{id}?messages=true"), format!("calls/{id}/pcap")] {
+        let get = |is_customer: bool| {
+            let request = ureq::get(format!("{}/api/v1/{path}", france.node.url()));
+            let request = if is_customer { request.header("Authorization", &bearer) } else { request };
+            let body = request.call().and_then(|mut response| response.body_mut().read_to_vec());
+            String::from_utf8_lossy(&body.unwrap_or_default()).into_owned()
+        };
+        wait_until(&format!("the operator finds it in {path}"), SOON, || get(false).contains(payload));
+        let seen = get(true);
+        assert!(seen.contains(did) && !seen.contains(payload) && !seen.contains(caller), "{path}: {seen}");
+    }
+}
+
+#[test]
 fn blocked_caller_gets_603_with_redress_and_a_carriers_603_is_not_routed_around() {
     let lab = Lab::shared();
     let second = "[[trunk]]\nname = 'second'\negress = { gateways = ['192.0.2.10:5060'] }\n";

@@ -151,7 +151,10 @@ fn postgres_user_that_may_not_add_the_newest_columns_writes_without_them() {
     let server = Postgres::new(&lab);
     let run = |statement: &str| server.psql(statement).expect(statement);
     assert_eq!(server.config().open().expect("valid").write(&rows(0..1)), Ok(Vec::new()));
-    run("ALTER TABLE cdr DROP sell_deck, DROP buy_deck, DROP sell_terms, DROP buy_terms");
+    // The owner of an older release's table adds the column itself.
+    run("ALTER TABLE cdr DROP identity");
+    assert_eq!(server.config().open().expect("valid").write(&rows(0..1)), Ok(Vec::new()));
+    run("ALTER TABLE cdr DROP identity, DROP sell_deck, DROP buy_deck, DROP sell_terms, DROP buy_terms");
     run("CREATE USER writer PASSWORD 'p@ss'; GRANT SELECT, INSERT, UPDATE ON cdr, cdr_totals, cdr_progress TO writer");
     let limited = SinkConfig { url: server.config().url.replace("tandem:", "writer:"), ..server.config() };
     let mut sink = limited.open().expect("valid");

@@ -158,6 +158,7 @@ fn customer_sees_only_its_own_side_of_a_call_that_is_not_charged_to_it() {
             ("final", is_final),
             ("ingress_account", "acme"),
             ("caller_in", "withheld"),
+            ("identity", "signature"),
             ("called_in", "dialled"),
             ("egress_account", "callee"),
             ("egress_trunk", "trunk"),
@@ -174,6 +175,11 @@ fn customer_sees_only_its_own_side_of_a_call_that_is_not_charged_to_it() {
     };
     assert_eq!(seen("acme", "true").as_deref(), Some("dialled withheld acme"));
     assert_eq!(seen("callee", "false").as_deref(), Some("+sent"));
+    assert!(seen("forwarder", "true").is_some_and(|values| !values.contains("signature")));
+    let [payer, carrier] = ["forwarder", "callee"].map(|account| Some(account.into()));
+    for filter in [read::Filter { payer, ..Default::default() }, read::Filter { carrier, ..Default::default() }] {
+        assert!(!export::columns(&filter).contains(&"identity"));
+    }
     assert_eq!((seen("acme", "false"), seen("rival", "true")), (None, None));
 }
 

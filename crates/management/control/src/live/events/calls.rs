@@ -112,7 +112,13 @@ mod tests {
             &[("other_charges", &*charges)],
             &[("payer", "acme"), ("ingress_account", "acme"), ("caller_in", "anonymous"), ("emergency", "call")],
         ] {
-            let common = [("caller_in", secret), ("caller_out", secret), ("attempt", "2"), ("final", "true")];
+            let common = [
+                ("caller_in", secret),
+                ("caller_out", secret),
+                ("identity", secret),
+                ("attempt", "2"),
+                ("final", "true"),
+            ];
             let row: Columns = common.iter().chain(leg).map(|&(name, value)| (name.into(), value.into())).collect();
             let views = Value::from_iter(implied(&row, Stage::Written).iter().map(|it| json!(it)["views"].take()));
             assert!(views.to_string().contains("acme") && !views.to_string().contains(secret), "{views}");
