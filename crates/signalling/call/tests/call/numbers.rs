@@ -1,6 +1,7 @@
 //! National numbering: network codes and porting prefixes, presentation numbers, unavailable caller IDs and DID blocks.
 
 use crate::payers::charged;
+use routing::Refusal;
 use sip::{Message, Name};
 use std::time::Duration;
 use testkit::tables::view;
@@ -134,6 +135,10 @@ fn received_porting_prefix_is_removed_and_routes_the_call_if_the_peer_is_trusted
         let world = call(world(&format!("trust_rn = {is_trusted}\n{numbering}"), ""), dialled);
         assert_eq!(called(&world, callee), sent);
     }
+    let local = "numbering = { country = 'AT', area_code = '1', porting_prefixes = ['86xx'] }";
+    for dialled in ["86123456", "+438622186123456"] {
+        assert_eq!(called(&call(world(local, ""), dialled), ALPHA), "+43186123456");
+    }
     let denying = "ingress.deny = ['49900']\nnumbering = { country = 'DE', porting_prefixes = ['Dxxx'] }";
     assert_eq!(call(world(denying, ""), "+49D12309001234567").agents[0].seen.finals, [403]);
 }
@@ -188,4 +193,22 @@ fn forwarding_into_and_out_of_a_block_names_the_extension() {
     assert_eq!([called(&world, OFFICE), called(&world, BRAVO)], ["+4930123477", "+493012340"]);
     let forwarders: Vec<_> = invite(&world, BRAVO).values(Name::Diversion).map(Some).map(user).collect();
     assert_eq!(forwarders, ["+4930123477", "+4940555555"]);
+}
+
+#[test]
+fn extension_has_the_inbound_charge_the_suspension_and_the_loop_check_of_its_block() {
+    let to_block = |account: &str, to: &str| {
+        let account = format!("account = [{{ name = 'firm', currency = 'EUR', {account} }}, ");
+        let block = format!("number = [{{ number = '+49891234', open_length = true, account = 'firm', to = '{to}' }},");
+        let mut world = world("", "");
+        world.node.view = view(&TABLES.replace("account = [", &account).replace("number = [", &block));
+        call(world, "+4989123456")
+    };
+    assert_eq!(charged(&to_block("inbound_deck = 'sell'", "trunk:bravo")), "firm 0.01, acme 0.01");
+    for (account, to, refusal) in [
+        ("suspended = true", "trunk:bravo", Refusal::CalleeSuspended),
+        ("plan = 'out'", "number:+498912340", Refusal::Loop),
+    ] {
+        assert_eq!(to_block(account, to).agents[0].seen.finals, [refusal.sip_code()]);
+    }
 }

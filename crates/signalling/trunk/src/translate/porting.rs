@@ -2,6 +2,7 @@
 
 use super::dialled;
 use routing::{Origin, View};
+use schema::country::has_usual_length;
 use schema::{E164, Notation, Ported, PortingPrefix};
 
 /// Splits a number without separators and tech prefix, if it has one of the origin's `porting_prefixes`.
@@ -13,6 +14,11 @@ pub(super) fn split(view: &View, origin: Origin<'_>, notation: &Notation, text: 
         Some(international) => [international.strip_prefix(country.code()), None, None],
         None => [text.strip_prefix(country.code()), text.strip_prefix(country.trunk_prefix()), Some(text)],
     };
+    // A valid local or foreign number may begin with the same digits as a code.
+    let is_valid = |number: &String| number.parse().is_ok_and(has_usual_length);
+    let ordinary = dialled::read(text, notation).ok().map(|read| read.number).filter(is_valid);
+    let nationals =
+        ordinary.as_ref().map_or(nationals, |number| [number[1..].strip_prefix(country.code()), None, None]);
     let read = |national: &str, pattern: &PortingPrefix| {
         let (lrn, rest) = pattern.split(national)?;
         // This also removes the trunk prefix that some countries leave after the code.
