@@ -188,7 +188,7 @@ impl Change {
                 .review
                 .lines(with_new_fields(preview.lines, &preview.rows))
                 .warnings([preview.losses, warnings].concat()),
-            Some(_) => self.review.lines(customer_diff(cx, &self.edits)),
+            Some(_) => self.review.lines(customer_diff(cx, &self.edits)).warnings(warnings),
         };
         let by = review.confirm(cx)?;
         let revision = submit(false, by).await?.revision;

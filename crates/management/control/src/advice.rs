@@ -14,7 +14,7 @@ use routing::plan::{Affected, Warning, repriced};
 use routing::{Touched, View};
 use schema::resource::{Audience, Edits, Permits};
 use schema::tables::Term;
-use schema::{Account, Document, Kind, Name, Row, RowDiff, RowKey, Scope, Tables, Trunk};
+use schema::{Account, Destination, Document, Kind, Name, Row, RowDiff, RowKey, Scope, Tables, Trunk};
 use sell_decks::Decimal;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,36 +59,34 @@ impl Advice {
         Ok(Self { notes: document.not_in_force(), losses, after: Some(Arc::clone(difference.view())), ..advice })
     }
 
-    /// The advice on edits that are not yet made. It is empty if they are invalid, which the leader reports, and for a
-    /// customer, who must not learn of costs or other accounts.
+    /// The advice on edits that are not yet made. It is empty if they are invalid, which the leader reports.
     pub async fn on_edits(handle: &Handle, edits: &Edits) -> Self {
-        if matches!(edits.audience, Audience::Customer(_)) {
-            return Self::default();
-        }
-        let edits = edits.clone();
-        Self::on_result(handle, move |_, view| Some(edits.apply(view.tables()).ok()?.after)).await
+        let (edits, audience) = (edits.clone(), edits.audience.clone());
+        Self::on_result(handle, audience, move |_, view| Some(edits.apply(view.tables()).ok()?.after)).await
     }
 
     /// The advice on a rollback to `revision`, or with `only` on undoing it alone. It is empty if that is impossible.
     pub async fn on_rollback(handle: &Handle, revision: u64, only: bool) -> Self {
-        Self::on_result(handle, move |handle, view| handle.reverted(view, revision, only).ok()).await
+        Self::on_result(handle, Audience::Provider, move |handle, view| handle.reverted(view, revision, only).ok())
+            .await
     }
 
     async fn on_result(
         handle: &Handle,
+        audience: Audience,
         result: impl FnOnce(&Handle, &View) -> Option<Tables> + Send + 'static,
     ) -> Self {
         let handle = handle.clone();
         let job = move || {
             let (_low, view) = (LowPriority::begin(), handle.view());
             let Some(after) = result(&handle, &view) else { return Self::default() };
-            Difference::between(&view, &after).advice(&handle, None, None)
+            Difference::between(&view, &after).advice_for(&handle, &audience)
         };
         supervise::blocking(job).await
     }
 }
 
-/// Submits edits, and returns the leader's reply with the warnings. A customer gets none, and nor does a repetition.
+/// Submits edits, and returns the leader's reply with the warnings. A repetition gets none.
 ///
 /// # Errors
 /// As [`Handle::edit`].
@@ -99,7 +97,7 @@ pub async fn edit(
 ) -> Result<(EditReply, Vec<String>), raft_store::Error> {
     let (before, edits, dry_run) = (handle.view(), request.edits.clone(), request.dry_run);
     let reply = handle.edit(request, key).await?;
-    if reply.is_replayed || reply.lines.is_empty() || matches!(edits.audience, Audience::Customer(_)) {
+    if reply.is_replayed || reply.lines.is_empty() {
         return Ok((reply, Vec::new()));
     }
     let (latest, handle) = (handle.view(), handle.clone());
@@ -113,7 +111,7 @@ pub async fn edit(
             Some(edited) => Difference::between(&before, &edited.after),
             None => Difference { view: Arc::clone(&latest).into(), ..Difference::between(&before, latest.tables()) },
         };
-        difference.advice(&handle, None, None).warnings
+        difference.advice_for(&handle, &edits.audience).warnings
     };
     Ok((reply, supervise::blocking(job).await))
 }
@@ -197,6 +195,27 @@ impl<'v> Difference<'v> {
             warnings.extend(revoked_tokens(handle, after));
         }
         Advice { warnings, losses: money.losses, ambiguous, ..Advice::default() }
+    }
+
+    /// A customer must not learn of costs or other accounts, so it is warned only about its own forwarding. Blocks.
+    fn advice_for(&self, handle: &Handle, audience: &Audience) -> Advice {
+        let Audience::Customer(account) = audience else { return self.advice(handle, None, None) };
+        let mut warnings = Vec::new();
+        for row in self.rows.rows().filter(|row| row.account() == Some(account)) {
+            let Row::Number(did) = row else { continue };
+            for (_, to) in did.destinations() {
+                if let Destination::Number(number) = to
+                    && self.view().forbids_forwarding(did, to, api::now())
+                {
+                    let did = did.number;
+                    warnings.push(format!(
+                        "calls that {did} forwards to {number} will fail: it is blocked or has no price"
+                    ));
+                }
+            }
+        }
+        warnings.dedup();
+        Advice { warnings, ..Advice::default() }
     }
 
     /// The account of a trunk or user, if that gives it a further plan or deck to call by.

@@ -424,10 +424,13 @@ fn customer_gets_no_warnings_about_the_providers_business() {
         let reply = send(server, "PATCH numbers/+4402071230009", json!({ "ring_seconds": seconds })).is(200);
         reply.header("x-tandem-warning").to_owned()
     };
+    send(&server, "POST screens", json!({ "name": "premium", "block_called": ["1900"] })).is(201);
     assert!(warning(&server, 20).contains("too long for its country"));
     let created = send(&server, "POST tokens", json!({ "name": "portal-a", "role": "customer", "account": "a" }));
     server.token = Some(created.is(201).body["token"].as_str().unwrap().to_owned().leak());
     assert_eq!(warning(&server, 30), "");
+    let forwarded = send(&server, "PATCH numbers/+4402071230009", json!({ "on_busy": "number:+19005550100" })).is(200);
+    assert!(forwarded.header("x-tandem-warning").contains("forwards to +19005550100 will fail"));
 }
 
 #[test]
