@@ -29,9 +29,7 @@ pub(super) fn read(
     let (list, preview) = reader.finish_with_preview();
     let list = list.map(|list| if weigher.withheld.has("destination") { list.without_names() } else { list });
     // The upload may have taken a while, and calls were priced with the old rates meanwhile.
-    // The odd millisecond tells this date from one that the sheet gives; see `Tables::addressed`.
-    // It is rounded down, or else a preview in the same millisecond would still see the old rates.
-    let list = list.map(|list| list.at(Wall((supervise::now().wall.0 - 1) | 1), weigher.kept_since));
+    let list = list.map(|list| list.at(start_of_undated(supervise::now().wall), weigher.kept_since));
     // The deck's other rates are deleted without being listed.
     let staged = |list: RateList| Rows::Rates(list.into(), None);
     let (rows, mut answer, refusal) = match weigher.weigh(list, staged, true) {
@@ -55,6 +53,12 @@ pub(super) fn read(
         (rows, None) => rows,
     };
     Ok((rows, answer))
+}
+
+/// When rates without a date begin. The odd millisecond tells this date from one that the sheet gives; see
+/// `Tables::addressed`. It is rounded down, or else a preview in the same millisecond would still see the old rates.
+const fn start_of_undated(now: Wall) -> Wall {
+    Wall((now.0 - 1) | 1)
 }
 
 /// The deck's row with this profile; `None` if the row stays as it is.
@@ -100,4 +104,14 @@ fn shown(preview: Preview, refusal: Option<Problem>) -> ImportPreview {
     let column = |(header, field): (String, Option<&str>)| ImportColumn { header, field: field.map(str::to_owned) };
     let columns = columns.into_iter().map(column).collect();
     ImportPreview { columns, rows, fields: fields.into_iter().map(str::to_owned).collect(), questions }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undated_rates_are_in_effect_for_a_preview_in_the_same_millisecond() {
+        assert_eq!([1000, 1001, 1002].map(|now| start_of_undated(Wall(now)).0), [999, 1001, 1001]);
+    }
 }
