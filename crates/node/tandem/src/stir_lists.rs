@@ -11,7 +11,7 @@ use primitives::clock::Wall;
 use std::sync::Arc;
 use std::time::Duration;
 use stir::{List, ListKind, Trust};
-use supervise::{Service, State};
+use supervise::Service;
 
 /// The delays while a download fails or a list is overdue.
 const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
@@ -68,24 +68,21 @@ impl Lists {
 
     /// The service that downloads the lists; `None` if all are files.
     pub(crate) fn service(self: Arc<Self>) -> Option<Service> {
-        (!self.sources.is_empty()).then(|| Service::new("stir_lists", self, Self::run))
-    }
-
-    async fn run(state: State<Arc<Self>>) {
-        let interval = Duration::from_secs(state.settings.refresh_seconds.into());
+        if self.sources.is_empty() {
+            return None;
+        }
+        let interval = Duration::from_secs(self.settings.refresh_seconds.into());
         let mut retry = RETRY.with_jitter(supervise::now().wall.0);
-        loop {
-            let lists = Arc::clone(&*state);
-            let due = supervise::blocking(move || lists.refresh()).await;
-            let delay = match due.0.checked_sub(supervise::now().wall.0) {
+        Some(Service::repeating("stir_lists", move || {
+            let delay = match self.refresh().0.checked_sub(supervise::now().wall.0) {
                 Some(left_ms) => {
                     retry.reset();
                     Duration::from_millis(left_ms)
                 }
                 None => retry.next_delay(),
             };
-            tokio::time::sleep(delay.min(interval)).await;
-        }
+            delay.min(interval)
+        }))
     }
 
     /// Downloads every list, and returns when the first is due again. That is in the past after a failure.

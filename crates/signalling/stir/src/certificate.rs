@@ -41,7 +41,8 @@ pub(crate) struct Certificate {
     pub(crate) path_length: Option<u32>,
     /// Everything, if the certificate does not restrict it.
     pub(crate) usage: KeyUsage,
-    pub(crate) has_provider_code: bool,
+    /// The service provider codes of its TNAuthList in DER; `None` without that extension.
+    pub(crate) provider_codes: Option<Vec<Vec<u8>>>,
     pub(crate) has_unsupported_extension: bool,
 }
 
@@ -88,9 +89,15 @@ impl Certificate {
             is_ca: constraints.map(|constraints| constraints.ca),
             path_length: constraints.and_then(|constraints| constraints.path_len_constraint),
             usage: parsed.key_usage().ok()?.map_or(KeyUsage { flags: u16::MAX }, |extension| *extension.value),
-            has_provider_code: has_provider_code(&parsed),
+            provider_codes: provider_codes(&parsed),
             has_unsupported_extension: !parsed.extensions().iter().all(is_supported),
         })
+    }
+
+    /// Whether its holder may sign for any number. A certificate for single numbers is a delegate certificate, and may
+    /// not sign a SHAKEN PASSporT.
+    pub(crate) fn has_provider_code(&self) -> bool {
+        self.provider_codes.as_ref().is_some_and(|codes| !codes.is_empty())
     }
 
     pub(crate) fn is_among(&self, others: &[Arc<Self>]) -> bool {
@@ -136,10 +143,15 @@ fn is_supported(extension: &X509Extension<'_>) -> bool {
         )
 }
 
-/// Whether the TNAuthList begins with a service provider code, which entitles its holder to sign for any number. A
-/// certificate for single numbers is a delegate certificate, and may not sign a SHAKEN PASSporT.
-fn has_provider_code(certificate: &X509Certificate<'_>) -> bool {
-    let list = certificate.extensions().iter().find(|extension| extension.oid == TN_AUTH_LIST);
-    let entry = list.and_then(|list| Any::from_der(Any::from_der(list.value).ok()?.1.data).ok());
-    entry.is_some_and(|(_, entry)| entry.class() == Class::ContextSpecific && entry.tag() == Tag(0))
+fn provider_codes(certificate: &X509Certificate<'_>) -> Option<Vec<Vec<u8>>> {
+    let list = certificate.extensions().iter().find(|extension| extension.oid == TN_AUTH_LIST)?;
+    let mut entries = Any::from_der(list.value).map(|(_, list)| list.data).unwrap_or_default();
+    let mut codes = Vec::new();
+    while let Ok((rest, entry)) = Any::from_der(entries) {
+        if entry.class() == Class::ContextSpecific && entry.tag() == Tag(0) {
+            codes.push(entry.data.to_vec());
+        }
+        entries = rest;
+    }
+    Some(codes)
 }

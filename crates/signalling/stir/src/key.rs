@@ -28,7 +28,7 @@ impl Key {
     /// Fails unless the certificate is a SHAKEN certificate for this key.
     pub fn from_pem(key: &[u8], certificate: &[u8], url: &str) -> Result<Self, Unusable> {
         let certificate = Certificate::all_in(certificate).next().flatten().ok_or(Unusable::Certificate)?;
-        if !certificate.has_provider_code {
+        if !certificate.has_provider_code() {
             return Err(Unusable::NotShaken);
         }
         let public: &[u8] = &certificate.key.bytes;

@@ -2,7 +2,7 @@
 
 use crate::certificate::{Certificate, CertificateId, Name, objects, wall};
 use crate::failure::Unusable;
-use crate::path::Search;
+use crate::path::{Path, Search};
 use crate::signature::Signed;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -165,8 +165,7 @@ impl List {
                 Scope::Authorities => signer.usage.digital_signature(),
                 Scope::Direct(issuer) | Scope::Indirect(issuer) => signer.subject == issuer && signer.usage.crl_sign(),
             };
-            // The administrator's root may also be that of the providers, who must not sign lists.
-            let mut entitled = self.signers_under(signers, at, |signer| fits(signer) && !signer.has_provider_code);
+            let mut entitled = self.signers_under(signers, at, fits);
             if let Scope::Direct(_) = scope {
                 entitled
                     .extend(self.signers_under(authorities, at, |signer| fits(signer) && signer.is_ca == Some(true)));
@@ -191,10 +190,12 @@ impl List {
     ) -> Vec<Arc<Certificate>> {
         let anchors = trusted.map(|list| list.authorities.as_slice()).unwrap_or_default();
         let search = Search { anchors, intermediates: &self.attached, revoked: &BTreeSet::new(), at };
+        // Providers may be under the same root, but neither they nor their subordinates may sign lists.
+        let has_no_provider = |path: Path| path.iter().all(|certificate| certificate.provider_codes.is_none());
         anchors
             .iter()
             .chain(&self.attached)
-            .filter(|signer| fit(signer) && search.path_of(signer).is_ok())
+            .filter(|signer| fit(signer) && search.path_of(signer).is_ok_and(has_no_provider))
             .cloned()
             .collect()
     }

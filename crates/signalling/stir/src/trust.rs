@@ -44,8 +44,13 @@ impl Trust {
         let own = chain.iter().find(|certificate| certificate.is_ca != Some(true));
         let own = own.ok_or(if chain.is_empty() { Failure::Unavailable } else { INVALID })?;
         let path = Search { anchors: &self.anchors, intermediates: chain, revoked: &self.revoked, at }.path_of(own)?;
-        if !own.has_provider_code {
+        if !own.has_provider_code() {
             return Err(Failure::Untrusted("signer's certificate has no service provider code"));
+        }
+        // A provider's subordinate CA may delegate only its own authority (RFC 8226 §9).
+        let mut limits = path.iter().filter_map(|certificate| certificate.provider_codes.as_ref());
+        if !limits.all(|limit| own.provider_codes.iter().flatten().all(|code| limit.contains(code))) {
+            return Err(Failure::Untrusted("signer's certificate exceeds the authority of its CA"));
         }
         if own.key.kind != KeyType::P256 || !(own.usage.digital_signature() || own.usage.non_repudiation()) {
             return Err(Failure::Untrusted("signer's certificate has no key for ES256 signatures"));

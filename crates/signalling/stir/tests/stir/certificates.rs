@@ -100,6 +100,14 @@ fn constraints_apply_to_the_whole_path() {
 }
 
 #[test]
+fn providers_subordinate_ca_issues_only_for_its_own_code() {
+    let same = Subject::provider("ca").extensions.remove(0);
+    let other = [&same[..same.len() - 4], b"9999"].concat();
+    assert_eq!(fault_after(CA, |it| it.extensions.push(same)), "");
+    assert_eq!(fault_after(CA, |it| it.extensions.push(other)), "exceeds the authority of its CA");
+}
+
+#[test]
 fn supplied_certificates_create_no_trust() {
     let ([root, ca, signer], impostor) = (subjects(), Subject::ca("root"));
     let roots = root.self_signed();
