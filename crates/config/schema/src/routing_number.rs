@@ -120,7 +120,7 @@ impl Ported {
 }
 
 /// The form of the network codes that a peer puts before ported numbers: `10xxx` or `Dxxx`, where `x` is any digit.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct PortingPrefix(Name);
 
 /// The text is not a valid [`PortingPrefix`].

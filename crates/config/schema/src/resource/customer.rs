@@ -5,7 +5,7 @@ use super::{Audience, Code, MASKED, Refusal};
 use crate::additions::Withheld;
 use crate::column::value::split_host_port;
 use crate::row::Row;
-use crate::rows::{Destination, Number};
+use crate::rows::{Destination, Ingress, Number};
 use crate::tables::Tables;
 use placement::Cluster;
 use rustc_hash::FxHashSet;
@@ -124,7 +124,8 @@ impl Tables {
 }
 
 /// The row to store when the provider changes `was` to `now`: without the customer's records that this makes obsolete.
-pub(super) fn changed_by_provider(was: &Row, now: &Row) -> Row {
+/// An unapproved address that the provider removes counts as rejected.
+pub(super) fn changed_by_provider(was: &Row, now: &Row, nodes: &Nodes) -> Row {
     let mut row = now.clone();
     if let (Row::Number(was), Row::Number(now)) = (was, &mut row)
         && was.original_to == now.original_to
@@ -132,11 +133,18 @@ pub(super) fn changed_by_provider(was: &Row, now: &Row) -> Row {
     {
         Arc::make_mut(now).original_to = None;
     }
-    if let Row::Trunk(now) = &mut row
+    if let (Row::Trunk(was), Row::Trunk(now)) = (was, &mut row)
         && let Some(ingress) = &mut Arc::make_mut(now).ingress
     {
         ingress.unverified.retain(|block| ingress.from.contains(block));
         ingress.requested.retain(|block| !ingress.from.contains(block));
+        ingress.replaced.retain(|block| ingress.from.contains(block) && !ingress.requested.is_empty());
+        for block in was.ingress.iter().flat_map(Ingress::unapproved).filter(|_| !nodes.withheld.has("rejected")) {
+            if !ingress.requested.contains(block) && !ingress.rejected.contains(block) {
+                ingress.rejected.push(*block);
+            }
+        }
+        ingress.rejected.retain(|block| !ingress.from.contains(block));
     }
     row
 }

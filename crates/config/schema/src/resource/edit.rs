@@ -284,7 +284,7 @@ impl Edits {
             self.audience.may_change(kind, &fields)?;
             *now = tables.changed_by_customer(was, now, nodes)?;
         } else {
-            *now = changed_by_provider(was, now);
+            *now = changed_by_provider(was, now, nodes);
         }
         if kind.child().is_some_and(|child| patch.get(child.as_str()).is_some()) {
             tables.delete(&key);

@@ -49,24 +49,33 @@ impl Tables {
         for block in wanted.from.iter().filter(|block| !old.from.contains(block)) {
             self.check_available(trunk, block, nodes)?;
             // Only the provider can tell which of two customers has an address that both list.
-            if account.is_some_and(|row| row.approve_addresses) || self.other_trunk_at(trunk, block).is_some() {
+            let is_disputed = self.other_trunk_at(trunk, block).is_some();
+            let was_rejected = old.rejected.iter().any(|rejected| rejected.overlaps(block));
+            if account.is_some_and(|row| row.approve_addresses) || is_disputed || was_rejected {
                 new.from.retain(|listed| listed != block);
                 new.requested.push(*block);
             } else if !new.unverified.contains(block) {
                 new.unverified.push(*block);
             }
         }
+        // The customer's calls from a removed address must not become those of a trunk with a wider block.
+        let is_shared = |block: &Cidr| {
+            let open = self.others(trunk).filter_map(|other| other.ingress.as_ref()).filter(|it| it.trusts_address());
+            open.flat_map(|it| &it.from).any(|wide| wide.length() <= block.length() && wide.overlaps(block))
+        };
+        if (&wanted.from, &wanted.requested) != (&old.from, &old.requested) {
+            new.replaced.clear();
+        }
         if new.from.is_empty() {
             new.from.clone_from(&old.from);
+            if !nodes.withheld.has("replaced") {
+                new.replaced = old.from.iter().copied().filter(|block| !is_shared(block)).collect();
+            }
         }
         new.unverified.retain(|block| new.from.contains(block));
         new.requested.retain(|block| !new.from.contains(block));
-        // The customer's calls from a removed address must not become those of a trunk with a wider block.
-        for block in old.verified().filter(|block| !new.from.contains(block)) {
-            let open = self.others(trunk).filter_map(|other| other.ingress.as_ref()).filter(|it| it.trusts_address());
-            if open.flat_map(|it| &it.from).any(|wide| wide.length() <= block.length() && wide.overlaps(block)) {
-                return Err(format!("a customer may not remove {block}, which is part of a shared network"));
-            }
+        if let Some(block) = old.verified().find(|block| !new.from.contains(block) && is_shared(block)) {
+            return Err(format!("a customer may not remove {block}, which is part of a shared network"));
         }
         Ok(new)
     }
@@ -125,7 +134,10 @@ impl Tables {
             requested.retain(|it| *it != block);
             match decision {
                 Decision::Approve if from.contains(&block) => {}
-                Decision::Approve => from.push(block),
+                Decision::Approve => {
+                    from.retain(|it| !old.replaced.contains(it));
+                    from.push(block);
+                }
                 Decision::Reject => from.retain(|it| *it != block),
             }
         }

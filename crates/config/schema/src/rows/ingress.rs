@@ -85,6 +85,12 @@ table! {
         /// Addresses that the customer wants in `from`. They have no effect until you approve them.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         requested: Vec<Cidr> = ADDRESSES.set().since(17).customer_may_change(),
+        /// The entries of `from` that are removed when you approve a requested address.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        replaced: Vec<Cidr> = ADDRESSES.set().since(18),
+        /// Addresses that you have rejected. If the customer adds them again, they are only requested.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        rejected: Vec<Cidr> = ADDRESSES.set().since(18),
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::sync::LazyLock;
 
 /// The keys that identify one trunk or record its state.
-const PER_TRUNK: [&str; 13] = [
+const PER_TRUNK: &[&str] = &[
     "name",
     "external_id",
     "disabled",
@@ -22,6 +22,8 @@ const PER_TRUNK: [&str; 13] = [
     "auth_username",
     "unverified",
     "requested",
+    "replaced",
+    "rejected",
     "unset",
     "overrides",
 ];

@@ -71,7 +71,7 @@ fn every_declared_reference_stays_within_its_account() {
     let naming = |trunk: &'static str, number: &'static str| {
         move |column: &Column| match column.value.refers? {
             Refers::Table("trunk") => Some(trunk.to_owned()),
-            Refers::Table("account" | "deck" | "plan" | "announcement") => None,
+            Refers::Table("account" | "deck" | "plan" | "announcement" | "profile") => None,
             Refers::Table(table) => panic!("add a {table} of each account to this test"),
             Refers::Destination => Some(format!("trunk:{trunk}")),
             Refers::CallerId | Refers::Number => Some(number.to_owned()),
@@ -173,9 +173,25 @@ fn address_that_needs_approval_has_no_effect_until_then() {
     let asked = patch(&strict, "a", "trunk:a", from(&["10.0.5.1"])).unwrap();
     assert_eq!(addresses(&asked, "a"), "[10.0.1.1] [] [10.0.5.1]");
     assert!(asked.diff(&patch(&asked, "a", "trunk:a", from(&["10.0.5.1"])).unwrap()).is_empty());
-    assert_eq!(decide(&asked, "10.0.5.1", Decision::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
+    assert_eq!(decide(&asked, "10.0.5.1", Decision::Approve).unwrap(), "[10.0.5.1] [] []");
+    assert_eq!(decide(&asked, "10.0.5.1", Decision::Reject).unwrap(), "[10.0.1.1] [] []");
+    let both = patch(&asked, "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
+    assert_eq!(decide(&both, "10.0.5.1", Decision::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
     let withdrawn = patch(&asked, "a", "trunk:a", json!({ "ingress": { "requested": [] } })).unwrap();
     assert!(strict.diff(&withdrawn).is_empty());
+}
+
+#[test]
+fn rejected_address_needs_approval_when_it_is_added_again() {
+    let added = patch(&tables(), "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
+    let edits = vec![added.decide_sources("a", &["10.0.5.1"], Decision::Reject).unwrap()];
+    let rejection = Edits { edits, ..Edits::default() };
+    let rejected = rejection.apply(&added).unwrap().after;
+    let again = patch(&rejected, "a", "trunk:a", from(&["10.0.1.1", "10.0.5.0/24", "10.0.6.1"])).unwrap();
+    assert_eq!(addresses(&again, "a"), "[10.0.1.1, 10.0.6.1] [10.0.6.1] [10.0.5.0/24]");
+    assert!(patch(&rejected, "a", "trunk:a", json!({ "ingress": { "rejected": [] } })).is_err());
+    let nodes = Nodes { withheld: Withheld::from_node("old", 17), ..Nodes::default() };
+    assert_eq!(nodes.withheld.check(&rejection.apply_on(&added, &nodes).unwrap().change.put, None), Ok(()));
 }
 
 #[test]

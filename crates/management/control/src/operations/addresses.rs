@@ -37,9 +37,5 @@ pub async fn decide_addresses(
         Some(format!("trunk {} also uses {address}, so its calls may now count as those of {trunk}", other.name))
     };
     let approved = addresses.into_iter().filter(|_| decision == Decision::Approve);
-    let account = view.trunk(trunk).and_then(|row| view.account(row.account.as_deref()?));
-    let may_repeat = account.filter(|row| decision == Decision::Reject && !row.approve_addresses).map(|row| {
-        format!("the customer can add a rejected address again, unless account {} has `approve_addresses`", row.name)
-    });
-    Ok(Operation { warnings: approved.filter_map(warning).chain(may_repeat).collect(), ..operation })
+    Ok(Operation { warnings: approved.filter_map(warning).collect(), ..operation })
 }

@@ -388,7 +388,7 @@ fn provider_approves_or_rejects_the_addresses_that_a_customer_requests() {
         send_with(&server, "POST trunks/pbx-a/approve", &[("idempotency-key", "k")], &naming("10.0.5.1")).is(200);
     }
     send(&server, "POST trunks/pbx-a/reject", naming("10.0.6.1")).is(200);
-    assert_eq!(ask(&server, "GET trunks/pbx-a").body["ingress"]["from"], json!(["10.0.1.0/24", "10.0.5.1/32"]));
+    assert_eq!(ask(&server, "GET trunks/pbx-a").body["ingress"]["from"], json!(["10.0.5.1/32"]));
     assert_eq!(ask(&server, "GET addresses").body["addresses"], json!([]));
 }
 
