@@ -113,6 +113,12 @@ fn twilio_gets_e164_at_the_termination_uri() {
     let scene = Scene::start(&lab, "twilio", "ingress = {}\negress = { gateways = ['pstn.invalid'], proxy = 'PEER' }");
     let lines = ["INVITE sip:+442079460000@pstn.invalid", "From: <sip:+442071230001@", "a=rtpmap*telephone-event"];
     check(&scene.call("").text, &lines);
+    let inbound = Tables::default().with(&format!("[[number]]\nnumber = '{CALLER_ID}'\nto = 'trunk:alpha'"));
+    scene.node.apply(&inbound);
+    let own = format!("Diversion: <sip:{CALLER_ID}@twilio.com>");
+    let route =
+        scene.node.cli(&["route", "peer", CALLER_ID, "--invite", "--header", &own, "--header", DIVERSION.trim()]);
+    check(&route.1, &["Diversion*+442071230002", "!Diversion*+442071230001"]);
 
     check(&scene.node.cli(&["profiles"]).1, &["twilio*shipped", "3cx*3CX"]);
     check(&scene.node.cli(&["profiles", "--trunk", "peer"]).1, &["ingress.from*54.172.60.0/30", "overrides*proxy"]);
@@ -132,6 +138,7 @@ fn telnyx_gets_a_valid_number_with_a_withheld_call() {
     let invite = Scene::start(&lab, "telnyx", "egress.proxy = 'PEER'").call("Privacy: id\r\n");
     let lines = ["INVITE sip:+442079460000@sip.telnyx.com", "P-Asserted-Identity: <sip:+442071230001@", "Privacy: id"];
     check(&invite.text, &lines);
+    check(&invite.text, &["!a=rtpmap*GSM"]);
 }
 
 #[test]
