@@ -43,6 +43,10 @@ impl Received {
         let dialled = invite.map(|invite| numbers::wanted(env, &caller.source, invite)).unwrap_or_default();
         let to = number_in(invite.and_then(Message::to)).unwrap_or_default();
         let normalised = numbers::called(env, &caller.source, &to).unwrap_or_default();
+        // The digits of a national number could be those of a signature for another country.
+        let global =
+            |raw: String, read: &str| if raw.starts_with('+') || raw.len() > read.len() { raw } else { String::new() };
+        let (dialled, to) = (global(dialled, &caller.called), global(to, &normalised));
         let same = if *normalised == *caller.called { to.clone() } else { String::new() };
         Self { called: [caller.called.to_string(), dialled, same], to: [normalised, to] }
     }

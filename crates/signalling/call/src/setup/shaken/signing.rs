@@ -114,6 +114,7 @@ impl Leg<'_> {
         let shaken = carried.shaken_for(orig).next()?;
         let is_callers = core.invite.iter().flat_map(|it| it.values(Name::Identity)).any(|it| it == shaken.identity());
         let newest = carried.diversions_for(orig).chain([shaken]).map(Passport::issued).max();
+        let newest = newest.min(Some(self.env.now.wall));
         let mut changes = Changes {
             identities: None,
             date: newest.filter(|_| !is_callers || !self.invite.has(Name::Date)),
@@ -160,7 +161,7 @@ impl Leg<'_> {
         Some(Changes { identities, date: Some(now), to: None, record })
     }
 
-    /// Removes a signature whose number a rule has replaced, because it would fail verification and reveal that number.
+    /// Removes a signature whose number a rule has replaced, because it would fail verification.
     fn unsigned(&self, carried: &Passports<'_>) -> Changes {
         let is_signed = |number: &str| carried.shaken_for(digits(number)).next().is_some();
         let identity = &self.caller.identity;
