@@ -232,8 +232,9 @@ impl Check<'_> {
     fn row(&mut self, row: &Row) {
         let (key, after) = (row.key(), self.after);
         let was = self.before.get(&key);
-        let old_owner = was.as_ref().and_then(Row::account);
-        let has_new_owner = old_owner != row.account();
+        // A new DID inside a block takes its number from the account of that block.
+        let old_owner = self.before.account_of(&key);
+        let has_new_owner = old_owner.as_ref() != row.account();
         if let Some(owner) = old_owner.filter(|_| has_new_owner && !self.permits.moves) {
             let what = format!("{key} belongs to account `{owner}`");
             return self.report(

@@ -208,3 +208,17 @@ fn during_an_upgrade_a_customer_can_forward_but_add_no_address() {
     assert_eq!(nodes.withheld.check(&forwarded.change.put, None), Ok(()));
     assert!(edits("a", "trunk:a", from(&["10.0.5.1"])).apply_on(&tables(), &nodes).is_err());
 }
+
+#[test]
+fn a_did_inside_the_block_of_another_account_is_a_move() {
+    let did = |number: &str, account: &str| {
+        format!(
+            "[[number]]\nnumber = '{number}'\nopen_length = true\naccount = '{account}'\nto = 'number:+4940123456'\n"
+        )
+    };
+    let accounts = "account = [{ name = 'a', currency = 'EUR' }, { name = 'b', currency = 'EUR' }]\n";
+    let with = |more: &str| crate::tables_of(&[accounts, &did("+49301234", "a"), more].concat());
+    let is_allowed =
+        |account: &str| with("").check_ownership(&with(&did("+493012345", account)), Permits::default(), true).is_ok();
+    assert_eq!(["a", "b"].map(is_allowed), [true, false]);
+}
