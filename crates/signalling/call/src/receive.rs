@@ -26,17 +26,19 @@ fn number_in(branch: &str) -> Option<u32> {
 fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -> Option<Event> {
     let branch = number_in(message.top_via()?.branch())?;
     let method = message.method();
-    let recovering = core.tx.client_of(branch, method).filter(|client| client.recovery.is_some());
+    let recovering = core.tx.client_of(branch, &message).filter(|client| client.recovery.is_some());
     if let Some(id) = recovering.map(|client| client.id) {
         core.end_recovery(id, flow);
     }
-    let setup = core.tx.client_of(branch, method).filter(|it| it.purpose == Purpose::Setup).map(|it| it.attempt);
+    let setup = core.tx.client_of(branch, &message).filter(|it| it.purpose == Purpose::Setup).map(|it| it.attempt);
     sip_i::received(core, env, &mut message, setup).ok()?;
-    let client = core.tx.client_of(branch, method)?;
-    let (side, to, id, ack) = (client.side, client.to, client.id, client.ack_outline());
-    if !client.transports.on_response(env, &to, &message) {
-        return None;
+    let mut client = core.tx.client_of(branch, &message)?;
+    if !client.transports.on_response(env, &client.to, &message) {
+        let original = client.id;
+        let id = abandoned_invite::of_duplicate(core, env, original, &message)?;
+        client = core.tx.client(id)?;
     }
+    let (side, to, id, ack) = (client.side, client.to, client.id, client.ack_outline());
     let code = message.code().unwrap_or(0);
     let is_2xx = (200..300).contains(&code) && method == Method::Invite;
     let challenged = (400..500).contains(&code).then(|| client.repeatable()).flatten();
@@ -130,10 +132,10 @@ fn request(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) ->
         core.out.push_back(crate::Effect::Event(crate::effect::Event::TooManyTransactions));
         return None;
     }
+    sip_i::received(core, env, &mut message, None).ok()?;
     // A request that begins a dialog gets its rules once its sender is authenticated.
     let is_within = core.rules.is_some() && (message.to_tag().is_some() || method == Method::Cancel);
     let message = if is_within { trunk_rules::received(core, &message, flow).unwrap_or(message) } else { message };
-    sip_i::received(core, env, &mut message, None).ok()?;
     if method == Method::Cancel {
         return cancelled(core, env, message, flow);
     }

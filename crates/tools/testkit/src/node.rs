@@ -478,6 +478,7 @@ impl Node {
         self.note(&bytes, outline);
         self.through += u64::from(to.edge != 0);
         let remote = if to.is_between_calls() { self.address } else { to.remote };
+        let remote = self.policy.tcp_server.filter(|_| to.transport == Transport::Tcp).unwrap_or(remote);
         net.send(now.mono, self.address, remote, bytes);
         None
     }

@@ -3,12 +3,13 @@
 //! The transaction and its dialog stay on UDP, and only one transmission goes over TCP: the first or, to a peer that is
 //! known to need UDP, the second. The copies differ only in the transport of their Via, so the peer takes them for
 //! retransmissions (§17.2.3), and the Via of its response shows which one arrived. A blocked transport thus costs T1.
+//! If a peer takes them for two calls nevertheless, the second is abandoned.
 
 use crate::context::Env;
 use crate::effect::Effect;
 use bytes::Bytes;
 use schema::Trunk;
-use sip::{Flow, Message, Method, Outline, Transport};
+use sip::{Flow, Message, Outline, Transport};
 
 /// The largest request in bytes that is safe over UDP.
 const LARGEST_DATAGRAM: usize = 1300;
@@ -35,6 +36,10 @@ pub(crate) struct Transports {
     stage: Stage,
     /// The request repeats one that was refused over TCP.
     is_retry: bool,
+    /// The peer may have received two copies.
+    pub(crate) is_doubled: bool,
+    /// A response other than 100 has arrived. A proxy may send 100 to each copy before it matches them.
+    is_settled: bool,
 }
 
 impl Transports {
@@ -42,7 +47,7 @@ impl Transports {
     /// TCP port of the same number belongs to another host or to none.
     pub(crate) fn new(env: &Env<'_>, trunk: Option<&Trunk>, to: &Flow, request: &[u8], is_retry: bool) -> Self {
         let stage = if trunk.is_some_and(|trunk| !trunk.keep_udp) { Stage::Small } else { Stage::Fixed };
-        Self { stage, is_retry }.renewed(env, to, request, false)
+        Self { stage, is_retry, ..Self::default() }.renewed(env, to, request, false)
     }
 
     /// Chooses the first transport of a request that replaces this one, which `was_refused` over TCP or challenged.
@@ -54,7 +59,7 @@ impl Transports {
             true if !is_retry && env.settings.tcp_support.tries_tcp(to.remote) => Stage::SentTcp,
             true => Stage::SentUdp,
         };
-        Self { stage, is_retry }
+        Self { stage, is_retry, ..Self::default() }
     }
 
     /// Whether a request to the same recipient is large and may use TCP.
@@ -65,9 +70,19 @@ impl Transports {
             && env.locals.at(Transport::Tcp, to.local).is_some()
     }
 
-    /// The state for the CANCEL of this INVITE, which must take the same transport (RFC 3261 §9.1).
-    pub(crate) fn of_cancel(self) -> Self {
-        if self.stage == Stage::AnsweredTcp { self } else { Self::default() }
+    /// Whether the peer has responded to the TCP copy.
+    pub(crate) fn is_tcp(self) -> bool {
+        self.stage == Stage::AnsweredTcp
+    }
+
+    /// Whether the request is large, and no response has shown which copy arrived.
+    pub(crate) fn is_undecided(self) -> bool {
+        matches!(self.stage, Stage::SentTcp | Stage::SentUdp | Stage::SentBoth)
+    }
+
+    /// The state for a separate transaction of the other copy.
+    pub(crate) fn of_duplicate(self) -> Self {
+        Self { stage: if self.is_tcp() { Stage::AnsweredUdp } else { Stage::AnsweredTcp }, is_settled: true, ..self }
     }
 
     /// The effect that sends the request for the first time, or the ACK of its failure response.
@@ -82,7 +97,7 @@ impl Transports {
     pub(crate) fn retransmits(&mut self, to: &Flow) -> bool {
         let before = self.stage;
         if matches!(before, Stage::SentTcp | Stage::SentUdp) {
-            self.stage = Stage::SentBoth;
+            (self.stage, self.is_doubled) = (Stage::SentBoth, true);
         }
         before == Stage::SentUdp && is_own_udp(to)
     }
@@ -96,17 +111,19 @@ impl Transports {
         is_unsent
     }
 
-    /// Learns from a response. Returns `false` if it only rejects the second copy, and must be ignored.
+    /// Learns from a response. Returns `false` if it belongs to the second copy, which the peer treats separately.
     pub(crate) fn on_response(&mut self, env: &Env<'_>, to: &Flow, response: &Message) -> bool {
-        if matches!(self.stage, Stage::Fixed | Stage::Small) || response.method() == Method::Cancel {
+        if matches!(self.stage, Stage::Fixed | Stage::Small) {
             return true;
         }
         let code = response.code().unwrap_or(0);
-        let over_tcp = response.top_via().is_some_and(|via| via.transport.eq_ignore_ascii_case("TCP"));
+        let over_tcp = is_over_tcp(response);
         let answered = if over_tcp { Stage::AnsweredTcp } else { Stage::AnsweredUdp };
-        if matches!(self.stage, Stage::AnsweredTcp | Stage::AnsweredUdp) && self.stage != answered {
-            return code != 482 && !may_concern_transport(code);
+        let is_other = !self.is_undecided() && self.stage != answered;
+        if is_other && (self.is_settled || matches!(code, 100 | 482) || may_concern_transport(code)) {
+            return false;
         }
+        self.is_settled |= code > 100;
         let before = std::mem::replace(&mut self.stage, answered);
         let is_accepted = code > 100 && !may_concern_transport(code);
         let is_conclusive = if over_tcp || self.is_retry { is_accepted } else { before == Stage::SentBoth };
@@ -137,16 +154,27 @@ const fn may_concern_transport(code: u16) -> bool {
     matches!(code, 401 | 403 | 404 | 407 | 481)
 }
 
+/// Whether a response is to a request that was sent over TCP.
+pub(crate) fn is_over_tcp(response: &Message) -> bool {
+    response.top_via().is_some_and(|via| via.transport.eq_ignore_ascii_case("TCP"))
+}
+
 fn is_own_udp(flow: &Flow) -> bool {
     flow.transport == Transport::Udp && flow.edge == 0 && !flow.is_between_calls()
 }
 
 /// The effect that sends a request for the UDP flow `to` over TCP, between the same addresses.
 pub(crate) fn tcp_copy(outline: Outline, request: &[u8], to: Flow, mark: u32) -> Effect {
+    let (bytes, to) = over_tcp(request, to);
+    Effect::Send { bytes, to, mark: mark | TCP_MARK, outline }
+}
+
+/// Converts a request and its flow from UDP to TCP.
+pub(crate) fn over_tcp(request: &[u8], to: Flow) -> (Bytes, Flow) {
     const VIA: &[u8] = b"\nVia: SIP/2.0/UDP";
     let mut copy = request.to_vec();
     if let Some(at) = copy.windows(VIA.len()).position(|window| window == VIA) {
         copy[at..at + VIA.len()].copy_from_slice(b"\nVia: SIP/2.0/TCP");
     }
-    Effect::Send { bytes: copy.into(), to: Flow { transport: Transport::Tcp, ..to }, mark: mark | TCP_MARK, outline }
+    (copy.into(), Flow { transport: Transport::Tcp, ..to })
 }

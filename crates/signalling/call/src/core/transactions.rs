@@ -418,15 +418,23 @@ impl Transactions {
 
     /// Saves memory once the INVITE of transaction `client` is answered, by keeping only the parts of it that are
     /// needed if another fork answers too. An INVITE with credentials is kept whole, because each ACK repeats them.
+    /// So is one that went over two transports, whose second copy may need a CANCEL.
     pub(crate) fn answered(&mut self, client: u32) {
-        let Some(client) = self.client(client).filter(|client| client.credentials.is_none()) else { return };
+        let Some(client) =
+            self.client(client).filter(|client| client.credentials.is_none() && !client.transports.is_doubled)
+        else {
+            return;
+        };
         client.request = client.request.as_ref().map(Sent::condensed);
     }
 
-    /// The client transaction that a response belongs to.
-    pub(crate) fn client_of(&mut self, branch: u32, method: Method) -> Option<&mut Client> {
-        let found = self.clients.iter_mut().find(|client| client.branch == branch && client.method == method);
-        found.map(|client| &mut **client)
+    /// The client transaction that a response belongs to. The two copies of a large request may each have one.
+    pub(crate) fn client_of(&mut self, branch: u32, response: &Message) -> Option<&mut Client> {
+        let method = response.method();
+        let mut found = self.clients.iter_mut().filter(|client| client.branch == branch && client.method == method);
+        let first = found.next()?;
+        let is_tcp = |client: &Client| client.transports.is_tcp() || client.to.transport.is_reliable();
+        Some(&mut **found.find(|second| is_tcp(second) == large::is_over_tcp(response)).unwrap_or(first))
     }
 
     /// Resends a request with a new branch but the same transaction ID, so the code waiting for the response is

@@ -3,6 +3,7 @@
 
 use crate::context::Env;
 use crate::core::event::About;
+use crate::core::large;
 use crate::core::sip_i;
 use crate::core::transactions::{Cancelling, Client, Purpose};
 use crate::core::{Core, trunk_rules};
@@ -33,11 +34,31 @@ pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: O
     entry.reason = reason.map(Box::from).or_else(|| entry.reason.take());
     let Some(bytes) = entry.cancel(env.now.mono) else { return };
     entry.cancelling = Cancelling::Sent;
-    let (to, side, branch) = (entry.to, entry.side, entry.branch);
+    let (to, side, branch, transports) = (entry.to, entry.side, entry.branch, entry.transports);
     let bytes = trunk_rules::sent(core, bytes);
+    // A CANCEL takes the transport of its INVITE (RFC 3261 §9.1), which a node that has taken over does not know.
+    let (bytes, to) = if transports.is_tcp() { large::over_tcp(&bytes, to) } else { (bytes, to) };
     let mut cancel = Client::new(env, id, Method::Cancel, side, to, bytes.clone());
-    (cancel.branch, cancel.transports) = (branch, entry.transports.of_cancel());
+    cancel.branch = branch;
+    core.out.extend(transports.is_undecided().then(|| large::tcp_copy(cancel.outline, &bytes, to, 0)));
     core.begin(cancel, bytes);
+}
+
+/// The transaction for a response to the second copy of the large request `client`; `None` to ignore the response. An
+/// INVITE that the peer treats separately gets an abandoned transaction, so that it cannot end or double the call.
+pub(crate) fn of_duplicate(core: &mut Core, env: &Env<'_>, client: u32, response: &Message) -> Option<u32> {
+    let (code, id) = (response.code().filter(|code| *code > 100)?, core.number());
+    let is_known = core.paths.iter().flat_map(|path| &path.legs).any(|leg| leg.dialog.matches(response));
+    let first = core.tx.client(client).filter(|first| first.method == Method::Invite)?;
+    // A second 2xx is released like that of a fork, with a CDR for the carrier's charge.
+    if code < 300 && (is_known || first.outline.is_within || (code >= 200 && first.won.is_some())) {
+        return Some(client);
+    }
+    let mut second = Client::new(env, id, Method::Invite, first.side, first.to, first.sent()?);
+    (second.branch, second.purpose, second.outline) = (first.branch, Purpose::Abandoned, first.outline);
+    (second.transports, second.credentials) = (first.transports.of_duplicate(), first.credentials.clone());
+    core.tx.clients.push(Box::new(second));
+    Some(id)
 }
 
 pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: About, message: &Message) {

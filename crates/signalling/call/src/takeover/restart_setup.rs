@@ -12,7 +12,7 @@ use crate::core::{Core, reliability, response_flow};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::setup::{emergency, lookups};
 use crate::state::{Admitting, Calling, State};
-use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
+use crate::takeover::format::{AttemptPart, Setup, TryPart};
 use crate::takeover::moving::ENDED_WHILE_DOWN;
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egress, way_back};
@@ -41,9 +41,8 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     // The members of a group are called again at once, and need their channels for that.
     release_spare_egress(core, if more.is_group_ringing { &[] } else { &undone.invites }, Some(current));
     for out in undone.invites {
-        // The current attempt keeps its channel.
-        let attempt = if out.attempt == current { 0 } else { out.attempt };
-        recall(core, env, Out { attempt, ..out }, Restored::Elsewhere);
+        let keeps_channel = out.attempt == current;
+        recall(core, env, out, Restored::Elsewhere, keeps_channel);
     }
     for part in setup.early {
         end_early(core, env, restore_leg(part, Duration::ZERO, env.now.mono));

@@ -4,6 +4,7 @@ use crate::context::{Env, Locals};
 use crate::core::Core;
 use crate::core::attempt::Signature;
 use crate::core::event::Event;
+use crate::core::large::Transports;
 use crate::core::transactions::{Cancelling, Client, Purpose};
 use crate::dialog::{abandoned_invite, replaces};
 use crate::effect::SIDES;
@@ -54,7 +55,7 @@ impl Undone {
         );
         // Another call is asked again instead, because a CANCEL would stop its callee ringing.
         for out in self.invites.into_iter().filter(|out| !(is_resumed && out.flow.is_between_calls())) {
-            recall(core, env, out, place);
+            recall(core, env, out, place, false);
         }
         self.waiting.and_then(|waiting| waiting.resume(core, env, place));
         let Some(TransferPart { subscription }) = self.transfer else { return };
@@ -96,15 +97,18 @@ pub(crate) fn release_spare_egress(core: &mut Core, invites: &[Out], attempt: Op
 
 /// Restores an outstanding INVITE to a callee as abandoned, in order to cancel it. On the same node, retransmitting the
 /// INVITE elicits the last response, after which CANCEL, or ACK and BYE, can be sent. On another node that response
-/// would go to the old node, so CANCEL is sent at once.
-pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) {
+/// would go to the old node, so CANCEL is sent at once. With `keeps_channel`, its end does not release its channel.
+pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored, keeps_channel: bool) {
     let flow = match place {
         Restored::Here => out.flow,
         Restored::Elsewhere => moved(out.flow, env.locals),
     };
+    let trunk = core.resources.acquired_target(out.attempt).and_then(|target| target.as_origin().trunk());
+    let transports = Transports::new(env, trunk.filter(|trunk| !trunk.registers()), &flow, &out.bytes, true);
     let mut client = Client::new(env, out.branch, Method::Invite, out.side, flow, out.bytes);
     client.purpose = Purpose::Abandoned;
-    client.attempt = out.attempt;
+    client.attempt = if keeps_channel { 0 } else { out.attempt };
+    client.transports = transports;
     client.cancelling = Cancelling::Wanted;
     // The original INVITE may have carried credentials.
     client.outline = client.outline.proving(true);

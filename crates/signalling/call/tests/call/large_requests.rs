@@ -111,3 +111,46 @@ fn wrong_number_is_not_repeated_once_the_carrier_has_accepted_tcp() {
     assert_eq!(second.callee().seen.requests, [Method::Invite]);
     assert_eq!(second.caller().seen.finals, [404]);
 }
+
+/// Makes the carrier take the TCP and the UDP copy for two calls: a second agent gets everything that is sent over TCP.
+fn with_two_calls(caller: Script, callee: Script) -> World {
+    let slow = |millis| Script { slow: Some(Duration::from_millis(millis)), ..callee.clone() };
+    let mut world = world(caller, slow(700));
+    let address = "192.0.2.3:5060".parse().expect("an address");
+    world.agents.push(Agent::new(address, world.node.address, slow(800)));
+    world.node.policy.tcp_server = Some(address);
+    dial(&mut world, 10 * SECOND);
+    world
+}
+
+#[test]
+fn second_call_from_the_other_copy_is_cancelled_or_released() {
+    for answer_crosses_cancel in [false, true] {
+        let mut world = with_two_calls(large(), Script { answer_crosses_cancel, ..Script::default() });
+        let talking: Vec<bool> = world.agents.iter().map(Agent::is_talking).collect();
+        assert_eq!((talking, world.agents[1].seen.ended), (vec![true, false, true], true), "{}", world.trace());
+        world.act(0, Agent::hang_up);
+        world.run_for(60 * SECOND);
+        assert_eq!(world.node.rows.len(), 1);
+        world.assert_settled();
+    }
+}
+
+#[test]
+fn callers_cancel_ends_the_calls_of_both_copies() {
+    let caller = Script { cancel: Some(7 * MOMENT), ..large() };
+    let mut world = with_two_calls(caller, Script { answers: Vec::new(), ..Script::default() });
+    assert!(world.agents[1..].iter().all(|agent| agent.seen.ended), "{}", world.trace());
+    world.run_for(60 * SECOND);
+    world.assert_settled();
+}
+
+#[test]
+fn takeover_cancels_a_ringing_invite_over_tcp_and_calls_again() {
+    let mut world = world(large(), Script { answers: Vec::new(), ..Script::default() });
+    dial(&mut world, SECOND);
+    world.callee().script = Script::default();
+    world.fail_over(SECOND);
+    assert_answered(&mut world);
+    assert_eq!(world.callee().seen.cancel.as_ref().map(via), Some("TCP"));
+}

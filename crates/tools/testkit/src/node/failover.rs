@@ -4,7 +4,6 @@ use super::{Books, Node};
 use crate::net::Net;
 use call::{Call, CallId, Context, Effect};
 use primitives::clock::Now;
-use sip::Transport;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -18,8 +17,9 @@ impl Node {
         self.address = address;
         (self.is_dead, self.fuse, self.unprotected) = (false, None, unprotected);
         self.lapsed |= unprotected;
-        let transport = Transport::Udp;
-        self.locals.sip = vec![call::Local { transport, bound: address, advertised: address.to_string().into() }];
+        for local in &mut self.locals.sip {
+            (local.bound, local.advertised) = (address, address.to_string().into());
+        }
         self.books = Books::default();
         for call in std::mem::take(&mut self.calls) {
             let kept = self.kept.get(&call.id()).map(|kept| &kept.replicated).filter(|(_, bytes)| !bytes.is_empty());

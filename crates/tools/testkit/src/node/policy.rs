@@ -53,6 +53,8 @@ pub struct Policy {
     pub drops_large: Option<Transport>,
     /// TCP connections are refused.
     pub refuses_tcp: bool,
+    /// The agent that receives everything sent over TCP.
+    pub tcp_server: Option<SocketAddr>,
     /// The address from which a disconnected party has registered again.
     pub returned: Option<SocketAddr>,
     /// Calls that the cluster has delivered to customers.
