@@ -11,7 +11,7 @@ mod subscription;
 use crate::calls::Calls;
 use crate::clients::Clients;
 use crate::{counters, random};
-use blf_state::BlfStates;
+use blf_state::{BlfStates, Users};
 use bytes::Bytes;
 use one_thread::OneThread;
 use parking_lot::Mutex;
@@ -43,6 +43,8 @@ pub(crate) struct DialogEvents {
     open: Mutex<FxHashMap<Box<str>, Watching>>,
     /// The call state of the watched users.
     blf_states: watch::Sender<Arc<BlfStates>>,
+    /// The users that `blf_states` covers.
+    polled: watch::Sender<Users>,
     /// Signalled on a new subscription.
     asked: Notify,
     /// The thread that scans this node's calls, any of which may block it.
@@ -59,7 +61,8 @@ impl DialogEvents {
     /// Creates an instance with no subscriptions.
     pub(crate) fn new(calls: Arc<Calls>, clients: Arc<Clients>) -> Self {
         let (open, blf_states) = (Mutex::default(), watch::channel(Arc::default()).0);
-        Self { calls, clients, open, blf_states, asked: Notify::new(), looking: OneThread::default() }
+        let polled = watch::channel(Users::default()).0;
+        Self { calls, clients, open, blf_states, polled, asked: Notify::new(), looking: OneThread::default() }
     }
 
     /// Whether a request is for a subscription, by the tag in its To.
@@ -201,6 +204,8 @@ impl DialogEvents {
     /// Sends the subscribed phone a NOTIFY whenever the watched user's state changes, until the subscription expires or
     /// a NOTIFY fails.
     async fn notify(self: Arc<Self>, subscription: Arc<Subscription>) {
+        // A user that has not been polled yet would be reported as idle.
+        let _ = self.polled.subscribe().wait_for(|users| users.contains(subscription.line())).await;
         let (mut blf_states, mut reported) = (self.blf_states.subscribe(), None);
         loop {
             let engaged = blf_states.borrow_and_update().get(subscription.line()).cloned();

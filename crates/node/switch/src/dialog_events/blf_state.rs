@@ -26,7 +26,7 @@ const KEPT: Duration = Duration::from_secs(3);
 /// The names of the SIP users that are in calls, each with its busy lamp field (BLF) state.
 pub(super) type BlfStates = FxHashMap<Box<str>, BlfState>;
 /// The names of the watched SIP users.
-type Users = FxHashSet<Box<str>>;
+pub(super) type Users = FxHashSet<Box<str>>;
 /// Each node's last report of the watched users' call state, with its time. The key `None` is the local node.
 type Heard = FxHashMap<Option<NodeId>, (Instant, BlfStates)>;
 
@@ -47,6 +47,7 @@ impl DialogEvents {
         loop {
             if self.open.lock().is_empty() {
                 heard.clear();
+                self.polled.send_replace(Users::default());
                 self.asked.notified().await;
             }
             self.look(&mut heard).await;
@@ -63,7 +64,7 @@ impl DialogEvents {
             let (cluster, question, node) = (Arc::clone(cluster), lines.clone(), peer.id);
             asked.spawn(async move { (node, cluster.ask(node, Kind::Lines, question, TIMEOUT).await) });
         }
-        let here = self.of_calls(lines).await;
+        let here = self.of_calls(lines.clone()).await;
         heard.extend(here.map(|blf_states| (None, (supervise::now().mono, blf_states))));
         while let Some(answered) = asked.join_next().await {
             let reply = answered.ok().and_then(|(node, answer)| Some((node, BlfStates::decode(&answer?)?)));
@@ -81,6 +82,7 @@ impl DialogEvents {
             }
             is_news
         });
+        self.polled.send_replace(lines);
     }
 
     /// Answers another node's query for these users' state; returns `false` if it cannot be decoded.

@@ -137,6 +137,12 @@ async fn the_lamp_of_a_colleague_follows_his_line_until_the_call_is_picked_up() 
     alice.answer(&ringing, from, 487, &[]).await;
     lamp(&bob, "<state>terminated</state>").await;
 
+    // Nobody has watched Bob so far, but the first NOTIFY already shows his call.
+    let watcher = Peer::bind(101).await;
+    assert_eq!(subscribe(&watcher, &bench, ("alice", "s3cret"), "bob", "dialog").await.code(), Some(200));
+    let (initial, _) = lamp(&watcher, "<state>").await;
+    assert!(!String::from_utf8_lossy(&initial.body()).contains("terminated"));
+
     // The phone gets one final NOTIFY.
     let end = Builder::request(Method::Subscribe, first.contact().expect("where it is refreshed").uri)
         .header(Name::Via, format_args!("SIP/2.0/UDP {};branch=z9hG4bKend;rport", bob.address))
