@@ -167,7 +167,7 @@ fn routing(cx: &Cx, steps: &[api::TraceStep], earlier: &[Cdr], last: &Cdr) -> Ma
                     @if !row.get(Column::CalledOut).is_empty() {
                         p { "Sent as " span.mono { (row.get(Column::CalledOut)) } }
                     }
-                    @if !row.is_answered() && row.get(Column::Reason) != summary::REFUSED {
+                    @if !row.is_answered() && !summary::REFUSED.contains(&row.get(Column::Reason)) {
                         p { (ui::capitalised(row.get(Column::Reason))) }
                     }
                 }

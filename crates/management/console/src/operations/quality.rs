@@ -118,7 +118,7 @@ fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> Trouble {
     };
     let usually = usual.map(|usual| format!(", usually {usual:.decimals$}{unit}")).unwrap_or_default();
     let cause = cause.as_ref().map(|(code, reason)| match &**reason {
-        summary::REFUSED => format!(" Mostly {}.", sip_status(*code)),
+        reason if summary::REFUSED.contains(&reason) => format!(" Mostly {}.", sip_status(*code)),
         reason => format!(" Mostly {}: {reason}.", sip_status(*code)),
     });
     let detail = match symptom {

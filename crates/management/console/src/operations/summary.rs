@@ -4,8 +4,8 @@ use super::words::sip_status;
 use crate::ui::{self, Tone};
 use cdr::{Amount, Cdr, Column, Fact};
 
-/// The CDR reason that adds nothing to the status code.
-pub(super) const REFUSED: &str = "the carrier refused the call";
+/// The CDR reasons that add nothing to the status code.
+pub(super) const REFUSED: [&str; 2] = ["the carrier refused the call", "the phone refused the call"];
 /// The MOS below which most listeners complain.
 const POOR_MOS: Amount = Amount(3_100_000);
 
@@ -48,7 +48,7 @@ pub(super) fn of_ended(earlier: &[Cdr], last: &Cdr) -> (Tone, String) {
             let waited = last.ended().0.saturating_sub(last.time(Column::Started).unwrap_or_default().0) / 1_000;
             format!("The caller gave up after waiting {waited} s for an answer{at}.")
         }
-        "callee" if reason == REFUSED => format!("Rejected{at} with {status}."),
+        "callee" if REFUSED.contains(&reason) => format!("Rejected{at} with {status}."),
         _ if to.is_empty() => format!("Tandem rejected the call with {status}: {reason}."),
         _ => format!("Failed{at} with {status}: {reason}."),
     };

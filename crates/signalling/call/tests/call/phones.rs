@@ -100,6 +100,7 @@ fn when_all_refuse_the_caller_gets_the_most_informative_response() {
     for (codes, heard) in [([480, 486], 486), ([486, 480], 486), ([404, 500], 404), ([482, 480], 480)] {
         let world = called(Script::default(), codes.map(Script::refuses).into());
         assert_eq!(world.agents[CALLER].seen.finals, [heard], "{codes:?}\n{}", world.trace());
+        assert_eq!(&*world.node.rows[0].reason, "the phone refused the call");
     }
     let mut world = line(Script::default(), vec![Script::unresponsive(), Script::unresponsive()]);
     world.node.policy.unreachable = world.node.policy.contacts.clone();

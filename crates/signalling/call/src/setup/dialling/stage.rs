@@ -85,6 +85,7 @@ impl Failed {
             (Failure::Response { code: 401 | 407, .. }, _) if !has_credentials => {
                 "challenged but no credentials are configured"
             }
+            (Failure::Response { .. }, _) if attempt.plan.target.trunk().is_none() => "the phone refused the call",
             _ => failure.reject().reason,
         };
         let is_blocked = message.as_deref().is_some_and(blocking::is_blocked);
