@@ -110,9 +110,9 @@ impl Address {
         &self.user
     }
 
-    /// Whether this stands for a withheld identity (RFC 3323 §4.1.1.3), which a rule must not fill in.
+    /// Whether this stands for a withheld or unavailable identity (RFC 3323 §4.1.1.3), which a rule must not fill in.
     pub(crate) fn is_anonymous(&self) -> bool {
-        self.host.eq_ignore_ascii_case("anonymous.invalid")
+        crate::names::is_in(&["anonymous.invalid", "unknown.invalid"], &self.host)
     }
 
     /// `None` if the part is absent. A parameter without a value is empty.
