@@ -107,6 +107,7 @@ pub(crate) struct Core {
     pub(crate) unfit: Option<Unfit>,
     /// The state of trunk rules.
     pub(crate) rules: Option<Box<trunk_rules::RuleState>>,
+    pub(crate) isup: sip_i::Status,
     /// The number of takeovers by another node.
     pub(crate) takeovers: u32,
     /// The age of the checkpoint from which the call was restored, in tenths of a second.

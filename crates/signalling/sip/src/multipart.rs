@@ -2,6 +2,10 @@
 //!
 //! Nested multiparts are not searched, because SDP is never put there in practice.
 
+mod parts;
+
+pub use parts::{BodyPart, MIXED, describes_body, join};
+
 use crate::message::Message;
 use crate::name::Name;
 use crate::param::Params;
@@ -63,16 +67,10 @@ impl Multipart {
     }
 
     /// The name and value of each header of a part. Folded values keep their line ends.
-    pub fn headers(&self, part: usize) -> impl Iterator<Item = (&str, &str)> {
+    fn headers(&self, part: usize) -> impl Iterator<Item = (&str, &str)> {
         header_lines(&self.body[self.parts.get(part).map_or(0..0, |part| part.headers.clone())])
             .filter_map(|line| std::str::from_utf8(line).ok()?.split_once(':'))
             .map(|(name, value)| (name.trim_end(), value.trim()))
-    }
-
-    /// The headers and content of a part as they were written; empty if there is no such part.
-    #[must_use]
-    pub fn part(&self, part: usize) -> &[u8] {
-        &self.body[self.parts.get(part).map_or(0..0, |part| part.headers.start..part.content.end)]
     }
 
     /// The content of a part; empty if there is no such part.

@@ -180,9 +180,8 @@ fn initial_address(
 ) -> Option<isup::Message> {
     let notation = env.view.notation(attempt.plan.target.as_origin());
     let prefix = attempt.egress().map_or("", |egress| &*egress.tech_prefix);
-    // A service URN has no digits, but the emergency number that it stands for does.
-    let user = Uri::parse(invite.uri()).filter(|uri| !uri.is_emergency()).and_then(|uri| uri.number());
-    let called = user.map_or_else(|| attempt.plan.called.to_string(), |user| normalised(&user, prefix, &notation));
+    let user = Uri::parse(invite.uri()).and_then(|uri| uri.number()).unwrap_or_default();
+    let called = normalised(&user, prefix, &notation);
     let mut of_callers = notation;
     of_callers.called = notation.caller;
     let number = |address: NameAddr<'_>| Some(normalised(&address.parsed_uri()?.number()?, "", &of_callers));
@@ -207,7 +206,10 @@ fn initial_address(
         category: Params::new(&category).get("cpc").unwrap_or(""),
         redirections: &redirections,
     };
-    isup::initial_address(passed, &parties)
+    // The Request-URI may have no number, such as a service URN or the result of a rule.
+    let routed = attempt.plan.called.split(';').next().unwrap_or("");
+    isup::initial_address(passed.clone(), &parties)
+        .or_else(|| isup::initial_address(passed, &Parties { called: routed, ..parties }))
 }
 
 /// A number that we have written for a peer, with `+` again. One that a rule has put into another format stays as it
@@ -295,7 +297,7 @@ fn backward(status: &mut Status, to: Isup, response: &Message, passed: Option<is
     }
 }
 
-/// Identifies a reliable provisional response. Each retransmission of the callee's is forwarded anew, and must again
+/// Identifies a reliable provisional response. Each retransmission of the callee's is forwarded separately, and must also
 /// have the ACM.
 fn fingerprint(response: &Message) -> u16 {
     let Some(rseq) = response.get(Name::RSeq) else { return UNRELIABLE };

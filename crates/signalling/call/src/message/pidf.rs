@@ -1,8 +1,9 @@
 //! Writes a civic address as PIDF-LO (RFC 4119, RFC 5139, RFC 5491), and adds it to an INVITE's body (RFC 6442).
 
+use bytes::Bytes;
 use primitives::clock::Wall;
 use schema::Location;
-use sip::param::Params;
+use sip::multipart::{BodyPart, MIXED, join};
 use sip::uri::unescape;
 use sip::{Builder, Message, Name};
 
@@ -60,52 +61,23 @@ pub(crate) fn civic_address(location: &Location) -> String {
 /// token.
 pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&str, &[u8])) -> Attached {
     let content_id = format!("{id}@location.invalid");
-    let (content_type, boundary, mut body) = first_parts(id, (content_type, body), "");
-    let part = format!(
-        "--{boundary}\r\nContent-Type: application/pidf+xml\r\nContent-ID: <{content_id}>\r\n\
-         Content-Disposition: by-reference;handling=optional\r\n\r\n{}\r\n--{boundary}--\r\n",
-        document(civic, &content_id, now)
-    );
-    body.extend_from_slice(part.as_bytes());
+    let mut parts = BodyPart::new(content_type, [], Bytes::copy_from_slice(body)).split();
+    let bracketed = format!("<{content_id}>");
+    let headers = [("Content-ID", &*bracketed), ("Content-Disposition", "by-reference;handling=optional")];
+    parts.push(BodyPart::new("application/pidf+xml", headers, document(civic, &content_id, now).into()));
+    let (content_type, body) = join(MIXED, &parts);
     Attached { content_type, body, content_id }
 }
 
 /// Adds our own `offer` to the body of an INVITE that has a location but no SDP; `None` for any other INVITE. Returns the
-/// content type and the body. `id` is a random token.
-pub(crate) fn with_offer(invite: &Message, id: &str, offer: &[u8]) -> Option<(String, Vec<u8>)> {
+/// content type and the body.
+pub(crate) fn with_offer(invite: &Message, offer: &[u8]) -> Option<(String, Vec<u8>)> {
     if invite.has_sdp() || !invite.has_body() || !is_supplied(invite) {
         return None;
     }
-    let headers = invite.get_other("Content-ID").map(|id| format!("Content-ID: {id}\r\n")).unwrap_or_default();
-    let location = invite.body();
-    let (content_type, boundary, parts) = first_parts(id, (invite.get(Name::ContentType)?, &location[..]), &headers);
-    let (head, end) =
-        (format!("--{boundary}\r\nContent-Type: application/sdp\r\n\r\n"), format!("\r\n--{boundary}--\r\n"));
-    Some((content_type, [&parts[..], head.as_bytes(), offer, end.as_bytes()].concat()))
-}
-
-/// Makes a body the start of a multipart body, and returns that with its content type and boundary. A body of another
-/// type becomes a part with these further `headers`, and `id` is then the boundary.
-fn first_parts<'a>(
-    id: &'a str,
-    (content_type, body): (&'a str, &'a [u8]),
-    headers: &str,
-) -> (String, &'a str, Vec<u8>) {
-    if let Some((boundary, parts)) = open_multipart(content_type, body) {
-        return (content_type.to_owned(), boundary, parts.to_vec());
-    }
-    let head = format!("--{id}\r\nContent-Type: {content_type}\r\n{headers}\r\n");
-    let parts = if body.is_empty() { Vec::new() } else { [head.as_bytes(), body, b"\r\n"].concat() };
-    (format!("multipart/mixed;boundary={id}"), id, parts)
-}
-
-/// The boundary of a multipart body, and the body up to its closing delimiter.
-fn open_multipart<'a>(content_type: &'a str, body: &'a [u8]) -> Option<(&'a str, &'a [u8])> {
-    let (kind, parameters) = content_type.split_once(';')?;
-    let boundary = Params::new(parameters).get("boundary")?.trim_matches('"');
-    let closing = format!("--{boundary}--");
-    let end = body.windows(closing.len()).rposition(|window| window == closing.as_bytes())?;
-    kind.trim().eq_ignore_ascii_case("multipart/mixed").then(|| (boundary, &body[..end]))
+    let mut parts = invite.body_parts();
+    parts.push(BodyPart::new("application/sdp", [], Bytes::copy_from_slice(offer)));
+    Some(join(MIXED, &parts))
 }
 
 fn document(civic: &str, entity: &str, now: Wall) -> String {
@@ -130,7 +102,10 @@ mod tests {
         let mut invite = Builder::request(sip::Method::Invite, "sip:911@h");
         invite.add_as(GEOLOCATION, "<cid:here>");
         let invite = invite.finish_with("multipart/mixed;boundary=b", format!("{location}--b--\r\n").as_bytes());
-        let (_, body) = with_offer(&Message::parse(invite).unwrap(), "id", b"v=0").unwrap();
-        assert_eq!(body, format!("{location}--b\r\nContent-Type: application/sdp\r\n\r\nv=0\r\n--b--\r\n").as_bytes());
+        let invite = Message::parse(invite).unwrap();
+        let (kind, body) = with_offer(&invite, b"v=0").unwrap();
+        let located = BodyPart::new("application/pidf+xml", [("Content-ID", "<here>")], "<presence/>".into());
+        let offer = BodyPart::new("application/sdp", [], "v=0".into());
+        assert_eq!(BodyPart::new(&kind, [], body.into()).split(), [located, offer]);
     }
 }

@@ -3,106 +3,54 @@
 use bytes::Bytes;
 use rules::{BodyPart, Draft, Header, Phase, Scope, Variable};
 use schema::{Egress, Trunk};
-use sip::multipart::Multipart;
-use sip::param::split_outside_quotes;
+use sip::multipart::{self, describes_body};
 use sip::{Builder, Message, Method, Name};
 use std::borrow::Cow;
-
-/// The headers besides Content-Type that describe a body, and move with it into or out of a multipart body.
-const OF_BODY: [&str; 4] = ["Content-Disposition", "Content-Encoding", "Content-ID", "Content-Language"];
 
 /// A message with its body cut into parts.
 pub(crate) struct Original<'m> {
     message: &'m Message,
-    body: Bytes,
-    multipart: Option<Multipart>,
+    parts: Vec<multipart::BodyPart>,
 }
 
 impl<'m> Original<'m> {
     pub(crate) fn new(message: &'m Message) -> Self {
-        let multipart = message.get(Name::ContentType).and_then(|kind| Multipart::parse(kind, message.body()));
-        Self { message, body: message.body(), multipart }
-    }
-
-    fn content_type(&self) -> &str {
-        self.message.get(Name::ContentType).unwrap_or("text/plain")
+        Self { message, parts: message.body_parts() }
     }
 
     pub(crate) fn draft(&self) -> Draft<'_> {
-        let headers = Vec::from_iter(headers_of(self.message));
-        let body = match &self.multipart {
-            Some(parts) => (0..parts.len()).map(|at| part_of(parts, at)).collect(),
-            None if self.body.is_empty() => Vec::new(),
-            None => {
-                let headers = headers.iter().filter(|header| is_of_body(header)).cloned().collect();
-                vec![BodyPart { content_type: self.content_type(), headers, content: Cow::Borrowed(&self.body[..]) }]
-            }
-        };
-        Draft { uri: self.message.uri().into(), headers, body }
+        let body = self.parts.iter().map(|part| BodyPart {
+            content_type: &part.content_type,
+            headers: part.headers.iter().map(|(name, value)| Header { name, value: value.into() }).collect(),
+            content: Cow::Borrowed(&part.content[..]),
+        });
+        Draft { uri: self.message.uri().into(), headers: headers_of(self.message).collect(), body: body.collect() }
     }
 
     /// The message as rules have changed it from `old`, its [`Self::draft`]; `None` if they have not.
-    pub(crate) fn rewritten<'d>(&self, old: &Draft<'d>, mut new: Draft<'d>) -> Option<Bytes> {
+    pub(crate) fn rewritten<'d>(&self, old: &Draft<'d>, new: Draft<'d>) -> Option<Bytes> {
         if new == *old {
             return None;
         }
-        let (content_type, body): (Cow<'_, str>, Cow<'_, [u8]>) = match &new.body[..] {
-            same if same == old.body => (self.content_type().into(), self.body[..].into()),
-            parts => {
-                new.headers.retain(|header| !is_of_body(header));
-                match parts {
-                    [] => Default::default(),
-                    [only] => {
-                        new.headers.extend(only.headers.iter().filter(|header| is_of_body(header)).cloned());
-                        (only.content_type.into(), only.content[..].into())
-                    }
-                    several => {
-                        let (content_type, body) = self.joined(several);
-                        (content_type.into(), body.into())
-                    }
-                }
-            }
-        };
         let mut builder = match self.message.code() {
             Some(code) => Builder::status_as(code, self.message.reason_phrase()),
             None => Builder::request_as(self.message.method_text(), &new.uri),
         };
+        let has_same_body = new.body == old.body;
         // The builder keeps each value on one line.
-        new.headers.iter().for_each(|header| builder.add_as(header.name, &header.value));
-        Some(builder.finish_with(&content_type, &body))
+        for header in new.headers.iter().filter(|header| has_same_body || !describes_body(header.name)) {
+            builder.add_as(header.name, &header.value);
+        }
+        let kind = self.message.get(Name::ContentType).unwrap_or("text/plain");
+        if has_same_body {
+            return Some(builder.finish_with(kind, &self.message.body()));
+        }
+        let parts = new.body.iter().map(|part| {
+            let headers = part.headers.iter().map(|header| (header.name, &*header.value));
+            multipart::BodyPart::new(part.content_type, headers, Bytes::copy_from_slice(&part.content))
+        });
+        Some(builder.finish_with_parts(kind, &Vec::from_iter(parts)))
     }
-
-    /// A multipart body and its Content-Type (RFC 2046 §5.1.1).
-    fn joined(&self, parts: &[BodyPart<'_>]) -> (String, Vec<u8>) {
-        let written = Vec::from_iter(parts.iter().map(|part| {
-            let lines = part.headers.iter().flat_map(|header| [header.name, ": ", &*header.value, "\r\n"]);
-            let head = format!("Content-Type: {}\r\n{}\r\n", part.content_type, String::from_iter(lines));
-            [head.as_bytes(), &part.content[..]].concat()
-        }));
-        // A peer cannot write a part that contains the hash of that part.
-        let boundary = format!("{:016x}", siphasher::sip::SipHasher13::new().hash(&written.concat()));
-        let (opening, closing) = (format!("--{boundary}\r\n"), format!("--{boundary}--\r\n"));
-        let pieces = written.iter().flat_map(|part| [opening.as_bytes(), &part[..], &b"\r\n"[..]]);
-        let body = pieces.flatten().copied().chain(closing.bytes()).collect();
-        let kind = if self.multipart.is_some() { self.content_type() } else { "multipart/mixed" };
-        let kept =
-            split_outside_quotes(kind, b';').filter(|it| !it.trim().to_ascii_lowercase().starts_with("boundary"));
-        (format!("{};boundary={boundary}", Vec::from_iter(kept).join(";")), body)
-    }
-}
-
-fn part_of(parts: &Multipart, at: usize) -> BodyPart<'_> {
-    let is_kept = |name: &str| !matches!(Name::of(name.as_bytes()), Name::ContentType | Name::ContentLength);
-    let headers = parts.headers(at).filter(|(name, _)| is_kept(name));
-    BodyPart {
-        content_type: Some(parts.content_type(at)).filter(|kind| !kind.is_empty()).unwrap_or("text/plain"),
-        headers: headers.map(|(name, value)| Header { name, value: value.into() }).collect(),
-        content: parts.content(at).to_vec().into(),
-    }
-}
-
-fn is_of_body(header: &Header<'_>) -> bool {
-    OF_BODY.iter().any(|name| name.eq_ignore_ascii_case(header.name))
 }
 
 /// A message's headers under their full names, except Content-Type and Content-Length.

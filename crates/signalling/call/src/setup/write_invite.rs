@@ -89,7 +89,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     }
     let invite = core.invite.clone().ok_or(Failure::Transport)?;
     let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
-    let located = offer.as_deref().and_then(|offer| pidf::with_offer(&invite, &attempt.call_id, offer));
+    let located = offer.as_deref().and_then(|offer| pidf::with_offer(&invite, offer));
     let (content_type, body) = if core.caller.as_ref().is_some_and(|caller| emergency::omits_location(caller, attempt))
     {
         ("application/sdp", Cow::Borrowed(offer.as_deref().unwrap_or_default()))

@@ -118,6 +118,18 @@ fn assert_located(invite: &Message, parts: usize) {
 }
 
 #[test]
+fn location_goes_with_isup_and_outlasts_its_rejection() {
+    let mut world = world("", Script::default());
+    world.agents[CARRIER].script.refuses_isup = true;
+    let iam: &[u8] = b"\x01\x00\x20\x01\x0a\x03\x02\x00\x04\x82\x10\x19\x01";
+    assert_eq!(dial(&mut world, PBX, Script { isup: vec![(0, iam)], ..from(DESK) }, "911"), 200);
+    let first = world.agents[CARRIER].seen.isup[0].body_parts();
+    assert_eq!((first.len(), &*first[1].content_type), (3, "application/pidf+xml"));
+    assert!(first[2].content.ends_with(b"\x31\x30\x55\x05\x01\x00\x00"), "the callback number");
+    assert_located(sent(&world), 2);
+}
+
+#[test]
 fn location_and_callback_number_go_with_any_body() {
     let withheld = vec![("Privacy", "id".to_owned())];
     for (script, number, parts, role) in [
