@@ -59,8 +59,8 @@ impl Diversion {
     }
 }
 
-/// The forwardings that a request lists in either header, oldest first. One that is in both is returned once, and is
-/// private if either says so. Of a very long list, the first and the latest are kept.
+/// The forwardings that a request lists in either header, oldest first. One that is in both is returned once, and a
+/// party is private if any entry says so. Of a very long list, the first and the latest are kept.
 #[must_use]
 pub fn diversions(request: &Message) -> Vec<Diversion> {
     let entries = |name| Vec::from_iter(request.values(name).take(MAX_ENTRIES).filter_map(NameAddr::parse));
@@ -69,16 +69,17 @@ pub fn diversions(request: &Message) -> Vec<Diversion> {
         Vec::from_iter((1..history.len()).filter_map(|target| of_history(&history, target, is_hidden))),
         Vec::from_iter(entries(Name::Diversion).iter().rev().filter_map(of_diversion)),
     ];
+    let private = Vec::from_iter(lists.iter().flatten().filter(|it| it.is_private).map(Diversion::user));
     // The longer list shows the order.
     lists.sort_by_key(|list| std::cmp::Reverse(list.len()));
     let [mut all, others] = lists;
     for other in others {
         let number = other.user();
-        match all.iter_mut().find(|known| known.user() == number) {
-            Some(known) => known.is_private |= other.is_private,
-            None => all.push(other),
+        if all.iter().all(|known| known.user() != number) {
+            all.push(other);
         }
     }
+    all.iter_mut().for_each(|it| it.is_private = private.contains(&it.user()));
     while all.len() > MAX_DIVERSIONS {
         let dropped = all.remove(1);
         all[1].counter = (all[1].counter + dropped.counter).min(99);
@@ -223,6 +224,7 @@ mod tests {
             "<sip:b@other>;reason=time-of-day;counter=1;privacy=full",
         ];
         assert_eq!(values(both), expected);
+        assert!(read("Diversion: <sip:a@h>, <sip:a@h>;privacy=uri")[1].is_private);
     }
 
     #[test]
