@@ -68,7 +68,7 @@ pub(crate) enum Engine {
 impl Engine {
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         match self {
-            Self::Disk(db) => db.get(key),
+            Self::Disk(db) => db.get_opt(key, &uncached()),
             Self::Memory(memory) => Ok(memory.0.lock().get(key).map(|value| value.to_vec())),
         }
     }
@@ -77,9 +77,8 @@ impl Engine {
     pub(crate) fn scan(&self, first: &[u8], end: &[u8]) -> Entries<'_> {
         match self {
             Self::Disk(db) => {
-                let mut options = ReadOptions::default();
+                let mut options = uncached();
                 options.set_iterate_upper_bound(end);
-                options.fill_cache(false);
                 Box::new(db.iterator_opt(IteratorMode::From(first, Direction::Forward), options))
             }
             Self::Memory(memory) => {
@@ -104,6 +103,13 @@ impl Engine {
     }
 }
 
+/// Events are read once and IDs at random, so their blocks would only displace those of other stores from the cache.
+fn uncached() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.fill_cache(false);
+    options
+}
+
 fn open_db(folder: &std::path::Path) -> Result<DB, Error> {
     let (mut options, mut table) = (store_memory::Store::Events.options(), store_memory::table_options());
     // Nearly every ID that is looked up is new.
@@ -111,7 +117,7 @@ fn open_db(folder: &std::path::Path) -> Result<DB, Error> {
     options.set_block_based_table_factory(&table);
     // Every flush spans all keys, so each compaction rewrites the whole first level. It must be small.
     options.set_max_bytes_for_level_base(16 << 20);
-    options.set_target_file_size_base(4 << 20);
+    options.set_target_file_size_base(2 << 20);
     options.set_target_file_size_multiplier(2);
     options.create_if_missing(true);
     options.set_max_background_jobs(1);
