@@ -3,6 +3,8 @@
 //! By default, RocksDB gives every column family its own cache and 64 MB write buffers. Under light traffic these take
 //! hours to fill, which looks like a leak.
 
+pub mod bulk;
+
 use rocksdb::{BlockBasedOptions, Cache, Options};
 use std::sync::{LazyLock, OnceLock};
 

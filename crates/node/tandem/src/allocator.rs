@@ -13,7 +13,7 @@
 //!
 //! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
 //! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there is
-//! traffic. These threads therefore use the system allocator for all blocks ([`runtime`]).
+//! traffic. These threads therefore use the system allocator for all blocks ([`runtime`]), as does [`bulk`] work.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
@@ -21,8 +21,8 @@ use libmimalloc_sys::{
     mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc, mi_zalloc_aligned,
 };
 use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::ffi::{c_int, c_long, c_void};
+use store_memory::bulk;
 use tokio::runtime::Builder;
 
 /// mimalloc's minimum alignment for blocks of at least this size (`MI_MAX_ALIGN_SIZE`). Smaller ones get half.
@@ -39,11 +39,6 @@ const WHOLE: c_long = 2;
 unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
     fn mi_is_in_heap_region(block: *const c_void) -> bool;
-}
-
-thread_local! {
-    /// The size from which this thread's new blocks come from the system allocator.
-    static SYSTEM_FROM: Cell<usize> = const { Cell::new(LARGE) };
 }
 
 /// Makes mimalloc return memory only in whole huge pages. `MIMALLOC_ALLOW_THP` overrides this.
@@ -63,7 +58,7 @@ pub(crate) fn configure() {
 pub(crate) fn runtime() -> Builder {
     let mut builder = Builder::new_multi_thread();
     // Only workers park.
-    builder.on_thread_start(|| SYSTEM_FROM.set(0)).on_thread_park(|| SYSTEM_FROM.set(LARGE));
+    builder.on_thread_start(|| bulk::set(true)).on_thread_park(|| bulk::set(false));
     builder
 }
 
@@ -77,7 +72,7 @@ const fn is_plain(layout: Layout) -> bool {
 
 #[inline]
 fn uses_system(size: usize) -> bool {
-    size >= SYSTEM_FROM.get()
+    size >= LARGE || bulk::is_active()
 }
 
 #[inline]
@@ -195,6 +190,16 @@ mod tests {
         let block = runtime.block_on(runtime.spawn(async move { grow(block) })).unwrap();
         assert!(!is_from_system(block.as_ptr()));
         assert_eq!(block, [7; 100]);
+    }
+
+    #[test]
+    fn bulk_work_uses_the_system_allocator_while_it_lasts() {
+        let uses_system = || is_from_system(std::hint::black_box(vec![7_u8; 100]).as_ptr());
+        let outer = bulk::enter();
+        drop(bulk::enter());
+        assert!(uses_system());
+        drop(outer);
+        assert!(!uses_system());
     }
 
     #[test]

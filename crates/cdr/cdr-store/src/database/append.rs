@@ -70,6 +70,7 @@ impl Database {
 
     /// Turns a day's tail into a segment, with its index entries and rollups. The caller holds the write lock.
     pub(super) fn seal(&self, number: u64) -> Result<()> {
+        let _bulk = store_memory::bulk::enter();
         let Some(day) = self.day(number)?.filter(|day| day.state.rows > day.state.sealed) else { return Ok(()) };
         let (mut state, mut batch, mut tail) = (day.state, Batch::default(), Vec::new());
         for (key, rows) in day.tail_batches(0)? {
