@@ -42,6 +42,21 @@ fn usage(member: &Member) -> [f64; 2] {
     [member.metric("process_resident_memory_bytes", "") / 1e6, member.metric("process_open_fds", "")]
 }
 
+/// Reduces the samples of one half of the run.
+type Figure = fn(&[f64]) -> f64;
+
+/// Buffers fill and are flushed, so single samples of memory differ by more than a leak would add.
+fn peak(samples: &[f64]) -> f64 {
+    samples.iter().copied().fold(0.0, f64::max)
+}
+
+/// The mean of the last third. Calls and requests in progress hold up to a tenth of the descriptors, so their peak is
+/// chance.
+fn late_mean(samples: &[f64]) -> f64 {
+    let late = &samples[samples.len() * 2 / 3..];
+    late.iter().sum::<f64>() / late.len() as f64
+}
+
 #[test]
 #[ignore = "takes an hour; run by `make soak`"]
 fn memory_and_descriptors_level_off() {
@@ -82,14 +97,13 @@ fn memory_and_descriptors_level_off() {
     let delivered = |member: &Member| member.metric("tandem_webhook_attempts_total", "result=\"delivered\"");
     assert!(cluster.members().iter().map(delivered).sum::<f64>() > f64::from(seconds * 40));
 
-    // Buffers fill and are flushed, so single samples differ by more than a leak would add.
-    let (first, second) = samples.split_at(samples.len() / 2);
+    let halves: [&[_]; 2] = samples.split_at(samples.len() / 2).into();
+    let figures: [(_, Figure); 2] = [("MB at the peak", peak), ("descriptors on average", late_mean)];
     let mut grown = Vec::new();
     for (index, member) in cluster.members().iter().enumerate() {
-        for (column, unit) in ["MB", "descriptors"].into_iter().enumerate() {
-            let [before, after] =
-                [first, second].map(|half| half.iter().map(|it| it[index][column]).fold(0.0, f64::max));
-            let line = format!("{}: peak of {before:.0}, then {after:.0} {unit}", member.name());
+        for (column, (unit, figure)) in figures.into_iter().enumerate() {
+            let [before, after] = halves.map(|half| figure(&Vec::from_iter(half.iter().map(|it| it[index][column]))));
+            let line = format!("{}: {before:.1}, then {after:.1} {unit}", member.name());
             report(&line);
             grown.extend((after >= before * (1.0 + GROWTH_PERCENT / 100.0)).then_some(line));
         }
