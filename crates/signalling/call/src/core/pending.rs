@@ -68,6 +68,8 @@ pub(crate) struct PortCheck {
     pub(crate) side: MediaSide,
     /// The relay's result is outstanding.
     pub(crate) is_requested: bool,
+    /// The other party is checked next, because its ports were also chosen before its SDP was known.
+    pub(crate) checks_both: bool,
 }
 
 /// The step of an answered call that replaces one party with a new one.

@@ -34,7 +34,9 @@ impl Core {
     /// Handles the result of a relay port request. Returns the event that was deferred for these ports, whether or not
     /// they were granted, or `Event::Anchored` if none was deferred.
     pub(crate) fn room_made(&mut self, env: &Env<'_>, ports: Option<Ports>) -> Option<Event> {
-        if let Some(PortCheck { side, .. }) = self.port_check.take_if(|check| check.is_requested) {
+        if let Some(PortCheck { side, checks_both, .. }) = self.port_check.take_if(|check| check.is_requested) {
+            self.port_check =
+                checks_both.then_some(PortCheck { side: side.other(), is_requested: false, checks_both: false });
             let moved = ports.filter(|ports| !self.media.bypasses() && *ports != self.media.ports)?;
             self.media.anchor(moved);
             self.reinvite = Some(TransferReinvite::news(side, env.now.mono));
@@ -49,7 +51,7 @@ impl Core {
 
     /// Makes a pending [`PortCheck`] of a connected call, unless the session is being changed.
     pub(crate) fn check_ports(&mut self, env: &Env<'_>) {
-        let Some(PortCheck { side, is_requested: false }) = self.port_check else { return };
+        let Some(PortCheck { side, is_requested: false, checks_both }) = self.port_check else { return };
         let is_changing = self.reinvite.is_some() || self.transfer.is_some() || self.media.open_offer().is_some();
         if is_changing || self.resources.is_anchoring() {
             return;
@@ -58,7 +60,7 @@ impl Core {
         let Some(mut peers) = self.media.hosts() else { return };
         peers[side.index()] = self.routed_peer(env, side, peers[side.index()]);
         self.resources.anchor(&mut self.out, self.media.wanted(0, peers));
-        self.port_check = Some(PortCheck { side, is_requested: true });
+        self.port_check = Some(PortCheck { side, is_requested: true, checks_both });
     }
 
     /// The address for which to choose the ports of a connected party that now sends its media to `ours`. That address

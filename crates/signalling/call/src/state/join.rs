@@ -39,7 +39,10 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Optio
     let call = attempt.map(|attempt| Connected::open(core, env, attempt, former)).or_else(|| former.cloned());
     core.out.extend(sends_answer.then_some(Effect::Checkpoint(Point::C2)));
     core.route = None;
-    core.port_check = env.locals.routes.is_some().then_some(PortCheck { side, is_requested: false });
+    if env.locals.routes.is_some() {
+        let checks_both = core.invite.as_ref().is_some_and(|invite| !invite.has_sdp());
+        core.port_check = Some(PortCheck { side, is_requested: false, checks_both });
+    }
     match attempt.filter(|attempt| attempt.plan.target.is_local_party()) {
         Some(attempt) => steps::start(core, env, attempt),
         None => core.set_program(side, None),
