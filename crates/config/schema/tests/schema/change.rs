@@ -285,7 +285,6 @@ fn row() -> impl Strategy<Value = Row> {
         )
     });
     let number = (e164(), name(), maybe(e164())).prop_map(|(number, user, failure)| {
-        let to = Destination::User(user);
         let on_failure = failure.map(Destination::Number);
         let (account, ring_seconds, emergency_address) = (None, Some(20), None);
         let busy = ByReason { busy: on_failure.clone(), ..ByReason::default() };
@@ -295,7 +294,7 @@ fn row() -> impl Strategy<Value = Row> {
                 number,
                 external_id: None,
                 account,
-                to,
+                to: Destination::User(user),
                 on_failure,
                 by_reason,
                 ring_seconds,
