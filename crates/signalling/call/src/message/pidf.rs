@@ -5,7 +5,7 @@ use primitives::clock::Wall;
 use schema::Location;
 use sip::multipart::{BodyPart, MIXED, join};
 use sip::uri::unescape;
-use sip::{Builder, Message, Name};
+use sip::{Builder, Message};
 
 /// The header that refers to a location.
 const GEOLOCATION: &str = "Geolocation";

@@ -86,13 +86,8 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
                 undone.answers[at] = answer.map(Into::into);
             }
             core.media.security = snapshot.security;
-            let services = snapshot.extension.services;
-            core.media.set_services(services.map(|stored| Services::restored(*stored, core.id, env.now.mono, age)));
-            [core.media.legs[0].dropped_codecs, core.media.legs[1].dropped_codecs] =
-                (snapshot.extension.dropped_codecs as u16).to_le_bytes();
-            core.media.restore_playback();
-            core.media.restore_preconditions();
-            core.media.identify(env.settings.fingerprint.clone());
+            let services = snapshot.extension.services.map(|it| Services::restored(*it, core.id, env.now.mono, age));
+            restore_media(&mut core.media, env, services, snapshot.extension.dropped_codecs as u16);
             core.reinvite.iter_mut().for_each(|reinvite| reinvite.vital = !snapshot.is_reinvite_news);
             let gone = SIDES.into_iter().find(|side| undone.waiting.is_some() && core.paths[0].leg(*side).gone);
             call.left = gone.map(|side| (side, ago(env.now, age)));
@@ -107,6 +102,15 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     // This also gives a program its first turn, in which it sets its timer.
     let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty() || core.programs.is_some());
     (core, state, undone)
+}
+
+/// Adds the media state that is in the extension block, or is derived from the rest.
+fn restore_media(media: &mut Media, env: &Env<'_>, services: Option<Services>, dropped_codecs: u16) {
+    media.set_services(services);
+    [media.legs[0].dropped_codecs, media.legs[1].dropped_codecs] = dropped_codecs.to_le_bytes();
+    media.restore_playback();
+    media.restore_preconditions();
+    media.identify(env.settings.fingerprint.clone());
 }
 
 /// Looks up the credit that the leg with index `leg` had reserved from `account` at the checkpoint. A leg that is not
