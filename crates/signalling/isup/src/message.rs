@@ -111,7 +111,7 @@ impl Message {
         }
         // A zero pointer, which means that there is no optional part, points at itself and reads as the end marker.
         let mut rest = pointers.get(usize::from(*pointers.first()?)..)?;
-        while let (&(code @ 1..), after) = rest.split_first()? {
+        while let (&code @ 1.., after) = rest.split_first()? {
             let (value, next) = split_value(after)?;
             message.optional.push((code, value.to_vec()));
             rest = next;

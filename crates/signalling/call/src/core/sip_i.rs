@@ -292,7 +292,7 @@ fn backward(status: &mut Status, to: Isup, response: &Message, passed: Option<is
             Some(isup::progress(passed, code, response.has_sdp(), !is_acm))
         }
         200..300 => Some(isup::answer(passed, wants_privacy(response), keeps_kind || status.acm != 0)),
-        300..400 => passed,
+        300..=399 => passed,
         code => Some(isup::release(passed, cause_of(response).unwrap_or(q850_of_sip(code)))),
     }
 }
