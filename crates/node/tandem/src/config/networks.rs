@@ -13,7 +13,7 @@ const PRIVATE: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "10
 /// A CIDR block.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Block(pub(super) Cidr);
+pub(crate) struct Block(pub(crate) Cidr);
 
 impl TryFrom<String> for Block {
     type Error = String;
