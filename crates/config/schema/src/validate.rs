@@ -76,6 +76,13 @@ impl Tables {
         rules.numbers();
         rules.numberings();
         rules.faults.truncate(MAX_FAULTS);
+        for fault in rules.faults.iter_mut().filter(|fault| fault.absent.is_none()) {
+            if let RowKey::Trunk(name) = &fault.key
+                && let Some(profile) = self.trunks().get(name).and_then(|trunk| trunk.profile.as_ref())
+            {
+                fault.hint += &format!(" (the trunk also has the keys of profile `{}`)", profile.name);
+            }
+        }
         rules.faults
     }
 }

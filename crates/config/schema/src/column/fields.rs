@@ -121,7 +121,8 @@ impl<'t, 'i> Fields<'t, 'i> {
     fn mark(&mut self, key: &'static str) -> Option<&'t Value<'i>> {
         let value = self.ask(key)?;
         let line = self.source.line(value.span().start);
-        if line != self.source.line(self.span.start) {
+        // A partial table is checked later, and if it is nested, its first line is not the row's.
+        if self.is_partial || line != self.source.line(self.span.start) {
             self.marks.push((key.into(), line));
         }
         Some(value)

@@ -184,6 +184,7 @@ fn mistakes_are_reported_with_their_line() {
         (trunk("unset = ['proxy']"), 5, "no profile can set"),
         (trunk("ingress.registers = true"), 5, "needs digest credentials"),
         (trunk(LOGIN).replace("profile = 'p'", "unset = ['dtmf']"), 4, "and no `profile`"),
+        (trunk("").replace("'p'", "'sipgate'\nunset = ['egress.register']"), 1, "keys of profile `sipgate`"),
         (profile("srtp = 'always'"), 4, "always"),
         (profile("egress.password = 'x'"), 3, "`egress.password` cannot be shared"),
         (profile("ingress.plan = 'x'"), 3, "`ingress.plan` cannot be shared"),
