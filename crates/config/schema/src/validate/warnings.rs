@@ -67,6 +67,11 @@ impl Tables {
                         "it is also a DID, which keeps its calls; if it was ported out, delete the DID".to_owned()
                     });
                 }
+                Row::Ported(ported) if ported.lrn.as_lrn().is_some_and(is_like_network_code) => {
+                    doubts.doubt("short LRN", &row.key(), "lrn", || {
+                        "`lrn` is priced as a phone number; write a network code without + and country code".to_owned()
+                    });
+                }
                 Row::Exchange(row) => doubts.exchange(row),
                 Row::Stream(row) => doubts.stream(row),
                 _ => {}
@@ -78,6 +83,11 @@ impl Tables {
         };
         doubts.found.into_iter().map(describe).collect()
     }
+}
+
+/// Whether an LRN is too short for its country, and no longer than a country code with a network code.
+fn is_like_network_code(lrn: crate::E164) -> bool {
+    lrn.digits().len() <= 9 && !has_usual_length(lrn)
 }
 
 impl WarningKinds<'_> {
@@ -393,6 +403,12 @@ mod tests {
         for of in ["", ", country = \"FR\""] {
             assert_eq!(warnings_for(&format!("{account}{}", screen(of))), [""; 0], "{of}");
         }
+    }
+
+    #[test]
+    fn a_network_code_written_as_an_lrn_gets_a_warning() {
+        let count = |lrn| warnings_for(&format!("ported = [{{ number = '+33612345678', lrn = '{lrn}' }}]")).len();
+        assert_eq!(["+3310200", "10200", "+33612340000"].map(count), [1, 0, 0]);
     }
 
     #[test]

@@ -154,7 +154,9 @@ pub(crate) fn host_of(address: &str) -> &str {
 /// context (RFC 3966 §5.1.4).
 pub(crate) fn phone_mark(user: &str) -> &'static str {
     let number = user.split(';').next().and_then(|user| user.strip_prefix('+')).unwrap_or("");
-    if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()) { ";user=phone" } else { "" }
+    // A porting prefix after the country code may be hexadecimal.
+    let are_digits = number.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F'));
+    if are_digits && number.starts_with(|sign: char| sign.is_ascii_digit()) { ";user=phone" } else { "" }
 }
 
 /// Formats a display name with its trailing space. It is quoted unless it consists of tokens (RFC 3261 §25.1).

@@ -118,6 +118,7 @@ fn porting_prefix_is_sent_only_in_the_request_uri() {
     ] {
         let world = call(world("", &format!("numbering = {{ routing_number = {keys} }}")), number);
         assert_eq!((called(&world, BRAVO), user(invite(&world, BRAVO).get(Name::To))), (uri, to));
+        assert_eq!(invite(&world, BRAVO).uri().ends_with(";user=phone"), uri.starts_with('+'), "{uri}");
     }
 }
 
