@@ -66,10 +66,16 @@ pub fn route(
         steps.insert(0, invite_preview::rule_text(0, &query.trunk, acted.rule, &acted.what));
     }
     steps.extend(view.describe_class(identity.caller_id(), &read.number, at));
-    if !view.tables().lookups().is_empty() {
+    let mut route = answer(view, &asked, &identity);
+    if route.emergency {
+        steps.push("it is an emergency call".to_owned());
+    } else if !view.tables().lookups().is_empty() {
         steps.push("lookups: not queried here, so a real call may be blocked or take another route".to_owned());
     }
-    let mut route = answer(view, &asked, &identity);
+    let verifies = origin.trunk().is_some_and(|trunk| trunk.stir().verify >= schema::Verification::RejectInvalid);
+    if verifies && !route.emergency {
+        steps.push("STIR/SHAKEN: not verified here, so the trunk's `verify` may reject a real call".to_owned());
+    }
     steps.append(&mut route.steps);
     if let Some((settings, locals)) = node.filter(|_| query.invite) {
         let asserted = asserted.as_ref().map(|number| format!("<sip:{number}@caller.invalid>"));
