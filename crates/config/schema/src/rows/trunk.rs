@@ -166,14 +166,6 @@ table! {
         /// [no INVITE without SDP](../partners/trunk-options.md#peers-that-need-sdp-in-every-invite).
         #[serde(default)]
         late_offer: LateOffer = keyword().or(LateOffer::Pass).since(12),
-        /// [Preconditions](../partners/trunk-options.md#preconditions-on-one-leg) (RFC 3312): between Tandem and this
-        /// peer only, or never offered to this peer.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        preconditions: Option<Preconditions> = keyword().optional().unset("end to end").since(18),
-        /// The headers in which this peer learns [who forwarded a call](../partners/trunk-options.md#forwarded-calls).
-        /// Received headers are converted.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        forwarding_headers: Vec<ForwardingHeader> = keyword().set().unset("Diversion, without conversion").since(18),
         /// Put before the node's TLS host name in Contact. It also selects the trunk among those with the same
         /// `certificate`; see [Several tenants](../partners/teams.md#several-tenants).
         #[serde(default)]
@@ -214,6 +206,14 @@ table! {
         /// also creates them for calls that have none. A trunk that does not get withheld numbers never gets ISUP.
         #[serde(default, skip_serializing_if = "Isup::is_pass")]
         isup: Isup = keyword().or(Isup::Pass).since(18),
+        /// [Preconditions](../partners/trunk-options.md#preconditions-on-one-leg) (RFC 3312): between Tandem and this
+        /// peer only, or never offered to this peer.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        preconditions: Option<Preconditions> = keyword().optional().unset("end to end").since(18),
+        /// The headers in which this peer learns [who forwarded a call](../partners/trunk-options.md#forwarded-calls).
+        /// Received headers are converted.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        forwarding_headers: Vec<ForwardingHeader> = keyword().set().unset("Diversion, without conversion").since(18),
     }
 }
 
