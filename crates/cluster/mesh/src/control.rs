@@ -66,6 +66,10 @@ struct Control {
     holder: Holder,
     duties: Duties,
     leads: Option<u64>,
+    /// Raft did not answer the last question within [`LEADS`].
+    is_raft_late: bool,
+    /// The incarnation for which the leader's renewal of its own lease waits for Raft's next answer.
+    deferred_renewal: Option<u64>,
     leader: Option<NodeId>,
     former_leader: FormerLeader,
     /// The last Raft term in which this node, as leader, had applied all entries committed earlier (the read barrier).
@@ -115,6 +119,8 @@ impl Control {
             holder: Holder::new(me, entered.incarnation, now),
             duties: Duties::new(me, core.options.waits),
             leads: None,
+            is_raft_late: false,
+            deferred_renewal: None,
             leader: None,
             former_leader: FormerLeader::default(),
             settled_term: 0,
@@ -243,13 +249,18 @@ impl Control {
             let leadership = leadership.borrow();
             (leadership.me, leadership.term)
         };
-        let leads = me && tokio::time::timeout(LEADS, self.core.tables.leads()).await.unwrap_or(false);
+        let answer = if me { tokio::time::timeout(LEADS, self.core.tables.leads()).await.ok() } else { Some(false) };
+        self.is_raft_late = answer.is_none();
+        let leads = answer == Some(true);
         if leads && self.settled_term != term && self.settling != Some(term) {
             self.settling = Some(term);
             let tables = self.core.tables.clone();
             self.work.spawn(async move { Done::Barrier { term, reached: tables.read_index().await.is_ok() } });
         }
         self.lead((leads && self.settled_term == term).then_some(term));
+        if let Some(incarnation) = self.deferred_renewal.take().filter(|_| self.core.tables.is_whole()) {
+            self.renew_here(incarnation);
+        }
         // Raft membership can change without a leadership update.
         if leads && self.core.now() >= self.raft_members_at {
             self.on_leadership(leadership);

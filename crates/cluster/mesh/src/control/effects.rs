@@ -124,7 +124,9 @@ impl Control {
 
     /// Renews the lease of this node while it is the Raft leader. The rules are the same as for other nodes, but the
     /// lease lasts only as long as no other leader can be elected.
-    fn renew_here(&mut self, incarnation: u64) {
+    pub(super) fn renew_here(&mut self, incarnation: u64) {
+        // This lease is too short to skip a renewal.
+        self.deferred_renewal = self.is_raft_late.then_some(incarnation);
         let now = self.core.now();
         let Some(age) = self.leads.and_then(|_| self.core.tables.quorum_age()) else { return };
         let before = u64::try_from((age + (LEASE - OWN_LEASE)).as_micros()).unwrap_or(u64::MAX);
