@@ -357,5 +357,6 @@ fn blocked_caller_gets_603_with_redress_and_a_carriers_603_is_not_routed_around(
     let blocked = us.call_with(&us.pbx, (own, outside), "", &format!("603 Network Blocked\r\n{theirs}"));
     assert!(blocked.response.contains("603 Network Blocked") && blocked.response.contains(theirs), "{blocked:#?}");
     assert!(blocked.identities().is_empty(), "this node has no key");
+    assert!(us.node.cli(&["doctor", "--json"]).1.contains("no signing key `main`"));
     us.node.wait_metric("tandem_stir_signatures_total", "result=\"no_key\"", |count| count > 1.0);
 }

@@ -72,11 +72,22 @@ impl Local {
             }
             if !replicated.member(parts.cluster.me()).is_some_and(|me| me.witness) {
                 diagnosis.findings.extend(missing_codecs(&parts.tables.view()));
+                if let Some(settings) = parts.calls.settings() {
+                    diagnosis.findings.extend(missing_signing_key(&parts.tables.view(), settings));
+                }
             }
             diagnosis
         })
         .await
     }
+}
+
+fn missing_signing_key(view: &routing::View, settings: &call::Settings) -> Option<Finding> {
+    view.trunks().find_map(|trunk| {
+        let key = trunk.stir().sign.as_deref().filter(|key| settings.stir.key(key).is_none())?;
+        let what = format!("the node has no signing key `{key}`, so its calls to trunk {} are unsigned", trunk.name);
+        Some(Warning.finding("certificates", what, "add the key to [stir] in node.toml, or correct `stir.sign`"))
+    })
 }
 
 fn missing_codecs(view: &routing::View) -> Vec<Finding> {
