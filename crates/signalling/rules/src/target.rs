@@ -101,6 +101,8 @@ fn check_address(spec: &Spec, key: &'static str, name: &str, part: &Part) -> Res
             "write `on = \"sent\"` and no `methods`",
         )
     } else {
+        let is_misspelt = names::is_in(&["RURI", "URI", "RequestURI", "RequestLine"], &name.replace(['-', '_'], ""));
+        require(!is_misspelt, key, &format!("{name:?} is not a header"), "write \"Request-URI\"")?;
         check_name(key, name, &|name| names::is_protected(name, spec.on))
     }
 }
@@ -112,6 +114,12 @@ fn of_sdp(spec: &Spec, key: &str, edit: &Edit) -> Result<Target, Invalid> {
         Some((kind, _)) => kind.len() == 1 && key.len() == 2,
         None => false,
     };
+    require(
+        !key.starts_with("m="),
+        "sdp",
+        "`m=` lines are protected",
+        "to remove a stream, write only `media = \"video\"`",
+    )?;
     let hint = "write the start of the line, such as \"a=ptime\", \"b=AS\" or \"s=\"";
     require(is_key, "sdp", &format!("{key:?} does not name an SDP line"), hint)?;
     let what = format!("`{key}` is protected, because the media depends on it");

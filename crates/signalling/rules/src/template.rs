@@ -15,6 +15,8 @@ pub enum Variable {
     Called,
     /// The caller's account.
     Account,
+    /// The account that pays for the leg, which after a forward is the forwarder's.
+    Payer,
     /// The trunk that the call came from.
     IngressTrunk,
     /// The call's ID, as in its CDRs.
@@ -43,9 +45,13 @@ impl Variable {
             Self::Header(_) | Self::HeaderPart(..) | Self::UriPart(_) => {
                 matches!(phase, Phase::Invite | Phase::Responses)
             }
-            Self::Caller | Self::Called | Self::Account | Self::IngressTrunk | Self::CallId | Self::SourceIp => {
-                !phase.is_probe()
-            }
+            Self::Caller
+            | Self::Called
+            | Self::Account
+            | Self::Payer
+            | Self::IngressTrunk
+            | Self::CallId
+            | Self::SourceIp => !phase.is_probe(),
         }
     }
 }
@@ -53,10 +59,11 @@ impl Variable {
 /// Looks up a variable; `None` if the call has no such value, or the receiver may not see it.
 pub type Variables<'a, 'v> = &'a dyn Fn(&Variable) -> Option<Cow<'v, str>>;
 
-const NAMED: [(&str, Variable); 9] = [
+const NAMED: [(&str, Variable); 10] = [
     ("caller", Variable::Caller),
     ("called", Variable::Called),
     ("account", Variable::Account),
+    ("payer", Variable::Payer),
     ("ingress_trunk", Variable::IngressTrunk),
     ("call_id", Variable::CallId),
     ("source_ip", Variable::SourceIp),

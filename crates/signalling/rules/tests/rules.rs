@@ -143,6 +143,8 @@ fn rules_that_could_break_a_call_are_rejected() {
         (set("From", "header-param:TAG", "x"), "is protected"),
         (set("From", "port", "1"), "the parts are name"),
         (set("To", "host", "a;b"), "is not a host"),
+        (set("R-URI", "user", "x"), "write \"Request-URI\""),
+        (of_sdp(Action::Remove, "m=video", None), "`media = "),
         (set("Route", "user", "x"), "is protected"),
         (set("Request-URI", "name", "x"), "has no such part"),
         (set("Contact", "user", "x"), "write `on = \"sent\"`"),

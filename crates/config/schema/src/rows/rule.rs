@@ -33,6 +33,7 @@ table! {
         value: Option<String> = STRING
             .optional()
             .value_since("${part:", 18)
+            .value_since("${payer}", 18)
             .value_since("${local_user}", 18)
             .value_since("${remote_host}", 18)
             .value_since("${username}", 18),
@@ -61,7 +62,11 @@ table! {
 }
 
 fn check(row: &Spec, fields: &Fields<'_, '_>) {
-    if let Err(invalid) = Rule::new(row.clone()) {
+    // A `value` of the wrong type has been reported, and is not missing as well.
+    let is_unread = row.value.is_none() && fields.has("value");
+    if let Err(invalid) = Rule::new(row.clone())
+        && !is_unread
+    {
         fields.wrong(invalid.key, &invalid.what, &invalid.hint);
     }
 }

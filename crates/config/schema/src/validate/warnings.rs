@@ -190,12 +190,30 @@ impl WarningKinds<'_> {
         }
     }
 
+    fn rules(&mut self, key: &RowKey, row: &Trunk) {
+        let lists = row.ingress.iter().map(|it| &it.rules).chain(row.egress.iter().map(|it| &it.rules));
+        let mut patterns = lists.flat_map(|rules| rules.specs()).flat_map(|it| it.pattern.iter().chain(&it.if_user));
+        if patterns.any(|pattern| pattern.starts_with("^+")) {
+            self.doubt("bare plus", key, "rules", || {
+                "`^+` in a rule does not match a plus sign; write '^\\+'".to_owned()
+            });
+        }
+        // A profile's rules also serve the trunks that do register.
+        let egress = row.egress.as_ref().filter(|egress| egress.register.is_none() && row.profile.is_none());
+        if egress.is_some_and(|egress| !egress.rules.for_register().is_empty()) {
+            self.doubt("no REGISTER", key, "rules", || {
+                "a rule is for REGISTER, but the trunk has no `register`".to_owned()
+            });
+        }
+    }
+
     fn trunk(&mut self, row: &Trunk) {
         let key = RowKey::Trunk(row.name.clone());
         self.callback(&key, row.location.as_deref());
         for (field, text) in self.after.doubtful_overrides(row) {
             self.doubt("override", &key, field, || text);
         }
+        self.rules(&key, row);
         if (1..30).contains(&row.max_call_seconds) {
             let text = format!(
                 "every call ends after {} seconds; write the maximum duration in seconds, or 0 for no limit",
@@ -389,6 +407,13 @@ mod tests {
     const TRUNK: &str = "[[trunk]]\nname = \"t\"\n[trunk.egress]\ngateways = [{ address = \"h\" }]\n";
     const PLAN: &str = "[[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [\"t\"]\n";
     const INGRESS: &str = "[[trunk]]\nname = \"i\"\n[trunk.ingress]\nplan = \"p\"\nfrom = [\"192.0.2.1\"]\n";
+
+    #[test]
+    fn rules_that_never_act_get_a_warning() {
+        let rule = "rules = [{ action = 'remove', on = 'register', headers = 'X-A', match = '^+49' }]";
+        let messages = warnings_for(&format!("{TRUNK}{rule}")).join("\n");
+        assert!(messages.contains("plus sign") && messages.contains("has no `register`"), "{messages}");
+    }
 
     #[test]
     fn a_country_without_an_emergency_number_gets_a_warning() {

@@ -106,6 +106,7 @@ impl LegRules {
             None => (caller.source.trunk()?, 0, &*caller.call_id),
         };
         rules_of(trunk, number).filter(|rules| rules.has_message_rules(phases))?;
+        let payer = attempt.and_then(Try::bill_to).map(|payer| payer.account.to_string());
         let leg = RuledLeg {
             call_id: call_id.into(),
             trunk: trunk.name.to_string(),
@@ -114,6 +115,7 @@ impl LegRules {
             caller: caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("").into(),
             called: caller.called.to_string(),
             account: caller.source.account().to_string(),
+            payer: payer.unwrap_or_else(|| caller.source.account().to_string()),
             ingress_trunk: caller.source.trunk().map(|trunk| trunk.name.to_string()).unwrap_or_default(),
             source_ip: caller.flow.remote.ip().to_string(),
         };
@@ -145,6 +147,7 @@ impl LegRules {
             Variable::Caller => Some(Cow::from(&leg.caller)),
             Variable::Called => Some(Cow::from(&leg.called)),
             Variable::Account => Some(Cow::from(&leg.account)),
+            Variable::Payer => Some(Cow::from(&leg.payer)),
             Variable::IngressTrunk => Some(Cow::from(&leg.ingress_trunk)),
             Variable::SourceIp => Some(Cow::from(&leg.source_ip)),
             Variable::CallId => Some(id.to_string().into()),

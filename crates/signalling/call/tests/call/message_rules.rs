@@ -91,8 +91,12 @@ fn a_dialog_keeps_the_addresses_that_rules_gave_its_invite() {
 #[test]
 fn a_number_that_a_rule_puts_into_the_request_uri_counts_as_dialled() {
     let rule = "rules = [{ action = 'set', header = 'Request-URI', part = 'user', value = '${part:X-Did/user}' }]";
-    let toml = transfers_toml("").replace("[trunk.ingress]", &format!("[trunk.ingress]\nsell_deck = 'sell'\n{rule}"))
-        + "[[screen]]\nname = 's'\nblock_called = ['4490', '11']\nemergency = [{ number = '112', trunks = ['two'] }]\n\
+    // A call within one account would be free.
+    let toml = transfers_toml("").replace("\"two\"\naccount = \"acme\"", "\"two\"").replacen(
+        "[trunk.ingress]",
+        &format!("[trunk.ingress]\nsell_deck = 'sell'\n{rule}"),
+        1,
+    ) + "[[screen]]\nname = 's'\nblock_called = ['4490', '11']\nemergency = [{ number = '112', trunks = ['two'] }]\n\
            [[deck]]\nname = 'sell'\ncurrency = 'EUR'\nrate = [{ prefix = '44', rate = '1' }, { prefix = '447', rate = '5' }]";
     let outcome = |dialled: &str, by_rule: Option<&str>| {
         let headers = Vec::from_iter(by_rule.map(|number| ("X-Did", format!("<tel:{number}>"))));
@@ -146,6 +150,17 @@ fn rules_follow_each_leg_through_transfer_takeover_and_replacement() {
         let own = if message.is_request() { message.from() } else { message.to() };
         let [own, contact] = [own, message.contact()].map(|address| address?.parsed_uri()?.user);
         assert!(!message.has(Name::Contact) || contact == own, "{text}");
+    }
+}
+
+#[test]
+fn the_payer_of_a_forwarded_call_is_the_forwarder() {
+    let rules = "[trunk.egress]\nrules = [{ action = 'add', header = 'X-Who', value = '${account} ${payer}' }]";
+    let toml = transfers_toml("").replace("[trunk.egress]", rules)
+        + "[[account]]\nname = 'bravo'\ncurrency = 'EUR'\nplan = 'all'\n\
+           [[number]]\nnumber = '+4930123456'\naccount = 'bravo'\nto = 'number:+442071230000'";
+    for (dialled, expected) in [(NUMBER, "acme acme"), ("+4930123456", "acme bravo")] {
+        assert_eq!(invite(&talking(view(&toml), dialled, Script::default())).get_other("X-Who"), Some(expected));
     }
 }
 
