@@ -4,7 +4,7 @@ use crate::context::Env;
 use crate::identity::asserted::{asserted_number, wants_privacy};
 use crate::identity::source::Source;
 use routing::View;
-use schema::{CallerPolicy, Destination, E164, Notation, Registration, Trunk};
+use schema::{CallerPolicy, Destination, E164, Notation, Registration, SignedCaller, Trunk};
 use sip::Message;
 use sip::addr::NameAddr;
 use sip::uri::Uri;
@@ -76,6 +76,13 @@ pub(crate) fn presented(env: &Env<'_>, source: &Source, invite: &Message) -> Opt
     let notation = notation(env, source);
     let number = asserted_number(invite, &notation).or_else(|| invite.from()?.parsed_uri()?.number())?;
     translate::shown(&number, &notation)
+}
+
+/// The caller's number that a STIR/SHAKEN signature in an INVITE from `source` must cover, with `+`.
+pub(crate) fn originator(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
+    let signs_from = source.trunk().is_some_and(|trunk| trunk.stir().orig == Some(SignedCaller::From));
+    let from = invite.from().filter(|_| signs_from).and_then(|from| from.parsed_uri()?.number());
+    from.and_then(|from| translate::shown(&from, &notation(env, source))).or_else(|| presented(env, source, invite))
 }
 
 /// The identity that `source` may assert when it answers or forwards a call; `None` if it may not present the number.

@@ -306,7 +306,7 @@ pub(crate) fn is_trusted(party: &Source) -> bool {
 
 /// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from it.
 fn keeps_signature(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &Source) -> bool {
-    let signed = crate::setup::shaken::originator(env, &caller.source, invite);
+    let signed = numbers::originator(env, &caller.source, invite);
     let is_presented = signed.is_some() && (signed == caller.identity.asserted || signed == caller.identity.from);
     is_presented && (is_trusted(callee) || !caller.hidden)
 }

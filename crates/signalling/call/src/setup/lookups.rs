@@ -4,10 +4,11 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
+use crate::identity::numbers::originator;
 use crate::inquiry::Reply;
 use crate::note::Note;
 use crate::record::Findings;
-use crate::setup::{gate, shaken};
+use crate::setup::gate;
 use lookup::{Answer, Failure, Outcome, Request};
 use rating::Role;
 use routing::{Attempt, View};
@@ -81,7 +82,7 @@ pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attem
 /// Whether the call has a caller ID that neither a lookup nor the caller has signed.
 fn lacks_signature(core: &Core, env: &Env<'_>, caller: &Caller, known: &Findings) -> bool {
     let invite = core.invite.as_deref().filter(|_| caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty()));
-    let signed = invite.and_then(|invite| shaken::originator(env, &caller.source, invite));
+    let signed = invite.and_then(|invite| originator(env, &caller.source, invite));
     let is_signed = signed.is_some() && (signed == caller.identity.asserted || signed == caller.identity.from);
     caller.number().is_some() && known.signatures.is_empty() && !is_signed
 }

@@ -3,7 +3,6 @@
 mod signed_numbers;
 mod signing;
 
-pub(crate) use signed_numbers::originator;
 pub(crate) use signing::sign;
 
 use crate::context::Env;
@@ -12,7 +11,7 @@ use crate::core::caller::Caller;
 use crate::core::{Core, trunk_rules};
 use crate::effect::{Direction, Effect, Event as Count};
 use crate::identity::asserted::{CallerDetails, asserted, parameters};
-use crate::identity::numbers;
+use crate::identity::numbers::{self, originator};
 use crate::identity::source::Source;
 use crate::note::Note;
 use crate::record::StirRecord;

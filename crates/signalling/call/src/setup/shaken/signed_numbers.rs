@@ -7,7 +7,6 @@ use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::identity::asserted::asserted_number;
 use crate::identity::numbers;
-use crate::identity::source::Source;
 use schema::{E164, Identity, Notation, SignedCaller};
 use sip::Message;
 use sip::addr::NameAddr;
@@ -19,13 +18,6 @@ pub(super) fn digits(number: &str) -> &str {
 
 fn number_in(address: Option<NameAddr<'_>>) -> Option<String> {
     address?.parsed_uri()?.number()
-}
-
-/// The caller's number that a signature in an INVITE from `source` must cover, with `+`.
-pub(crate) fn originator(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
-    let from = invite.from().filter(|_| policy(source).orig == Some(SignedCaller::From));
-    let from = number_in(from).and_then(|from| translate::shown(&from, &numbers::notation(env, source)));
-    from.or_else(|| numbers::presented(env, source, invite))
 }
 
 /// The called numbers of the caller's INVITE, both normalised and as they arrived: a signature may cover a porting
