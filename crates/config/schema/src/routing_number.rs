@@ -2,7 +2,7 @@
 
 use crate::country::code_of;
 use crate::digits::{E164, MAX_DIGITS, Prefix, serde_by_text};
-use crate::rows::{Name, Ported};
+use crate::word::Name;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt::{self, Write as _};
 use std::ops::RangeInclusive;
@@ -43,7 +43,7 @@ impl RoutingNumber {
         is_valid.then_some(Self(word))
     }
 
-    const fn is_national(self) -> bool {
+    pub(crate) const fn is_national(self) -> bool {
         self.0 >> 60 == 0
     }
 }
@@ -96,29 +96,6 @@ impl fmt::Debug for RoutingNumber {
 
 serde_by_text!(RoutingNumber, "a routing number");
 
-impl Ported {
-    /// The routing number with `+` and its country code.
-    #[must_use]
-    pub fn global(self) -> String {
-        if self.lrn.is_national() { format!("+{}{}", self.country_code(), self.lrn) } else { self.lrn.to_string() }
-    }
-
-    /// The country code of the number; empty for a non-geographic one.
-    #[must_use]
-    pub fn country_code(self) -> Prefix {
-        code_of(self.number.digits()).unwrap_or_default()
-    }
-
-    /// The digits of the routing number that routes and blocklists match. They end before an `A` or `B`; see
-    /// [`Prefix::of_route`].
-    #[must_use]
-    pub fn route_digits(self) -> Prefix {
-        let of_code =
-            || Prefix::of_route(self.global().split(['A', 'B']).next().unwrap_or_default()).unwrap_or_default();
-        self.lrn.as_lrn().map_or_else(of_code, E164::digits)
-    }
-}
-
 /// The form of the network codes that a peer puts before ported numbers: `10xxx` or `Dxxx`, where `x` is any digit.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct PortingPrefix(Name);
@@ -159,7 +136,7 @@ serde_by_text!(PortingPrefix, "a porting prefix");
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Document, Row, RowKey, Withheld};
+    use crate::{Document, Ported, Row, RowKey, Withheld};
 
     #[test]
     fn routing_numbers_keep_their_form() {

@@ -8,7 +8,8 @@ use crate::column::syntax::{FLAG, PHONE_NUMBER, STRING, Syntax, TEXT, name_of, s
 use crate::column::table::{Declared, flattened, nested, table};
 use crate::column::value::{Read, Value, problem, text, words};
 use crate::column::{Refers, Section};
-use crate::digits::{E164, serde_by_text};
+use crate::country::code_of;
+use crate::digits::{E164, Prefix, serde_by_text};
 use crate::routing_number::{BadRoutingNumber, RoutingNumber};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -215,6 +216,29 @@ const DESTINATION_FORMS: &str = concat!(
     r#"`"trunk:NAME"`, `"user:NAME"`, `"number:+…"`, `"plan:NAME"`, `"group:NAME"`, "#,
     r#"`"menu:NAME"`, `"stream:NAME"` or `"announcement:NAME"`"#
 );
+
+impl Ported {
+    /// The routing number with `+` and its country code.
+    #[must_use]
+    pub fn global(self) -> String {
+        if self.lrn.is_national() { format!("+{}{}", self.country_code(), self.lrn) } else { self.lrn.to_string() }
+    }
+
+    /// The country code of the number; empty for a non-geographic one.
+    #[must_use]
+    pub fn country_code(self) -> Prefix {
+        code_of(self.number.digits()).unwrap_or_default()
+    }
+
+    /// The digits of the routing number that routes and blocklists match. They end before an `A` or `B`; see
+    /// [`Prefix::of_route`].
+    #[must_use]
+    pub fn route_digits(self) -> Prefix {
+        let of_code =
+            || Prefix::of_route(self.global().split(['A', 'B']).next().unwrap_or_default()).unwrap_or_default();
+        self.lrn.as_lrn().map_or_else(of_code, E164::digits)
+    }
+}
 
 fn routing_number() -> Field<RoutingNumber> {
     /// In TOML, a network code has a letter, or a digit directly after its quote.
