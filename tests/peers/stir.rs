@@ -239,9 +239,12 @@ fn french_carrier_delivers_only_what_secsipidx_signed_properly() {
     let requests = ["peer", "absent"].map(|name| provider.repository.requests(name));
     assert_eq!((requests, unlisted.requests("peer")), ([1, 1], 0), "results are cached");
 
+    assert!(!france.node.log().contains("key `main` is revoked"));
+    provider.revoke("stir");
     provider.revoke("peer");
     assert!(Command::new("kill").args(["-HUP", &france.node.id().to_string()]).status().expect("it runs").success());
     wait_until("the revocation applies", SOON, || code(&[&signed("peer", &url("peer"))]) == "437");
+    wait_until("the node warns of its own revocation", SOON, || france.node.log().contains("key `main` is revoked"));
 
     // The policy replaces the number, so the signature that came with it gives way to ours.
     let outcome = france.call(&france.pbx, caller, other, &[&good]);

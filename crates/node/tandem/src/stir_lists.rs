@@ -97,6 +97,9 @@ impl Lists {
                     if download.due < supervise::now().wall {
                         tracing::warn!(list = %source.name, "stir: the published CRL is overdue; revocations may be missing");
                     }
+                    for warning in loaded.files.revoked_keys(&source.name, &download.list) {
+                        tracing::warn!("{warning}");
+                    }
                     due = due.min(download.due);
                     loaded.downloads[index] = Some(Arc::new(download));
                     "accepted"

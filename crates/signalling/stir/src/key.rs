@@ -1,7 +1,8 @@
 //! The authentication service: signs PASSporTs with ES256 (RFC 8224 §6.1).
 
-use crate::certificate::Certificate;
+use crate::certificate::{Certificate, CertificateId};
 use crate::failure::Unusable;
+use crate::list::List;
 use crate::passport::{Claims, Header, Number, Numbers, encode};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -19,6 +20,7 @@ pub struct Key {
     pair: EcdsaKeyPair,
     url: Box<str>,
     expires: Wall,
+    certificate: CertificateId,
 }
 
 impl Key {
@@ -41,13 +43,19 @@ impl Key {
             EcdsaKeyPair::from_pkcs8(algorithm, key.secret_der(), &random)
         };
         let pair = pair.ok().filter(|pair| pair.public_key().as_ref() == public).ok_or(Unusable::Key)?;
-        Ok(Self { pair, url: url.into(), expires: certificate.not_after })
+        Ok(Self { pair, url: url.into(), expires: certificate.not_after, certificate: certificate.id.clone() })
     }
 
     /// When the key's certificate expires. Verifiers reject its signatures from then on.
     #[must_use]
     pub const fn expires(&self) -> Wall {
         self.expires
+    }
+
+    /// Whether a CRL has the key's certificate.
+    #[must_use]
+    pub fn is_revoked_by(&self, list: &List) -> bool {
+        list.revoked.contains(&self.certificate)
     }
 
     /// The URL of the key's certificate.

@@ -82,6 +82,15 @@ impl StirFiles {
         self.lists.iter().find(|(kind, ..)| *kind == ListKind::Authorities).map(|(.., list)| list)
     }
 
+    /// A warning for each signing key that the list from `source` revokes.
+    pub(crate) fn revoked_keys(&self, source: &str, list: &List) -> Vec<String> {
+        let hint = "verifiers reject the calls that it signs; replace it";
+        let revoked = self.keys.iter().filter(|(_, key)| key.is_revoked_by(list));
+        revoked
+            .map(|(name, _)| format!("{source}: the certificate of [stir] key `{name}` is revoked, so {hint}"))
+            .collect()
+    }
+
     fn add_list(&mut self, kind: ListKind, path: &Path, now: Wall) -> Result<(), Unfit> {
         let file = named(if kind == ListKind::Authorities { "ca" } else { "crl" }, path);
         let (list, name) = (read_list(kind, file)?, path.display().to_string());
@@ -97,6 +106,7 @@ impl StirFiles {
             self.warnings
                 .push(format!("{name}: the list has expired; replace it, or name its URL in [stir] {}", file.key));
         }
+        self.warnings.extend(self.revoked_keys(&name, &list));
         self.lists.push((kind, name, list));
         Ok(())
     }
