@@ -3,5 +3,4 @@
 pub(crate) mod body;
 pub(crate) mod headers;
 pub(crate) mod pidf;
-pub(crate) mod rewriting;
 pub(crate) mod topology_hiding;

@@ -6,6 +6,7 @@
 
 mod address;
 mod edit;
+mod keys;
 mod message;
 mod names;
 mod rule;
@@ -15,8 +16,9 @@ mod target;
 mod template;
 
 pub use address::Part;
+pub use keys::Invalid;
 pub use message::{BodyPart, Draft, Header, Outcome, Scope};
-pub use rule::{Invalid, Rule};
+pub use rule::Rule;
 pub use spec::{Action, Phase, Spec};
 pub use template::{Variable, Variables};
 

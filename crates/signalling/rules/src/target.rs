@@ -2,8 +2,8 @@
 
 use crate::address::{self, Part};
 use crate::edit::Edit;
+use crate::keys::{Invalid, check_name, headers, invalid, needed, regex};
 use crate::names::{self, REQUEST_URI};
-use crate::rule::{Invalid, check_name, headers, invalid, needed, regex};
 use crate::sdp;
 use crate::spec::{Action, Phase, Spec};
 use crate::template::Template;
