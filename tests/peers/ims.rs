@@ -6,11 +6,12 @@ use sip::{Builder, Message, Method, Name};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
+use tests::cluster::PBX;
 use tests::datagram::{Datagrams, request};
 use tests::page::Page;
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
-use tests::{Lab, Node};
+use tests::{Cluster, Lab, Node};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -65,13 +66,41 @@ impl Connection {
     }
 }
 
-#[test]
-fn trunk_registers_with_its_private_identity_reconnects_and_follows_the_service_route() {
-    let lab = Lab::shared();
+/// The carrier's socket, and the manual's trunk to it.
+fn carrier(lab: &Lab) -> (TcpListener, String) {
     let listener = TcpListener::bind((lab.host(GATEWAY), PORT)).expect("a free port");
     listener.set_nonblocking(true).expect("a socket");
     let trunk = Page::read("partners/trunk-options.md").blocks("Registration").remove(0);
-    let trunk = trunk.replace("192.0.2.20", &lab.host(GATEWAY).to_string());
+    (listener, trunk.replace("192.0.2.20", &lab.host(GATEWAY).to_string()))
+}
+
+#[test]
+fn calls_of_every_node_use_the_registered_connection() {
+    let lab = Lab::shared();
+    let (listener, trunk) = carrier(&lab);
+    let cluster = Cluster::serving(&lab);
+    let tables = Tables::default().with(&trunk).with("same_source = true").plan("retail", &["ims"]);
+    cluster.wait_revision(cluster.apply("fra-1", tables.text()), TIMEOUT);
+    let mut carrier = Connection::accept(&listener);
+    let register = carrier.authenticate(Method::Register);
+    carrier.respond(&register, 200, ("Expires", "300"));
+
+    for (member, port) in cluster.members().iter().zip(PORT..) {
+        let is_registered = || member.json(&["trunks"]).to_string().contains("\"registered\":true");
+        wait_until("the trunk is registered", TIMEOUT, is_registered);
+        let caller = Datagrams::bind(&lab, PBX, port);
+        caller.send(&member.sip(), request("INVITE", &member.sip(), caller.address(), member.name()).as_bytes());
+        let invite = carrier.authenticate(Method::Invite);
+        carrier.respond(&invite, 486, ("Reason", "Q.850;cause=17"));
+        carrier.receive(Method::Ack);
+        assert!(caller.receive_start("SIP/2.0 486", TIMEOUT).is_some(), "{}", member.name());
+    }
+}
+
+#[test]
+fn trunk_registers_with_its_private_identity_reconnects_and_follows_the_service_route() {
+    let lab = Lab::shared();
+    let (listener, trunk) = carrier(&lab);
     let tables = Tables::default().account("acme", "retail").ingress("pbx", lab.host(CALLER), "");
     let node = Node::start(&lab, &tables.with(&trunk).plan("retail", &["ims"]));
     let route = ("Service-Route", "<sip:orig@scscf.example;lr>");

@@ -386,6 +386,18 @@ impl Cluster {
         flow.edge != 0 && flow.edge != self.me()
     }
 
+    /// The flow of a registration as this node can use it. It goes through the node that holds the socket, the only
+    /// one that a phone's NAT or a strict carrier admits. `None` if that node is down or SIP peers cannot reach it.
+    pub(crate) fn usable_flow(&self, flow: Flow) -> Option<Flow> {
+        if self.reach.is_unreachable(flow.edge) {
+            return None;
+        }
+        if flow.edge == self.me() {
+            return Some(Flow { edge: 0, ..flow });
+        }
+        Some(flow).filter(|flow| flow.edge == 0 || self.is_up(flow.edge))
+    }
+
     /// Sends a message through another node's socket. Returns `false` if that node is unreachable or has no uplink.
     pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
         !self.reach.is_unreachable(flow.edge)

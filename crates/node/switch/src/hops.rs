@@ -220,8 +220,15 @@ mod tests {
     fn registration_follows_the_transport_of_the_gateways() {
         let transport = |gateways: &[Gateway], proxy: Option<&str>, transport| {
             let (registrar, username, password) = ("ims.test".into(), "u".into(), "p".into());
-            let row =
-                schema::Registration { registrar, username, password, expires: 60, auth_username: None, transport };
+            let row = schema::Registration {
+                registrar,
+                username,
+                password,
+                expires: 60,
+                auth_username: None,
+                transport,
+                same_source: false,
+            };
             let (gateways, proxy, register) = (gateways.to_vec(), proxy.map(Name::from), Some(row));
             let egress = schema::Egress { gateways, proxy, register, ..schema::Egress::default() };
             registration_transport(&Trunk { egress: Some(egress), ..Trunk::named("carrier") })

@@ -3,7 +3,7 @@
 use super::rule::trunk_rules;
 use super::{EarlyMedia, Login, Name, words};
 use crate::column::fields::Fields;
-use crate::column::syntax::{HOST, PASSWORD, TECH_PREFIX, USERNAME, keyword, name_of, number, range, seconds};
+use crate::column::syntax::{FLAG, HOST, PASSWORD, TECH_PREFIX, USERNAME, keyword, name_of, number, range, seconds};
 use crate::column::table::{defaults, flattened, nested, table, tables};
 use crate::column::value::split_host_port;
 use rules::Rules;
@@ -160,6 +160,10 @@ table! {
         /// The transport of REGISTER, if it is not [that of the gateways](../partners/trunk-options.md#registration).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transport: Option<Transport> = keyword().optional().since(18),
+        /// Sends the calls of all nodes through the node that has registered, for a carrier that accepts them only
+        /// from the registered address or connection.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        same_source: bool = FLAG.or(false).since(19),
     }
 }
 

@@ -189,6 +189,7 @@ fn trunk() -> impl Strategy<Value = Row> {
         password: "p\"\\".into(),
         expires: 300,
         auth_username: None,
+        same_source: false,
         transport: None,
     };
     (name(), 0..3u32, maybe(name()), gateway, any::<bool>()).prop_map(move |(name, channels, plan, gateway, out)| {

@@ -52,7 +52,7 @@ pub(crate) async fn find(registrar: &Arc<Registrar>, aor: &str) -> Hops {
 pub(super) async fn bindings(registrar: &Arc<Registrar>, aor: &str) -> Vec<(Binding, Option<Flow>)> {
     let found = allowed(registrar, look_up(registrar, aor).await);
     let contacts = found.iter().flat_map(|aor| aor.contacts(supervise::now().mono));
-    contacts.map(|binding| (binding.clone(), way(&registrar.cluster, binding.flow))).collect()
+    contacts.map(|binding| (binding.clone(), registrar.cluster.usable_flow(binding.flow))).collect()
 }
 
 async fn look_up(registrar: &Arc<Registrar>, aor: &str) -> Option<Aor> {
@@ -114,23 +114,11 @@ fn allowed(registrar: &Registrar, aor: Option<Aor>) -> Option<Aor> {
 /// this node tries the phone's address directly.
 fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
     let Some(aor) = allowed(registrar, aor) else { return Hops::new() };
-    let mut hops = hops_of(&aor, supervise::now(), |flow| way(&registrar.cluster, *flow).is_some());
+    let mut hops = hops_of(&aor, supervise::now(), |flow| registrar.cluster.usable_flow(*flow).is_some());
     // A NAT mapping outlives a restart of its node: retransmissions go through that node again as soon as it is back.
-    let kept = |flow: Flow| way(&registrar.cluster, flow).or((!flow.transport.is_reliable()).then_some(flow));
+    let kept = |flow: Flow| registrar.cluster.usable_flow(flow).or((!flow.transport.is_reliable()).then_some(flow));
     hops.iter_mut().for_each(|hop| hop.flow = hop.flow.and_then(kept));
     hops
-}
-
-/// The flow by which this node reaches a phone that registered over `flow`. It goes through the node that received the
-/// REGISTER, the only one that the phone's NAT admits. `None` if that node is down or SIP peers cannot reach it.
-fn way(cluster: &Cluster, flow: Flow) -> Option<Flow> {
-    if cluster.reach.is_unreachable(flow.edge) {
-        return None;
-    }
-    if flow.edge == cluster.me() {
-        return Some(Flow { edge: 0, ..flow });
-    }
-    Some(flow).filter(|flow| flow.edge == 0 || cluster.is_up(flow.edge))
 }
 
 /// Writes into a flow which node holds its socket, so that any node can use the binding.

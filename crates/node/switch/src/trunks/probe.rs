@@ -42,8 +42,12 @@ impl Credentials {
         Self { call_id: format!("r{seed:016x}"), cseq: 0, challenges: Vec::new(), seed, way: None, flow: None }
     }
 
-    pub(super) fn binding(&self) -> Binding {
-        Binding { route: self.way.clone(), server: self.flow.map(|flow| flow.remote) }
+    pub(super) fn binding(&self, node: placement::NodeId) -> Binding {
+        Binding {
+            route: self.way.clone(),
+            server: self.flow.map(|flow| flow.remote),
+            source: self.flow.map(|flow| (node, flow.local)),
+        }
     }
 }
 

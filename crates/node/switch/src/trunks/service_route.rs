@@ -6,9 +6,10 @@ use super::wire;
 use super::{Gate, Trunks};
 use crate::cluster::Cluster;
 use crate::hops::Hops;
+use placement::NodeId;
 use schema::Trunk;
-use sip::Message;
 use sip::addr::NameAddr;
+use sip::{Flow, Message};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -24,6 +25,8 @@ pub(super) struct Binding {
     pub(super) route: Option<Arc<str>>,
     /// The server that accepted the REGISTER. Other proxies of an IMS network do not know the registration.
     pub(super) server: Option<SocketAddr>,
+    /// The node that sent the REGISTER, and its listener.
+    pub(super) source: Option<(NodeId, SocketAddr)>,
 }
 
 /// The Service-Route of a REGISTER response, as a Route header value.
@@ -45,9 +48,13 @@ impl Gate {
 
     /// Sends the service route to the other nodes, including newly joined ones.
     pub(super) fn send_service_route(&self, cluster: &Cluster) {
-        let Binding { route, server } = self.binding.lock().clone();
-        let message =
-            wire::Message::ServiceRoute { trunk: Arc::clone(&self.name), way: route.as_deref().map(Box::from), server };
+        let Binding { route, server, source } = self.binding.lock().clone();
+        let message = wire::Message::ServiceRoute {
+            trunk: Arc::clone(&self.name),
+            way: route.as_deref().map(Box::from),
+            server,
+            source,
+        };
         let replicated = cluster.replicated();
         let others = replicated.members().values().filter(|member| member.id != cluster.me() && !member.witness);
         for member in others.filter(|member| member.protocol >= SPOKEN) {
@@ -63,20 +70,25 @@ impl Gate {
 
 impl Trunks {
     /// Stores a service route received from the node that registered with the carrier.
-    pub(super) fn heard_way(&self, trunk: &str, way: Option<Box<str>>, server: Option<SocketAddr>) {
+    pub(super) fn store_binding(&self, trunk: &str, binding: Binding) {
         if let Some(gate) = self.known(trunk) {
-            *gate.binding.lock() = Binding { route: way.map(Arc::from), server };
+            *gate.binding.lock() = binding;
         }
     }
 
     /// Adds the carrier's service route to an attempt's targets, and puts the server of the registration first among
-    /// those of its gateway.
+    /// those of its gateway. With `same_source`, that server is reached through the node that has registered.
     pub(crate) fn guide(&self, trunk: &Trunk, mut hops: Hops) -> Hops {
         let registers = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref());
         let Some(gate) = registers.and_then(|_| self.known(&trunk.name)) else { return hops };
-        let Binding { route, server } = gate.binding.lock().clone();
+        let Binding { route, server, source } = gate.binding.lock().clone();
         for servers in hops.chunk_by_mut(|one, next| one.gateway == next.gateway) {
             servers.sort_by_key(|hop| Some(hop.remote) != server);
+        }
+        if let Some((edge, local)) = source.filter(|_| registers.is_some_and(|row| row.same_source)) {
+            for hop in hops.iter_mut().filter(|hop| Some(hop.remote) == server) {
+                hop.flow = self.cluster.usable_flow(Flow { edge, ..Flow::new(hop.transport, local, hop.remote) });
+            }
         }
         if let Some(way) = route {
             // The outbound proxy comes first (RFC 3608 §6.1).

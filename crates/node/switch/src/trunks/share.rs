@@ -316,8 +316,8 @@ impl Trunks {
                 }
                 true
             }
-            Some(Message::ServiceRoute { trunk, way, server }) => {
-                self.heard_way(&trunk, way, server);
+            Some(Message::ServiceRoute { trunk, way, server, source }) => {
+                self.store_binding(&trunk, super::service_route::Binding { route: way.map(Arc::from), server, source });
                 true
             }
             Some(Message::Quality { node, counts }) => {

@@ -287,7 +287,7 @@ impl State {
                         let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
                         if let registration::Answer::Accepted { .. } = answer {
                             // Do this before notifying the actor, since the next call may already be arriving.
-                            gate.guided(&trunks.cluster, credentials.binding());
+                            gate.guided(&trunks.cluster, credentials.binding(trunks.cluster.me()));
                         }
                         let _ = myself.cast(Ask::Registered(answer, trouble, credentials));
                     });

@@ -39,6 +39,9 @@ pub(super) enum Message {
         /// The server that accepted the registration.
         #[serde(skip)]
         server: Option<SocketAddr>,
+        /// The node that has registered, and its listener.
+        #[serde(skip)]
+        source: Option<(NodeId, SocketAddr)>,
     },
     /// One node's trunk quality statistics. Requires protocol 5.
     Quality {
@@ -67,9 +70,13 @@ impl Wire for Message {
             Self::Reply { trunk, version, reply } => {
                 TrunkMessage { version, ..message(&trunk, Content::Reply(reply.into_wire())) }
             }
-            Self::ServiceRoute { trunk, way, server } => {
+            Self::ServiceRoute { trunk, way, server, source } => {
+                let (node, listener) = source.map_or((0, None), |(node, listener)| (node, Some(listener.to_string())));
                 let server = server.map(|server| server.to_string());
-                message(&trunk, Content::ServiceRoute(ServiceRoute { route: way.map(String::from), server }))
+                message(
+                    &trunk,
+                    Content::ServiceRoute(ServiceRoute { route: way.map(String::from), server, node, listener }),
+                )
             }
             Self::Quality { node, counts } => {
                 message("", Content::Quality(QualityReport { node, counts: counts.into_wire() }))
@@ -82,10 +89,11 @@ impl Wire for Message {
         Some(match content? {
             Content::Request(request) => Self::Request { trunk, request: Convert::from_wire(request)? },
             Content::Reply(reply) => Self::Reply { trunk, version, reply: Convert::from_wire(reply)? },
-            Content::ServiceRoute(ServiceRoute { route, server }) => Self::ServiceRoute {
+            Content::ServiceRoute(ServiceRoute { route, server, node, listener }) => Self::ServiceRoute {
                 trunk,
                 way: route.map(Box::from),
                 server: server.and_then(|server| server.parse().ok()),
+                source: listener.and_then(|listener| Some((node, listener.parse().ok()?))),
             },
             Content::Quality(QualityReport { node, counts }) => {
                 Self::Quality { node, counts: Convert::from_wire(counts)? }
