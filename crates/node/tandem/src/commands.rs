@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod documented;
 mod examples;
+mod groups;
 mod manual;
 mod usage_error;
 
@@ -53,7 +54,7 @@ enum Command {
 
 /// The command line definition, with an example in each command's help.
 fn command() -> clap::Command {
-    examples::add(Cli::command(), "tandem")
+    groups::add(examples::add(Cli::command(), "tandem"))
 }
 
 /// Parses the process's arguments.

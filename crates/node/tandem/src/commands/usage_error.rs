@@ -54,6 +54,9 @@ fn line(error: &clap::Error, words: &[String]) -> String {
         () => error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned(),
     };
     let hint = match meant {
+        _ if ["console", "portal", "web", "ui"].contains(&&*text(error, ContextKind::InvalidSubcommand)) => {
+            super::groups::CONSOLE.to_owned()
+        }
         Some(meant) => format!("did you mean `{meant}`?"),
         None if !known.is_empty() => format!("write `{known}`"),
         None => wanted(error).unwrap_or_else(|| format!("see `{} --help`", command(words))),
@@ -118,6 +121,7 @@ mod tests {
             ),
             ("tandem route t 44 --at", "`--at TIME` has no value; see `tandem route --help`"),
         ];
+        assert!(message("tandem console").ends_with(":8060/"));
         let messages = expected.map(|(words, _)| (words, message(words)));
         assert_eq!(messages.each_ref().map(|(words, message)| (*words, &**message)), expected);
     }
