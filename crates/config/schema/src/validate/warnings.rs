@@ -62,7 +62,7 @@ impl Tables {
                     numbers += 1;
                     doubts.number(row);
                 }
-                Row::Ported(ported) if self.did(ported.number).is_some() => {
+                Row::Ported(ported) if self.did(ported.number).is_some_and(|did| did.status.is_active()) => {
                     doubts.doubt("ported DID", &row.key(), "number", || {
                         "it is also a DID, which keeps its calls; if it was ported out, delete the DID".to_owned()
                     });
@@ -262,7 +262,9 @@ impl WarningKinds<'_> {
                 )
             });
         }
-        if ingress.plan.is_none() && self.after.numbers().is_empty() {
+        // A plan would let a carrier call out at our cost.
+        let is_carrier = row.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
+        if ingress.plan.is_none() && !is_carrier && self.after.numbers().is_empty() {
             self.doubt("no plan", key, "plan", || {
                 "its calls cannot be routed: it has no `plan`, and there is no [[number]]; write `plan` in [trunk.ingress]".to_owned()
             });
@@ -314,6 +316,7 @@ impl WarningKinds<'_> {
                 .is_some_and(|trunk| trunk.location.is_none() && !has_default(trunk.account.as_ref())),
             crate::Destination::Number(_)
             | crate::Destination::Plan(_)
+            | crate::Destination::Unassigned
             | crate::Destination::Announcement(_)
             | crate::Destination::Stream(_)
             | crate::Destination::Group(_)
@@ -329,7 +332,7 @@ impl WarningKinds<'_> {
 
     fn callback(&mut self, key: &RowKey, location: Option<&crate::Location>) {
         let Some(callback) = location.and_then(|location| location.callback) else { return };
-        if self.after.did(callback).is_none() {
+        if self.after.did(callback).is_none_or(|did| !did.in_service()) {
             self.doubt("callback", key, "location", || {
                 format!("its `callback` {callback} is not a DID, so calls from the emergency service may not arrive")
             });
