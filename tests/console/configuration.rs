@@ -24,6 +24,7 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.open("/config/trunk/delta");
     browser.click("Edit");
     browser.fill("Channels", "many");
+    browser.click("More settings");
     browser.fill("Max call seconds", "7200");
     browser.click("Preview change");
     browser.expect("many is not a whole number");
@@ -82,10 +83,15 @@ fn second_editor_sees_conflict(demo: &Demo<'_>) {
     let browser = &demo.browser;
     browser.open("/config/user/bob?edit=true");
     browser.fill("Channels", "3");
+    browser.fill("Password", "survives the retry");
     let url = format!("{}/api/v1/users/bob?who=billing", demo.url(2));
     assert_eq!(node::send("PATCH", &url, "application/json", r#"{"external_id":"crm-7"}"#).0, 200);
     browser.click("Preview change");
     browser.expect("was changed by billing");
+    browser.click("Preview change");
+    browser.expect("a new password");
+    browser.click("Back");
+    browser.fill("Password", "");
     browser.click("Preview change");
     browser.click("Apply");
     browser.expect("External ID crm-7");
@@ -97,13 +103,15 @@ fn rows_are_added_listed_exported_and_deleted(demo: &Demo<'_>) {
     let browser = &demo.browser;
     browser.open("/config/number");
     browser.click("Add number");
+    browser.click("More settings");
     for (label, value) in
-        [("Number", "+493023129999"), ("To", "user:alice"), ("Account", "acme"), ("External ID", TEXT)]
+        [("Number", "+493023129999"), ("Calls go to", "Phone alice"), ("Account", "acme"), ("External ID", TEXT)]
     {
         browser.fill(label, value);
     }
     browser.click("Preview change");
-    browser.expect("+ number +493023129999: account acme, external_id =1+2");
+    browser.expect("+ number +493023129999: External ID =1+2");
+    browser.expect("Calls go to Phone alice; Account acme");
     browser.click("Apply");
     browser.expect(TEXT);
     browser.check("rows");

@@ -1,4 +1,4 @@
-// Improves pages that also work without it: theme, time zone, live regions, instant filters and keyboard shortcuts.
+// Improves pages that also work without it: theme, time zone, live regions, instant filters, pickers and keyboard shortcuts.
 "use strict";
 
 const root = document.documentElement;
@@ -102,6 +102,58 @@ async function copy(button) {
   button.textContent = navigator.clipboard ? "Copied" : "Selected";
 }
 
+function clearEntry(entry) {
+  for (const control of entry.querySelectorAll("[name]")) {
+    control.value = "";
+    control.ariaInvalid = null;
+  }
+}
+
+// The node drops an entry whose fields are empty.
+function removeEntry(entry) {
+  clearEntry(entry);
+  entry.hidden = true;
+  entry.parentElement.lastElementChild.focus();
+}
+
+// Copies the last entry of a list. The names and IDs of its fields begin with its path, such as `options[2]`.
+function addEntry(button) {
+  const entry = button.previousElementSibling.cloneNode(true);
+  const next = (text) => text.replace(/\d+(?=]?$)/, (index) => Number(index) + 1);
+  const path = entry.dataset.entry;
+  for (const element of [entry, ...entry.querySelectorAll("*")]) {
+    for (const attribute of element.attributes) attribute.value = attribute.value.replace(path, next(path));
+  }
+  entry.ariaLabel = next(entry.ariaLabel);
+  entry.hidden = false;
+  clearEntry(entry);
+  button.before(entry);
+  entry.querySelector("[name]").focus();
+}
+
+function suggestSoon(input) {
+  clearTimeout(typing);
+  typing = setTimeout(async () => {
+    const typed = input.value;
+    const request = fetch(`${input.dataset.source}&q=${encodeURIComponent(typed)}`);
+    const values = await request.then((response) => response.json()).catch(() => []);
+    if (typed === input.value) input.list.replaceChildren(...values.map((value) => new Option("", value)));
+  }, 150);
+}
+
+// A proposed time zone must not outlast its country. Where there are several, the user has to choose.
+function followCountry(select) {
+  const zone = select.form.querySelector("[data-role=zone][required]");
+  if (!zone || !select.value) return;
+  const locale = new Intl.Locale("en", { region: select.value });
+  const zones = locale.getTimeZones?.() ?? locale.timeZones;
+  if (zones && !zones.includes(zone.value)) zone.value = zones.length === 1 ? zones[0] : "";
+}
+
+function showProfileNotes(select) {
+  for (const notes of all("[data-profile]")) notes.hidden = notes.dataset.profile !== select.value;
+}
+
 function showMenu(isShown) {
   document.body.classList.toggle("menu-open", isShown);
   document.querySelector("[data-menu]")?.setAttribute("aria-expanded", isShown);
@@ -117,6 +169,8 @@ addEventListener("click", (event) => {
   const pressed = (attribute) => event.target.closest(`[${attribute}]`);
   if (pressed("data-theme-switch")) switchTheme();
   if (pressed("data-copy")) copy(pressed("data-copy"));
+  if (pressed("data-add")) addEntry(pressed("data-add"));
+  if (pressed("data-remove")) removeEntry(pressed("data-entry"));
   if (pressed("data-back")) {
     event.preventDefault();
     history.back();
@@ -124,7 +178,15 @@ addEventListener("click", (event) => {
   if (!event.target.closest("#menu")) showMenu(pressed("data-menu") !== null);
 });
 
-addEventListener("input", ({ target: { form } }) => form?.dataset.filter && filterSoon(form));
+addEventListener("input", ({ target }) => {
+  if (target.form?.dataset.filter) filterSoon(target.form);
+  else if (target.dataset.source) suggestSoon(target);
+  if (target.dataset.role === "country") followCountry(target);
+  if (target.name === "profile") showProfileNotes(target);
+});
+
+// A browser cannot point at a field in a closed section.
+addEventListener("invalid", ({ target }) => target.closest("details")?.setAttribute("open", ""), true);
 
 // A double click must not post twice. A form that downloads a file leaves the page open, so the lock expires.
 addEventListener("submit", (event) => {

@@ -2,6 +2,8 @@
 //!
 //! The node keeps no state between the steps. The preview posts the form's fields again, with a digest of what it showed.
 
+mod diff;
+
 use crate::context::{Cx, Halt};
 use crate::ui::{self, Field, Tone};
 use api::{Code, Problem};
@@ -10,7 +12,7 @@ use control::logins::random_secret;
 use maud::{Markup, Render, html};
 use raft_store::{EditRequest, Signature};
 use routing::{Touched, View};
-use schema::resource::{Action, Edit, Edits, Permits, Shown};
+use schema::resource::{Action, Edit, Edits, Permits};
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
@@ -89,7 +91,7 @@ impl Review {
             @if cx.is_confirmed() {
                 div role="alert" { (ui::notice(Tone::Warn, "Something has changed since your preview. Check the new one.")) }
             }
-            @for warning in &self.warnings { (ui::notice(Tone::Warn, ui::sentence(warning))) }
+            @for warning in &self.warnings { (ui::warning(warning)) }
             @if !self.lines.is_empty() { (ui::card("What will change", ui::diff(&self.lines))) }
             (self.effect)
             form.form.card[self.has_comment] method="post" action=(cx.url_with(&[])) {
@@ -138,6 +140,12 @@ impl Change {
         self.edit(Edit { action: Action::Patch(key, patch), if_match: etag.map(str::to_owned) })
     }
 
+    /// Deletes a row. The preview lists the trunks, users and DIDs that are deleted with an account.
+    pub(crate) fn delete(self, key: RowKey, etag: Option<&str>) -> Self {
+        let cascade = key.kind() == Kind::Account;
+        self.edit(Edit { action: Action::Delete { key, cascade }, if_match: etag.map(str::to_owned) })
+    }
+
     /// Allows rows to move between accounts, and to refer to the numbers of another account. Only for staff.
     pub(crate) fn across_accounts(self, is_allowed: bool) -> Self {
         Self { permits: Permits { moves: is_allowed, foreign: is_allowed, ..self.permits }, ..self }
@@ -165,6 +173,15 @@ impl Change {
     /// # Errors
     /// Halts with the preview until the user has confirmed it, or with the reasons why the change is refused.
     pub(crate) async fn commit(self, cx: &Cx) -> Result<u64, Halt> {
+        self.submit(cx, true).await
+    }
+
+    /// Like [`Change::commit`], with a preview only if there is a warning. For changes that affect no calls yet.
+    pub(crate) async fn apply(self, cx: &Cx) -> Result<u64, Halt> {
+        self.submit(cx, false).await
+    }
+
+    async fn submit(self, cx: &Cx, is_previewed: bool) -> Result<u64, Halt> {
         let edits = self.edits(cx);
         let submit =
             async |dry_run, by| match cx.tables().edit(EditRequest { edits: edits.clone(), dry_run, by }, None).await {
@@ -183,69 +200,16 @@ impl Change {
             return Err(problem.into());
         }
         let title = self.review.title.clone();
-        let review = match cx.principal().account {
-            None => self
-                .review
-                .lines(with_new_fields(preview.lines, &preview.rows))
-                .warnings([preview.losses, warnings].concat()),
-            Some(_) => self.review.lines(customer_diff(cx, &self.edits)).warnings(warnings),
+        let lines = diff::lines(cx.view().tables(), &edits, &preview);
+        let warnings = if cx.principal().account.is_none() { [preview.losses, warnings].concat() } else { warnings };
+        let by = match is_previewed || !warnings.is_empty() {
+            true => self.review.lines(lines).warnings(warnings).confirm(cx)?,
+            false => cx.sign(&title),
         };
-        let by = review.confirm(cx)?;
         let revision = submit(false, by).await?.revision;
         cx.audit(format!("{title}: revision {revision}"));
         Ok(revision)
     }
-}
-
-/// A value without JSON's quotes and escapes.
-fn plain(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        Value::Array(items) => format!("[{}]", items.iter().map(plain).collect::<Vec<_>>().join(", ")),
-        Value::Object(fields) => {
-            fields.iter().map(|(name, value)| format!("{name} {}", plain(value))).collect::<Vec<_>>().join(" ")
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
-    }
-}
-
-/// Adds its fields to the line of each new row, which otherwise has only its key.
-fn with_new_fields(mut lines: Vec<String>, rows: &[Option<Shown>]) -> Vec<String> {
-    fn fields(path: &str, value: &Value) -> Vec<String> {
-        match value.as_object() {
-            Some(inner) => inner.iter().flat_map(|(name, value)| fields(&format!("{path}.{name}"), value)).collect(),
-            None => vec![format!("{} {}", path.trim_start_matches('.'), plain(value))],
-        }
-    }
-    for Shown { key, row, .. } in rows.iter().flatten() {
-        let (added, mut row) = (format!("+ {key}"), row.as_object().cloned().unwrap_or_default());
-        // Rates and routes have lines of their own.
-        row.retain(|name, value| *value != key.id() && key.kind().child().is_none_or(|child| child.as_str() != name));
-        if let Some(line) = lines.iter_mut().find(|line| **line == added && !row.is_empty()) {
-            *line = format!("{added}: {}", fields("", &row.into()).join(", "));
-        }
-    }
-    lines
-}
-
-/// The diff of patches, from the rows as a customer sees them. The full diff may name a carrier as an old value.
-fn customer_diff(cx: &Cx, edits: &[Edit]) -> Vec<String> {
-    fn compare(path: &str, old: &Value, new: &Value) -> Vec<String> {
-        let text = |value: &Value| if value.is_null() { "none".to_owned() } else { plain(value) };
-        match new.as_object() {
-            Some(fields) => fields.iter().flat_map(|(name, new)| compare(name, &old[name], new)).collect(),
-            None if path == "password" => vec!["a new password".to_owned()],
-            None if old == new || old.is_null() && new.as_array().is_some_and(Vec::is_empty) => Vec::new(),
-            None => vec![format!("{path} {} -> {}", text(old), text(new))],
-        }
-    }
-    let mut lines = Vec::new();
-    for edit in edits {
-        let Action::Patch(key, patch) = &edit.action else { continue };
-        let old = cx.view().tables().show(key, &cx.audience()).map(|shown| shown.row).unwrap_or_default();
-        lines.extend(compare("", &old, patch).iter().map(|change| format!("~ {key}: {change}")));
-    }
-    lines
 }
 
 /// Adds to a conflict who changed the row, and how. A customer is not told, since it may not see all fields.

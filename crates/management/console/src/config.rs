@@ -1,19 +1,21 @@
 //! Pages that list, show and edit the rows of any table. They are derived from the description of its columns, so a new
 //! table or column needs no code here.
 
-mod form;
 mod values;
 
+use crate::access::Access;
 use crate::change::Change;
 use crate::list::{Cell, Column, List};
+use crate::row_form::{RowForm, is_editable};
 use crate::ui::{self, Field, Tone, table_title};
 use crate::{Cx, Halt, Menu, Page, Reply, history, icon, row_url, url};
-use api::{Problem, Scope};
+use api::{Code, Problem, Scope};
+use control::logins::random_secret;
 use maud::{Markup, html};
 use schema::column::{Section, Type};
-use schema::resource::{Action, Audience, Edit, Refusal};
+use schema::resource::{Audience, Refusal};
 use schema::{Kind, Row, RowKey, Tables};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The most columns of a list, and the rows that are read to choose them.
 const COLUMNS: usize = 7;
@@ -26,7 +28,6 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get(path, move |cx| list(cx, Some(kind))).menu(Menu::Configuration, label, icon)
     };
     let reading = [
-        shortcut("/config/number", Kind::Number, "Numbers", icon::HASH),
         shortcut("/config/plan", Kind::Plan, "Routing plans", icon::ROUTE),
         Page::get("/config", index).menu(Menu::Configuration, "All tables", icon::TABLE),
         Page::get("/config/{kind}", |cx| list(cx, None)),
@@ -36,6 +37,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::post("/config/{kind}/{id}", change),
         Page::get("/config/new/{kind}", new).scope(Scope::Tables),
         Page::post("/config/new/{kind}", create),
+        Page::get("/suggestions", ui::suggestions).access(Access::Users),
     ];
     // Some tables hold prices.
     reading.map(|page| page.scope(Scope::Records)).into_iter().chain(writing).collect()
@@ -75,9 +77,12 @@ impl<'p> Table<'p> {
     }
 
     fn add_button(self, cx: &Cx) -> Markup {
-        let url = url(&format!("/config/new/{}", self.kind), &[("in", self.parent.unwrap_or_default())]);
-        // An announcement needs audio, which the form has no field for.
-        html! { @if cx.may(Scope::Tables) && self.kind != Kind::Announcement { (ui::primary_link(url, format!("Add {}", self.kind))) } }
+        let url = match matches!(self.kind, Kind::Announcement | Kind::Schedule) {
+            // Audio and changes are more than columns, so they have pages of their own.
+            true => format!("/{}s/new", self.kind),
+            false => url(&format!("/config/new/{}", self.kind), &[("in", self.parent.unwrap_or_default())]),
+        };
+        html! { @if cx.may(Scope::Tables) { (ui::primary_link(url, format!("Add {}", self.kind))) } }
     }
 
     fn rows<'t>(self, tables: &'t Tables, account: Option<&'t str>) -> impl Iterator<Item = Row> + use<'t, 'p>
@@ -95,10 +100,11 @@ impl<'p> Table<'p> {
         let is_export = cx.value("export").is_some();
         let is_used = |key: &str| is_export || sample.iter().any(|row| !row[key].is_null());
         let shown = self.section.columns.iter().enumerate().filter(|(at, column)| *at == 0 || is_used(column.key));
-        let shown = shown.map(|(_, column)| column).filter(|column| form::is_shown(self.kind, column));
+        let shown =
+            shown.map(|(_, column)| column).filter(|column| is_editable(self.kind, column) && !column.is_secret());
         let shown: Vec<_> = shown.take(if is_export { usize::MAX } else { COLUMNS }).collect();
         let columns = shown.iter().enumerate().map(|(at, column)| {
-            let title = values::label(column.key);
+            let title = ui::words(column.key);
             let column = if at > 0 && values::is_number(column) { Column::number(title) } else { Column::text(title) };
             if at > 2 { column.wide_only() } else { column }
         });
@@ -155,14 +161,14 @@ fn shipped_profiles(cx: &Cx) -> Markup {
 
 fn title(key: &RowKey) -> String {
     let within = key.parent().map(|parent| format!(" of {parent}")).unwrap_or_default();
-    format!("{} {}{within}", values::label(key.kind().as_str()), key.id())
+    format!("{} {}{within}", ui::words(key.kind().as_str()), key.id())
 }
 
 async fn show(cx: Cx) -> Reply {
     let table = Table::requested(&cx, None)?;
     let (key, mut row) = table.row(&cx)?;
     if cx.value("edit").is_some() && cx.may(Scope::Tables) {
-        return edit(&cx, table, &key, &row);
+        return edit(&cx, &key);
     }
     table.section.add_defaults(&mut row);
     let id = key.id();
@@ -179,10 +185,10 @@ async fn show(cx: Cx) -> Reply {
     let nested = table.section.columns.iter().filter(|column| !column.is_list && row[column.key].is_object());
     let body = html! {
         (ui::columns(html! {
-            (ui::card("Settings", values::facts(table.section, &row, false)))
+            (ui::card("Settings", values::facts(table.section, table.kind.as_str(), &row, false)))
             @for column in nested {
                 @if let Type::Object(inner) = column.kind() {
-                    (ui::card(values::label(column.key), values::facts(inner, &row[column.key], true)))
+                    (ui::card(ui::label(column.key), values::facts(inner, column.key, &row[column.key], true)))
                 }
             }
         }))
@@ -194,38 +200,37 @@ async fn show(cx: Cx) -> Reply {
     cx.page_with(title(&key), actions, body)
 }
 
-/// The row from which the form was made. Only the fields that differ from it are changed, so two people who edit
-/// different fields keep both changes.
-fn original(cx: &Cx) -> Option<Value> {
-    serde_json::from_str(cx.value("original")?).ok()
-}
-
-fn across_accounts(cx: &Cx, kind: Kind) -> Markup {
-    let label = "Allow a move to another account, or numbers and destinations of another account";
-    html! { @if matches!(kind, Kind::Trunk | Kind::User | Kind::Number) { (Field::checkbox(cx, "across", label)) } }
-}
-
-fn edit(cx: &Cx, table: Table<'_>, key: &RowKey, current: &Value) -> Reply {
-    let row = original(cx).unwrap_or_else(|| current.clone());
+fn form_card(cx: &Cx, kind: Kind, form: &RowForm) -> Markup {
+    let hint = "Permits a move to another account, and its numbers and destinations.";
+    let is_refused = |problem: &Problem| matches!(problem.code, Code::OtherAccount | Code::ForeignReference);
+    let is_asked = cx.problem.as_ref().is_some_and(is_refused) || cx.value("across").is_some();
     let fields = html! {
-        (ui::etag(cx, key)) (ui::hidden("original", row.to_string()))
-        (form::fields(cx, table.kind, table.section, &row)) (across_accounts(cx, table.kind))
+        (form.fields(cx))
+        @if is_asked || matches!(kind, Kind::Trunk | Kind::User | Kind::Number) {
+            (Field::checkbox(cx, "across", "Allow other accounts").hint(hint))
+        }
     };
-    let body = html! { div.card { (ui::form(cx, "", "Preview change", fields)) } };
+    html! { div.card { (ui::form(cx, "", "Preview change", fields)) } }
+}
+
+fn edit(cx: &Cx, key: &RowKey) -> Reply {
+    if let RowKey::Announcement(name) = key {
+        return cx.redirect(format!("/announcements/{}", crate::segment(name)), "");
+    }
+    if key.kind() == Kind::Schedule {
+        return cx.redirect("/schedules", "");
+    }
+    let body = form_card(cx, key.kind(), &RowForm::edit(cx, key)?);
     cx.page_with(format!("Edit {key}"), ui::link_button(row_url(key), "Cancel"), body)
 }
 
 async fn change(cx: Cx) -> Reply {
     let table = Table::requested(&cx, None)?;
-    let ((key, _), etag) = (table.row(&cx)?, cx.required("etag")?);
+    let (key, _) = table.row(&cx)?;
     let (change, next) = if cx.value("delete").is_some() {
-        // The preview lists the trunks, users and DIDs that are deleted with an account.
-        let action = Action::Delete { key: key.clone(), cascade: table.kind == Kind::Account };
-        (Change::new(format!("Delete {key}")).edit(Edit { action, if_match: Some(etag.to_owned()) }), table.url())
+        (Change::new(format!("Delete {key}")).delete(key, Some(cx.required("etag")?)), table.url())
     } else {
-        let original = original(&cx).ok_or_else(|| Problem::new(400, "the form is incomplete").hint("reload it"))?;
-        let patch = form::patch(&cx, table.kind, table.section, &original)?;
-        (Change::new(format!("Edit {key}")).patch(key.clone(), patch, Some(etag)), row_url(&key))
+        (RowForm::edit(&cx, &key)?.change(&cx, format!("Edit {key}"))?, row_url(&key))
     };
     let revision = change.across_accounts(cx.value("across").is_some()).commit(&cx).await?;
     cx.redirect(next, &format!("Saved as revision {revision}."))
@@ -233,17 +238,16 @@ async fn change(cx: Cx) -> Reply {
 
 async fn new(cx: Cx) -> Reply {
     let table = Table::requested(&cx, None)?;
-    let fields =
-        html! { (form::fields(&cx, table.kind, table.section, &Value::Null)) (across_accounts(&cx, table.kind)) };
+    let secret = (table.kind == Kind::Webhook).then(|| format!("whsec_{}", random_secret()));
+    let form = RowForm::new(table.kind).preset(json!({ "secret": secret, "account": cx.value("account") }));
     let summary = ui::notice(Tone::Neutral, ui::prose(&table.section.summary()));
-    let body = html! { (summary) div.card { (ui::form(&cx, "", "Preview change", fields)) } };
+    let body = html! { (summary) (form_card(&cx, table.kind, &form)) };
     cx.page_with(format!("Add {}", table.kind), ui::link_button(table.url(), "Cancel"), body)
 }
 
 async fn create(cx: Cx) -> Reply {
     let table = Table::requested(&cx, None)?;
-    let row = form::patch(&cx, table.kind, table.section, &Value::Null)?;
-    let change = Change::new(format!("Add {}", table.kind)).create(table.kind, table.parent, row);
+    let change = RowForm::new(table.kind).within(table.parent).change(&cx, format!("Add {}", table.kind))?;
     let revision = change.across_accounts(cx.value("across").is_some()).commit(&cx).await?;
     cx.redirect(table.url(), &format!("Saved as revision {revision}."))
 }

@@ -17,7 +17,9 @@ use jiff::{Timestamp, Zoned};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
 use routing::View;
+use rust_decimal::Decimal;
 use schema::resource::Audience;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -79,6 +81,19 @@ pub(crate) struct Cx {
     pub(crate) audited: Arc<Mutex<Option<String>>>,
     /// The number of element IDs that were made for this page.
     pub(crate) ids: Arc<AtomicUsize>,
+    pub(crate) drawn: Arc<Mutex<Drawn>>,
+}
+
+/// The identifiers that a picker offers; `None` if there are too many.
+type Choices = Option<Arc<[String]>>;
+
+/// What the fields of a page have in common.
+#[derive(Default)]
+pub(crate) struct Drawn {
+    /// Their names and labels, for the page's error message.
+    pub(crate) labels: Pairs,
+    /// The choices by table and account.
+    pub(crate) choices: BTreeMap<(schema::Kind, Option<String>), Choices>,
 }
 
 /// The node and the user.
@@ -187,6 +202,11 @@ impl Cx {
         self.form.iter().chain(&self.query).find(|(own, _)| own == name).map(|(_, value)| value.as_str())
     }
 
+    /// A field of the form, which a link cannot set.
+    pub(crate) fn posted(&self, name: &str) -> Option<&str> {
+        self.form.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str())
+    }
+
     /// Like [`Cx::raw`], but trimmed; `None` if it is empty.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.raw(name).map(str::trim).filter(|value| !value.is_empty())
@@ -205,6 +225,23 @@ impl Cx {
     pub(crate) fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Problem> {
         let parse = |text: &str| {
             text.parse().map_err(|error| Problem::parameter(name, format!("`{text}` is not valid here: {error}")))
+        };
+        self.value(name).map(parse).transpose()
+    }
+
+    /// The lines of a field that are not blank.
+    pub(crate) fn lines(&self, name: &str) -> Vec<&str> {
+        self.value(name).unwrap_or_default().lines().map(str::trim).filter(|line| !line.is_empty()).collect()
+    }
+
+    /// A percentage that is not negative, with or without its sign.
+    pub(crate) fn percent(&self, name: &str) -> Result<Option<Decimal>, Problem> {
+        let parse = |text: &str| {
+            let read =
+                Decimal::from_str_exact(text.trim_end_matches([' ', '%'])).ok().filter(Decimal::is_sign_positive);
+            read.ok_or_else(|| {
+                Problem::parameter(name, format!("`{text}` is not a percentage")).hint("write it as 7.5")
+            })
         };
         self.value(name).map(parse).transpose()
     }

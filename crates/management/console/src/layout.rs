@@ -28,7 +28,7 @@ impl Cx {
                     Some(problem) if problem.status >= 500 && (self.peer.is_portal || self.principal().account.is_some()) => {
                         (ui::problem(&Problem::new(503, "this is not available at the moment").hint("try again later")))
                     }
-                    Some(problem) => { (ui::problem(problem)) }
+                    Some(problem) => { (ui::form_problem(problem, &self.drawn.lock().labels)) }
                     None => {}
                 }
                 (body)

@@ -103,6 +103,7 @@ async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Resp
         zone: zone.unwrap_or(TimeZone::UTC),
         audited: Arc::default(),
         ids: Arc::default(),
+        drawn: Arc::default(),
     };
     let is_post = parts.method == Method::POST;
     let reply = match admit(&mut cx, &endpoint, &parts.method, parts.extensions.get(), body).await {

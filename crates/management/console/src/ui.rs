@@ -2,9 +2,15 @@
 
 mod field;
 mod format;
+mod labels;
+mod message;
 
-pub(crate) use field::{Field, action, etag, fieldset, filters, form, hidden};
-pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, simulated, time};
+pub(crate) use field::{
+    Field, action, etag, fieldset, filters, form, has_error, hidden, more, read_destination, suggestions,
+};
+pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, shortened, simulated, time};
+pub(crate) use labels::{destination, label, words};
+pub(crate) use message::Wording;
 
 use crate::context::Cx;
 use api::{Missing, Problem};
@@ -67,13 +73,19 @@ pub(crate) fn notice(tone: Tone, body: impl Render) -> Markup {
 
 /// An error with its location and fix.
 pub(crate) fn problem(problem: &Problem) -> Markup {
+    form_problem(problem, &[])
+}
+
+/// Like [`problem`], on a page that has fields with these names and labels.
+pub(crate) fn form_problem(problem: &Problem, fields: &[(String, String)]) -> Markup {
     const SHOWN: usize = 20;
     html! {
         div.notice.bad role="alert" {
             @for one in std::iter::once(problem).chain(&problem.more).take(SHOWN) {
                 p {
-                    strong { (sentence(&without_commands(&one.error))) }
-                    @let hint = without_commands(one.hint.as_deref().unwrap_or_default());
+                    @let wording = wording(fields, one);
+                    strong { (sentence(&wording.statement(&one.error))) }
+                    @let hint = wording.hint(one.hint.as_deref().unwrap_or_default());
                     @if !hint.is_empty() { " " (sentence(&hint)) }
                     @if let Some(place) = one.place.as_ref().filter(|_| one.place != one.field) { " (" (place) ")" }
                 }
@@ -83,11 +95,13 @@ pub(crate) fn problem(problem: &Problem) -> Markup {
     }
 }
 
-/// Removes the advice for the command line that has no use on a page: options, and commands that only list.
-fn without_commands(message: &str) -> String {
-    let is_listing = |clause: &&str| clause.starts_with("see `tandem ") || clause.starts_with("`tandem ");
-    let clauses = message.split("; ").filter(|clause| !is_listing(clause));
-    clauses.map(|clause| clause.split(": `--").next().unwrap_or(clause)).collect::<Vec<_>>().join("; ")
+fn wording<'f>(fields: &'f [(String, String)], problem: &'f Problem) -> Wording<'f> {
+    Wording { fields, field: problem.field.as_deref().unwrap_or_default() }
+}
+
+/// A warning of a lower crate.
+pub(crate) fn warning(message: &str) -> Markup {
+    notice(Tone::Warn, sentence(&Wording::default().statement(message)))
 }
 
 /// Formats a message of a lower crate as a sentence.

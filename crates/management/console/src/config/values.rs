@@ -2,38 +2,27 @@
 
 use crate::list::Cell;
 use crate::row_url;
+use crate::ui::{label, shortened};
 use maud::{Markup, html};
 use schema::column::{Column, Section, Type};
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
-/// The words of keys that are written in capitals.
-const ACRONYMS: [&str; 8] = ["cps", "dtmf", "id", "lrn", "sip", "srtp", "uri", "url"];
 /// The most characters of a value in a list, and on a row's page.
 const BRIEF: usize = 60;
 const FULL: usize = 2000;
-
-/// `Sell deck` for `sell_deck`.
-pub(super) fn label(key: &str) -> String {
-    let word = |(at, word): (usize, &str)| match word.split_at_checked(1) {
-        _ if ACRONYMS.contains(&word) => word.to_uppercase(),
-        Some((first, rest)) if at == 0 => first.to_uppercase() + rest,
-        _ => word.to_owned(),
-    };
-    key.split('_').enumerate().map(word).collect::<Vec<_>>().join(" ")
-}
 
 pub(super) fn is_number(column: &Column) -> bool {
     !column.is_list && (matches!(column.kind(), Type::Integer) || column.value.unit.is_some())
 }
 
 /// The table whose rows a column names.
-pub(super) fn referenced(column: &Column) -> Option<Kind> {
+fn referenced(column: &Column) -> Option<Kind> {
     Kind::of_word(column.value.table?)
 }
 
 /// A value on one line.
-pub(super) fn text(value: &Value) -> String {
+fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
@@ -44,10 +33,6 @@ pub(super) fn text(value: &Value) -> String {
             given.map(|(key, text)| format!("{key} {text}")).collect::<Vec<_>>().join(" · ")
         }
     }
-}
-
-fn shortened(text: &str, most: usize) -> String {
-    text.char_indices().nth(most).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
 fn link(column: &Column, value: &Value) -> Option<String> {
@@ -64,15 +49,15 @@ pub(super) fn cell(column: &Column, value: &Value) -> Cell {
     link(column, value).into_iter().fold(cell, Cell::link)
 }
 
-/// The fields that have a value. Nested tables are included only `with_nested`.
-pub(super) fn facts(section: &Section, row: &Value, with_nested: bool) -> Markup {
+/// The fields of the table at `path` that have a value. Nested tables are included only `with_nested`.
+pub(super) fn facts(section: &Section, path: &str, row: &Value, with_nested: bool) -> Markup {
     let is_shown =
         |column: &&Column| !text(&row[column.key]).is_empty() && (with_nested || !row[column.key].is_object());
     html! {
         dl.facts {
             @for column in section.columns.iter().filter(is_shown) {
                 @let value = &row[column.key];
-                dt { (label(column.key)) }
+                dt { (label(&format!("{path}.{}", column.key))) }
                 dd.muted[column.default.as_ref() == Some(value)] {
                     @match (value, link(column, value)) {
                         (_, Some(url)) => { a href=(url) { (text(value)) } }

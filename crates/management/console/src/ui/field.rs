@@ -1,5 +1,9 @@
 //! Forms and their fields. A field shows the submitted value if there is one, so a rejected form loses nothing.
 
+mod picker;
+
+pub(crate) use picker::{read_destination, suggestions};
+
 use super::Tone;
 use crate::context::Cx;
 use api::Code;
@@ -36,6 +40,17 @@ pub(crate) fn fieldset(legend: impl Render, fields: impl Render) -> Markup {
     html! { fieldset { legend { (legend) } div.fields { (fields) } } }
 }
 
+/// Whether one of these fields is marked as wrong. The quotes in users' text are escaped, so it cannot match.
+pub(crate) fn has_error(fields: &Markup) -> bool {
+    fields.0.contains("aria-invalid=\"true\"")
+}
+
+/// Fields that few users need. They are hidden unless the page's error may concern them.
+pub(crate) fn more(cx: &Cx, summary: &str, fields: Markup) -> Markup {
+    let is_unplaced = cx.problem.as_ref().is_some_and(|problem| problem.field.is_none());
+    html! { details open[is_unplaced || has_error(&fields)] { summary { (summary) } (fields) } }
+}
+
 /// The hidden field `etag`: the version of a row that the form was made from. It is renewed only once the user has been
 /// told of a conflict.
 pub(crate) fn etag(cx: &Cx, key: &RowKey) -> Markup {
@@ -63,7 +78,14 @@ pub(crate) struct Field<'c> {
     placeholder: Option<String>,
     autocomplete: &'static str,
     suggestions: Vec<String>,
+    /// The URL of the suggestions for what the user has typed.
+    source: Option<String>,
+    /// What the script treats the field as.
+    role: Option<&'static str>,
     is_required: bool,
+    /// Whether a password, or a value that is not among the choices, is shown again.
+    keeps_value: bool,
+    is_destination: bool,
 }
 
 impl<'c> Field<'c> {
@@ -78,7 +100,11 @@ impl<'c> Field<'c> {
             placeholder: None,
             autocomplete: "off",
             suggestions: Vec::new(),
+            source: None,
+            role: None,
             is_required: false,
+            keeps_value: false,
+            is_destination: false,
         }
     }
 
@@ -94,6 +120,11 @@ impl<'c> Field<'c> {
     /// Never shows a submitted value again.
     pub(crate) fn password(cx: &'c Cx, name: &str, label: &str) -> Self {
         Self::new(cx, name, label, Control::Input("password")).autocomplete("new-password")
+    }
+
+    /// A password in the tables. Empty means unchanged there, so a form that is shown again must still hold it.
+    pub(crate) fn secret(cx: &'c Cx, name: &str, label: &str) -> Self {
+        Self { keeps_value: true, ..Self::password(cx, name, label) }
     }
 
     pub(crate) fn area(cx: &'c Cx, name: &str, label: &str) -> Self {
@@ -128,6 +159,18 @@ impl<'c> Field<'c> {
         Self::new(cx, name, label, Control::Select(choices))
     }
 
+    /// Adds a choice to a select, or renames the one with this value.
+    pub(crate) fn choice(mut self, value: impl ToString, label: impl ToString) -> Self {
+        if let Control::Select(choices) = &mut self.control {
+            let new = (value.to_string(), label.to_string());
+            match choices.iter_mut().find(|(own, _)| *own == new.0) {
+                Some(known) => *known = new,
+                None => choices.push(new),
+            }
+        }
+        self
+    }
+
     /// The value until the user submits another one.
     pub(crate) fn value(self, default: impl ToString) -> Self {
         Self { default: default.to_string(), ..self }
@@ -157,11 +200,14 @@ impl<'c> Field<'c> {
 
 impl Render for Field<'_> {
     fn render(&self) -> Markup {
-        let Self { cx, name, label, control, hint, placeholder, is_required, .. } = self;
+        let Self { cx, name, label, control, hint, placeholder, is_required, source, role, .. } = self;
         let is_checkbox = matches!(control, Control::Input("checkbox"));
         // A browser omits a checkbox that is not ticked.
         let default = if is_checkbox && !cx.form.is_empty() { "" } else { &self.default };
         let value = cx.raw(name).unwrap_or(default);
+        let number = value.strip_prefix("number:").filter(|_| self.is_destination);
+        let value = if number.is_some() { picker::TYPED } else { value };
+        cx.drawn.lock().labels.push((name.clone(), label.clone()));
         let problems = cx.problem.iter().flat_map(|first| std::iter::once(first).chain(&first.more));
         let is_named = |field: &str| {
             field.strip_prefix(name.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('['))
@@ -171,9 +217,10 @@ impl Render for Field<'_> {
         let id = format!("{name}-{}", cx.next_id());
         let (hint_id, list_id) = (format!("{id}-hint"), format!("{id}-list"));
         let described = hint.as_ref().map(|_| &hint_id);
-        let list = (!self.suggestions.is_empty()).then_some(&list_id);
+        let list = (!self.suggestions.is_empty() || source.is_some()).then_some(&list_id);
         let input = |kind: &str, mode: Option<&str>| {
             let shown = match kind {
+                "password" if self.keeps_value => cx.posted(name),
                 "password" | "file" => None,
                 "checkbox" => Some("true"),
                 _ => Some(value),
@@ -181,7 +228,8 @@ impl Render for Field<'_> {
             html! {
                 input id=(id) name=(name) type=(kind) value=[shown] inputmode=[mode] list=[list] placeholder=[placeholder]
                     checked[is_checkbox && !matches!(value, "" | "false")] required[*is_required]
-                    autocomplete=(self.autocomplete) aria-invalid=[invalid] aria-describedby=[described];
+                    autocomplete=(self.autocomplete) aria-invalid=[invalid] aria-describedby=[described]
+                    data-source=[source] data-role=[role];
             }
         };
         html! {
@@ -195,8 +243,17 @@ impl Render for Field<'_> {
                             required[*is_required] aria-invalid=[invalid] aria-describedby=[described] { (value) }
                     }
                     Control::Select(choices) => {
-                        select id=(id) name=(name) required[*is_required] aria-invalid=[invalid] aria-describedby=[described] {
+                        select id=(id) name=(name) required[*is_required] aria-invalid=[invalid] aria-describedby=[described]
+                            data-role=[role] {
                             @for (own, label) in choices { option value=(own) selected[own == value] { (label) } }
+                            @if self.keeps_value && !choices.iter().any(|(own, _)| own == value) {
+                                option value=(value) selected { (super::destination(value)) }
+                            }
+                        }
+                        @if self.is_destination {
+                            @let name = format!("{name}-typed");
+                            input.typed name=(name) value=[cx.raw(&name).or(number)] list=[list] data-source=[source]
+                                aria-label={ (label) ": phone number" } placeholder="+447700900123" autocomplete="off";
                         }
                     }
                 }

@@ -28,6 +28,11 @@ pub(crate) fn capitalised(text: &str) -> String {
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }
 
+/// The first `most` characters of a text.
+pub(crate) fn shortened(text: &str, most: usize) -> String {
+    text.char_indices().nth(most).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
 /// A line of a simulation on past calls, with its amounts rounded unless that would make them zero.
 pub(crate) fn simulated(line: &str) -> String {
     let round = |word: &str| match word.parse::<f64>() {

@@ -1,0 +1,123 @@
+//! Which columns a form has, and which of them it shows first.
+
+use schema::column::Column;
+use schema::{Kind, Right, SelfService};
+
+/// The keys that forms leave alone: hashes follow the password, and Tandem or imports write the others.
+const OMITTED: [&str; 6] = ["ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
+
+/// The columns that most rows of a table need. Any other table shows its required and its first few columns.
+const USUAL: &[(Kind, &str)] = &[
+    (
+        Kind::Account,
+        "name currency billing credit_limit daily_spend_limit channels sell_deck plan numbering.country timezone email",
+    ),
+    (
+        Kind::Trunk,
+        "name account profile channels ingress.from ingress.username ingress.password ingress.registers ingress.plan \
+         egress.buy_deck egress.gateways",
+    ),
+    (Kind::User, "name account password extension caller channels"),
+    (Kind::Number, "number account label to on_busy on_no_answer on_unreachable ring_seconds"),
+    (Kind::Group, "name account ring ring_seconds on_failure hours on_closed holidays members"),
+    (Kind::Menu, "name account prompt on_failure hours on_closed holidays options"),
+    (Kind::Deck, "name currency base"),
+    (Kind::Rate, "prefix destination rate connect_fee initial next from"),
+    (Kind::Plan, "name order margin"),
+    (Kind::Route, "prefix trunks"),
+];
+const FIRST_FEW: usize = 8;
+
+/// Whether any form has this column.
+pub(crate) fn is_editable(kind: Kind, column: &Column) -> bool {
+    !OMITTED.contains(&column.key) && kind.child().is_none_or(|child| child.as_str() != column.key)
+}
+
+/// Whether each item of a list has its own fields. Other lists are typed with one item per line.
+pub(super) fn has_entries(column: &Column) -> bool {
+    let is_picked = column.value.refers.is_some() || column.keywords().is_some() || is_country(column);
+    column.is_list && (column.nested().is_some() || is_picked)
+}
+
+pub(super) fn is_country(column: &Column) -> bool {
+    column.value.format == Some("iso-3166-alpha-2")
+}
+
+fn is_within(path: &str, outer: &str) -> bool {
+    path.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Layout<'f> {
+    pub(super) kind: Kind,
+    pub(super) only: Option<&'f [String]>,
+    pub(super) is_new: bool,
+    /// Whether the account of the row is given.
+    pub(super) has_account: bool,
+    /// What the user may do, if it is a customer.
+    pub(super) rights: Option<SelfService>,
+}
+
+impl<'f> Layout<'f> {
+    /// Whether the form has the column at `path`, or a part of it.
+    pub(super) fn has(self, column: &Column, path: &str) -> bool {
+        let is_key = self.kind.section().columns[0].key == path && matches!(path, "name" | "number");
+        if !is_editable(self.kind, column) || (is_key && !self.is_new) || (path == "account" && self.has_account) {
+            return false;
+        }
+        self.only.is_none_or(|only| only.iter().any(|own| is_within(path, own) || is_within(own, path)))
+            && self.rights.is_none_or(|rights| self.is_granted(rights, column, path))
+    }
+
+    fn is_granted(self, rights: SelfService, column: &Column, path: &str) -> bool {
+        // A list is changed as a whole.
+        let changed = path.split('[').next().unwrap_or(path);
+        let mut inner = column.nested().into_iter().flat_map(|section| &section.columns);
+        Right::of_column(self.kind, changed).is_some_and(|right| rights.grants(right))
+            || inner.any(|inner| self.is_granted(rights, inner, &format!("{path}.{}", inner.key)))
+            || (self.is_new && matches!(path, "name" | "password"))
+    }
+
+    /// The columns that are shown first, with their paths.
+    pub(super) fn usual(self) -> Vec<(&'static Column, &'f str)> {
+        let section = self.kind.section();
+        let paths: Vec<&'f str> = match (self.only, USUAL.iter().find(|(kind, _)| *kind == self.kind)) {
+            (Some(only), _) => only.iter().map(String::as_str).collect(),
+            (None, Some((_, paths))) => paths.split(' ').collect(),
+            (None, None) => {
+                let first = section.columns.iter().enumerate().filter(|(at, it)| *at < FIRST_FEW || it.is_required);
+                first.map(|(_, column)| column.key).collect()
+            }
+        };
+        let columns = paths.into_iter().filter_map(|path| Some((section.column(path)?, path)));
+        columns.filter(|(column, path)| self.has(column, path)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usual_columns_exist_and_include_the_required_ones() {
+        for (kind, paths) in USUAL {
+            let (section, paths) = (kind.section(), Vec::from_iter(paths.split(' ')));
+            assert!(paths.iter().all(|path| section.column(path).is_some()), "{kind}");
+            assert!(section.columns.iter().all(|it| !it.is_required || paths.contains(&it.key)), "{kind}");
+        }
+    }
+
+    #[test]
+    fn customer_gets_only_the_columns_that_it_may_change() {
+        let layout = Layout {
+            kind: Kind::Trunk,
+            only: None,
+            is_new: false,
+            has_account: true,
+            rights: Some(SelfService::default()),
+        };
+        let has = |path: &str| layout.has(Kind::Trunk.section().column(path).unwrap(), path);
+        assert!(["ingress", "ingress.from", "ingress.password"].into_iter().all(has));
+        assert!(!["name", "account", "channels", "ingress.plan", "egress.buy_deck"].into_iter().any(has));
+    }
+}

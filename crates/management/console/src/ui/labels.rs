@@ -1,0 +1,98 @@
+//! What forms, previews and messages call the columns of the tables, and their values.
+
+use schema::Kind;
+use schema::resource::MASKED;
+
+/// The words of keys that are written in capitals.
+const ACRONYMS: &str = "api bic cdr cps dtmf iban id isup lrn prack sdp sip siprec srtp tls udp uri url";
+
+/// The labels that do not follow from a key. Each applies to the paths that end with its own, and the first one wins.
+const LABELS: &[(&str, &str)] = &[
+    ("account.balance", "Opening balance"),
+    ("account.fee", "Monthly fees"),
+    ("account.bundle", "Included minutes"),
+    ("account.divert", "Divert calls to"),
+    ("invoice.name", "Legal name"),
+    ("invoice.address", "Postal address"),
+    ("invoice.country", "Country of the address"),
+    ("invoice.seller", "Invoiced by"),
+    ("timezone", "Time zone"),
+    ("ingress", "Calls from the trunk"),
+    ("ingress.from", "Source addresses"),
+    ("ingress.requested", "Requested addresses"),
+    ("ingress.unverified", "Unverified addresses"),
+    ("ingress.plan", "Routing plan"),
+    ("ingress.buy_deck", "Buy deck for incoming calls"),
+    ("ingress.allow", "Allowed prefixes"),
+    ("ingress.deny", "Denied prefixes"),
+    ("egress", "Calls to the trunk"),
+    ("egress.username", "User name at the carrier"),
+    ("egress.password", "Password at the carrier"),
+    ("egress.register", "Registration with the carrier"),
+    ("username", "User name"),
+    ("stir", "STIR/SHAKEN"),
+    ("account.plan", "Routing plan"),
+    ("user.plan", "Routing plan"),
+    ("user.caller", "Caller ID"),
+    ("default_caller", "Default caller ID"),
+    ("caller_policy", "Caller ID policy"),
+    ("location", "Emergency location"),
+    ("number.to", "Calls go to"),
+    ("options.to", "Calls go to"),
+    ("original_to", "Original destination"),
+    ("lookup.on_failure", "On failure"),
+    ("on_failure", "If the call fails"),
+    ("on_busy", "If busy"),
+    ("on_no_answer", "If unanswered"),
+    ("on_unreachable", "If unreachable"),
+    ("on_closed", "When closed"),
+    ("group.hours", "Opening hours"),
+    ("menu.hours", "Opening hours"),
+];
+
+/// The tables whose rows can be destinations.
+pub(super) const DESTINATIONS: [(Kind, &str); 7] = [
+    (Kind::User, "Phone"),
+    (Kind::Trunk, "Trunk"),
+    (Kind::Group, "Ring group"),
+    (Kind::Menu, "Menu"),
+    (Kind::Announcement, "Announcement"),
+    (Kind::Stream, "Stream"),
+    (Kind::Plan, "Routing plan"),
+];
+
+/// `Sell deck` for `sell_deck`.
+pub(crate) fn words(key: &str) -> String {
+    let word = |word: &str| if ACRONYMS.split(' ').any(|it| it == word) { word.to_uppercase() } else { word.into() };
+    super::capitalised(&key.split('_').map(word).collect::<Vec<String>>().join(" "))
+}
+
+/// `gateways.address` for `gateways[0].address`.
+pub(super) fn without_indexes(path: &str) -> String {
+    path.split('.').filter_map(|key| key.split('[').next()).collect::<Vec<_>>().join(".")
+}
+
+/// Whether the last keys of a dotted path are `end`.
+pub(super) fn ends_with(path: &str, end: &str) -> bool {
+    path.strip_suffix(end).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
+/// The label of a column. Its path may begin with its table, as `number.to` does.
+pub(crate) fn label(path: &str) -> String {
+    let path = without_indexes(path);
+    let listed = LABELS.iter().find(|(end, _)| ends_with(&path, end));
+    listed.map_or_else(|| words(path.rsplit('.').next().unwrap_or_default()), |(_, label)| (*label).to_owned())
+}
+
+/// `Ring group sales` for `group:sales`.
+pub(crate) fn destination(value: &str) -> String {
+    if value == MASKED {
+        return "Set by your provider".to_owned();
+    }
+    let Some((table, name)) = value.split_once(':') else { return value.to_owned() };
+    match DESTINATIONS.iter().find(|(kind, _)| kind.as_str() == table) {
+        Some((_, noun)) => format!("{noun} {name}"),
+        None if table == "number" => name.to_owned(),
+        None => value.to_owned(),
+    }
+}
