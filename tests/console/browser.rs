@@ -27,12 +27,18 @@ pub(crate) struct Browser {
     base: String,
     axe: String,
     screen: Cell<(u64, u64)>,
+    clicks: Cell<usize>,
 }
 
 impl Browser {
     pub(crate) fn start(lab: &Lab, base: String) -> Self {
         let axe = std::fs::read_to_string(npm_package("axe-core").join("axe.min.js")).expect("axe-core is installed");
-        Self { tab: Tab::start(lab), base, axe, screen: Cell::default() }
+        Self { tab: Tab::start(lab), base, axe, screen: Cell::default(), clicks: Cell::new(0) }
+    }
+
+    /// The links, buttons, choices and files that the user has clicked. Typing does not count.
+    pub(crate) fn clicks(&self) -> usize {
+        self.clicks.get()
     }
 
     pub(crate) fn wide(&self) {
@@ -77,7 +83,11 @@ impl Browser {
     fn act(&self, function: &str, arguments: &Value) -> Value {
         let result = self.tab.evaluate(&format!("{USER}.{function}(...{arguments})"));
         match result {
-            Ok(value) => value,
+            Ok(value) => {
+                let is_click = matches!(function, "click" | "upload") || (function == "fill" && value == true);
+                self.clicks.set(self.clicks() + usize::from(is_click));
+                value
+            }
             Err(error) => panic!("{error}\n{}", self.describe()),
         }
     }

@@ -66,7 +66,7 @@ fn add_a_customer(demo: &Demo<'_>) {
     browser.expect("Hooli <b>Ltd</b>");
     browser.check("customer-empty");
 
-    browser.open("/customers/new");
+    browser.open("/new/customer");
     let fields = [("Account name", "piper"), ("Billing", "prepaid"), ("Credit limit", "300"), ("IP address", &pbx)];
     fields.into_iter().for_each(|(label, value)| browser.fill(label, value));
     browser.click("Preview");
@@ -79,7 +79,7 @@ fn add_a_customer(demo: &Demo<'_>) {
 
 fn add_prepaid_customers_without_a_balance(demo: &Demo<'_>) {
     let browser = &demo.browser;
-    browser.open("/customers/new");
+    browser.open("/new/customer");
     browser.fill("Account name", "raviga");
     browser.click("Preview");
     browser.expect("A postpaid account needs a credit limit");

@@ -10,6 +10,7 @@ mod configuration;
 mod demo;
 mod deployment;
 mod devtools;
+mod first_day;
 mod logins;
 mod operations;
 

@@ -30,6 +30,7 @@
     return leaves;
   },
 
+  // Returns whether it takes a click.
   fill(label, value) {
     const control = this.control(label);
     if (control.type === "checkbox" || control.type === "radio") {
@@ -41,6 +42,7 @@
       control.value = value;
     }
     for (const type of ["input", "change"]) control.dispatchEvent(new Event(type, { bubbles: true }));
+    return control.matches("select, [type=checkbox], [type=radio]");
   },
 
   upload(label, name, text) {

@@ -114,6 +114,20 @@ impl<'lab> Node<'lab> {
         or_panic(self.try_restart(more));
     }
 
+    /// Stops it, and starts it again with a wall clock that is so many days ahead.
+    #[track_caller]
+    pub fn restart_days_later(&mut self, days: u32) {
+        or_panic(self.launcher.stop(HANG_TIMEOUT));
+        let variables = [
+            ("LD_PRELOAD", crate::wall_clock::library().display().to_string()),
+            ("FAKETIME", format!("+{days}d")),
+            ("DONT_FAKE_MONOTONIC", "1".to_owned()),
+            ("NO_FAKE_STAT", "1".to_owned()),
+        ];
+        self.launcher.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+        self.restart();
+    }
+
     /// Starts it on the same data as its unit does: one that ends with status 1 is started again, for what was in its way may pass.
     #[track_caller]
     pub fn restart_as_a_service(&mut self) {

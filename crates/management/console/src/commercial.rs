@@ -34,8 +34,8 @@ pub(crate) fn pages() -> Vec<Page> {
     let bulk = |page: Page| page.timeout(TIMEOUT_BULK);
     vec![
         records(Page::get("/customers", customers::list)).menu(Menu::Business, "Customers", icon::USERS),
-        Page::get("/customers/new", new_customer::form).scope(Scope::Tables),
-        Page::post("/customers/new", new_customer::create),
+        Page::get("/new/customer", new_customer::form).scope(Scope::Tables),
+        Page::post("/new/customer", new_customer::create),
         records(Page::get("/customers/{name}", customers::show)),
         records(Page::get("/customers/{name}/settings", settings::page)),
         Page::get("/customers/{name}/payment", payment::form).scope(Scope::Accounts),
@@ -44,7 +44,7 @@ pub(crate) fn pages() -> Vec<Page> {
         bulk(Page::post("/customers/{name}/prices", derive::give_own_deck)),
         records(Page::get("/balances", balances::page)).menu(Menu::Business, "Balances", icon::WALLET),
         records(Page::get("/rates", rates::list)).menu(Menu::Business, "Rates", icon::TAG),
-        Page::get("/rates/import", import::form).scope(Scope::Tables),
+        bulk(Page::get("/rates/import", import::form)).scope(Scope::Tables),
         bulk(Page::post("/rates/import", import::submit)),
         records(Page::get("/rates/{deck}", rates::show)),
         bulk(records(Page::get("/rates/{deck}/export", rates::export))),

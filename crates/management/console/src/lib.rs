@@ -23,9 +23,11 @@ mod oidc;
 mod operations;
 mod page;
 mod portal;
+mod row_form;
 mod search;
 mod serve;
 mod session;
+mod setup;
 mod sign_in;
 mod throttle;
 mod ui;
@@ -45,6 +47,7 @@ pub fn router(options: Options) -> axum::Router {
         operations::pages(),
         commercial::pages(),
         portal::pages(),
+        setup::pages(),
         config::pages(),
         history::pages(),
         admin::pages(),

@@ -8,7 +8,7 @@ use super::rates::{NEW_DECK, Usage, first_changes};
 use super::{form_card, page_url};
 use crate::change::Review;
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Reply};
+use crate::{Cx, Halt, Reply};
 use api::{Imported, Problem};
 use control::logins::random_secret;
 use control::{Import, ImportOf, Past, Upload};
@@ -41,7 +41,14 @@ enum Pass {
     Apply(Signature),
 }
 
-pub(super) async fn form(cx: Cx) -> Reply {
+pub(super) async fn form(mut cx: Cx) -> Reply {
+    if cx.form.is_empty() && cx.value("file").is_some() && cx.value("mapped").is_none() {
+        // The sheet came with a new carrier. Nothing is applied before it is mapped.
+        match submit(cx.clone()).await {
+            Err(Halt::Problem(problem)) => cx.problem = Some(*problem),
+            reply => return reply,
+        }
+    }
     if cx.value("mapped").is_some() && cx.problem.is_none() {
         // The user has gone back from the review.
         let (_, options) = mapping::options(&cx);
@@ -109,7 +116,8 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     let Imported { revision, added, changed, removed, .. } = read(&cx, &options, Pass::Apply(by)).await?;
     cx.audit(format!("Import rates into {deck}: revision {revision}"));
     let notice = format!("Imported as revision {revision}: {added} rates added, {changed} changed, {removed} removed.");
-    cx.redirect(page_url(&cx, "rates", deck), &notice)
+    let next = if cx.value("setup").is_some() { "/setup/next".to_owned() } else { page_url(&cx, "rates", deck) };
+    cx.redirect(next, &notice)
 }
 
 async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Problem> {

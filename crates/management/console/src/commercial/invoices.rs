@@ -185,7 +185,7 @@ pub(super) async fn close_form(cx: Cx) -> Reply {
     let accounts: Vec<_> = invoiced.map(|account| (&*account.name, &*account.name)).collect();
     if accounts.is_empty() {
         let hint =
-            "Create an account with your company's invoice details, and name it as the seller in each customer's.";
+            html! { a href="/setup/company" { "Enter your company" } ", and set “Invoiced by” for each customer." };
         return cx.page("Close a month", ui::empty("No customer is invoiced", hint));
     }
     let fields = html! {
@@ -219,7 +219,7 @@ pub(super) async fn close(cx: Cx) -> Reply {
             None => {
                 let body = html! {
                     (ui::notice(Tone::Info, format!("Nothing is left to invoice for {}.", request.period)))
-                    @for finding in &findings { (ui::notice(Tone::Warn, ui::sentence(finding))) }
+                    @for finding in &findings { (ui::warning(finding)) }
                 };
                 cx.page(format!("Close {}", request.period), body)
             }

@@ -1,75 +1,112 @@
-//! Adds a customer with its trunk, number and limits as one revision.
+//! Adds a customer with its PBX or phone, number and limits as one revision.
 
-use super::{form_card, rates, settings};
+use super::{form_card, settings};
 use crate::change::Change;
-use crate::ui::{self, Field};
+use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::Problem;
 use control::logins::random_secret;
-use maud::html;
-use schema::Kind;
+use control::setup;
+use maud::{Markup, html};
+use schema::{Invoicing, Kind, Tables, Tax, Withheld};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 /// The hexadecimal digits of a proposed SIP password.
 const PASSWORD_LENGTH: usize = 24;
-
-/// A select that proposes the first of `names`, and may also stay empty.
-fn choice<'c>(cx: &'c Cx, (name, label): (&str, &str), names: &[&str], none: &str) -> Field<'c> {
-    let choices = names.iter().map(|name| (*name, *name)).chain([("", none)]);
-    Field::select(cx, name, label, choices).value(names.first().unwrap_or(&""))
-}
+/// The choice of no prices, which differs from not having chosen. No deck can have this name.
+const FREE: &str = "-";
+/// The most phones of a customer that manages its own service, until the provider allows more.
+const PHONES: u32 = 50;
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let view = cx.view();
-    let (tables, usage) = (view.tables(), rates::Usage::of(view.tables()));
-    let mut decks: Vec<_> = tables.decks().values().filter(|deck| !usage.is_bought(&deck.head.name)).collect();
-    decks.sort_by_key(|deck| std::cmp::Reverse(usage.customers(&deck.head.name).len()));
-    let currency = decks.first().map_or("EUR", |deck| deck.head.currency.as_str());
-    let decks: Vec<&str> = decks.iter().map(|deck| &*deck.head.name).collect();
-    let plans: Vec<&str> = tables.plans().keys().map(|name| &**name).collect();
-    let details =
-        || tables.accounts().values().filter_map(|it| Some((&*it.name, it.invoice.as_ref()?.seller.as_deref())));
-    let mut sellers: Vec<&str> = details().filter(|(_, seller)| seller.is_none()).map(|(name, _)| name).collect();
-    // A customer that is not invoiced has such details too.
-    let in_use = details().find_map(|(_, seller)| seller);
-    sellers.sort_by_key(|name| Some(*name) != in_use);
+    let (tables, company) = (view.tables(), setup::company(view.tables()));
+    let country = company.and_then(|it| it.invoice.as_ref()?.country).map_or("", |country| country.as_str());
+    let zone = company.and_then(|it| it.timezone.as_deref()).or(cx.zone().iana_name()).unwrap_or("UTC");
+    let lists = setup::price_lists(tables).into_iter().map(|deck| &deck.head);
+    let lists = lists.map(|deck| (&*deck.name, format!("{} ({})", deck.name, deck.currency)));
+    let prices = Field::select(&cx, "sell_deck", "Prices", [("", String::new())].into_iter().chain(lists));
     let billing = [("postpaid", "Postpaid, up to a credit limit"), ("prepaid", "Prepaid, from an opening balance")];
+    let devices = [("pbx", "A PBX (SIP trunk)"), ("phone", "A phone or softphone")];
     let fields = html! {
         (ui::fieldset("Customer", html! {
             (Field::text(&cx, "name", "Account name").required().placeholder("acme")
                 .hint("Letters, digits, dots and dashes. It cannot be changed later."))
             (Field::text(&cx, "company", "Company").placeholder("Acme Ltd").hint("The legal name, for invoices."))
-            (choice(&cx, ("sell_deck", "Prices"), &decks, "None: calls are free"))
-            (choice(&cx, ("plan", "Routing plan"), &plans, "None: no outbound calls"))
-            (Field::text(&cx, "currency", "Currency").required().value(currency))
-            (choice(&cx, ("seller", "Invoiced by"), &sellers, "Nobody: no invoices"))
+            (Field::country(&cx, "country", "Country").required().value(country)
+                .hint("It dials numbers as is usual there."))
+            (Field::zone(&cx, "timezone", "Time zone").required().value(zone)
+                .hint("For its invoices and daily limits."))
         }))
-        (ui::fieldset("Limits", html! {
+        (ui::fieldset("Prices and invoices", html! {
+            (prices.choice(FREE, "None: calls are free").required()
+                .value(setup::standard_prices(tables).map_or("", |deck| &*deck.head.name)))
             (Field::select(&cx, "billing", "Billing", billing))
-            (Field::text(&cx, "limit", "Credit limit or opening balance").placeholder("100.00")
-                .hint("Calls stop when it is used up. If it is empty, a prepaid account starts at zero."))
-            (Field::number(&cx, "channels", "Channels").value("10").hint("Concurrent calls. 0 is unlimited."))
+            (Field::text(&cx, "limit", "Credit limit or opening balance")
+                .hint("Such as 100. Calls stop when it is used up."))
             (Field::text(&cx, "daily_spend_limit", "Daily spend limit")
                 .hint("Optional. It bounds the damage from fraud."))
+            (Field::area(&cx, "invoice.address", "Postal address"))
+            (Field::text(&cx, "email", "Email").hint("Optional. For invoices and rate notices."))
+            (Field::number(&cx, "invoice.tax", "Tax in percent")
+                .hint(usual_tax(company.and_then(|it| it.invoice.as_deref()))))
+            (Field::text(&cx, "invoice.tax_id", "Tax ID").hint("Optional. The customer's VAT number."))
         }))
-        (ui::fieldset("Trunk and number", html! {
+        (ui::fieldset("Connection", html! {
+            (Field::select(&cx, "device", "Connects with", devices))
             (Field::text(&cx, "address", "IP address of the PBX").placeholder("192.0.2.10")
-                .hint("With a port if it is not 5060. Leave it empty if the PBX registers."))
+                .hint("With a port if it is not 5060. Leave it empty to use the password."))
             (Field::text(&cx, "password", "SIP password").value(&random_secret()[..PASSWORD_LENGTH])
-                .hint("Used only if the PBX registers."))
+                .hint("For a phone, or a PBX that registers."))
             (Field::text(&cx, "number", "Phone number").placeholder("+442071230000")
-                .hint("Calls to it go to the PBX, which also presents it as its caller ID."))
+                .hint("The customer receives its calls, and presents it as caller ID."))
         }))
+        @if !Withheld::from(&cx.tables().cluster()).has("self_service") {
+            (Field::checkbox(&cx, "self_service", "The customer manages its own service").value("true")
+                .hint("In the portal: phones, groups, menus, allowed countries, API keys and colleagues."))
+        }
+        (ui::more(&cx, "More settings", unusual_fields(&cx, tables)))
     };
-    cx.page("Add customer", form_card(&cx, "Preview", fields))
+    let body = html! {
+        @if company.is_none() {
+            (ui::notice(Tone::Info, html! {
+                "To invoice this customer, first " a href="/setup/company" { "enter your company" } "."
+            }))
+        }
+        (form_card(&cx, "Preview", fields))
+    };
+    cx.page("Add customer", body)
+}
+
+fn usual_tax(seller: Option<&Invoicing>) -> String {
+    match seller.map(|seller| &seller.customer_taxes[..]).unwrap_or_default() {
+        [] => "If it is empty, no tax is charged.".to_owned(),
+        [Tax { name, percent: Some(percent), .. }] => format!("If it is empty, your {name} of {percent} % applies."),
+        _ => "If it is empty, your company's taxes apply.".to_owned(),
+    }
+}
+
+fn unusual_fields(cx: &Cx, tables: &Tables) -> Markup {
+    let sellers = setup::sellers(tables);
+    let names = sellers.iter().filter_map(|it| Some((&*it.name, &*it.invoice.as_ref()?.name)));
+    let plan = setup::standard_plan(tables).unwrap_or_default();
+    html! {
+        div.fields {
+            (Field::row(cx, "plan", "Routing plan", Kind::Plan, None).choice("", "None: no outbound calls").value(plan))
+            (Field::number(cx, "channels", "Channels").value("10").hint("Concurrent calls. 0 is unlimited."))
+            (Field::text(cx, "currency", "Currency").placeholder("That of its prices"))
+            (Field::select(cx, "seller", "Invoiced by", names).choice("", "Nobody: no invoices")
+                .value(sellers.first().map_or("", |it| &*it.name)))
+            (Field::checkbox(cx, "reverse_charge", "Reverse charge")
+                .hint("A business abroad accounts for the VAT itself."))
+        }
+    }
 }
 
 /// An amount in the form, by the rules for a payment: `1.000` is refused, because it may be meant as a thousand.
-fn amount<'c>(cx: &'c Cx, field: &str, label: &str) -> Result<Option<&'c str>, Problem> {
-    let currency: schema::Currency = cx.required("currency")?.to_uppercase().parse().map_err(|_| {
-        Problem::new(422, "the currency is not valid").field("currency").hint("write three letters, such as EUR")
-    })?;
+fn amount<'c>(cx: &'c Cx, field: &str, label: &str, currency: schema::Currency) -> Result<Option<&'c str>, Problem> {
     let Some(text) = cx.value(field) else { return Ok(None) };
     match ledger::amount(text, Some(currency), false) {
         Ok(_) | Err(ledger::BadPayment::Nothing) => Ok(Some(text)),
@@ -79,25 +116,65 @@ fn amount<'c>(cx: &'c Cx, field: &str, label: &str) -> Result<Option<&'c str>, P
     }
 }
 
+/// The customer's own tax, if it has one. It replaces the seller's only if it has the same name.
+fn tax(cx: &Cx, seller: Option<&Invoicing>) -> Result<Value, Problem> {
+    let refuse = |what: &str, hint: &str| Err(Problem::new(422, what).field("invoice.tax").hint(hint));
+    let mut tax = match (cx.percent("invoice.tax")?, cx.value("reverse_charge")) {
+        (None, None) => return Ok(Value::Null),
+        (Some(percent), None) => json!({ "percent": percent.to_string() }),
+        (None, Some(_)) => json!({ "category": "reverse_charge" }),
+        (Some(_), Some(_)) => return refuse("a reverse charge has no tax rate", "leave it empty"),
+    };
+    let names: BTreeSet<&str> = seller.iter().flat_map(|it| &it.customer_taxes).map(|tax| &*tax.name).collect();
+    if names.len() > 1 {
+        return refuse("your company charges several taxes", "add the customer first, and then edit its taxes");
+    }
+    tax["name"] = json!(names.first());
+    Ok(json!([tax]))
+}
+
 fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
-    let billing = cx.required("billing")?;
+    let (view, billing, country) = (cx.view(), cx.required("billing")?, cx.required("country")?);
     if billing != "prepaid" && cx.value("limit").is_none() {
         return Err(Problem::new(422, "a postpaid account needs a credit limit").field("limit"));
     }
-    let mut account = json!({
-        "name": name,
-        "currency": cx.required("currency")?.to_uppercase(),
-        "billing": billing,
-        (if billing == "prepaid" { "balance" } else { "credit_limit" }): amount(cx, "limit", "limit or balance")?,
-        "daily_spend_limit": amount(cx, "daily_spend_limit", "daily limit")?,
-        "channels": cx.parsed::<u32>("channels")?,
-        "sell_deck": cx.value("sell_deck"),
-        "plan": cx.value("plan"),
+    let deck = Some(cx.required("sell_deck")?).filter(|deck| *deck != FREE);
+    let seller = cx.value("seller").and_then(|name| view.account(name));
+    let currency = match cx.value("currency") {
+        Some(text) => text.to_uppercase().parse().ok(),
+        None => deck.and_then(|name| view.deck(name)).map(|deck| deck.head.currency).or(seller.map(|it| it.currency)),
+    };
+    let currency: schema::Currency = currency.ok_or_else(|| {
+        Problem::new(422, "the account needs a currency").field("currency").hint("write three letters, such as EUR")
+    })?;
+    let limit = amount(cx, "limit", "limit or balance", currency)?;
+    let rights = json!({
+        "phones": PHONES, "call_flows": true, "allowed_countries": true,
+        "notifications": true, "api_keys": true, "colleagues": true,
     });
-    if cx.value("company").or(cx.value("seller")).is_some() {
-        account["invoice"] = json!({ "name": cx.value("company").unwrap_or(name), "seller": cx.value("seller") });
-    }
-    Ok(account)
+    let invoice = json!({
+        "name": cx.value("company").unwrap_or(name),
+        "seller": cx.value("seller"),
+        "address": cx.lines("invoice.address"),
+        "country": country,
+        "tax_id": cx.value("invoice.tax_id"),
+        "tax": tax(cx, seller.and_then(|it| it.invoice.as_deref()))?,
+    });
+    Ok(json!({
+        "name": name,
+        "currency": currency,
+        "billing": billing,
+        (if billing == "prepaid" { "balance" } else { "credit_limit" }): limit,
+        "daily_spend_limit": amount(cx, "daily_spend_limit", "daily limit", currency)?,
+        "channels": cx.parsed::<u32>("channels")?,
+        "sell_deck": deck,
+        "plan": cx.value("plan"),
+        "numbering": { "country": country },
+        "timezone": cx.value("timezone"),
+        "email": cx.lines("email"),
+        "invoice": invoice,
+        "self_service": cx.value("self_service").and(Some(rights)),
+    }))
 }
 
 /// The address of the PBX, if it does not register.
@@ -113,27 +190,37 @@ fn address(cx: &Cx) -> Result<Option<SocketAddr>, Problem> {
 }
 
 pub(super) async fn create(cx: Cx) -> Reply {
-    let (name, address) = (cx.required("name")?, address(&cx)?);
-    let (number, trunk_name) = (cx.phone_number("number")?.map(|number| number.to_string()), format!("{name}-pbx"));
+    let (name, address, is_phone) = (cx.required("name")?, address(&cx)?, cx.value("device") == Some("phone"));
+    let number = cx.phone_number("number")?.map(|number| number.to_string());
     let password = if address.is_none() { Some(cx.required("password")?) } else { None };
-    let mut trunk = json!({
-        "name": trunk_name,
+    let (kind, device) =
+        if is_phone { (Kind::User, format!("{name}.phone")) } else { (Kind::Trunk, format!("{name}-pbx")) };
+    let mut row = json!({
+        "name": device,
         "account": name,
         "ingress": { "plan": cx.value("plan"), "caller_policy": "owned", "default_caller": number },
     });
-    if let Some(address) = address {
-        trunk["ingress"]["from"] = json!([address.ip().to_string()]);
-        trunk["egress"] = json!({ "gateways": [address.to_string()] });
-    } else {
-        trunk["ingress"]["username"] = json!(trunk_name);
-        trunk["ingress"]["password"] = json!(password);
-        trunk["ingress"]["registers"] = json!(true);
+    match address {
+        Some(_) if is_phone => {
+            let problem = Problem::new(422, "a phone connects with its password").field("address");
+            return Err(problem.hint("leave the IP address empty").into());
+        }
+        None if is_phone => row = json!({ "name": device, "account": name, "password": password, "caller": number }),
+        Some(address) => {
+            row["ingress"]["from"] = json!([address.ip().to_string()]);
+            row["egress"] = json!({ "gateways": [address.to_string()] });
+        }
+        None => {
+            row["ingress"]["username"] = json!(device);
+            row["ingress"]["password"] = json!(password);
+            row["ingress"]["registers"] = json!(true);
+        }
     }
     let mut change = Change::new(format!("Add customer {name}"))
         .create(Kind::Account, None, account(&cx, name)?)
-        .create(Kind::Trunk, None, trunk);
+        .create(kind, None, row);
     if let Some(number) = number {
-        let row = json!({ "number": number, "account": name, "to": format!("trunk:{trunk_name}") });
+        let row = json!({ "number": number, "account": name, "to": format!("{kind}:{device}") });
         change = change.create(Kind::Number, None, row);
     }
     let revision = change.commit(&cx).await?;

@@ -1,4 +1,4 @@
-//! The settings that a customer needs to connect its PBX, as text to paste into an email.
+//! The settings that a customer needs to connect its PBX and phones, as text to paste into an email.
 
 use super::customer_url;
 use crate::ui::{self, Tone};
@@ -7,7 +7,7 @@ use maud::html;
 use schema::tables::Term;
 use schema::{Account, Tables};
 
-/// The most trunks, and the most numbers, that are named.
+/// The most trunks, phones and numbers that are named.
 const NAMED: usize = 20;
 
 /// What is known only at the moment when a customer is added.
@@ -38,11 +38,12 @@ pub(super) fn render(cx: &Cx, name: &str, added: Option<Added<'_>>) -> Reply {
     let actions = html! {
         @if cx.may(api::Scope::Tokens) { (ui::link_button(invitation, "Invite to the portal")) }
         (ui::link_button(customer_url(name), "Open the account"))
+        @if cx.value("setup").is_some() { (ui::primary_link("/setup/next", "Continue the set-up")) }
     };
     cx.page_with(format!("Settings for {name}"), actions, body)
 }
 
-/// `password` is that of the account's only trunk, if it has just been set.
+/// `password` is that of the account's only trunk or phone, if it has just been set.
 pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddress], password: Option<&str>) -> String {
     let (mut lines, own) = (Vec::new(), Term::Account(&account.name));
     let mut section = |title: &str, entries: Vec<(&str, String)>| {
@@ -53,6 +54,7 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
             lines.push(String::new());
         }
     };
+    let password = password.unwrap_or("(as agreed; it cannot be shown)");
     let limit = |limit: u32| if limit == 0 { String::new() } else { limit.to_string() };
     let server = |it: &api::SipAddress| format!("{} ({})", it.address, it.transport.to_uppercase());
     section("SIP servers", servers.iter().map(|it| (&*it.site, server(it))).collect());
@@ -65,7 +67,7 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
             &format!("Trunk {}", trunk.name),
             vec![
                 ("User name", for_digest(ingress.username.as_deref().unwrap_or_default())),
-                ("Password", for_digest(password.unwrap_or("(as agreed; it cannot be shown)"))),
+                ("Password", for_digest(password)),
                 ("Realm", for_digest(schema::REALM)),
                 ("Registration", if ingress.registers { "required" } else { "not needed" }.to_owned()),
                 ("Send calls from", sources.join(", ")),
@@ -76,6 +78,21 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
             ],
         );
     }
+    for user in tables.users().find(own).take(NAMED) {
+        let (name, domain) = user.name.split_once('@').unwrap_or((&*user.name, ""));
+        section(
+            &format!("Phone {}", user.name),
+            vec![
+                ("User name", name.to_owned()),
+                ("Domain", domain.to_owned()),
+                ("Password", password.to_owned()),
+                ("Registration", "required".to_owned()),
+                ("Extension", user.extension.as_ref().map(ToString::to_string).unwrap_or_default()),
+            ],
+        );
+    }
+    let country = account.numbering.as_ref().filter(|it| it.dials.is_empty()).and_then(|it| it.country);
+    let national = country.map(|it| format!(", or as usual in your country ({})", it.name())).unwrap_or_default();
     let mut numbers: Vec<_> = tables.numbers().find(own).take(NAMED + 1).map(|it| it.number.to_string()).collect();
     if let Some(last) = numbers.get_mut(NAMED) {
         "and others".clone_into(last);
@@ -87,7 +104,7 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
             ("SIP domain", account.domain.as_deref().unwrap_or_default().to_owned()),
             ("Channels", limit(account.channels)),
             ("Calls per second", limit(account.cps)),
-            ("Dial numbers as", "+442071230000 (E.164)".to_owned()),
+            ("Dial numbers as", format!("+442071230000 (E.164){national}")),
         ],
     );
     lines.push("Allow SIP and RTP from all servers in your firewall, even if you send calls to only one.".to_owned());

@@ -40,7 +40,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
             (ui::card("Calls per hour", shown(day.as_ref(), |day| day_chart(&cx, day))))
         }))
     };
-    cx.page("Overview", ui::live("overview", body))
+    cx.page("Overview", html! { (crate::setup::while_unused(&cx)) (ui::live("overview", body)) })
 }
 
 fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
@@ -71,13 +71,6 @@ fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
 }
 
 fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool, has_findings: bool) -> Markup {
-    if cx.view().trunks().next().is_none() {
-        let hint = html! {
-            a href="/config/new/trunk" { "Add a carrier's trunk" } ", then "
-            a href="/customers/new" { "a customer" } "."
-        };
-        return html! { (ui::empty("No trunks yet", hint)) @if !troubles.is_empty() { (trouble::list(troubles)) } };
-    }
     if troubles.is_empty() && !has_findings {
         return ui::empty("Checking the nodes", "Trunks and accounts are in order.");
     }

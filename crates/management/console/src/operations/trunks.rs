@@ -110,7 +110,11 @@ pub(super) async fn list(cx: Cx) -> Reply {
         .empty("No trunks yet", "A trunk connects a carrier or a customer's PBX.")
         .live()
         .render(&cx, trunks.into_iter().map(row))?;
-    let actions = html! { @if cx.may(Scope::Tables) { (ui::primary_link("/config/new/trunk", "Add a trunk")) } };
+    let actions = html! {
+        @if cx.may(Scope::Tables) {
+            (ui::link_button("/config/new/trunk", "Add a trunk")) (ui::primary_link("/new/carrier", "Add carrier"))
+        }
+    };
     cx.page_with("Trunks", actions, html! { (ui::live("missing", ui::missing(&status.cluster.missing))) (list) })
 }
 

@@ -118,8 +118,7 @@ pub(super) fn page(
         }
         div.card.mapping { (ui::form(cx, "", if is_complete { "Accept mapping" } else { "Continue" }, fields)) }
     };
-    let actions =
-        ui::link_button(crate::url("/rates/import", &[("deck", cx.required("deck")?)]), "Upload another file");
+    let actions = ui::link_button(cx.url_with(&[("deck", cx.required("deck")?), ("file", "")]), "Upload another file");
     cx.page_with(format!("Columns of {}", cx.file("file")?.name), actions, body)
 }
 

@@ -1,0 +1,122 @@
+//! A new provider's way from an empty node to a paid call and its invoice, by what the pages offer alone.
+
+use crate::browser::Browser;
+use crate::devtools::LIMIT;
+use tests::process::{holds_within, report, wait_until};
+use tests::{Baresip, Lab, Node, Tool};
+
+/// Up to the result of the test call.
+const MOST_CLICKS: usize = 15;
+/// The last bytes of addresses in the lab.
+const CARRIER: u8 = 60;
+const PBX: u8 = 61;
+const MOBILE: &str = "+447700900123";
+const DID: &str = "+442079460000";
+const SHEET: &str = "Destination,Prefix,Rate,Increment\nUK,44,0.01,60/60\nUK mobile,447,0.125,60/60\n";
+
+#[test]
+fn empty_node_gets_a_paid_call_and_its_invoice() {
+    if !tests::has(Tool::Chromium) {
+        return;
+    }
+    let lab = Lab::shared();
+    let mut node = Node::start_empty(&lab, "");
+    let (browser, mut carrier) = (Browser::start(&lab, node.url()), Baresip::start(&lab, CARRIER, MOBILE, 21));
+    browser.wide();
+    browser.open("/");
+    browser.expect("0 of 5 done");
+    browser.check("setup");
+    set_up(&browser, &lab);
+    submit(&browser, "setup-test-call", &[("Number to call", MOBILE)], "Place test call");
+    wait_until("the test call has ended", LIMIT, || carrier.count_events("CALL_CLOSED", "") == 1);
+    report(&format!("console: the first day took {} clicks", browser.clicks()));
+    assert!(browser.clicks() <= MOST_CLICKS);
+    browser.open_until("/setup", "5 of 5 done");
+
+    let mut pbx = Baresip::start(&lab, PBX, DID, 11);
+    pbx.dial("07700900123", &node.sip());
+    let month = browser.read("new Date().toLocaleDateString('sv', { timeZone: 'Europe/London' }).slice(0, 7)");
+    assert!(holds_within(LIMIT, || pbx.is_talking() && pbx.heard() > 16_000), "{}\n{}", pbx.account(), node.log());
+    pbx.hang_up();
+    // One minute at 0.125 USD, which is 0.10 GBP, plus 50 %.
+    browser.open_until("/customers/new", "0.15 GBP");
+
+    node.restart_days_later(32);
+    wait_until("the month's CDRs are stored", LIMIT, || {
+        browser.open("/invoices/close");
+        browser.fill("Month", &month);
+        browser.click("Preview");
+        !browser.text().contains("does not have all calls")
+    });
+    browser.click("Issue invoices");
+    browser.click("INV-000001");
+    for text in ["From Example Telecom Ltd", "To New Bakery Ltd", "UK mobile 1 call", "VAT 20 %", "Total 0.18 GBP"] {
+        browser.expect(text);
+    }
+    group_gets_all_members_at_once(&browser, &node);
+    assert_eq!(browser.take_faults().concat(), "");
+}
+
+#[track_caller]
+fn submit(browser: &Browser, page: &str, fields: &[(&str, &str)], button: &str) {
+    fields.iter().for_each(|(label, value)| browser.fill(label, value));
+    browser.check(page);
+    browser.click(button);
+}
+
+fn set_up(browser: &Browser, lab: &Lab) {
+    let [carrier, pbx] = [CARRIER, PBX].map(|host| lab.host(host).to_string());
+    browser.click("Enter your company");
+    let company = [
+        ("Legal name", "Example Telecom Ltd"),
+        ("Postal address", "1 Example Street\nLondon"),
+        ("Country", "United Kingdom"),
+        ("Currency", "GBP"),
+        ("Tax in percent", "20"),
+        ("Tax ID", "GB000000000"),
+    ];
+    submit(browser, "setup-company", &company, "Save and continue");
+
+    browser.upload("Rate sheet", "alpha.csv", SHEET);
+    let carrier = [("Short name", "alpha"), ("SIP address", &carrier), ("Currency", "USD"), ("Emergency", "999, 112")];
+    submit(browser, "setup-carrier", &carrier, "Add carrier");
+    browser.expect("All 2 rows can be read");
+    browser.click("Continue");
+    browser.click("Apply rates");
+
+    submit(browser, "setup-prices", &[("Markup", "50"), ("1 USD in GBP", "0.8")], "Set prices");
+
+    let customer = [
+        ("Account name", "new"),
+        ("Company", "New Bakery Ltd"),
+        ("Credit limit", "100"),
+        ("Postal address", "2 Example Road"),
+        ("IP address", &pbx),
+        ("Phone number", DID),
+    ];
+    submit(browser, "setup-customer", &customer, "Preview");
+    browser.expect("Time zone Europe/London");
+    browser.click("Apply");
+    browser.click("Continue the set-up");
+}
+
+fn group_gets_all_members_at_once(browser: &Browser, node: &Node<'_>) {
+    browser.phone();
+    browser.open("/config/new/group?account=new");
+    browser.fill("Name", "sales");
+    browser.fill("Members", "Trunk new-pbx");
+    for at in 1..=3 {
+        browser.click("Add another");
+        let set = |name: &str, value: &str| {
+            browser.read(&format!("document.getElementsByName('members[{at}]{name}')[0].value = '{value}'"))
+        };
+        set("", "number");
+        set("-typed", &format!("+44 7700 90000{at}"));
+    }
+    browser.read("document.querySelectorAll('[data-remove]')[2].click()");
+    submit(browser, "entries-phone", &[], "Preview change");
+    browser.expect("Members Trunk new-pbx, +447700900001, +447700900003");
+    browser.click("Apply");
+    assert!(node.cli(&["export"]).1.contains("number:+447700900003"));
+    assert_eq!(browser.fetch("/suggestions?destinations=trunk&q=n").1, r#"["Trunk new-pbx"]"#);
+}
