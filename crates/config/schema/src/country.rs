@@ -3,7 +3,10 @@
 //! This is a table rather than a phone number library. Those libraries guess what was meant, and a wrong guess here is
 //! a billable call to another country. One line per country of their data is enough.
 
+mod ranges;
 mod table;
+
+pub use ranges::{is_premium, is_service_number, premium_range};
 
 use crate::digits::{E164, Prefix, serde_by_text};
 use rustc_hash::FxHashMap;
@@ -52,8 +55,13 @@ pub struct BadCountry;
 
 impl Country {
     fn plan(self) -> &'static Plan {
-        // The index is valid, because only `from_str` creates it, from a position in the table.
+        // The index is valid, because it is only created from a position in the table.
         &PLANS[usize::from(self.0)]
+    }
+
+    /// All countries, ordered by their two-letter codes.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..=u8::MAX).take(PLANS.len()).map(Self)
     }
 
     /// The two-letter code.
