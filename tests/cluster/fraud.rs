@@ -67,7 +67,7 @@ fn wait_refused_everywhere(cluster: &Cluster<'_>, thief: &Agent, number: &str) {
 fn stolen_account(lab: &Lab, calls: usize, seconds: u64) -> (Cluster<'_>, Agent, Agent) {
     let limit = calls as u64 * seconds;
     let fraud = format!(
-        "fraud = {{ actions = ['block', 'hangup'], tolerance = 100, limits = [{{ group = 'premium', spend = '{limit}' }}] }}"
+        "fraud = {{ actions = ['block', 'hangup'], tolerance = 999, limits = [{{ group = 'premium', spend = '{limit}' }}] }}"
     );
     let (cluster, thief, carrier) = serving(lab, &fraud);
     let stream = Stream::open(&cluster.members()[0].node().url(), "", &[]).expect("opens");

@@ -35,12 +35,20 @@ impl Blocks {
         })
     }
 
+    /// The incident that forbids all [high-risk](Leg::is_high_risk) calls of `account`, so that a thief cannot move on
+    /// to the next destination.
+    #[must_use]
+    pub fn blocking_high_risk(&self, account: &str) -> Option<&Incident> {
+        self.0.get(account)?.iter().find(|incident| incident.is_active(FraudAction::Block))
+    }
+
     /// Whether an incident requires the call of this leg to be ended.
     #[must_use]
     pub fn ends(&self, tables: &Tables, leg: &Leg) -> bool {
         let Some((incidents, account)) = self.0.get(&leg.account).zip(tables.accounts().get(&leg.account)) else {
             return false;
         };
-        incidents.iter().any(|one| one.is_active(FraudAction::Hangup) && one.covers(tables, account, leg.number))
+        let mut ending = incidents.iter().filter(|incident| incident.is_active(FraudAction::Hangup));
+        ending.any(|incident| leg.is_high_risk() || incident.covers(tables, account, leg.number))
     }
 }

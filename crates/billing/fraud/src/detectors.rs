@@ -1,13 +1,19 @@
 //! The detectors. They see only high-risk calls, so domestic and cheap traffic of any volume or pattern is ignored.
 
 use crate::history::{History, LocalTime};
+use crate::leg::{COSTLY, by_the_minute};
 use crate::usage::Usage;
 use ledger::credit::Money;
 use schema::{Account, Detector, Prefix};
 use std::collections::BTreeSet;
 
-/// The hourly risk score that any account may reach. One call adds at most 60.
+/// The hourly risk score that any account may reach. A minute counts as at most one point here.
 const SCORE: u64 = 75;
+/// The hourly points of costly calls that any account may reach. It allows for a long call to a satellite phone.
+const COSTLY_SCORE: u64 = 150;
+/// The same while [`SEVERAL`] costly calls are up, which honest callers hardly ever have.
+const COSTLY_SCORE_OF_SEVERAL: u64 = 30;
+const SEVERAL: u64 = 3;
 /// The concurrent high-risk calls that any account may have.
 const CHANNELS: u64 = 8;
 /// The high-risk calls per hour that a new account may place.
@@ -26,6 +32,18 @@ pub(crate) struct Destination {
     pub(crate) is_premium: bool,
     pub(crate) usage: Usage,
     pub(crate) channels: u64,
+}
+
+impl Destination {
+    /// The risk score, with at most [`COSTLY`] per minute.
+    fn capped_score(&self) -> Money {
+        self.usage.score.min(by_the_minute(COSTLY, self.usage.talk_ms))
+    }
+
+    /// Whether its calls cost more than [`COSTLY`] per minute, by more than rounding explains.
+    fn is_costly(&self) -> bool {
+        self.usage.score - self.capped_score() > COSTLY
+    }
 }
 
 /// What the detectors know about an account.
@@ -47,6 +65,7 @@ pub(crate) struct Hit {
 /// The sums over some of an account's destinations.
 struct Total {
     usage: Usage,
+    capped_score: Money,
     channels: u64,
     destinations: BTreeSet<Prefix>,
 }
@@ -74,18 +93,21 @@ impl Evidence<'_> {
                 let total = self.total(|_| true);
                 let what = self
                     .volume(&total, 0, 1)
+                    .or_else(|| self.cost(&total, 0))
                     .or_else(|| self.over("calls in the last hour", total.usage.calls, CALLS))?;
                 Some(total.hit(format!("no history of high-risk calls: {what}")))
             }
             (Detector::NewDestination, true) => {
                 let total = self.total(|destination| !history.is_familiar(time, destination.prefix));
                 // A large account calls some new destination all the time.
-                let what = self.volume(&total, history.busiest(time) / 2, 1)?;
+                let what = self.volume(&total, history.busiest(time) / 2, 1).or_else(|| self.cost(&total, 0))?;
                 Some(total.hit(format!("new high-risk destinations: {what}")))
             }
             (Detector::UnusualHours, true) => {
                 let total = self.total(|_| true);
-                let what = self.volume(&total, history.usual(time), GROWTH)?;
+                let usual = history.usual(time);
+                let what =
+                    self.volume(&total, usual, GROWTH).or_else(|| self.cost(&total, usual.saturating_mul(GROWTH)))?;
                 let day = if time.is_weekend { "at the weekend" } else { "on a weekday" };
                 Some(total.hit(format!("unusual for {:02}:00 {day}: {what}", time.hour)))
             }
@@ -104,6 +126,7 @@ impl Evidence<'_> {
         let counted = || self.destinations.iter().filter(|destination| counts(destination));
         Total {
             usage: counted().map(|destination| destination.usage).sum(),
+            capped_score: counted().map(Destination::capped_score).sum(),
             channels: counted().map(|destination| destination.channels).sum(),
             destinations: counted().map(|destination| destination.prefix).collect(),
         }
@@ -121,7 +144,15 @@ impl Evidence<'_> {
         let allowed = usual.saturating_mul(growth);
         // A call at the lowest high-risk price scores 12 points per hour.
         let concurrent = self.over("concurrent calls", total.channels, CHANNELS + allowed / 12);
-        concurrent.or_else(|| self.over("risk points in the last hour", points(total.usage.score), SCORE + allowed))
+        concurrent.or_else(|| self.over("risk points in the last hour", points(total.capped_score), SCORE + allowed))
+    }
+
+    /// Tests the full cost of the costly destinations among `total`, with `allowed` points more than any account has.
+    fn cost(&self, total: &Total, allowed: u64) -> Option<String> {
+        let costly = self.total(|one| one.is_costly() && total.destinations.contains(&one.prefix));
+        let most = if costly.channels >= SEVERAL { COSTLY_SCORE_OF_SEVERAL } else { COSTLY_SCORE };
+        let unit = "risk points of costly calls in the last hour";
+        self.over(unit, points(costly.usage.score), most.saturating_add(allowed))
     }
 
     /// Finds many different numbers in a narrow range, in whatever order they were dialled.

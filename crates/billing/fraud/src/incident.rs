@@ -1,6 +1,6 @@
 //! An incident: why an account's calls are suspicious, and the actions taken and undone.
 
-use crate::destination::is_in_group;
+use crate::destination::{is_in_group, is_international};
 use primitives::clock::Wall;
 use schema::{Account, Detector, FraudAction, Name, Prefix, Tables};
 use serde::{Deserialize, Serialize};
@@ -111,9 +111,11 @@ impl Incident {
         self.actions.values().map(last).max().unwrap_or(Wall(0))
     }
 
-    /// Whether `number` is one of the incident's destinations.
+    /// Whether `number` is in the group of the incident's limit, or is a foreign number among its destinations. A
+    /// prefix can also hold domestic numbers that are not high-risk, as +353 15 holds Dublin's landlines.
     pub(crate) fn covers(&self, tables: &Tables, account: &Account, number: Prefix) -> bool {
-        self.lists(number) || self.finding.rule.group().is_some_and(|group| is_in_group(tables, account, group, number))
+        (self.lists(number) && is_international(account, number))
+            || self.finding.rule.group().is_some_and(|group| is_in_group(tables, account, group, number))
     }
 
     pub(crate) fn lists(&self, number: Prefix) -> bool {

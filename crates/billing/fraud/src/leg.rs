@@ -1,24 +1,20 @@
 //! Selects the call legs that fraud control counts: high-risk ones, and those in a group that the account limits.
 
-use crate::destination::{is_in_group, premium_prefix};
+use crate::currency::{approximate_rate, points_per_unit};
+use crate::destination::{is_in_group, premium_prefix, zone_prefix};
 use ledger::credit::Money;
 use primitives::clock::Wall;
-use rating::{Deal, Tariff, exchange};
+use rating::{Deal, Tariff};
 use rust_decimal::Decimal;
-use schema::{Account, Currency, Name, Prefix, Tables};
+use schema::country::is_service_number;
+use schema::{Account, FraudLimit, Name, Prefix, Tables};
 use serde::{Deserialize, Serialize};
-use std::sync::LazyLock;
-
-/// The currencies in which the built-in amounts apply as they are. Other prices are converted to the first of them that
-/// has an exchange rate.
-static REFERENCE: LazyLock<Vec<Currency>> =
-    LazyLock::new(|| ["EUR", "USD", "GBP", "CHF", "CAD", "AUD"].iter().filter_map(|code| code.parse().ok()).collect());
 
 /// The price of a minute from which a destination is expensive: 0.20 in a reference currency.
 const EXPENSIVE: Decimal = Decimal::from_parts(20, 0, 0, false, 2);
 
-/// The most that one minute adds to the risk score, so that no single call can reach a detector's threshold.
-const HEAVIEST: Money = Money(1_000_000);
+/// The risk points per minute above which a call is costly. A premium number without a rate scores as much.
+pub(crate) const COSTLY: Money = Money(1_000_000);
 
 /// What a leg is counted under.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -40,8 +36,16 @@ pub struct Leg {
     pub(crate) class: Class,
     /// The tariff that counts as spend, and the exchange rate from its currency to the account's.
     tariff: Option<(Tariff, Decimal)>,
-    /// The risk score per minute; zero unless the destination is high-risk.
-    weight: Money,
+    risk: Risk,
+}
+
+/// How a leg adds to the risk score.
+#[derive(Clone, PartialEq, Debug)]
+enum Risk {
+    /// By its talk time; zero unless the destination is high-risk.
+    PerMinute(Money),
+    /// A costly leg adds what is billed, with connect fee and increments: its tariff, and the points per unit.
+    Billed(Box<(Tariff, Decimal)>),
 }
 
 impl Leg {
@@ -50,14 +54,10 @@ impl Leg {
     #[must_use]
     pub fn classify(tables: &Tables, account: &Account, number: Prefix, deal: Option<&Deal>, at: Wall) -> Option<Self> {
         let (sold, bought) = deal.map_or((None, None), |deal| (deal.sold, deal.bought));
-        // The buy rate counts too, because fraud prefers destinations that are sold below cost.
-        let priced = |tariff: &Tariff| Some((minute_price(tables, tariff, at)?, tariff.prefix));
-        let dearest = sold.iter().chain(&bought).filter_map(priced).max();
+        // The provider's cost shows where revenue is shared. The retail price only stands in for it.
+        let cost = bought.as_ref().or(sold.as_ref()).and_then(|tariff| Cost::of(tables, tariff, at));
         let premium = premium_prefix(tables, number);
-        let expensive = dearest.filter(|(price, _)| *price >= EXPENSIVE);
-        // A catch-all rate must not make the whole world one destination.
-        let extent = |(_, prefix): (Decimal, Prefix)| number.first(prefix.len().max(3));
-        let destination = premium.or(expensive.map(extent));
+        let destination = high_risk_destination(tables, account, number, premium, cost);
         let limits = account.fraud.iter().flat_map(|fraud| &fraud.limits);
         let limits = limits.filter(|limit| is_in_group(tables, account, &limit.group, number));
         let mut groups: Vec<Name> = limits.map(|limit| limit.group.clone()).collect();
@@ -67,34 +67,87 @@ impl Leg {
         groups.sort_unstable();
         groups.dedup();
         let worth =
-            |tariff: &Tariff| exchange::rate(tables, tariff.currency, account.currency, at).unwrap_or(Decimal::ONE);
-        let weight = dearest.map_or(HEAVIEST, |(price, _)| Money::of_charge(price.max(EXPENSIVE)).min(HEAVIEST));
+            |tariff: &Tariff| approximate_rate(tables, tariff.currency, account.currency, at).unwrap_or(Decimal::ONE);
+        let risk = match cost {
+            _ if destination.is_none() => Risk::PerMinute(Money::ZERO),
+            None => Risk::PerMinute(COSTLY),
+            Some(cost) if Money::of_charge(cost.first_minute) > COSTLY => {
+                Risk::Billed(Box::new((*cost.tariff, cost.points_per_unit)))
+            }
+            Some(cost) => Risk::PerMinute(Money::of_charge(cost.first_minute.max(EXPENSIVE))),
+        };
         Some(Self {
             account: account.name.clone(),
             number,
             class: Class { groups, destination, is_premium: premium.is_some() },
             tariff: sold.or(bought).map(|tariff| (tariff, worth(&tariff))),
-            weight: if destination.is_some() { weight } else { Money::ZERO },
+            risk,
         })
+    }
+
+    /// Whether the detectors see the leg.
+    #[must_use]
+    pub const fn is_high_risk(&self) -> bool {
+        self.class.destination.is_some()
     }
 
     /// The cost of the leg after this many milliseconds, in the account's currency.
     pub(crate) fn spend(&self, duration_ms: u64) -> Money {
-        let Some((tariff, worth)) = self.tariff.as_ref().filter(|_| duration_ms > 0) else { return Money::ZERO };
-        Money::of_charge(tariff.charge(duration_ms).amount.checked_mul(*worth).unwrap_or(Decimal::MAX))
+        self.tariff.as_ref().map_or(Money::ZERO, |tariff| billed(tariff, duration_ms))
     }
 
-    /// The risk score of this many milliseconds.
+    /// The risk score of the leg after this many milliseconds.
     pub(crate) fn score(&self, duration_ms: u64) -> Money {
-        Money(self.weight.0.saturating_mul(i64::try_from(duration_ms).unwrap_or(i64::MAX)) / 60_000)
+        match &self.risk {
+            Risk::PerMinute(weight) => by_the_minute(*weight, duration_ms),
+            Risk::Billed(tariff) => billed(tariff, duration_ms),
+        }
     }
 }
 
-/// The price of a call's first minute in a reference currency; `None` without an exchange rate to any of them.
-fn minute_price(tables: &Tables, tariff: &Tariff, at: Wall) -> Option<Decimal> {
-    let price = tariff.rate.max(tariff.first_rate.unwrap_or_default()).checked_add(tariff.connect_fee)?;
-    if REFERENCE.contains(&tariff.currency) {
-        return Some(price);
+/// `per_minute` times a talk time.
+pub(crate) fn by_the_minute(per_minute: Money, duration_ms: u64) -> Money {
+    Money(per_minute.0.saturating_mul(i64::try_from(duration_ms).unwrap_or(i64::MAX)) / 60_000)
+}
+
+fn billed((tariff, worth): &(Tariff, Decimal), duration_ms: u64) -> Money {
+    if duration_ms == 0 {
+        return Money::ZERO;
     }
-    REFERENCE.iter().find_map(|to| exchange::rate(tables, tariff.currency, *to, at))?.checked_mul(price)
+    Money::of_charge(tariff.charge(duration_ms).amount.checked_mul(*worth).unwrap_or(Decimal::MAX))
+}
+
+/// A tariff in risk points.
+#[derive(Clone, Copy)]
+struct Cost<'t> {
+    tariff: &'t Tariff,
+    points_per_unit: Decimal,
+    first_minute: Decimal,
+}
+
+impl<'t> Cost<'t> {
+    fn of(tables: &Tables, tariff: &'t Tariff, at: Wall) -> Option<Self> {
+        let points_per_unit = points_per_unit(tables, tariff.currency, at)?;
+        let price = tariff.rate.max(tariff.first_rate.unwrap_or_default()).checked_add(tariff.connect_fee)?;
+        Some(Self { tariff, points_per_unit, first_minute: price.checked_mul(points_per_unit)? })
+    }
+}
+
+/// The prefix under which a high-risk number is counted; `None` for any other number.
+fn high_risk_destination(
+    tables: &Tables,
+    account: &Account,
+    number: Prefix,
+    premium: Option<Prefix>,
+    cost: Option<Cost<'_>>,
+) -> Option<Prefix> {
+    let is_domestic = || account.country().is_some_and(|home| home.has_number(number));
+    if let Some(range) = premium {
+        // Some countries class cheap hotlines as premium. Only a rate for the range itself shows that.
+        let is_cheap = cost.is_some_and(|cost| cost.first_minute < EXPENSIVE && range.begins(cost.tariff.prefix));
+        return if is_cheap && is_domestic() { zone_prefix(tables, FraudLimit::PREMIUM, number) } else { premium };
+    }
+    let cost = cost.filter(|cost| cost.first_minute >= EXPENSIVE && (!is_domestic() || is_service_number(number)))?;
+    // A catch-all rate must not make the whole world one destination.
+    Some(number.first(cost.tariff.prefix.len().max(3)))
 }

@@ -9,6 +9,7 @@
 //! Pure: no I/O, clock or randomness.
 
 mod blocks;
+mod currency;
 mod destination;
 mod detectors;
 mod history;
@@ -21,6 +22,7 @@ mod usage;
 mod wire;
 
 pub use blocks::Blocks;
+pub use currency::approximate_rate;
 pub use destination::is_caribbean;
 pub use history::History;
 pub use incident::{Finding, Incident, Rule, Stamp, Taken};

@@ -69,7 +69,7 @@ impl Live {
         let (from, to) = (self.reported_ms, millis(talked).max(self.reported_ms));
         self.reported_ms = to;
         let spend = self.leg.spend(to) - self.leg.spend(from);
-        Usage { talk_ms: to - from, spend, score: self.leg.score(to - from), ..Usage::default() }
+        Usage { talk_ms: to - from, spend, score: self.leg.score(to) - self.leg.score(from), ..Usage::default() }
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct Usage {
     pub(crate) talk_ms: u64,
     /// In the account's currency.
     pub(crate) spend: Money,
-    /// The risk score: the cost of high-risk calls in a reference currency, with a cap on the price per minute.
+    /// The risk score: the cost of high-risk calls in a reference currency.
     pub(crate) score: Money,
 }
 

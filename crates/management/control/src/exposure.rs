@@ -8,7 +8,7 @@ use fraud::Leg;
 use ledger::credit::Money;
 use primitives::clock::Wall;
 use routing::View;
-use schema::{Account, Name, Prefix};
+use schema::{Name, Prefix};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -58,13 +58,12 @@ fn of_call(view: &View, call: &api::Call, at: Wall) -> Option<Exposure> {
     let (ingress_trunk, egress_trunk) = (&*call.ingress_trunk, &*call.egress_trunk);
     let deal = Parties { payer: &account.name, ingress_trunk, egress_trunk, called }.deal(view, at);
     let (sold, bought) = deal.as_ref().map_or((None, None), |deal| (deal.sold, deal.bought));
-    // Without the account's own limits, fraud control counts only high-risk legs.
-    let unlimited = Account { fraud: None, ..Account::clone(account) };
     Some(Exposure {
         account: account.name.clone(),
         prefix: number.first(sold.or(bought).map_or(0, |tariff| tariff.prefix.len()).max(DIGITS)),
         destination: sold.or(bought).map(|tariff| tariff.destination.to_string()).unwrap_or_default(),
-        is_high_risk: Leg::classify(view.tables(), &unlimited, number, deal.as_ref(), at).is_some(),
+        is_high_risk: Leg::classify(view.tables(), account, number, deal.as_ref(), at)
+            .is_some_and(|leg| leg.is_high_risk()),
         calls: 1,
         per_minute: sold.filter(|_| call.answered.is_some()).map_or(Money::ZERO, |it| Money::of_charge(it.rate)),
     })

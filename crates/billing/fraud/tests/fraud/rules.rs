@@ -107,17 +107,32 @@ fn charge_that_continues_after_a_transfer_counts_until_its_leg_ends() {
 }
 
 #[test]
-fn new_account_has_absolute_thresholds_that_one_call_never_reaches() {
+fn new_account_has_absolute_thresholds() {
     for (calls, seconds, open) in [(1, 4 * HOUR, 0), (2, HOUR, 1), (8, 120, 0), (9, 120, 1), (150, 0, 0), (151, 0, 1)] {
         let mut world = World::new(&[("a", BLOCK)]);
-        place(&mut world, calls, SATELLITE, seconds);
+        place(&mut world, calls, CUBA, seconds);
         world.run(4 * HOUR);
         assert_eq!(world.open(), vec!["new_account"; open], "{calls} calls of {seconds} s");
     }
     let mut tolerant = World::new(&[("a", "tolerance = 2")]);
-    place(&mut tolerant, 16, SATELLITE, 120);
+    place(&mut tolerant, 16, CUBA, 120);
     tolerant.run(HOUR);
     assert_eq!(tolerant.open(), NONE);
+}
+
+#[test]
+fn costly_calls_count_in_full_with_room_for_one_long_call() {
+    // At 4.00 per minute, and whatever other destinations the account has in its history.
+    for (calls, seconds) in [(1, 2250), (2, 1125), (3, 150)] {
+        for mut world in [World::new(&[("a", BLOCK)]), established()] {
+            world.step(10 * HOUR);
+            place(&mut world, calls, SATELLITE, HOUR);
+            world.step(seconds - 1);
+            assert_eq!(world.open(), NONE, "{calls} calls");
+            world.step(2);
+            assert_eq!(world.open().len(), 1, "{calls} calls");
+        }
+    }
 }
 
 #[test]
@@ -130,7 +145,7 @@ fn the_same_traffic_is_ordinary_by_day_and_unusual_at_night_or_to_a_new_destinat
         place(&mut world, 6, number, HOUR);
         world.run(HOUR);
         assert_eq!(world.open(), open, "{number} at {hour}");
-        assert_eq!(world.is_blocked("a", CUBA), hour == 3);
+        assert_eq!(world.is_blocked("a", CUBA), !open.is_empty());
     }
 }
 
@@ -175,11 +190,11 @@ fn short_calls_are_detected_only_to_premium_numbers() {
 }
 
 #[test]
-fn an_incident_follows_the_thief_to_further_destinations() {
+fn an_incident_covers_the_accounts_other_high_risk_destinations() {
     let mut world = World::new(&[("a", BLOCK), ("b", BLOCK)]);
     place(&mut world, 9, SATELLITE, HOUR);
     world.step(1);
-    assert!(world.is_blocked("a", SATELLITE) && !world.is_blocked("a", CUBA) && !world.is_blocked("b", SATELLITE));
+    assert!(world.is_blocked("a", SATELLITE) && world.is_blocked("a", CUBA) && !world.is_blocked("b", SATELLITE));
     world.call("a", CUBA, HOUR);
     world.step(1);
     assert!(world.is_blocked("a", CUBA) && !world.is_blocked("a", INDIA));

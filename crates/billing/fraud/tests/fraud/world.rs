@@ -62,7 +62,9 @@ impl World {
     }
 
     pub(crate) fn is_blocked(&self, account: &str, number: &str) -> bool {
-        self.store.blocks().blocking(&self.tables, account, Prefix::leading(number)).is_some()
+        let (blocks, leg) = (self.store.blocks(), self.leg(account, number));
+        blocks.blocking(&self.tables, account, Prefix::leading(number)).is_some()
+            || (blocks.blocking_high_risk(account).is_some() && leg.is_some_and(|leg| leg.is_high_risk()))
     }
 
     pub(crate) fn leg(&self, account: &str, number: &str) -> Option<Box<Leg>> {

@@ -14,11 +14,11 @@ words! {
     FraudAction {
         /// Report the incident. This is always done.
         Alert = "alert",
-        /// Reject the account's new calls to the incident's destinations.
+        /// Reject the account's new calls to the incident's destinations, and its other high-risk calls.
         Block = "block",
         /// Reject all new international calls of the account.
         BlockInternational = "block_international",
-        /// End the account's calls to the incident's destinations.
+        /// End the calls that `block` rejects.
         Hangup = "hangup",
     }
 }

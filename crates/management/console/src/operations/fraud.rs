@@ -267,7 +267,7 @@ pub(super) async fn stop(cx: Cx) -> Reply {
     let Incident { id, account, .. } = &incident;
     // The destinations are not among the lines, because they grow while the thief dials.
     let lines = STOP.map(|(_, effect)| format!("{effect} of {account} to the incident's destinations"));
-    let effect = html! { p { "The destinations are " (destinations(&incident)) ". The account's other calls go on." } };
+    let effect = html! { p { "The destinations are " (destinations(&incident)) ", and all high-risk ones. Other calls go on." } };
     Review::new(format!("Stop the fraud at {account}"))
         .lines(lines.into())
         .effect(effect)
