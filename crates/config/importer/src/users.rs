@@ -108,10 +108,12 @@ impl List for UserList {
                 user.realm.clone_from(&was.realm);
             }
             user.external_id.clone_from(&was.external_id);
-            // The digest algorithm, numbering, location, recording and SRTP settings have no columns, so they are kept.
+            // Settings that have no column are kept.
             user.digest = was.digest;
             user.numbering.clone_from(&was.numbering);
             user.srtp = was.srtp;
+            user.countries.clone_from(&was.countries);
+            user.max_rate = was.max_rate;
             user.location.clone_from(&was.location);
             user.recording.clone_from(&was.recording);
             for column in &self.silent {
@@ -251,6 +253,8 @@ impl UserForm {
             srtp: Srtp::default(),
             extension: extension?,
             numbering: None,
+            countries: Vec::new(),
+            max_rate: None,
         };
         Ok((user, password.is_some()))
     }

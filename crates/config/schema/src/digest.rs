@@ -2,7 +2,7 @@
 //! node. It is not a cryptographic hash.
 
 use crate::row::Row;
-use crate::rows::{Account, Exchange, Fee, PlanHead, Ported, Rate};
+use crate::rows::{Account, Exchange, Fee, PlanHead, Ported, Rate, User};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -41,6 +41,7 @@ impl Row {
                 credit_limit: account.credit_limit.map(|amount| amount.normalize()),
                 vendor_credit_limit: account.vendor_credit_limit.map(|amount| amount.normalize()),
                 warn_below: account.warn_below.map(|amount| amount.normalize()),
+                max_rate: account.max_rate.map(|rate| rate.normalize()),
                 fees: account.fees.iter().map(|fee| Fee { amount: fee.amount.normalize(), ..fee.clone() }).collect(),
                 fraud: account.fraud.clone().map(|mut fraud| {
                     fraud.limits.iter_mut().for_each(|limit| limit.spend = limit.spend.map(|spend| spend.normalize()));
@@ -48,6 +49,9 @@ impl Row {
                 }),
                 ..Account::clone(account)
             })),
+            Self::User(user) if user.max_rate.is_some() => {
+                Self::User(Arc::new(User { max_rate: user.max_rate.map(|rate| rate.normalize()), ..User::clone(user) }))
+            }
             Self::Plan(plan) => Self::Plan(Arc::new(PlanHead {
                 margin: plan.margin.map(|amount| amount.normalize()),
                 margin_percent: plan.margin_percent.map(|percent| percent.normalize()),

@@ -129,6 +129,8 @@ pub(crate) struct Difference<'v> {
     commercial: Vec<RowKey>,
     /// The decks with changed rates, and when all of those are in effect.
     repriced: BTreeMap<Name, Wall>,
+    /// Whether the change is that of a schedule, made ahead of its time and of earlier schedules.
+    is_scheduled: bool,
 }
 
 impl<'v> Difference<'v> {
@@ -155,7 +157,7 @@ impl<'v> Difference<'v> {
             }
         });
         let rows = Document::of_rows(rows, BTreeSet::new());
-        Self { before, after, view: OnceCell::new(), touched, rows, commercial, repriced }
+        Self { before, after, view: OnceCell::new(), touched, rows, commercial, repriced, is_scheduled: false }
     }
 
     /// The view after the change. It shares the indexes of untouched tables with the one before.
@@ -188,7 +190,10 @@ impl<'v> Difference<'v> {
         warnings.extend(money.warnings);
         warnings.extend(crate::invoice_advice::warnings(before, after, &self.rows));
         warnings.extend(self.outages());
-        warnings.extend(self.scheduled(handle));
+        warnings.extend(self.lost_caller_ids());
+        if !self.is_scheduled {
+            warnings.extend(self.scheduled(handle));
+        }
         if document.is_none()
             && self.commercial.iter().any(|key| key.kind() == Kind::Account && after.get(key).is_none())
         {
@@ -197,11 +202,18 @@ impl<'v> Difference<'v> {
         Advice { warnings, losses: money.losses, ambiguous, ..Advice::default() }
     }
 
-    /// A customer must not learn of costs or other accounts, so it is warned only about its own forwarding. Blocks.
+    /// A customer must not learn of costs or other accounts, so it is warned only about where its calls go. Blocks.
     fn advice_for(&self, handle: &Handle, audience: &Audience) -> Advice {
         let Audience::Customer(account) = audience else { return self.advice(handle, None, None) };
         let mut warnings = Vec::new();
         for row in self.rows.rows().filter(|row| row.account() == Some(account)) {
+            if let Row::Trunk(trunk) = row
+                && let Some(was) = self.before.trunk(&trunk.name)
+            {
+                let warning =
+                    |old| format!("your incoming calls will still go to {old}; ask your provider to move them");
+                warnings.extend(trunk.stranded_gateways(was).into_iter().map(warning));
+            }
             let Row::Number(did) = row else { continue };
             for (_, to) in did.destinations() {
                 if let Destination::Number(number) = to
@@ -281,15 +293,39 @@ impl<'v> Difference<'v> {
         warnings
     }
 
-    /// The warnings that the changes of new schedules would get now. Nobody would read them when they are due.
+    /// A warning if users or trunks are left without a caller ID, because their DID leaves service.
+    fn lost_caller_ids(&self) -> Option<String> {
+        let caller = |row: &Row| {
+            let of_user = if let Row::User(user) = row { user.caller } else { None };
+            if let Row::Trunk(trunk) = row { trunk.ingress.as_ref()?.default_caller } else { of_user }
+        };
+        let mut lost = self.rows.rows().filter(|row| caller(row).is_none()).filter_map(|row| {
+            let number = caller(&self.before.tables().get(&row.key())?)?;
+            let has_left =
+                self.before.number(number).is_some() && self.after.did(number).is_none_or(|did| !did.in_service());
+            has_left.then(|| (row.key(), number))
+        });
+        let (key, number) = lost.next()?;
+        let others = Some(lost.count()).filter(|more| *more > 0).map(|more| format!(" (and {more} more)"));
+        Some(format!(
+            "{key} loses its caller ID {number}, also for emergency calls; give it another{}",
+            others.unwrap_or_default()
+        ))
+    }
+
+    /// The pending schedules that the change breaks, and the warnings that the changes of new schedules would get now.
+    /// Nobody would read those when they are due.
     fn scheduled(&self, handle: &Handle) -> Vec<String> {
         let of_row = |row: &Row| {
             let Row::Schedule(schedule) = row else { return None };
             let then = self.after.edits_of(schedule).ok()?.apply(self.after).ok()?.after;
-            let warnings = Difference::between(self.view(), &then).advice(handle, None, None).warnings;
+            let difference = Difference { is_scheduled: true, ..Difference::between(self.view(), &then) };
+            let warnings = difference.advice(handle, None, None).warnings;
             Some(warnings.iter().map(|warning| format!("schedule {}: {warning}", schedule.name)).collect::<Vec<_>>())
         };
-        self.rows.rows().filter_map(of_row).take(SCHEDULES).flatten().collect()
+        let broken = self.after.schedules_broken_since(self.before.tables()).into_iter();
+        let broken = broken.map(|(name, why)| format!("schedule {name} would now fail: {why}"));
+        broken.chain(self.rows.rows().filter_map(of_row).take(SCHEDULES).flatten()).collect()
     }
 }
 
@@ -326,7 +362,12 @@ fn amounts(account: &Account) -> Vec<(&'static str, Decimal)> {
     ];
     let fees = account.fees.iter().map(|fee| ("fee", Some(fee.amount)));
     let limits = account.fraud.iter().flat_map(|fraud| &fraud.limits).map(|limit| ("spend", limit.spend));
-    own.into_iter().chain(fees).chain(limits).filter_map(|(field, amount)| Some((field, amount?))).collect()
+    own.into_iter()
+        .chain([("max_rate", account.max_rate)])
+        .chain(fees)
+        .chain(limits)
+        .filter_map(|(field, amount)| Some((field, amount?)))
+        .collect()
 }
 
 /// One line for each active token whose account the change deletes.

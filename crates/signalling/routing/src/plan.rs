@@ -9,6 +9,7 @@ mod order;
 mod planner;
 mod replay;
 mod repriced;
+mod restrictions;
 mod trade;
 
 pub use advice::{Affected, Buyers, Warning, advice};
@@ -16,10 +17,11 @@ pub use fallback::Missed;
 pub(crate) use fallback::stands_in;
 pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
-pub use gate::{is_domestic_lrn, is_well_known_emergency};
+pub use gate::is_domestic_lrn;
 pub(crate) use planner::{onward, plan, ported};
 pub use replay::{Made, Tried, replay};
 pub use repriced::{Repricing, repriced};
+pub use restrictions::is_well_known_emergency;
 
 use crate::CallerId;
 use crate::quality::Quality;
@@ -102,6 +104,8 @@ pub struct Hints<'a> {
     pub route: &'a [String],
     /// The call may be a callback from an emergency service, so it reaches the dialled DID whatever blocks it.
     pub is_callback: bool,
+    /// The index of the only gateway that a test call may use. Without one, it uses the trunk's registration.
+    pub tested_gateway: Option<usize>,
 }
 
 /// The attempts for a call, in order. Never empty.
@@ -235,6 +239,7 @@ impl fmt::Display for Target {
             Self::Trunk(trunk) if let Some(name) = trunk.announcement() => write!(f, "announcement {name}"),
             Self::Trunk(trunk) if let Some(name) = trunk.stream() => write!(f, "stream {name}"),
             Self::Trunk(trunk) if let Some(name) = trunk.menu() => write!(f, "menu {name}"),
+            Self::Trunk(trunk) if trunk.is_echo() => f.write_str("echo test"),
             Self::Trunk(trunk) => write!(f, "trunk {}", trunk.name),
             Self::Registered(trunk) => write!(f, "registered {}", trunk.name),
             Self::User(user) => write!(f, "user {}", user.name),

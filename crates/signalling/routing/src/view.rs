@@ -2,6 +2,7 @@
 
 mod classes;
 mod deals;
+mod dids;
 mod domains;
 mod fraud;
 mod market;
@@ -31,7 +32,7 @@ use schema::digits::{E164, Prefix};
 use schema::notation::Notation;
 use schema::row::{Kind, Row, RowKey};
 use schema::tables::{DeckRows, Tables};
-use schema::{Account, Emergency, Name, Number, Order, Ported, Price, RoutingNumber, Trunk, User};
+use schema::{Account, Emergency, Name, Order, Ported, Price, RoutingNumber, Trunk, User};
 use smallvec::SmallVec;
 use sources::Sources;
 use std::net::IpAddr;
@@ -251,12 +252,6 @@ impl View {
         account.is_some_and(|name| self.suspended.contains(name))
     }
 
-    /// The DID or DID block for this number, if it is ours.
-    #[must_use]
-    pub fn number(&self, number: E164) -> Option<&Arc<Number>> {
-        if self.has_did_blocks { self.tables.did(number) } else { self.tables.numbers().get(&number) }
-    }
-
     /// Where a blocked caller can object, if a screen says so.
     #[must_use]
     pub fn redress(&self) -> Option<&schema::Redress> {
@@ -324,7 +319,8 @@ impl View {
     }
 
     /// The emergency number that a caller reaches with `dialled`. This alone decides whether a call is an emergency
-    /// call. A form that no screen lists, such as 9911, yields to an extension with that number.
+    /// call. A form that no screen lists, such as 9911, yields to an extension with that number. 911 and the
+    /// country's own emergency numbers never do.
     #[must_use]
     pub fn emergency(&self, of: Origin<'_>, dialled: &str) -> Option<&Emergency> {
         if self.screening.is_too_long_for_emergency(dialled) {
@@ -334,7 +330,8 @@ impl View {
         // A PBX that sends us a number of its own range has no such extension.
         let is_own = |trunk: &Trunk| self.colleague(of, dialled) == Some(ExtensionOwner::Trunk(&trunk.name));
         let is_outside = || !self.is_internal_number(of, dialled) || of.trunk().is_some_and(is_own);
-        let implied = || self.screening.implied_emergency(dialled, country).filter(|_| is_outside());
+        let is_reserved = || dialled == "911" || country.is_some_and(|country| country.is_emergency(dialled));
+        let implied = || self.screening.implied_emergency(dialled, country).filter(|_| is_outside() || is_reserved());
         self.screening.emergency(dialled, country).or_else(implied)
     }
 
@@ -465,7 +462,7 @@ impl TrunkIndex {
         }
         let mut gateway_accounts: FxHashMap<IpAddr, FxHashSet<Option<Name>>> = FxHashMap::default();
         for trunk in trunks.values() {
-            for address in trunk.egress.iter().flat_map(schema::Egress::addresses) {
+            for address in trunk.verified_egress() {
                 gateway_accounts.entry(address).or_default().insert(trunk.account.clone());
             }
         }

@@ -2,14 +2,17 @@
 
 use super::mailer::MAIL_ADDRESS;
 use super::number::DESTINATION;
+use super::self_service::SelfService;
 use super::user::realm;
 use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Location, Name, Numbering, is_domain, words};
+use crate::column::Right;
 use crate::column::fields::Fields;
 use crate::column::syntax::{
-    AMOUNT, COUNT, CPS, FLAG, NAME, SIGNED_AMOUNT, Syntax, TEXT, URL, keyword, name_of, range,
+    AMOUNT, COUNT, COUNTRY, CPS, FLAG, NAME, PER_MINUTE, SIGNED_AMOUNT, Syntax, TEXT, URL, keyword, name_of, range,
 };
 use crate::column::table::{distinct_tables, nested, table};
 use crate::column::value::{Read, Value, parsed, problem, text};
+use crate::country::Country;
 use crate::digits::serde_by_text;
 use crate::hours::is_zone;
 use rust_decimal::Decimal;
@@ -166,7 +169,7 @@ table! {
         /// Low-balance threshold. When the balance minus the cost so far of active calls falls below it, Tandem sends
         /// the [event](../operate/events.md) `balance.low` and calls `warn_url`, if set.
         #[serde(default)]
-        warn_below: Option<Decimal> = SIGNED_AMOUNT.optional().since(6),
+        warn_below: Option<Decimal> = SIGNED_AMOUNT.optional().since(6).customer_may_change(Right::Notifications),
         /// URL of the [low-balance webhook](../operate/accounts.md#low-balance-webhook).
         #[serde(default)]
         warn_url: Option<Name> = URL.optional().provider_only(),
@@ -190,7 +193,12 @@ table! {
         /// Up to 8 addresses that receive the account's invoices, rate notices and low-balance warnings by
         /// [mail](../operate/mail.md).
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        email: Vec<Name> = MAIL_ADDRESS.called("mail addresses").set().at_most(8, "use a mailing list").since(15),
+        email: Vec<Name> = MAIL_ADDRESS
+            .called("mail addresses")
+            .set()
+            .at_most(8, "use a mailing list")
+            .since(15)
+            .customer_may_change(Right::Notifications),
         /// Source addresses that the customer adds to its trunks work only after your
         /// [approval](../operate/customer-addresses.md).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -199,12 +207,39 @@ table! {
         /// account.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         api_rate: Option<u32> = range(1..=100_000).optional().unset("50").since(17),
+        /// The [countries](../operate/fraud.md#allowed-countries-and-maximum-rate) that the account may call besides
+        /// its own.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        countries: Vec<Country> = COUNTRY.called("countries").set().unset("all").since(19),
+        /// The customer's own choice of countries. A call must be allowed by `countries` too.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        customer_countries: Vec<Country> =
+            COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(Right::Countries),
+        /// Calls with a higher rate, in the account's currency, are rejected.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        max_rate: Option<Decimal> = PER_MINUTE.optional().since(19),
+        /// What the customer may do itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        self_service: Option<SelfService> = nested().if_any_set().since(19),
     }
 }
 
 impl Account {
     /// The requests per second of an account without `api_rate`.
     pub const API_RATE: u32 = 50;
+
+    /// The country of its `numbering`.
+    #[must_use]
+    pub fn country(&self) -> Option<Country> {
+        self.numbering.as_ref()?.country
+    }
+
+    /// Whether it has allowed countries or a maximum rate.
+    #[must_use]
+    #[inline]
+    pub const fn is_restricted(&self) -> bool {
+        !self.countries.is_empty() || !self.customer_countries.is_empty() || self.max_rate.is_some()
+    }
 
     /// The digest realm of the users in its SIP domain.
     #[must_use]

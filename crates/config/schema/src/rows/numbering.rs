@@ -155,6 +155,13 @@ pub struct Extension(Name);
 pub struct BadExtension;
 
 impl Extension {
+    /// An emergency number that it includes: one of `country`, or 911, which people dial everywhere.
+    #[must_use]
+    pub fn emergency_number(&self, country: Option<Country>) -> Option<&'static str> {
+        let own = country.into_iter().flat_map(Country::emergency_numbers);
+        own.chain(["911"]).chain(country.is_none().then_some("112")).find(|number| self.holds(number))
+    }
+
     /// Whether `dialled` matches this extension or range.
     #[must_use]
     pub fn holds(&self, dialled: &str) -> bool {

@@ -3,12 +3,15 @@
 use super::password::{Password, check_digest};
 use super::{Extension, Location, Name, Numbering, Recording, Srtp};
 use crate::column::Refers;
+use crate::column::Right;
 use crate::column::fields::Fields;
-use crate::column::syntax::{COUNT, PHONE_NUMBER, Syntax, TEXT, keyword, name_of};
+use crate::column::syntax::{COUNT, COUNTRY, PER_MINUTE, PHONE_NUMBER, Syntax, TEXT, keyword, name_of};
 use crate::column::table::{flattened, nested, table};
 use crate::column::value::{Read, Value, name, parsed, problem, text, words};
+use crate::country::Country;
 use crate::digits::E164;
 use primitives::secret::{Algorithm, Ha1};
+use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -51,7 +54,7 @@ table! {
         #[serde(default)]
         digest: Algorithm = keyword().or(Algorithm::Md5).since(4),
         /// The user's caller ID. The user may also present any other DID of its account.
-        caller: Option<E164> = PHONE_NUMBER.refers(Refers::CallerId).optional(),
+        caller: Option<E164> = PHONE_NUMBER.refers(Refers::CallerId).optional().customer_may_change(Right::Phones),
         /// Routing plan for the user's calls. Defaults to the account's plan.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
         /// Maximum concurrent outbound calls, counted separately on each node. 0 means unlimited. This limits the
@@ -63,7 +66,8 @@ table! {
         srtp: Srtp = keyword().or(Srtp::Off).since(6),
         /// The user's extension number within the account, such as `"101"`.
         #[serde(default)]
-        extension: Option<Extension> = Syntax::text("digits", extension).optional().since(4),
+        extension: Option<Extension> =
+            Syntax::text("digits", extension).optional().since(4).customer_may_change(Right::Phones),
         /// The user's dial plan and number formats.
         #[serde(default)]
         numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
@@ -76,6 +80,12 @@ table! {
         recording: Option<Box<Recording>> = flattened()
             .if_any_set()
             .describe("record", "[Records](../operate/recording.md) the user's calls, in both directions"),
+        /// Narrows the [countries](../operate/fraud.md#allowed-countries-and-maximum-rate) of its account.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        countries: Vec<Country> = COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(Right::Countries),
+        /// Lowers the `max_rate` of its account.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        max_rate: Option<Decimal> = PER_MINUTE.optional().since(19),
     }
 }
 
@@ -83,6 +93,13 @@ impl User {
     /// The default limit on a user's concurrent calls: more than one phone needs, but low enough to limit fraud with a
     /// stolen password.
     pub const CHANNELS: u32 = 10;
+
+    /// Whether it has allowed countries or a maximum rate of its own.
+    #[must_use]
+    #[inline]
+    pub const fn is_restricted(&self) -> bool {
+        !self.countries.is_empty() || self.max_rate.is_some()
+    }
 
     /// The digest user name and the user part of the SIP address.
     #[must_use]

@@ -3,6 +3,8 @@
 //! Covers only settings that would block calls, have no effect or allow unauthorised access. Each kind is reported
 //! once, with its first location.
 
+mod extensions;
+
 use crate::country::has_usual_length;
 use crate::digits::Prefix;
 use crate::document::{Document, nearest};
@@ -214,6 +216,7 @@ impl WarningKinds<'_> {
             self.doubt("override", &key, field, || text);
         }
         self.rules(&key, row);
+        self.extensions(&key, "extensions", row.account.as_ref(), &row.extensions);
         if (1..30).contains(&row.max_call_seconds) {
             let text = format!(
                 "every call ends after {} seconds; write the maximum duration in seconds, or 0 for no limit",
@@ -350,11 +353,12 @@ impl WarningKinds<'_> {
     }
 
     fn user(&mut self, row: &User) {
-        self.callback(&RowKey::User(row.name.clone()), row.location.as_deref());
+        let key = RowKey::User(row.name.clone());
+        self.callback(&key, row.location.as_deref());
+        self.extensions(&key, "extension", row.account.as_ref(), row.extension.as_slice());
         let Some(caller) = row.caller else { return };
         let owner = self.after.did(caller).and_then(|number| number.account.clone());
         if let Some(owner) = owner.filter(|owner| row.account.as_ref() != Some(owner)) {
-            let key = RowKey::User(row.name.clone());
             self.doubt("caller", &key, "caller", || format!("its caller ID {caller} is a number of account `{owner}`"));
         }
     }

@@ -168,7 +168,11 @@ fn account() -> impl Strategy<Value = Row> {
             warn_below: prepaid.then(|| rust_decimal::Decimal::new(2000, 2)),
             warn_url: prepaid.then(|| "https://billing.example/low?a=b".into()),
             email: prepaid.then(|| "billing@acme.example".into()).into_iter().collect(),
+            countries: schema::country::Country::all().take(2 * usize::from(prepaid)).collect(),
+            customer_countries: schema::country::Country::all().take(usize::from(prepaid)).collect(),
+            max_rate: prepaid.then(|| rust_decimal::Decimal::new(50, 2)),
             api_rate: prepaid.then_some(5),
+            self_service: prepaid.then(|| schema::SelfService { forwarding: false, phones: 3, ..Default::default() }),
             without_ledger: if prepaid { WithoutLedger::Allow } else { WithoutLedger::Refuse },
         };
         Row::Account(row.into())
@@ -302,6 +306,9 @@ fn row() -> impl Strategy<Value = Row> {
                 emergency_address,
                 original_to: None,
                 open_length: false,
+                label: None,
+                status: schema::NumberStatus::Active,
+                until: None,
                 location: None,
                 recording: None,
             }
@@ -313,6 +320,8 @@ fn row() -> impl Strategy<Value = Row> {
         let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
         let (digest, channels, srtp) = (Default::default(), 3, schema::Srtp::Optional);
         let row = User {
+            countries: schema::country::Country::all().take(usize::from(caller.is_some())).collect(),
+            max_rate: caller.map(|_| rust_decimal::Decimal::new(50, 2)),
             location: None,
             recording: None,
             name,

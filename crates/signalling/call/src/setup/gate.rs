@@ -48,7 +48,8 @@ pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Re
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     let query = Query { caller: shown, ..query(env, caller.source.origin(), &caller.called, seed) };
     let route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
-    let hints = Hints { ported: caller.ported(), route, is_callback: caller.is_callback() };
+    let tested_gateway = env.settings.test_calls.gateway(&caller.call_id);
+    let hints = Hints { ported: caller.ported(), route, is_callback: caller.is_callback(), tested_gateway };
     let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
     match plan(hints) {
         // A routing number without a route is ignored (RFC 4694 §5.1).
@@ -123,12 +124,15 @@ pub(crate) fn plan_target(
     Ok((called, plan))
 }
 
-/// Whether a party's calls are charged or count against a fraud limit. A carrier must not place such calls on the
-/// party's behalf, because they would have no CDR.
+/// Whether a party's calls are charged, restricted or count against a fraud limit. A carrier must not place such calls
+/// on the party's behalf, because they would have no CDR.
 pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
+    if matches!(party.origin(), Origin::User(user) if user.is_restricted()) {
+        return true;
+    }
     env.view.account(&party.account()).is_some_and(|account| {
         let has_fraud_limits = account.fraud.as_ref().is_some_and(|fraud| !fraud.limits.is_empty());
-        has_fraud_limits || env.view.sell_deck_of(party.origin()).is_some()
+        has_fraud_limits || account.is_restricted() || env.view.sell_deck_of(party.origin()).is_some()
     })
 }
 

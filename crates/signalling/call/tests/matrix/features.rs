@@ -60,6 +60,7 @@ const LIMITS: &[Feature] = &[
     ("blocked LRN", |it| ported(refused(it), "+447900000000").key(Screen, "block_called = ['4479']")),
     ("trunk deny", |it| refused(it).key(AcmeIngress, "deny = ['4477', '11']")),
     ("no rate", |it| prepaid(refused(it), 9_000_000).with(|it| it.rates = "")),
+    ("maximum rate", |it| refused(it).key(Acme, "max_rate = '0.1'")),
     ("no credit", |it| prepaid(refused(it), 0)),
     ("no credit, deck on trunk", |it| prepaid(refused(it), 0).with(|it| it.has_deck_on_trunk = true)),
     ("credit runs out", |it| prepaid(it, 300_000).expect(Outcome, "cut")),

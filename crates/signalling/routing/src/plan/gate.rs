@@ -1,6 +1,9 @@
 //! The checks that every outbound leg passes, whether its number was dialled, forwarded, redirected or transferred:
-//! screening, and authorisation by the payer's sell deck. The planner applies them to each number that it follows.
+//! screening, authorisation by the payer's sell deck, and its [`Restrictions`]. The planner applies them to each number
+//! that it follows.
 
+pub(super) use super::restrictions::{FRAUD_BLOCK, is_well_known_emergency};
+use super::restrictions::{Request, Restrictions};
 use super::trade::{Buyer, Trade};
 use super::{Answered, Attempt, AttemptDetails, BillTo, Origin, Query, Refusal};
 use crate::CallerId;
@@ -11,13 +14,6 @@ use rating::{Quote, Role};
 use schema::tables::Term;
 use schema::{Destination, Name, Number, Ported, Prefix, Trunk};
 use std::sync::Arc;
-
-/// Emergency numbers that need no price and no active account even if no screen lists them, so that a gap in the tables
-/// cannot block them.
-const WELL_KNOWN_EMERGENCY: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
-
-/// The refusal of a destination that a fraud incident blocks.
-pub(super) const FRAUD_BLOCK: Refusal = Refusal::DeniedCalled("fraud control");
 
 impl From<NotANumber> for Refusal {
     fn from(why: NotANumber) -> Self {
@@ -87,7 +83,7 @@ pub(super) fn authorize(
         return Err(FRAUD_BLOCK);
     }
     let Some(account) = view.account(&payer.account) else { return Ok(()) };
-    let is_to_did = || called.routed_number().is_some_and(|number| view.number(number).is_some());
+    let is_to_did = || called.routed_number().is_some_and(|number| view.active_number(number).is_some());
     let quote = match payer.deck.as_ref().or(account.sell_deck.as_ref()).and_then(|deck| view.tables().deck_chain(deck))
     {
         Some(deck) if account.is_limited() || deck.has_closed() => {
@@ -103,12 +99,6 @@ pub(super) fn authorize(
         Quote::Unknown if account.is_limited() => Err(Refusal::Unpriced),
         Quote::Unknown | Quote::Price(_) => Ok(()),
     }
-}
-
-/// Whether a normalised number is an emergency number in some country, whether or not a screen lists it.
-#[must_use]
-pub fn is_well_known_emergency(called: &str) -> bool {
-    WELL_KNOWN_EMERGENCY.contains(&called)
 }
 
 /// Whether a leg to `callee` stays within the payer's account and uses no paid carrier. Such a leg is free.
@@ -158,7 +148,7 @@ pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &Called) -
         return view.trunk(name).map(|trunk| &**trunk);
     }
     let owner = owner(view, row).filter(|_| !matches!(row.to, Destination::User(_)))?;
-    let next = called.number.and_then(|number| view.number(number)).filter(|next| next.number != row.number);
+    let next = called.number.and_then(|number| view.active_number(number)).filter(|next| next.number != row.number);
     if next.is_some_and(|next| self::owner(view, next) == Some(owner)) {
         return None;
     }
@@ -199,7 +189,7 @@ impl View {
             previous: None,
         };
         let answered = Answered { number: row.number, payer };
-        matches!(to, Destination::Number(number) if self.number(*number).is_none())
+        matches!(to, Destination::Number(number) if self.active_number(*number).is_none())
             && self.plan_onward(CallerId::default(), &query, &answered, to).is_err_and(|why| why.is_forbidden())
     }
 
@@ -241,6 +231,12 @@ impl View {
             && !is_internal(sale.payer, Origin::Trunk(trunk))
         {
             authorize(self, &bill_to, &called, redirected.ported, redirected.caller, at)?;
+            let account = self.account(sale.payer).map(|account| &**account);
+            if let Some(restrictions) = Restrictions::of(self, account, origin, redirected.forwarded_by.as_deref()) {
+                let (payer, trunk) = (&BillTo { number: number.into(), ..bill_to.clone() }, Some(&**trunk));
+                let request = Request { payer, trunk, ported: redirected.ported, caller: redirected.caller, at };
+                restrictions.check(request).map_err(|(refusal, _)| refusal)?;
+            }
             let (digits, is_short) = self.rated_digits(&called, redirected.ported);
             let sold_as =
                 Called::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as, redirected.ported));

@@ -1,18 +1,20 @@
 //! The routing steps before a plan: emergency numbers, blocklists, DIDs and ported numbers.
 
+mod extensions;
 mod groups;
 mod routes;
 mod service;
 
 use super::fallback::{Branch, branches};
 use super::gate;
+use super::restrictions::Restrictions;
 use super::{
     Answered, Attempt, AttemptDetails, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query,
     Refusal, Target,
 };
 use crate::CallerId;
 use crate::called::Called;
-use crate::view::{ExtensionOwner, View};
+use crate::view::View;
 use rating::Role;
 use schema::country::Country;
 use schema::digits::{E164, Prefix};
@@ -199,6 +201,9 @@ impl<'a> Planner<'a> {
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
             return self.call_colleague(colleague, dialled);
         }
+        if **dialled == *Trunk::ECHO_NUMBER && self.call_echo(dialled) {
+            return Ok(());
+        }
         // Calls within an account are exempt from these two, and so is an emergency number that no screen lists.
         if !gate::is_well_known_emergency(dialled) {
             if shown
@@ -216,7 +221,7 @@ impl<'a> Planner<'a> {
         // This also holds for a call to one of our DIDs.
         gate::screen(view, self.query.origin.trunk(), &called)?;
         self.reached = called.routed_number();
-        match self.reached.and_then(|number| view.number(number)) {
+        match self.reached.map_or(Ok(None), |number| view.reach(self.query.origin.trunk(), number))? {
             Some(row) => {
                 self.plan.number = Some(row.clone());
                 self.through_number(row, None)
@@ -228,32 +233,6 @@ impl<'a> Planner<'a> {
     /// The refusal of a call because of its caller ID.
     fn blocked(&self, why: &'static str) -> Refusal {
         Refusal::DeniedCaller { why, has_redress: self.view.redress().is_some() }
-    }
-
-    /// Routes to an extension within the account. A SIP user with its own DID is called through it, so that its busy
-    /// and no-answer forwarding applies.
-    fn call_colleague(&mut self, colleague: ExtensionOwner<'a>, dialled: &Arc<str>) -> Result<(), Refusal> {
-        match colleague {
-            ExtensionOwner::User(name) => {
-                self.reached = self.view.user(name).and_then(|user| user.caller);
-                let number = self.reached.and_then(|number| self.view.number(number));
-                match number.filter(|row| matches!(&row.to, Destination::User(user) if user == name)) {
-                    Some(row) => {
-                        self.plan.number = Some(row.clone());
-                        return self.through_number(row, None);
-                    }
-                    None => self.push_user(name, dialled, Led::default())?,
-                }
-            }
-            // A PBX that does not know one of its own extensions would otherwise loop forever.
-            ExtensionOwner::Trunk(name) if self.comes_from(name) => {
-                let why = || "it dialled a number in its own range".to_owned();
-                self.note(false, || (format!("trunk {name}"), String::new(), why()));
-                return Err(Refusal::UnknownNumber);
-            }
-            ExtensionOwner::Trunk(name) => self.push_trunk(name, dialled, None, Prefix::EMPTY, Led::default()),
-        }
-        Ok(())
     }
 
     /// Records that `account` forwards the call to `number`. The previous account in the chain still pays for the
@@ -286,16 +265,22 @@ impl<'a> Planner<'a> {
         Some(Arc::new(payer))
     }
 
-    /// Checks the caller's sell deck for a call to another account's DID, which is sold like any other call.
+    /// Checks the caller's sell deck and restrictions for another account's DID, which is sold like any other call.
     fn authorize_on_net(&mut self, row: &Number) -> Result<(), Refusal> {
         let payer @ BillTo { account, number, .. } = self.requester();
-        if account.is_empty() || gate::owner(self.view, row) == Some(account) {
+        let is_early_delivery = !row.status.is_active() && self.view.sell_deck_of(self.query.origin).is_none();
+        if account.is_empty() || is_early_delivery || gate::owner(self.view, row) == Some(account) {
             return Ok(());
         }
-        let verdict = gate::authorize(self.view, payer, &Called::parse(number)?, None, self.caller, self.query.at);
+        let (view, what) = (self.view, || (format!("number {}", row.number), String::new()));
+        let forwarder = self.chain.last().and_then(|did| view.number(*did)).map(|row| &**row);
+        let restrictions =
+            Restrictions::of(view, view.account(account).map(|row| &**row), self.query.origin, forwarder);
+        let verdict = gate::authorize(view, payer, &Called::parse(number)?, None, self.caller, self.query.at);
         verdict.inspect_err(|refusal| {
             self.note(false, || (format!("number {}", row.number), String::new(), refusal.to_string()));
-        })
+        })?;
+        restrictions.map_or(Ok(()), |restrictions| self.check_restrictions(&restrictions, None, what))
     }
 
     fn plan_of_origin(&self) -> Option<&'a str> {
@@ -316,9 +301,11 @@ impl<'a> Planner<'a> {
             Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
             Destination::User(name) => self.view.user(name)?.plan.as_deref(),
             Destination::Group(_) | Destination::Menu(_) => self.plan_of_account(gate::owner(self.view, row)),
-            Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => {
-                None
-            }
+            Destination::Number(_)
+            | Destination::Plan(_)
+            | Destination::Unassigned
+            | Destination::Announcement(_)
+            | Destination::Stream(_) => None,
         };
         self.plan_of_account(row.account.as_ref()).or_else(of_trunk).or_else(|| self.plan_of_origin())
     }
@@ -393,6 +380,7 @@ impl<'a> Planner<'a> {
                 self.note(false, || (destination.to_string(), by_words(None, Prefix::EMPTY, led), why()));
                 Err(Refusal::NoRoute)
             }
+            Destination::Unassigned => Err(Refusal::UnknownNumber),
             Destination::Group(name) => self.through_group(row, name, led),
             Destination::Menu(name) => self.enter_menu(row, name, led),
             Destination::Trunk(trunk) => {
@@ -420,7 +408,7 @@ impl<'a> Planner<'a> {
                     let by = || by_words(None, Prefix::EMPTY, led);
                     self.note(false, || (format!("number {number}"), by(), refusal.to_string()));
                 })?;
-                self.forward(row, *number, |planner, text| match planner.view.number(*number) {
+                self.forward(row, *number, |planner, text| match planner.view.reach(None, *number)? {
                     Some(next) => planner.through_number(next, led.ring_seconds),
                     None => planner.by_plan(planner.plan_of_number(row).ok_or(Refusal::NoPlan)?, text, &called, led),
                 })
@@ -461,10 +449,6 @@ impl<'a> Planner<'a> {
         let is_own = led.by.is_none() && from.account.is_some() && from.account == trunk.account;
         let sells = || trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
         is_own && sells() && self.view.sell_deck_of(self.query.origin).is_some()
-    }
-
-    fn comes_from(&self, name: &str) -> bool {
-        matches!(self.query.origin, Origin::Trunk(trunk) if &*trunk.name == name)
     }
 
     /// Adds the attempts for a trunk. A trunk that registers is called at its registered contact first, then at any

@@ -44,6 +44,8 @@ pub(super) struct Members {
     other_plans: Box<[usize]>,
     lines: FxHashMap<Box<str>, Name>,
     ranges: Vec<(Extension, Name)>,
+    /// The distinct first digits and lengths of the extensions.
+    shapes: Box<[(u8, usize)]>,
 }
 
 impl Accounts {
@@ -121,12 +123,26 @@ impl View {
         self.accounts.callers(&self.tables, account)
     }
 
+    /// Whether `dialled` begins like an extension of the caller's account, or is as long as one. The length alone does
+    /// not count after 0, 1 or 9, with which public services begin.
+    pub(crate) fn resembles_extension(&self, of: Origin<'_>, dialled: &str) -> bool {
+        let members = of.account().and_then(|account| self.accounts.members.get(account));
+        members.zip(shape(dialled)).is_some_and(|(members, (first, length))| {
+            members.shapes.iter().any(|known| known.0 == first || (known.1 == length && matches!(first, b'2'..=b'8')))
+        })
+    }
+
     /// Whether the account of `user` has a SIP user with the same `plan` in this view.
     #[must_use]
     pub fn has_user_like(&self, user: &User) -> bool {
         let members = user.account.as_ref().and_then(|account| self.accounts.members.get(account));
         members.is_some_and(|members| members.one_per_plan().any(|known| known.plan == user.plan))
     }
+}
+
+/// A number's first digit and its length.
+fn shape(number: &str) -> Option<(u8, usize)> {
+    Some((number.bytes().next()?, number.len()))
 }
 
 impl Members {
@@ -137,9 +153,12 @@ impl Members {
         let ranges: Vec<_> =
             ranges.flat_map(|trunk| trunk.extensions.iter().map(|range| (range.clone(), trunk.name.clone()))).collect();
         let lines = users.iter().filter_map(line).collect();
+        let extensions = users.iter().filter_map(|user| user.extension.as_ref()).chain(ranges.iter().map(|it| &it.0));
+        let shapes: BTreeSet<_> = extensions.filter_map(|extension| shape(extension.as_str())).collect();
+        let shapes = shapes.into_iter().collect();
         let mut plans = BTreeSet::new();
         let other_plans = (0..users.len()).filter(|at| plans.insert(users[*at].plan.clone())).skip(1).collect();
-        (!users.is_empty() || !ranges.is_empty()).then_some(Self { users, other_plans, lines, ranges })
+        (!users.is_empty() || !ranges.is_empty()).then_some(Self { users, other_plans, lines, ranges, shapes })
     }
 
     fn one_per_plan(&self) -> impl Iterator<Item = &Arc<User>> {

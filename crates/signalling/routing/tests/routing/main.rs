@@ -11,6 +11,8 @@ mod month;
 mod numbering;
 mod planning;
 mod qualifiers;
+mod restrictions;
+mod thefts;
 mod vendors;
 mod view;
 

@@ -3,6 +3,7 @@
 use super::{Led, MAX_ATTEMPTS, Planner, by_words};
 use crate::called::{Called, Kind};
 use crate::plan::order::order;
+use crate::plan::restrictions::{Request, Restrictions};
 use crate::plan::trade::{Buyer, NotSold, Trade};
 use crate::plan::{BillTo, Origin, Query, Refusal, gate, openings};
 use crate::quality::{Standing, destination, explores};
@@ -84,6 +85,9 @@ impl<'a> Planner<'a> {
                     (format!("route {prefix:?}"), format!("plan {plan}"), format!("the origin is {zone}"))
                 });
             }
+            if prefix.is_empty() {
+                self.check_mistyped_extension(text, called)?;
+            }
             return self.by_route(index, prefix, &opening.trunks, text, called, led);
         }
         Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
@@ -130,10 +134,15 @@ impl<'a> Planner<'a> {
         // cost.
         let requester @ BillTo { account, number, .. } = self.requester();
         let deck = requester.deck.clone();
-        let payer = (!account.is_empty() && Called::parse(number).as_ref() == Ok(called)).then(|| account.clone());
+        let is_requested = || Called::parse(number).as_ref() == Ok(called);
+        let payer = (!account.is_empty() && is_requested()).then(|| account.clone());
+        let view = self.view;
+        let paying = payer.as_deref().and_then(|payer| view.account(payer)).map(|account| &**account);
+        let restrictions =
+            Restrictions::of(view, paying, self.query.origin, led.by.map(|row| &**row)).filter(|_| is_requested());
         // Blocked prefixes are left to `by_money`, which reports them.
-        let unpriced = payer.as_deref().filter(|payer| {
-            self.view.account(payer).is_some_and(|account| account.is_limited())
+        let unpriced = payer.as_deref().filter(|_| {
+            paying.is_some_and(schema::Account::is_limited)
                 && gate::authorize(self.view, requester, called, self.hints.ported, self.caller, self.query.at)
                     == Err(Refusal::Unpriced)
         });
@@ -158,6 +167,9 @@ impl<'a> Planner<'a> {
         if open.is_empty() && unpriced.is_some() {
             return Err(Refusal::Unpriced);
         }
+        if let Some(restrictions) = &restrictions {
+            self.restrict(restrictions, &mut open, || by_words(Some(&index.name), prefix, led))?;
+        }
         if index.order == Order::Quality {
             self.by_quality(index, destination(prefix, text), &mut open);
         }
@@ -180,6 +192,42 @@ impl<'a> Planner<'a> {
             open.into_iter().for_each(|trunk| self.push_known(trunk, text, Some(&index.name), prefix, led));
         }
         if self.plan.attempts.len() > before { Ok(()) } else { Err(Refusal::NoRoute) }
+    }
+
+    /// Removes the trunks over which the payer may not call, and fails if that leaves none. `by` describes the route.
+    fn restrict(
+        &mut self,
+        restrictions: &Restrictions<'_>,
+        trunks: &mut SmallVec<[&'a Arc<Trunk>; 8]>,
+        by: impl Fn() -> String,
+    ) -> Result<(), Refusal> {
+        let mut verdict = Ok(());
+        trunks.retain(|trunk| {
+            let trunk: &Trunk = trunk;
+            if gate::is_internal(&self.requester().account, Origin::Trunk(trunk)) {
+                return true;
+            }
+            verdict = self.check_restrictions(restrictions, Some(trunk), || (format!("trunk {}", trunk.name), by()));
+            verdict.is_ok()
+        });
+        if trunks.is_empty() { verdict } else { Ok(()) }
+    }
+
+    /// Checks the requested leg over `trunk`, or to one of our DIDs. `candidate` names it and its route.
+    pub(super) fn check_restrictions(
+        &mut self,
+        restrictions: &Restrictions<'_>,
+        trunk: Option<&Trunk>,
+        candidate: impl FnOnce() -> (String, String),
+    ) -> Result<(), Refusal> {
+        let (ported, caller, at) = (self.hints.ported, self.caller, self.query.at);
+        let verdict = restrictions.check(Request { payer: self.requester(), trunk, ported, caller, at });
+        let Err((refusal, why)) = verdict else { return Ok(()) };
+        self.note(false, || {
+            let (what, by) = candidate();
+            (what, by, why)
+        });
+        Err(refusal)
     }
 
     /// Whether a trunk is skipped because our credit with its vendor is used up. `by` describes the route.

@@ -1,0 +1,56 @@
+//! Routing to the extensions of the caller's account.
+
+use super::{Led, Planner};
+use crate::called::{Called, Kind};
+use crate::plan::{Origin, Refusal, gate};
+use crate::view::ExtensionOwner;
+use schema::{Destination, Prefix};
+use std::sync::Arc;
+
+impl<'a> Planner<'a> {
+    /// Routes to an extension within the account. A SIP user with its own DID is called through it, so that its busy
+    /// and no-answer forwarding applies.
+    pub(super) fn call_colleague(&mut self, colleague: ExtensionOwner<'a>, dialled: &Arc<str>) -> Result<(), Refusal> {
+        match colleague {
+            ExtensionOwner::User(name) => {
+                self.reached = self.view.user(name).and_then(|user| user.caller);
+                let number = self.reached.and_then(|number| self.view.number(number));
+                match number.filter(|row| matches!(&row.to, Destination::User(user) if user == name)) {
+                    Some(row) => {
+                        self.plan.number = Some(row.clone());
+                        return self.through_number(row, None);
+                    }
+                    None => self.push_user(name, dialled, Led::default())?,
+                }
+            }
+            // A PBX that does not know one of its own extensions would otherwise loop forever.
+            ExtensionOwner::Trunk(name) if self.comes_from(name) => {
+                let why = || "it dialled a number in its own range".to_owned();
+                self.note(false, || (format!("trunk {name}"), String::new(), why()));
+                return Err(Refusal::UnknownNumber);
+            }
+            ExtensionOwner::Trunk(name) => self.push_trunk(name, dialled, None, Prefix::EMPTY, Led::default()),
+        }
+        Ok(())
+    }
+
+    fn comes_from(&self, name: &str) -> bool {
+        matches!(self.query.origin, Origin::Trunk(trunk) if &*trunk.name == name)
+    }
+
+    /// Rejects a short number that resembles the account's extensions and is no public short code. Without the caller's
+    /// country, the two cannot be distinguished.
+    pub(super) fn check_mistyped_extension(&mut self, dialled: &str, called: &Called) -> Result<(), Refusal> {
+        if called.kind == Kind::Short
+            && let Some(country) = self.country
+            && self.view.resembles_extension(self.query.origin, dialled)
+            && !country.may_be_short_code(dialled)
+            && !gate::is_well_known_emergency(dialled)
+        {
+            let why = || format!("it is no extension, and no short code in {country}; it would need its own route");
+            self.note(false, || (format!("number {dialled}"), String::new(), why()));
+            return Err(Refusal::UnknownNumber);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+//! The part of the gate that depends on who asks for a leg and on its carrier: allowed countries, the maximum rate, and
+//! the high-risk calls of an account with a fraud incident.
+
+use super::{BillTo, Origin, Refusal};
+use crate::CallerId;
+use crate::called::{Called, Kind};
+use crate::view::{Sale, View};
+use fraud::Incident;
+use primitives::clock::Wall;
+use schema::country::Country;
+use schema::{Account, Destination, Number, Ported, Trunk, User};
+
+/// The refusal of a destination that a fraud incident blocks.
+pub(super) const FRAUD_BLOCK: Refusal = Refusal::DeniedCalled("fraud control");
+
+/// Emergency numbers that need no price and no active account even if no screen lists them, so that a gap in the tables
+/// cannot block them.
+const WELL_KNOWN_EMERGENCY: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
+
+/// The most symbols of a service code that cannot hold a phone number.
+const LONGEST_CODE: usize = 7;
+
+/// Whether a normalised number is an emergency number in some country, whether or not a screen lists it.
+#[must_use]
+pub fn is_well_known_emergency(called: &str) -> bool {
+    WELL_KNOWN_EMERGENCY.contains(&called)
+}
+
+/// A leg that a payer asks for.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'r> {
+    /// The payer, with the number to check.
+    pub(super) payer: &'r BillTo,
+    /// The carrier; `None` for one of our DIDs.
+    pub(super) trunk: Option<&'r Trunk>,
+    pub(super) ported: Option<Ported>,
+    pub(super) caller: CallerId,
+    pub(super) at: Wall,
+}
+
+/// A refusal, and its reason for a route's explanation.
+pub(super) type Denial = (Refusal, String);
+
+/// What restricts the legs of one payer.
+#[derive(Clone, Copy)]
+pub(super) struct Restrictions<'v> {
+    view: &'v View,
+    origin: Origin<'v>,
+    account: Option<&'v Account>,
+    user: Option<&'v User>,
+    incident: Option<&'v Incident>,
+}
+
+impl<'v> Restrictions<'v> {
+    /// The restrictions of the paying `account`, and of its SIP user that is the `origin` or to which the `forwarder`
+    /// routes. `None` if there are none.
+    #[inline]
+    pub(super) fn of(
+        view: &'v View,
+        account: Option<&'v Account>,
+        origin: Origin<'v>,
+        forwarder: Option<&Number>,
+    ) -> Option<Self> {
+        let user = match (forwarder.map(|row| &row.to), origin) {
+            (Some(Destination::User(name)), _) => view.user(name).map(|user| &**user),
+            (None, Origin::User(user)) => Some(user),
+            _ => None,
+        };
+        let user = user.filter(|user| user.is_restricted() && user.account.as_ref() == account.map(|row| &row.name));
+        let incident = account.and_then(|account| view.blocks().blocking_high_risk(&account.name));
+        let is_restricted = user.is_some() || incident.is_some() || account.is_some_and(Account::is_restricted);
+        is_restricted.then_some(Self { view, origin, account, user, incident })
+    }
+
+    /// Rejects a leg that breaks a restriction, unless it is an emergency call.
+    pub(super) fn check(&self, request: Request<'_>) -> Result<(), Denial> {
+        let Request { payer, trunk, ported, caller, at } = request;
+        let called = Called::parse(&payer.number).map_err(|_| (Refusal::InvalidNumber, String::new()))?;
+        if self.is_emergency(&called) {
+            return Ok(());
+        }
+        self.check_country(&called)?;
+        let sale = Sale {
+            payer: &payer.account,
+            taker: trunk.and_then(|trunk| trunk.account.as_deref()).unwrap_or(""),
+            trunk,
+            called: &payer.number,
+            sold_as: &payer.number,
+            at,
+            is_ours: trunk.is_none(),
+            bill_to: Some(payer),
+            caller,
+            ported,
+        };
+        match self.incident.filter(|_| self.view.fraud_leg(&sale).is_some_and(|leg| leg.is_high_risk())) {
+            Some(incident) => Err((FRAUD_BLOCK, format!("fraud incident {} blocks high-risk calls", incident.id))),
+            None => self.check_rate(&sale),
+        }
+    }
+
+    /// Whether it is an emergency number that no screen lists, with or without the caller's country code.
+    fn is_emergency(&self, called: &Called) -> bool {
+        if called.digits.len() > LONGEST_CODE {
+            return false;
+        }
+        let (digits, country) = (called.digits.to_string(), self.view.notation(self.origin).country);
+        let national = country.and_then(|country| digits.strip_prefix(country.code()));
+        let mut forms = national.filter(|_| called.kind == Kind::International).into_iter().chain([digits.as_str()]);
+        forms.any(|form| is_well_known_emergency(form) || country.is_some_and(|country| country.is_emergency(form)))
+    }
+
+    fn check_country(&self, called: &Called) -> Result<(), Denial> {
+        let number = called.number.map(schema::E164::digits);
+        let is_code = called.kind == Kind::ServiceCode && number.is_none() && called.digits.len() <= LONGEST_CODE;
+        // A number in an unknown format is in no country, so every list rejects it.
+        let is_in = |country: Country| number.is_some_and(|number| country.has_number(number));
+        if called.kind == Kind::Short || is_code || self.account.and_then(Account::country).is_some_and(is_in) {
+            return Ok(());
+        }
+        for (list, key) in [
+            (self.account.map(|account| &account.countries), "the account's `countries`"),
+            (self.account.map(|account| &account.customer_countries), "the account's `customer_countries`"),
+            (self.user.map(|user| &user.countries), "the SIP user's `countries`"),
+        ] {
+            if list.is_some_and(|list| !list.is_empty() && !list.iter().copied().any(is_in)) {
+                let country = number.and_then(Country::of).map_or("the number", Country::name);
+                return Err((Refusal::DeniedCalled("allowed countries"), format!("{country} is not in {key}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_rate(&self, sale: &Sale<'_>) -> Result<(), Denial> {
+        let limits = [self.account.and_then(|account| account.max_rate), self.user.and_then(|user| user.max_rate)];
+        let Some(most) = limits.into_iter().flatten().min() else { return Ok(()) };
+        let tariff = self.view.deal(sale).and_then(|deal| deal.sold.or(deal.bought));
+        let rate = tariff.and_then(|tariff| {
+            let currency = self.account.map_or(tariff.currency, |account| account.currency);
+            let highest = tariff.rate.max(tariff.first_rate.unwrap_or_default()).max(tariff.connect_fee);
+            highest.checked_mul(fraud::approximate_rate(self.view.tables(), tariff.currency, currency, sale.at)?)
+        });
+        match rate {
+            Some(rate) if rate > most => {
+                Err((Refusal::DeniedCalled("maximum rate"), format!("the rate is above the `max_rate` of {most}")))
+            }
+            None if !sale.is_ours => Err((Refusal::Unpriced, "`max_rate` is set, and the number has no rate".into())),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
