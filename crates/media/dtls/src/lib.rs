@@ -12,6 +12,7 @@
 mod action;
 mod agent;
 mod association;
+pub mod binding;
 mod classic;
 mod credentials;
 mod endpoint;

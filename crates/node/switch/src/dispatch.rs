@@ -3,6 +3,7 @@
 //! Order matters: messages of live calls bypass the rate limiter, so a flood of new requests never costs an established
 //! call its BYE. A message whose call is on another node is forwarded there.
 
+mod nat_probes;
 mod shedding;
 
 use crate::calls::call_ref::DirectoryEntry;
@@ -135,6 +136,7 @@ impl Dispatcher {
             return self.in_dialog(method, tag, bytes, arrival, &[]);
         }
         match method {
+            Method::Invite if sip::alg::is_test(bytes) => self.answer_alg_test(bytes, flow),
             // A MESSAGE is handled like a call but leaves no state behind.
             Method::Invite | Method::Message => self.invite(peek, bytes, arrival, tried),
             Method::Cancel => match directory.find_invite(directory.key(peek)) {
@@ -441,6 +443,9 @@ impl Inbox for Dispatcher {
         self.calls.cluster.reach.hear(|| self.sender(bytes, flow));
         if !flow.transport.is_reliable() && self.calls.stall.is_stale(supervise::now().mono) {
             return counters::reject("stalled");
+        }
+        if self.answer_stun(bytes, flow) {
+            return;
         }
         let Some(peek) = Peek::of(bytes) else {
             // Keepalives are line breaks or a few zero bytes (RFC 5626 §3.5.1), not errors.

@@ -72,6 +72,13 @@ impl Outlet {
         }
     }
 
+    /// Sends a STUN response to the host of its request.
+    pub(crate) fn send_stun(&self, response: Bytes, to: &Flow) {
+        if self.guard.permits_sip(to, true, || self.tables.view()) {
+            self.transports.send(response, to, None);
+        }
+    }
+
     /// Sends a response along the path of its request (RFC 3261 §18.2.2, RFC 3581 §4).
     pub(crate) fn send_back(&self, bytes: Bytes, request: &Message, flow: &Flow) {
         // Take the method from the request rather than searching the response.

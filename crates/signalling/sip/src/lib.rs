@@ -8,6 +8,7 @@
 //! This crate never opens a socket, reads a clock or generates randomness. It is the only crate that may use `rsip`.
 
 pub mod addr;
+pub mod alg;
 pub mod build;
 pub mod dialog;
 pub mod dialog_info;

@@ -121,17 +121,15 @@ pub(super) fn with_register(
 }
 
 /// Whether the sender requested RFC 5626 outbound and we confirm it (§6). An intermediate proxy must support it too.
-/// Not over direct UDP, where it would also promise responses to STUN keepalives (§4.4.2), which we do not send.
 pub(super) fn uses_outbound(request: &Message) -> bool {
     let is_marked =
         |path| NameAddr::parse(path).and_then(|path| path.parsed_uri()).is_some_and(|uri| uri.params.has("ob"));
     let is_direct = request.values(Name::Via).nth(1).is_none();
-    let is_datagram = request.top_via().is_none_or(|via| via.transport.eq_ignore_ascii_case("UDP"));
     let names_flow =
         |value| contact(value).is_some_and(|contact| contact.instance.is_some() && contact.reg_id.is_some());
     request.lists(Name::Supported, "outbound")
         && request.values(Name::Contact).any(names_flow)
-        && (is_direct && !is_datagram || !is_direct && request.values(Name::Path).last().is_some_and(is_marked))
+        && (is_direct || request.values(Name::Path).last().is_some_and(is_marked))
 }
 
 /// Parses one Contact.
@@ -168,7 +166,7 @@ mod tests {
         };
         let uses = |headers: &[&str]| uses_over("TLS", headers);
         let asks = "Supported: path, outbound\r\n";
-        assert!(uses(&[asks, FLOW]) && !uses(&[FLOW]) && !uses_over("UDP", &[asks, FLOW]));
+        assert!(uses(&[asks, FLOW]) && !uses(&[FLOW]) && uses_over("UDP", &[asks, FLOW]));
         assert!(!uses(&[asks, "Contact: <sip:a@192.0.2.1>;reg-id=1\r\n"]) && !uses(&[asks, "Contact: *\r\n"]));
         assert!(!uses(&[asks, FLOW, PROXY]) && !uses(&[asks, FLOW, PROXY, "Path: <sip:192.0.2.9;lr>\r\n"]));
         assert!(uses(&[asks, FLOW, PROXY, "Path: <sip:192.0.2.9;lr;ob>\r\n"]));

@@ -1,0 +1,30 @@
+//! Stateless responses with which a peer examines its NAT: to STUN Binding requests, and to the test for a SIP ALG.
+//! Like OPTIONS, they are subject to the bans and the rate limit.
+
+use super::{Dispatcher, shedding};
+use sip::{Builder, Flow, alg};
+
+impl Dispatcher {
+    /// Responds to a STUN keep-alive (RFC 5626 §8). Returns `false` if the message is none.
+    pub(super) fn answer_stun(&self, bytes: &[u8], flow: Flow) -> bool {
+        let is_stun = !flow.transport.is_reliable() && bytes.starts_with(&[0, 1]);
+        let Some((response, remote)) = is_stun.then(|| dtls::binding::respond(bytes, flow.remote)).flatten() else {
+            return false;
+        };
+        if self.admit(flow) {
+            self.calls.effects.outlet.send_stun(response.into(), &Flow { remote, ..flow });
+        }
+        true
+    }
+
+    pub(super) fn answer_alg_test(&self, bytes: &[u8], flow: Flow) {
+        if self.admit(flow) {
+            self.answer(bytes, flow, |request| {
+                // The ACK for this tag is dropped.
+                let mut response = Builder::response(request, 480, Some("Test Complete"), shedding::TAG);
+                response.add_as(alg::HEADER, alg::checksums(request));
+                response.finish()
+            });
+        }
+    }
+}
