@@ -34,6 +34,7 @@ pub use codec::{Codec, Encoding};
 pub use digits::Digit;
 pub use fork::Fork;
 pub use mixer::LinkFrame;
+pub use opus::Decoder as OpusDecoder;
 pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Link, Plan, Unpaused};
 pub use playout::Playout;
 pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
@@ -135,14 +136,14 @@ impl Engine {
         }
         self.plan = plan;
         self.mixer.iter_mut().for_each(|mixer| mixer.set_plan(&self.plan));
-        if self.mixer.take_if(|_| self.plan.links.is_empty()).is_some() {
+        if self.mixer.take_if(|_| !self.plan.mixes()).is_some() {
             self.paths.iter_mut().for_each(|path| path.is_mixed = false);
         }
     }
 
-    /// Whether the plan has links for which the next [`Self::handle_timeout`] must start the mixer.
+    /// Whether the next [`Self::handle_timeout`] must start the mixer.
     fn lacks_mixer(&self) -> bool {
-        self.mixer.is_none() && !self.plan.links.is_empty()
+        self.mixer.is_none() && self.plan.mixes()
     }
 
     /// Processes audio from a linked call. A frame of any other call, or of the wrong length, is dropped.

@@ -1,4 +1,4 @@
-//! The mixer of a call that shares a bridge with other calls.
+//! The mixer of a call that shares a bridge with other calls, and of the echo test.
 //!
 //! Each call decodes and encodes for its own parties, and exchanges one frame every 20 ms with each linked call. Every
 //! party and every link receives the sum of all others. The links form a tree, so no audio returns to its source.
@@ -117,7 +117,8 @@ impl Mixer {
             for (to, path) in paths.iter_mut().enumerate() {
                 let clip = path.take_clip_frame(now);
                 let played = clip.or_else(|| path.take_live_frame(now));
-                let heard = others.plus(played.as_ref().unwrap_or(&frame.voices[1 - to]));
+                let heard =
+                    others.plus(played.as_ref().unwrap_or(&frame.voices[if plan.is_echo { to } else { 1 - to }]));
                 path.send_live(now, &heard.clipped(), &mut |output| out(to, output));
                 all = played.iter().filter(|_| clip.is_none() || plan.shares_clips[to]).fold(all, Sum::plus);
                 if let Some(tap) = &mut tap {

@@ -19,6 +19,9 @@ pub struct Plan {
     pub links: Vec<Link>,
     /// Whether those calls hear the clips for legs A and B too, as they do the prompts of a menu.
     pub shares_clips: [bool; 2],
+    /// Each party hears itself instead of the other. The mixer paces and numbers that stream anew, so the party's RTCP
+    /// reports describe only the way back.
+    pub is_echo: bool,
 }
 
 /// The exchange of audio with another call of the bridge.
@@ -127,13 +130,18 @@ impl Leg {
 }
 
 impl Plan {
+    /// Whether the mixer supplies the parties' audio.
+    pub(crate) const fn mixes(&self) -> bool {
+        self.is_echo || !self.links.is_empty()
+    }
+
     /// An estimate of the engine's CPU time for this plan, in microseconds per second. It counts against the
     /// [`crate::Budget`] until the real use has been measured.
     #[must_use]
     pub fn estimated_load(&self) -> u32 {
         const FORWARDING: u32 = 1_000;
         let coding = |leg: &Leg| match (leg.formats.first(), leg.encoding.map(|encoding| encoding.codec)) {
-            (Some(Format { forward_as: Some(_), .. }), _) if self.links.is_empty() => 0,
+            (Some(Format { forward_as: Some(_), .. }), _) if !self.mixes() => 0,
             (_, None | Some(Codec::Pcma | Codec::Pcmu)) => 0,
             (_, Some(Codec::G722)) => 2_000,
             (_, Some(Codec::G729)) => 5_000,

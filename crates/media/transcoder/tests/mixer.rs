@@ -62,6 +62,15 @@ fn heard(received: &[Vec<Vec<u8>>; 4]) -> [i32; 4] {
 }
 
 #[test]
+fn echo_returns_each_party_its_own_audio() {
+    let mut engines = engines();
+    for engine in &mut engines {
+        engine.set_plan(Plan { is_echo: true, links: Vec::new(), ..engine.plan().clone() });
+    }
+    assert_eq!(heard(&talk(engines, LEVELS).0), [1, 2, 4, 8]);
+}
+
+#[test]
 fn each_party_hears_the_sum_of_the_others() {
     assert_eq!(heard(&talk(engines(), LEVELS).0), [14, 13, 11, 7]);
     assert_eq!(heard(&talk(engines(), [30_000; 4]).0), [32; 4], "a loud sum is clipped");

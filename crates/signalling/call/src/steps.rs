@@ -13,7 +13,7 @@ use crate::core::event::Event;
 use crate::core::pending::Transfer;
 use crate::core::program::Program;
 use crate::dialog::{digits, replaces};
-use crate::effect::{Effect, MediaSide, Point, StreamRequest, StreamStart};
+use crate::effect::{Effect, EngineRequest, MediaSide, Point, StreamRequest, StreamStart};
 use crate::input::StreamEnd;
 use crate::media::NOT_RECORDED;
 use crate::records::answered::Connected;
@@ -35,6 +35,8 @@ pub(crate) enum Step {
     Wait(Duration),
     /// Exchanges audio and digits with a WebSocket service.
     Stream(Name),
+    /// Returns audio and digits until the call ends.
+    Echo,
     /// Records the call and plays the notice. It runs beside the steps of both sides until the call ends.
     Record,
     /// Calls a party, which takes this side when it answers.
@@ -70,6 +72,7 @@ pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Ste
         (_, Some(Program { next: Some(to), .. })) => Step::Dial(Dialled::Destination(to.clone())),
         (_, Some(Program { menu: Some(position), .. })) => menu::step(env, position)?,
         _ if let Some(name) = core.trunk_at(side)?.stream() => Step::Stream(name.into()),
+        _ if core.trunk_at(side)?.is_echo() => Step::Echo,
         _ => Step::Play(core.trunk_at(side)?.announcement()?.into()),
     })
 }
@@ -128,6 +131,8 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
                 is_streaming = is_streaming || stream(core, call?, side, name);
                 false
             }
+            // The engine's plan follows from the party's profile.
+            Step::Echo => false,
             Step::Record => {
                 if core.media.update_recording(&mut core.out, call.is_some()) && !core.has_emergency_service() {
                     return Some(Event::Hangup { reason: NOT_RECORDED });
@@ -160,6 +165,7 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
 pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Digit) {
     match (current(core, env, to), digit.key()) {
         (Some(Step::Collect(_) | Step::Wait(_)), Some(key)) => finish(core, env, to, Outcome::Digit(key)),
+        (Some(Step::Echo), _) => core.out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from: to, digit }))),
         (_, Some(key)) if core.media.stream().is_some_and(|(side, _)| side == to) => {
             core.out.push_back(Effect::Stream(Box::new(StreamRequest::Digit(key))));
         }

@@ -12,6 +12,7 @@ struct Expected {
     call_id: Box<str>,
     source: SocketAddr,
     origin: Arc<Trunk>,
+    gateway: Option<usize>,
 }
 
 /// The test calls of a node.
@@ -35,16 +36,28 @@ impl TestCalls {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Expects an INVITE from `source` that tests `trunk`. `random` must be unguessable. `None` if there are
-    /// [`Self::MOST`] test calls already.
+    /// Expects an INVITE from `source` that tests the `gateway` of `trunk` with this index, or else its registration.
+    /// `random` must be unguessable. `None` if there are [`Self::MOST`] test calls already.
     #[must_use]
-    pub fn expect(self: &Arc<Self>, trunk: &str, source: SocketAddr, random: u128) -> Option<TestTicket> {
+    pub fn expect(
+        self: &Arc<Self>,
+        trunk: &str,
+        gateway: Option<usize>,
+        source: SocketAddr,
+        random: u128,
+    ) -> Option<TestTicket> {
         let call_id: Box<str> = format!("{}{random:032x}", Self::CALL_ID).into();
         let mut all = self.lock();
         (all.len() < Self::MOST).then(|| {
-            all.push(Expected { call_id: call_id.clone(), source, origin: Trunk::of_test(trunk).into() });
+            all.push(Expected { call_id: call_id.clone(), source, origin: Trunk::of_test(trunk).into(), gateway });
             TestTicket { calls: Arc::clone(self), call_id }
         })
+    }
+
+    /// The index of the gateway that the test call with this Call-ID must use.
+    pub(crate) fn gateway(&self, call_id: &str) -> Option<usize> {
+        let call_id = Some(call_id).filter(|id| id.starts_with(Self::CALL_ID))?;
+        self.lock().iter().find(|one| *one.call_id == *call_id)?.gateway
     }
 
     /// The stand-in trunk of an expected test call; `None` for any other INVITE.

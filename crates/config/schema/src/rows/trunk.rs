@@ -283,6 +283,26 @@ impl Trunk {
     /// The name of the stand-in trunk through which a party reaches the other calls of a bridge.
     pub const BRIDGE: &str = "bridge:join";
 
+    /// The name of the stand-in trunk of the echo test.
+    pub const ECHO: &str = "echo:test";
+    /// The number of the echo test: `*ECHO` on a keypad.
+    pub const ECHO_NUMBER: &str = "*3246";
+    /// The longest call to the echo test.
+    pub const ECHO_SECONDS: u32 = 120;
+
+    /// The stand-in trunk through which `account` reaches the echo test. It is the account's own, so calls are free.
+    #[must_use]
+    pub fn of_echo(account: Name) -> Self {
+        let max_call_seconds = Self::ECHO_SECONDS;
+        Self { account: Some(account), session_expires: 0, max_call_seconds, ..Self::named(Self::ECHO) }
+    }
+
+    /// Whether this is the stand-in trunk of the echo test.
+    #[must_use]
+    pub fn is_echo(&self) -> bool {
+        *self.name == *Self::ECHO
+    }
+
     /// Whether this is a stand-in trunk whose calls the switch answers itself.
     #[must_use]
     #[inline]
@@ -293,7 +313,9 @@ impl Trunk {
     /// [`Self::is_local_party`] for a trunk's name, as in a CDR.
     #[must_use]
     pub fn names_local_party(name: &str) -> bool {
-        [Self::ANNOUNCEMENT, Self::MENU, Self::STREAM, Self::BRIDGE].iter().any(|prefix| name.starts_with(prefix))
+        [Self::ANNOUNCEMENT, Self::MENU, Self::STREAM, Self::BRIDGE, Self::ECHO]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
     }
 
     /// The name of the announcement, if this is its stand-in trunk.

@@ -176,7 +176,9 @@ impl Media {
         let (needs_engine, pause) = (!is_passive || bridge.is_shared(), bridge.pause());
         let (stream, is_paused, unpaused) = (u8::try_from(stream).ok()?, pause.is_some(), pause.unwrap_or_default());
         let shares_clips = [of_b, of_a].map(|speaker| speaker.is_local() && !speaker.is_stream);
-        let plan = Plan { stream, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused, links, shares_clips };
+        let is_echo = of_a.is_echo || of_b.is_echo;
+        let plan =
+            Plan { stream, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused, links, shares_clips, is_echo };
         let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());
         let sends = legs.map(|leg| leg.sent.direction().receives());
         Some(Audio { plan, transcoded, held, receives, sends, needs_engine })

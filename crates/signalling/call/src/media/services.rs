@@ -33,7 +33,8 @@ impl Profile {
     pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
         let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
         let is_menu = trunk.is_some_and(|trunk| trunk.menu().is_some());
-        let is_stream = trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE);
+        let is_echo = trunk.is_some_and(Trunk::is_echo);
+        let is_stream = is_echo || trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE);
         let codecs = codecs_of(trunk.filter(|_| !is_emergency)).unwrap_or_default();
         // The engine hands the call those digits that it would send in INFO.
         let dtmf = trunk.and_then(|trunk| trunk.dtmf).or((is_menu || is_stream).then_some(Dtmf::Info));
@@ -43,6 +44,7 @@ impl Profile {
             dtmf: dtmf.map(|it| it.as_str().into()),
             is_menu,
             is_stream,
+            is_echo,
             announcement: trunk.and_then(Trunk::announcement).map(String::from),
             hold: account.and_then(|account| account.hold.as_deref()).map(String::from),
             low_balance: account.and_then(|account| account.low_balance.as_deref()).map(String::from),

@@ -22,6 +22,8 @@ use trunk::Failure;
 
 /// Resource unavailable.
 const NO_PORTS: Failure = Failure::Response { code: 503, q850: Some(47) };
+/// The share of the media engine's budget above which echo tests are rejected, which leaves the rest to paid calls.
+const ECHO_BUDGET: f64 = 0.5;
 
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
@@ -261,6 +263,16 @@ fn request_ports(core: &mut Core, env: &Env<'_>, attempt: Box<Try>, ports: Wante
 fn send(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Turn {
     core.out.push_back(Effect::Checkpoint(Point::C0));
     let is_local = attempt.plan.target.is_local_party();
+    if is_local && attempt.plan.target.trunk().is_some_and(|trunk| trunk.is_echo()) {
+        // The report would show the network and the number of a party that is not the account's.
+        if attempt.requester.is_some() {
+            let failure = Failure::Response { code: 403, q850: Some(21) };
+            return abort(core, attempt, failure, "no transfer to the echo test", Failover::Never);
+        }
+        if env.settings.engine_budget.is_spent() || env.settings.engine_budget.utilisation() >= ECHO_BUDGET {
+            return abort(core, attempt, NO_PORTS, "no capacity for an echo test", Failover::Never);
+        }
+    }
     let sent = if is_local {
         offer::write(core, env, &mut attempt)
     } else {

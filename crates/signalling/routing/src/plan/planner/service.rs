@@ -3,7 +3,7 @@
 
 use super::{Led, Planner, by_words};
 use crate::called::Called;
-use crate::plan::{Refusal, gate};
+use crate::plan::{Refusal, Target, gate};
 use schema::{Destination, MAX_CHAIN, Name, Number, Prefix, Trunk};
 use std::sync::Arc;
 
@@ -48,14 +48,32 @@ impl<'a> Planner<'a> {
         planned
     }
 
-    /// Routes a test call to the trunk under test and nowhere else. The screens still apply.
+    /// Routes a test call to the gateway under test and nowhere else. The screens still apply.
     pub(super) fn call_tested(&mut self, trunk: &str, dialled: &Arc<str>) -> Result<(), Refusal> {
         gate::screen(self.view, None, &Called::parse(dialled)?)?;
         let trunk = self.view.trunk(trunk).ok_or(Refusal::NoRoute)?;
         // Only a leg that a plan chose counts as an outbound one, which the carrier charges for.
         let plan: Option<Name> = self.query.origin.trunk().map(|origin| origin.name.clone());
-        self.push_known(trunk, dialled, plan.as_ref(), Prefix::EMPTY, Led::default());
+        let target = match self.hints.tested_gateway {
+            Some(index) => {
+                let mut narrowed = Trunk::clone(trunk);
+                let gateways = &mut narrowed.egress.as_mut().ok_or(Refusal::NoRoute)?.gateways;
+                *gateways = vec![gateways.get(index).ok_or(Refusal::NoRoute)?.clone()];
+                Target::Trunk(narrowed.into())
+            }
+            None if trunk.registers() => Target::Registered(trunk.clone()),
+            None => return Err(Refusal::NoRoute),
+        };
+        self.push(target, dialled, plan.as_ref(), Prefix::EMPTY, Led::default());
         Ok(())
+    }
+
+    /// Routes an account's own call to the echo test. Returns `false` for any other call.
+    pub(super) fn call_echo(&mut self, dialled: &Arc<str>) -> bool {
+        let Some(account) = self.query.origin.account().filter(|_| !self.is_redirect) else { return false };
+        let target = Target::Trunk(Trunk::of_echo(account.clone()).into());
+        self.push(target, dialled, None, Prefix::EMPTY, Led::default());
+        true
     }
 
     /// Whether the call may use trunks that are out of service. An emergency call tries them last, and a test call
