@@ -283,6 +283,32 @@ fn scheduled_change_is_made_once_although_the_leader_dies() {
     assert!(node.cli(&["export"]).1.contains("[[ported]]"), "the rollback holds");
 }
 
+/// The node is its own carrier here: the first gateway returns the call to a DID, at which a PBX echoes.
+#[test]
+fn test_call_finds_a_dead_backup_gateway_and_the_caller_id_that_arrives() {
+    let lab = Lab::shared();
+    let _pbx = Carrier::start(&lab, PBX, 5060);
+    let [own, pbx, dead] = [tests::node::HOST, PBX, BETA].map(|host| lab.host(host));
+    let tables = tests::tables::Tables::default().with(&format!(
+        "[[trunk]]\nname = 'pbx'\negress.gateways = ['{pbx}:5060']\n\
+         [[trunk]]\nname = 'alpha'\ningress = {{ from = ['{own}'], caller_policy = 'pass' }}\negress.timeout_seconds = 2\n\
+         egress.gateways = [{{ address = '{own}:5060' }}, {{ address = '{dead}:5060', priority = 2 }}]\n\
+         [[number]]\nnumber = '+{OFFICE}'\nto = 'trunk:pbx'"
+    ));
+    let node = tests::Node::start(&lab, &tables);
+    let test = |more: &[&str]| {
+        node.cli(&[&["trunks", "test", "alpha", OFFICE, "--caller", LONDON, "--seconds", "2", "--json"], more].concat())
+    };
+    let (status, output) = test(&[]);
+    let result: Value = serde_json::from_str(&output).unwrap_or_else(|_| panic!("{output}"));
+    let [first, backup] = [0, 1].map(|index| &result["gateways"][index]);
+    let verdicts = [&result, first, &first["checks"][10], backup].map(|part| &part["verdict"]);
+    assert_eq!((status, json!(verdicts)), (Some(1), json!(["failed", "unconfirmed", "passed", "failed"])), "{output}");
+    let (status, output) = test(&["--gateway", &format!("{own}:5060"), "--strict"]);
+    assert!(status == Some(1) && output.contains(r#""passed":true"#), "{output}");
+    assert!(test(&["--gateway", "other"]).1.contains("no such gateway"));
+}
+
 #[test]
 fn test_call_reports_what_the_carrier_did() {
     let lab = Lab::shared();
@@ -292,7 +318,7 @@ fn test_call_reports_what_the_carrier_did() {
     follow(&mut cluster, "Disable a trunk", &[]);
     let output = follow(&mut cluster, "Place a test call", &[("--seconds 3", "--seconds 1")]);
     report(&output);
-    for part in ["INVITE", "BYE", "sound: ", "our tone came back", "passed"] {
+    for part in ["INVITE", "BYE", "sound: ", "our tone came back", "sent as ", "result       unconfirmed"] {
         assert!(output.contains(part), "{part}: {output}");
     }
     wait_cdr(&cluster, "the CDR", |row| {
@@ -335,6 +361,10 @@ fn test_call_reports_what_the_carrier_did() {
     );
     cluster.apply(node.name(), &transcoding);
     assert_eq!(verdict(&test(carrier::REPORTS)), json!([true, 200, "sound", "unconfirmed"]));
+
+    let lossy = test(carrier::LOSES);
+    let loss = &lossy["gateways"][0]["checks"][4];
+    assert!(loss["verdict"] == "failed" && loss["value"].as_f64().map(f64::round) == Some(10.0), "{lossy:#}");
 
     refuses(node, "trunks test alpha 999", "not an international number");
     refuses(node, "trunks test inbound +442079460000", "has no gateway");

@@ -9,11 +9,11 @@ use crate::source::all_crates;
 
 /// The crates of each layer, from the bottom. A crate may depend on its own layer and on lower ones.
 const LAYERS: [&str; 7] = [
-    "primitives dtls transcoder prompts srtp stir placement proto sheets rules sip isup",
+    "primitives dtls transcoder prompts audio-file srtp stir placement proto sheets rules sip isup",
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
-     registrar call mail-queue",
+     registrar call mail-queue availability",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
-     events documents smtp backups enrolment store-memory transport trace load local-cluster",
+     events documents smtp backups enrolment store-memory transport trace load local-cluster test-call",
     "switch",
     "control",
     "cli http-server console",
@@ -21,7 +21,8 @@ const LAYERS: [&str; 7] = [
 ];
 
 /// Dependencies that the layers allow, but that would rebuild the first crate after unrelated changes.
-const UNWANTED: [(&str, &str); 7] = [
+const UNWANTED: [(&str, &str); 8] = [
+    ("switch", "audio-file"),
     ("switch", "importer"),
     ("switch", "sheets"),
     ("cli", "switch"),
@@ -32,7 +33,7 @@ const UNWANTED: [(&str, &str); 7] = [
 ];
 
 /// The crates that may use `rsip`.
-pub(crate) const RSIP_USERS: &[&str] = &["sip", "sip-agent", "control"];
+pub(crate) const RSIP_USERS: &[&str] = &["sip", "sip-agent", "test-call"];
 
 /// The crates without I/O, threads or a clock, which lets a call be tested in virtual time and moved to another site.
 pub(crate) fn pure_crates() -> impl Iterator<Item = &'static str> {

@@ -7,6 +7,7 @@ mod deployments;
 mod life_cycle;
 mod multihomed;
 mod outcome;
+mod readiness;
 mod sites;
 mod trial;
 

@@ -156,6 +156,11 @@ impl Network {
 }
 
 impl Lan<'_> {
+    /// The router of this segment.
+    pub const fn router(&self) -> &Host {
+        &self.router
+    }
+
     /// A host on this segment; its interface is `eth0`.
     pub fn host(&self, address: Ipv4Addr) -> Host {
         let (host, link) = (Host::create(), self.network.interface());

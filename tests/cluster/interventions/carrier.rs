@@ -16,6 +16,8 @@ pub(super) const MUTE: char = '3';
 pub(super) const BUSY: char = '4';
 /// Rings until the call is cancelled.
 pub(super) const RINGS: char = '5';
+/// Echoes nine packets in ten.
+pub(super) const LOSES: char = '6';
 /// The time until it rings, and from then until it answers.
 pub(super) const DELAY: Duration = Duration::from_millis(200);
 
@@ -93,6 +95,8 @@ fn send_media(call: &Call) {
                 rtcp.send_to(&report, (relay.ip(), relay.port() + 1)).expect("sent");
             }
         }
-        rtp.send_to(packet, relay).expect("sent");
+        if behaviour != LOSES || packet[3] % 10 != 5 {
+            rtp.send_to(packet, relay).expect("sent");
+        }
     }
 }

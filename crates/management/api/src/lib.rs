@@ -23,6 +23,7 @@ mod ledger;
 mod live;
 mod logins;
 mod mail;
+mod numbers;
 mod operations;
 pub mod pcap;
 mod principal;
@@ -74,6 +75,7 @@ pub use live::{
 
 pub use logins::{Invitation, Login, LoginPolicy, Logins, NewLogin};
 pub use mail::{Mail, MailCancel, MailFilter, MailInvoice, MailNotice, MailRetry, MailTest, Mails};
+pub use numbers::{NumberAction, NumberChange, NumberMatch, NumberSearch, NumberStock};
 pub use operations::{
     AddressDecision, CustomerAddress, CustomerAddresses, Disabling, Diversion, Hangup, HungUp, Intervention, Operation,
     Suspension,
@@ -85,6 +87,7 @@ pub use recordings::{Recording, RecordingChange, RecordingGap};
 pub use rejections::{RejectedSource, Rejections};
 pub use reports::{Report, ReportQuery, ReportRow};
 pub use rows::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, RowAction, RowChange};
+pub use test_call::{EchoTest, EchoTests, GatewayTest, TestCheck, TestVerdict};
 pub use test_call::{IncomingAudio, OutgoingAudio, TestAudio, TestCall, TestCallReport};
 pub use time::{now, parse_future, parse_time, show_time, span_ms};
 pub use tokens::{CreatedToken, NewToken, Token, Tokens};

@@ -45,6 +45,13 @@ pub fn print_line(line: &str) {
     print_styled(&printable(line));
 }
 
+/// Prints one line per check of a test call or readiness test.
+pub fn print_checks(checks: &[api::TestCheck]) {
+    for check in checks {
+        print_line(&format!("{:<13}{:<13}{}", check.name, check.verdict.as_str(), check.detail));
+    }
+}
+
 /// As [`print_line`], but reports a closed pipe or a full disk.
 pub(crate) fn print_checked(line: &str) -> std::io::Result<()> {
     use std::io::Write as _;

@@ -7,29 +7,41 @@ mod access;
 mod admin;
 mod app;
 mod assets;
+mod brand;
 mod change;
 mod chart;
 mod commercial;
 mod config;
 mod context;
+mod customer;
+mod dates;
 mod demo;
 mod form;
 mod history;
 mod icon;
+mod importing;
 mod layout;
 mod links;
 mod list;
+mod network_test;
+mod numbers;
 mod oidc;
 mod operations;
 mod page;
+mod pbx;
 mod portal;
+mod reports;
 mod row_form;
+mod schedules;
 mod search;
 mod serve;
+mod service_state;
 mod session;
 mod setup;
 mod sign_in;
+mod test_call;
 mod throttle;
+mod tokens;
 mod ui;
 
 pub use app::Options;
@@ -45,12 +57,21 @@ use page::Page;
 pub fn router(options: Options) -> axum::Router {
     let pages = [
         operations::pages(),
+        test_call::pages(),
         commercial::pages(),
+        reports::pages(),
+        customer::pages(),
+        pbx::pages(),
         portal::pages(),
+        network_test::pages(),
         setup::pages(),
+        numbers::pages(),
         config::pages(),
+        schedules::pages(),
         history::pages(),
         admin::pages(),
+        tokens::pages(),
+        brand::pages(),
         search::pages(),
         sign_in::pages(),
         demo::pages(),

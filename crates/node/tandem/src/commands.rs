@@ -9,7 +9,7 @@ mod usage_error;
 
 pub(crate) use usage_error::report;
 
-use crate::{demo, doctor_command, install, load_command, node_command};
+use crate::{demo, doctor_command, install, load_command, node_command, readiness_command};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -36,6 +36,8 @@ enum Command {
     Demo(demo::Arguments),
     #[command(flatten)]
     Client(Box<cli::Command>),
+    /// Test a customer's network from its site: channels, audio, NAT timeout and SIP ALG.
+    Readiness(readiness_command::Arguments),
     /// Generate SIP calls and RTP for load tests.
     Load(Box<load_command::Arguments>),
     /// Print a completion script for a shell.
@@ -78,6 +80,7 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Completions { shell } => manual::completions(shell, command()),
         Command::Man { directory } => manual::pages(&directory, command()),
+        Command::Readiness(arguments) => readiness_command::run(&arguments),
         Command::Load(arguments) => load_command::run(&arguments),
         Command::Client(command) => command.run(),
     }

@@ -68,7 +68,7 @@ pub(crate) enum TrunkAction {
     Approve(Decided),
     /// Remove source addresses that a customer has added to its trunk.
     Reject(Decided),
-    /// Place a test call through a trunk, and report PDD, answer, audio and the SIP trace.
+    /// Place a test call through each gateway of a trunk, and check audio, DTMF and caller ID.
     Test(test_call::Arguments),
 }
 

@@ -1,9 +1,9 @@
 //! `tandem trunks test`: places a test call and prints its report.
 
 use super::{Client, escape, ladder};
-use crate::output::print_line;
+use crate::output::{print_checks, print_line};
 use anyhow::Context as _;
-use api::{IncomingAudio, OutgoingAudio, TestAudio, TestCall, TestCallReport};
+use api::{TestCall, TestCallReport, TestVerdict};
 use clap::Args;
 use serde_json::json;
 use std::process::ExitCode;
@@ -25,15 +25,25 @@ pub(crate) struct Arguments {
     /// How long to wait for the answer.
     #[arg(long, default_value_t = TestCall::RING_SECONDS, value_name = "SECONDS")]
     ring: u32,
+    /// Test only this gateway, or `registration`.
+    #[arg(long, value_name = "ADDRESS")]
+    gateway: Option<String>,
+    /// Exit with 1 also if a check is unconfirmed.
+    #[arg(long)]
+    strict: bool,
 }
 
-/// Places the call. The exit code is 1 unless the test is passed.
+/// Places the calls. The exit code is 1 if a check has failed.
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
 pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { name, number, caller, seconds, ring } = arguments;
-    let body = json!({ "number": number, "caller": caller, "seconds": seconds, "ring_seconds": ring });
+    let Arguments { name, number, caller, seconds, ring, gateway, strict } = arguments;
+    let mut body = json!({ "number": number, "caller": caller, "seconds": seconds, "ring_seconds": ring });
+    // An older node rejects the key.
+    if let Some(gateway) = gateway {
+        body["gateway"] = json!(gateway);
+    }
     let answer = client.send("POST", &format!("trunks/{}/test", escape(name)), &body)?;
     let report: TestCallReport =
         serde_json::from_value(answer.clone()).context("failed to parse the node's response")?;
@@ -44,41 +54,19 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             ladder::draw(call);
             print_line("");
         }
-        describe(&report).iter().for_each(|(label, text)| print_line(&format!("{label:<11}{text}")));
+        for result in &report.gateways {
+            print_line(&format!("gateway      {}", result.gateway));
+            print_checks(&result.checks);
+            print_line("");
+        }
+        print_line(match report.verdict {
+            TestVerdict::Passed => "result       passed",
+            TestVerdict::Unconfirmed if report.passed => {
+                "result       unconfirmed  nothing failed, but some checks had no evidence"
+            }
+            TestVerdict::Unconfirmed | TestVerdict::Failed => "result       failed",
+        });
     }
-    Ok(if report.passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-fn describe(report: &TestCallReport) -> Vec<(&'static str, String)> {
-    let reason = report.call.as_ref().and_then(|call| call.reason.as_ref()).map(|reason| format!(" ({reason})"));
-    let answer = match (report.answer_ms, report.sip_code) {
-        (Some(ms), _) => format!("after {ms} ms"),
-        (None, Some(487) | None) => "none; cancelled".to_owned(),
-        (None, Some(code)) => format!("none; rejected with {code}{}", reason.unwrap_or_default()),
-    };
-    let mut lines = vec![("PDD", report.pdd_ms.map_or_else(|| "no ringing".to_owned(), |ms| format!("{ms} ms")))];
-    lines.push(("answer", answer));
-    lines.extend(report.audio.iter().flat_map(|audio| [("audio in", incoming(audio)), ("audio out", outgoing(audio))]));
-    lines.push(("result", if report.passed { "passed" } else { "failed" }.to_owned()));
-    lines
-}
-
-fn incoming(audio: &TestAudio) -> String {
-    let (packets, peak) = (audio.packets_received, audio.peak_dbov.map(|peak| format!(", peak {peak} dBov")));
-    match audio.incoming {
-        IncomingAudio::Sound => format!("sound: {packets} packets{}", peak.unwrap_or_default()),
-        IncomingAudio::Silence => format!("only silence: {packets} packets{}", peak.unwrap_or_default()),
-        IncomingAudio::Nothing => "no RTP arrived".to_owned(),
-    }
-}
-
-fn outgoing(audio: &TestAudio) -> String {
-    let verdict = match audio.outgoing {
-        OutgoingAudio::Echoed => "our tone came back",
-        OutgoingAudio::Reported => "the far end's RTCP confirms it",
-        OutgoingAudio::Missing => "the far end's RTCP reports no stream",
-        OutgoingAudio::Unconfirmed => "not confirmed, for lack of an echo or RTCP",
-    };
-    let lost = audio.reported_lost.map(|lost| format!(", {lost} lost")).unwrap_or_default();
-    format!("{verdict}: {} packets sent{lost}", audio.packets_sent)
+    let is_success = if *strict { report.verdict == TestVerdict::Passed } else { report.passed };
+    Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

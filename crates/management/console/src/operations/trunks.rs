@@ -145,6 +145,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     };
     let actions = html! {
         (ui::link_button(url("/calls", &[("trunk", name)]), "Calls"))
+        @if cx.may(Scope::Tables) && row.takes_calls() { (ui::link_button(crate::test_call::link(name), "Test call")) }
         (ui::link_button(row_url(&RowKey::Trunk(row.name.clone())), "Settings"))
         @if cx.may(Scope::Tables) && row.is_disabled(api::now()) {
             (ui::action(&cx, format!("{}/enable", trunk_url(name)), "Return to service", Tone::Info))

@@ -1,20 +1,19 @@
-//! Places a test call. A small user agent in this process calls the node's own SIP listener, so the call takes the
-//! same path as a customer's: the trunk's number formats, credentials, limits, encryption, media relay and CDR.
+//! Tests a trunk with one call per gateway. A user agent in this process calls the node's own SIP listener, so the call
+//! takes the same path as a customer's: number formats, credentials, limits, encryption, media relay and CDR.
 
-mod agent;
-mod audio;
-mod message;
+mod caller_id;
 
 use super::Control;
 use crate::ControlPlane;
 use crate::operations::not_international;
-use agent::{Agent, Script};
-use api::{IncomingAudio, OutgoingAudio, Problem, TestCall, TestCallReport};
+use api::{GatewayTest, Problem, TestCall, TestCallReport, TestVerdict};
 use call::{CallId, TestCalls};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
-use schema::E164;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use schema::{E164, Trunk};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
 use std::time::Duration;
+use test_call::{Agent, Measurements, Script, checks};
 use tokio::time::Instant;
 
 /// The fewest digits of a number to test. Shorter ones may be emergency numbers.
@@ -22,30 +21,126 @@ const FEWEST_DIGITS: usize = 7;
 /// How long to wait for the end of the call's trace.
 const TRACE: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
+/// The least time between two calls, which is within any trunk's `cps`.
+const SPACING: Duration = Duration::from_secs(1);
+/// The longest that a call takes beyond its ringing and audio.
+const OVERHEAD: Duration = Duration::from_secs(20);
+
+/// A validated request.
+struct Test {
+    trunk: Arc<Trunk>,
+    listener: SocketAddr,
+    called: E164,
+    caller: Option<E164>,
+    script: Script,
+}
+
+/// The index and the name of each gateway to test. The trunk's registration has no index.
+fn gateways(trunk: &Trunk, only: Option<&str>) -> Result<Vec<(Option<usize>, String)>, Problem> {
+    let rows = trunk.egress.iter().flat_map(|egress| &egress.gateways).enumerate();
+    let rows = rows.map(|(index, row)| (Some(index), format!("{} ({})", row.address, row.transport.as_str())));
+    let all = trunk.registers().then(|| (None, "registration".to_owned())).into_iter().chain(rows);
+    let (chosen, others): (Vec<_>, Vec<_>) =
+        all.partition(|(_, name)| only.is_none() || name.split(' ').next() == only);
+    if chosen.is_empty() {
+        let known: Vec<_> = others.iter().filter_map(|(_, name)| name.split(' ').next()).collect();
+        let problem = Problem::new(422, format!("trunk {} has no such gateway", trunk.name)).field("gateway");
+        return Err(problem.hint(format!("choose one of {}", known.join(", "))));
+    }
+    Ok(chosen)
+}
+
+/// Replaces the agent's figures with those that the relay has for the trunk's leg. The media engine conceals loss from
+/// the agent, and ends RTCP.
+fn use_relay_figures(audio: &mut Measurements, call: Option<&api::Call>) {
+    let leg = call.and_then(|call| call.media.iter().find(|leg| leg.side == "callee" && leg.packets > 0));
+    let incoming = leg.map(|leg| leg.lost as f64 * 100.0 / (leg.packets + leg.lost) as f64);
+    audio.loss_percent = [incoming, leg.and_then(|leg| leg.downstream_loss_percent)];
+    (audio.jitter_ms[0], audio.round_trip_ms) = (leg.map(|leg| leg.jitter_ms), leg.and_then(|leg| leg.round_trip_ms));
+}
 
 impl Control {
     pub(super) async fn place_test_call(&self, trunk: String, asked: TestCall) -> Result<TestCallReport, Problem> {
-        let script = self.test_script(&trunk, &asked)?;
+        let test = self.read_test(&trunk, &asked)?;
         // A node that takes no calls would pass the INVITE to another, which does not expect it.
         self.ready().map_err(|why| Problem::new(503, why).hint("use another node"))?;
-        let failed = |error: std::io::Error| Problem::new(500, format!("the test call's socket failed: {error}"));
-        let agent = Agent::bind(self.own_listener()?, self.parts.relay.clone()).await.map_err(failed)?;
-        let ticket = self.parts.test_calls.expect(&trunk, agent.address(), StdRng::from_os_rng().random());
-        let busy = || Problem::new(429, format!("this node is placing {} test calls", TestCalls::MOST));
-        let ticket = ticket.ok_or_else(|| busy().hint("wait until one has ended"))?;
-        // In a task of its own, so that the call is hung up even if the client disconnects.
-        let call = supervise::spawn(async move { agent.call(ticket.call_id(), &script).await });
-        let joined = call.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?;
-        let (id, mut report) = joined.map_err(failed)?;
-        report.passed = (report.audio.as_ref())
-            .is_some_and(|audio| audio.incoming == IncomingAudio::Sound && audio.outgoing != OutgoingAudio::Missing);
-        if let Some(id) = id {
-            report.call = self.ended_call(id).await;
+        let (mut next, longest) = (Instant::now(), test.script.ring + test.script.talk + OVERHEAD);
+        let deadline = next + Duration::from_secs(TestCall::TOTAL_SECONDS);
+        let (mut results, mut shown) = (Vec::new(), None::<TestCallReport>);
+        // One at a time, because the trunk or the called party may have a single channel.
+        for (index, gateway) in gateways(&test.trunk, asked.gateway.as_deref())? {
+            tokio::time::sleep_until(next).await;
+            next = Instant::now() + SPACING;
+            let (checks, call_id) = if next + longest > deadline {
+                let detail = "no time was left; test this gateway alone";
+                (vec![checks::check("answer", TestVerdict::Unconfirmed, detail)], None)
+            } else {
+                let (checks, report) = self.test_gateway(&test, index).await?;
+                let id = report.call.as_ref().map(|call| call.id.clone());
+                shown = shown.filter(|shown| shown.verdict >= report.verdict).or(Some(report));
+                (checks, id)
+            };
+            results.push(GatewayTest { gateway, verdict: TestVerdict::of(&checks), checks, call_id });
         }
-        Ok(report)
+        let verdict = results.iter().map(|result| result.verdict).max().unwrap_or_default();
+        Ok(TestCallReport {
+            passed: verdict != TestVerdict::Failed,
+            verdict,
+            gateways: results,
+            ..shown.unwrap_or_default()
+        })
     }
 
-    fn test_script(&self, trunk: &str, asked: &TestCall) -> Result<Script, Problem> {
+    async fn test_gateway(
+        &self,
+        test: &Test,
+        gateway: Option<usize>,
+    ) -> Result<(Vec<api::TestCheck>, TestCallReport), Problem> {
+        let failed = |error: std::io::Error| Problem::new(500, format!("the test call's socket failed: {error}"));
+        let (relay, own) = (self.parts.relay.clone(), test.listener.ip());
+        // Behind a NAT, the advertised address of a relay port is not on this machine.
+        let locate = move |advertised| {
+            let bound = relay.bound_address(advertised);
+            if UdpSocket::bind((bound.ip(), 0)).is_ok() { bound } else { SocketAddr::new(own, bound.port()) }
+        };
+        let agent = Agent::bind(own, test.listener, locate).await.map_err(failed)?;
+        let ticket =
+            self.parts.test_calls.expect(&test.trunk.name, gateway, agent.address(), StdRng::from_os_rng().random());
+        let busy = || Problem::new(429, format!("this node is placing {} test calls", TestCalls::MOST));
+        let ticket = ticket.ok_or_else(|| busy().hint("wait until one has ended"))?;
+        let (script, (dialled, tag)) = (test.script.clone(), tokio::sync::oneshot::channel());
+        // In a task of its own, so that the call is hung up even if the client disconnects.
+        let task = supervise::spawn(async move {
+            let leg = agent.dial(ticket.call_id(), script).await?;
+            let _ = dialled.send(leg.outcome().tag.clone());
+            leg.finish().await
+        });
+        let id = tag.await.ok().flatten().and_then(|tag| CallId::in_tag(tag.as_bytes()));
+        let view = self.parts.tables.view();
+        let caller_id = caller_id::examine(self, &view, id, test.caller, test.called).await;
+        let joined = task.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?;
+        let mut outcome = joined.map_err(failed)?;
+        let call = if let Some(id) = id { self.ended_call(id).await } else { None };
+        let mut checks = vec![checks::answer(&outcome, call.as_ref().and_then(|call| call.reason.as_deref()))];
+        if let Some(audio) = &mut outcome.audio {
+            if !test.script.trusts_rtcp {
+                use_relay_figures(audio, call.as_ref());
+            }
+            checks.extend(checks::audio(audio).into_iter().chain([caller_id]));
+        }
+        let report = TestCallReport {
+            verdict: TestVerdict::of(&checks),
+            sip_code: outcome.sip_code,
+            pdd_ms: outcome.pdd_ms,
+            answer_ms: outcome.answer_ms,
+            audio: outcome.audio.map(|audio| audio.sound),
+            call,
+            ..TestCallReport::default()
+        };
+        Ok((checks, report))
+    }
+
+    fn read_test(&self, trunk: &str, asked: &TestCall) -> Result<Test, Problem> {
         let view = self.parts.tables.view();
         let unknown = || Problem::new(404, format!("there is no trunk {trunk}")).hint("see `tandem trunks`");
         let trunk = view.trunk(trunk).ok_or_else(unknown)?;
@@ -65,14 +160,20 @@ impl Control {
                 .field(field)
                 .hint(format!("give 1 to {}", TestCall::MAX_SECONDS))),
         };
-        Ok(Script {
-            called: number(&asked.number, "number")?,
-            caller: asked.caller.as_deref().map(|caller| number(caller, "caller")).transpose()?,
+        let called = number(&asked.number, "number")?;
+        let caller = asked.caller.as_deref().map(|caller| number(caller, "caller")).transpose()?;
+        let listener = self.own_listener()?;
+        let uri = |number: E164| format!("sip:{number}@{listener};user=phone");
+        let script = Script {
+            called: uri(called),
+            caller: caller.map(uri),
+            login: None,
             ring: seconds(asked.ring_seconds, TestCall::RING_SECONDS, "ring_seconds")?,
             talk: seconds(asked.seconds, TestCall::SECONDS, "seconds")?,
             // The media engine terminates RTCP, so the reports would be our own.
             trusts_rtcp: !trunk.has_media_services(),
-        })
+        };
+        Ok(Test { trunk: trunk.clone(), listener, called, caller, script })
     }
 
     /// The address at which this process reaches its own SIP listener for UDP.

@@ -1,10 +1,10 @@
 //! Routes for an operator's interventions, and for test calls.
 
 use super::idempotency::Key;
-use super::{AppState, Route};
+use super::{AppState, Route, blocking};
 use crate::request::{Body, if_match};
 use crate::route::IF_MATCH;
-use api::{AddressDecision, CustomerAddresses, TestCall, TestCallReport};
+use api::{AddressDecision, CustomerAddresses, EchoTests, TestCall, TestCallReport};
 use api::{Disabling, Diversion, Hangup, HungUp, Intervention, Operation, Principal, Problem, Scope, Suspension};
 use axum::Json;
 use axum::extract::{FromRequestParts, Path, State};
@@ -18,8 +18,8 @@ type Answered<T> = Result<Json<T>, Problem>;
 
 /// The timeout for ending many calls.
 const TIMEOUT_HANGUP: Duration = Duration::from_secs(120);
-/// The timeout for a test call: the longest ringing and audio, and the time to hang up.
-const TIMEOUT_TEST: Duration = Duration::from_secs(2 * TestCall::MAX_SECONDS as u64 + 30);
+/// The timeout for the test of a trunk.
+const TIMEOUT_TEST: Duration = Duration::from_secs(TestCall::TOTAL_SECONDS + 20);
 
 pub(super) fn routes() -> Vec<Route> {
     let change = |route: Route| route.scope(Scope::Tables).repeatable().header(IF_MATCH).response::<Operation>();
@@ -50,6 +50,10 @@ pub(super) fn routes() -> Vec<Route> {
             .body::<TestCall>()
             .response::<TestCallReport>()
             .timeout(TIMEOUT_TEST),
+        Route::new(Method::GET, account("echo-tests"), "Reports of an account's calls to the echo test", echo_tests)
+            .scope(Scope::Records)
+            .for_accounts()
+            .response::<EchoTests>(),
         Route::new(Method::POST, "/api/v1/calls/hangup", "Ends the calls of an account, trunk or prefix", hangup)
             .scope(Scope::Calls)
             .for_accounts()
@@ -184,6 +188,16 @@ async fn reject(
 
 async fn hangup(State(state): State<AppState>, principal: Principal, Body(asked): Body<Hangup>) -> Answered<HungUp> {
     operations::hangup(&state.tables, &*state.control, &principal, asked).await.map(Json)
+}
+
+async fn echo_tests(
+    State(state): State<AppState>,
+    principal: Principal,
+    Path(name): Path<String>,
+) -> Answered<EchoTests> {
+    blocking(move || control::echo_tests::latest(&*state.control, &state.tables.view(), &principal, &name))
+        .await
+        .map(Json)
 }
 
 /// A test call costs money, so it needs the scope that could also set up a trunk to place it.

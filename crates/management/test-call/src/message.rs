@@ -3,21 +3,26 @@
 //! URIs stay text, because `rsip` can neither parse nor print an IPv6 reference.
 
 use bytes::Bytes;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use rsip::prelude::{HasHeaders as _, HeadersExt as _, ToTypedHeader as _, UntypedHeader as _};
 use rsip::{Header, Headers, Host, Method, Request, Response, SipMessage, StatusCode, Uri, Version};
-use schema::E164;
 use sip::multipart::{Multipart, is_sdp};
 use std::net::SocketAddr;
 
 /// The headers that the agent reads. The others may come from a carrier, in syntax that `rsip` rejects.
 const READ: [&str; 7] = ["Via", "From", "To", "Call-ID", "CSeq", "Contact", "Content-Type"];
 
+/// A random number for a Call-ID, nonce or STUN transaction.
+pub(crate) fn random() -> u64 {
+    StdRng::from_os_rng().random()
+}
+
 /// A message from the node.
-pub(super) struct Message(SipMessage);
+pub(crate) struct Message(SipMessage);
 
 impl Message {
     /// `None` if the datagram is not SIP.
-    pub(super) fn parse(datagram: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(datagram: &[u8]) -> Option<Self> {
         let text = String::from_utf8_lossy(datagram);
         let (head, body) = text.split_once("\r\n\r\n")?;
         let mut lines = head.lines();
@@ -37,7 +42,7 @@ impl Message {
     }
 
     /// The status code; `None` for a request.
-    pub(super) fn code(&self) -> Option<u16> {
+    pub(crate) fn code(&self) -> Option<u16> {
         match &self.0 {
             SipMessage::Request(_) => None,
             SipMessage::Response(response) => Some(response.status_code.code()),
@@ -45,16 +50,27 @@ impl Message {
     }
 
     /// The method of the transaction; `None` for an extension method.
-    pub(super) fn method(&self) -> Option<Method> {
+    pub(crate) fn method(&self) -> Option<Method> {
         Some(self.0.cseq_header().ok()?.typed().ok()?.method)
     }
 
-    pub(super) fn to_tag(&self) -> Option<&str> {
+    pub(crate) fn to_tag(&self) -> Option<&str> {
         self.0.to_header().ok()?.value().rsplit_once(";tag=")?.1.split(';').next()
     }
 
+    /// The CSeq number.
+    pub(crate) fn sequence(&self) -> Option<u32> {
+        Some(self.0.cseq_header().ok()?.typed().ok()?.seq)
+    }
+
+    /// The decimal digit in an `application/dtmf-relay` body.
+    pub(crate) fn digit(&self) -> Option<u8> {
+        let body = std::str::from_utf8(self.0.body()).ok()?;
+        body.lines().find_map(|line| line.strip_prefix("Signal=")?.trim().parse().ok())
+    }
+
     /// The body if it is SDP, or its SDP part.
-    pub(super) fn sdp(&self) -> Option<Bytes> {
+    pub(crate) fn sdp(&self) -> Option<Bytes> {
         let kind = self
             .0
             .headers()
@@ -71,39 +87,56 @@ impl Message {
 
 /// What identifies the agent's requests: those of the INVITE transaction, or those of the dialog.
 #[derive(Clone)]
-pub(super) struct Addressing {
+pub(crate) struct Addressing {
     local: SocketAddr,
     /// The Request-URI.
     target: String,
     from: String,
     to: String,
     call_id: String,
+    /// The CSeq number of the INVITE.
+    sequence: u32,
+    credentials: Option<Header>,
 }
 
 impl Addressing {
-    /// For a call from the agent at `local` to its `node`. Without a `caller`, it is anonymous.
-    pub(super) fn new(local: SocketAddr, node: SocketAddr, caller: Option<E164>, called: E164, call_id: &str) -> Self {
-        let target = format!("sip:{called}@{node};user=phone");
-        let from = caller.map_or_else(
-            || "\"Anonymous\" <sip:anonymous@anonymous.invalid>".to_owned(),
-            |caller| format!("<sip:{caller}@{local};user=phone>"),
-        );
-        Self { local, from: format!("{from};tag=test"), to: format!("<{target}>"), target, call_id: call_id.to_owned() }
+    /// For a call from the agent at `local` to the URI `target`. Without the URI of a `caller`, it is anonymous.
+    pub(crate) fn new(local: SocketAddr, caller: Option<&str>, target: &str, call_id: &str) -> Self {
+        let from = caller
+            .map_or_else(|| "\"Anonymous\" <sip:anonymous@anonymous.invalid>".to_owned(), |uri| format!("<{uri}>"));
+        let (from, to) = (format!("{from};tag=test"), format!("<{target}>"));
+        Self { local, from, to, target: target.to_owned(), call_id: call_id.to_owned(), sequence: 1, credentials: None }
+    }
+
+    /// For the INVITE that answers the challenge in `response` (RFC 3261 §22.2). `None` if there is no challenge, or if
+    /// one was answered already.
+    pub(crate) fn authorized(&self, response: &[u8], username: &str, password: &str) -> Option<Self> {
+        let response = sip::Message::parse(Bytes::copy_from_slice(response)).ok()?;
+        let mut challenge = sip::digest::Challenge::choose(&response).filter(|_| self.credentials.is_none())?;
+        let value = challenge.authorize(username, password, "INVITE", &self.target, random());
+        let name = if response.code() == Some(407) { "Proxy-Authorization" } else { "Authorization" };
+        Some(Self { sequence: self.sequence + 1, credentials: Some(Header::Other(name.into(), value)), ..self.clone() })
+    }
+
+    /// Whether a response belongs to the latest INVITE.
+    pub(crate) fn is_current(&self, response: &Message) -> bool {
+        response.sequence() == Some(self.sequence)
     }
 
     /// For the requests after a final response. Only a 2xx changes the target (RFC 3261 §12.1.2, §17.1.1.3).
-    pub(super) fn after(&self, response: &Message) -> Self {
+    pub(crate) fn after(&self, response: &Message) -> Self {
         let to = response.0.to_header().map_or(self.to.as_str(), |to| to.value());
         let contact = response.0.contact_header().ok().filter(|_| response.code() < Some(300));
         let target = contact.and_then(|contact| contact.value().split(['<', '>']).nth(1)).unwrap_or(&self.target);
-        Self { to: to.to_owned(), target: target.to_owned(), ..self.clone() }
+        let sequence = response.sequence().map_or(self.sequence, |sequence| sequence.min(self.sequence));
+        Self { to: to.to_owned(), target: target.to_owned(), sequence, ..self.clone() }
     }
 
     /// A request in the transaction that the method `transaction` starts.
-    pub(super) fn request(&self, method: Method, transaction: Method, sdp: Option<String>) -> Vec<u8> {
-        let via = format!("SIP/2.0/UDP {};branch=z9hG4bK{}{transaction};rport", self.local, self.local.port());
-        let seq = if method == Method::Bye { 2 } else { 1 };
-        let headers = vec![
+    pub(crate) fn request(&self, method: Method, transaction: Method, sdp: Option<String>) -> Vec<u8> {
+        let (local, seq) = (self.local, self.sequence + u32::from(method == Method::Bye));
+        let via = format!("SIP/2.0/UDP {local};branch=z9hG4bK{}{transaction}{seq};rport", local.port());
+        let mut headers = vec![
             Header::Via(via.into()),
             Header::MaxForwards("70".into()),
             Header::From(self.from.as_str().into()),
@@ -111,6 +144,7 @@ impl Addressing {
             Header::CallId(self.call_id.as_str().into()),
             rsip::typed::CSeq { seq, method }.into(),
         ];
+        headers.extend(self.credentials.clone().filter(|_| method == Method::Invite));
         let (headers, body) = self.with_body(headers, sdp);
         // A host name is printed as it is.
         let uri = Uri { host_with_port: Host::from(self.target.as_str()).into(), ..Uri::default() };
@@ -118,7 +152,7 @@ impl Addressing {
     }
 
     /// The response to a request in the dialog (RFC 3261 §8.2.6.2).
-    pub(super) fn response(&self, request: &Message, status_code: StatusCode, sdp: Option<String>) -> Vec<u8> {
+    pub(crate) fn response(&self, request: &Message, status_code: StatusCode, sdp: Option<String>) -> Vec<u8> {
         let copied =
             request.0.headers().iter().filter(|header| !matches!(header, Header::Contact(_) | Header::ContentType(_)));
         let (headers, body) = self.with_body(copied.cloned().collect(), sdp);
@@ -144,8 +178,7 @@ mod tests {
         To: <sip:b@[::1]>;tag=far\r\nCall-ID: id\r\nX-Carrier : folded\r\n line\r\nContact: <sip:1.2.3@[::1]:5060>\r\n";
 
     fn addressing() -> Addressing {
-        let [local, node] = ["[::1]:7000", "[::1]:5060"].map(|address| address.parse().unwrap());
-        Addressing::new(local, node, None, "+442079460000".parse().unwrap(), "id")
+        Addressing::new("[::1]:7000".parse().unwrap(), None, "sip:+442079460000@[::1]:5060;user=phone", "id")
     }
 
     #[test]

@@ -1,0 +1,71 @@
+//! The reports of an account's calls to the echo test, from their CDRs.
+
+use crate::{ControlPlane, cdr_search};
+use api::{EchoTest, EchoTests, Principal, Problem, TestVerdict, show_time};
+use cdr::{Cdr, Column, Filter, Outcome, Search};
+use primitives::clock::Wall;
+use routing::View;
+use schema::Trunk;
+use test_call::checks::{self, check};
+
+/// The number of reports, and how far they go back.
+const MOST: usize = 20;
+const PERIOD_MS: u64 = 7 * 86_400_000;
+
+/// The latest reports of `account`. Blocks.
+///
+/// # Errors
+/// 404 if the principal sees no such account, and 503 if the CDR store is unavailable.
+pub fn latest(
+    control: &dyn ControlPlane,
+    view: &View,
+    principal: &Principal,
+    account: &str,
+) -> Result<EchoTests, Problem> {
+    if !principal.sees(Some(account)) || view.account(account).is_none() {
+        return Err(Problem::new(404, format!("there is no account {account}")));
+    }
+    let store = control.cdr_store().ok_or_else(cdr_search::switched_off)?;
+    let filter = Filter {
+        since: Some(Wall(api::now().0.saturating_sub(PERIOD_MS))),
+        account: Some(account.to_owned()),
+        egress_trunk: Some(Trunk::ECHO.to_owned()),
+        outcome: Some(Outcome::Answered),
+        ..Filter::default()
+    };
+    let (mut search, mut tests) = (Search { filter, limit: MOST, ..Search::default() }, Vec::new());
+    loop {
+        let page = store.search(&search).map_err(cdr_search::problem)?;
+        tests.extend(page.rows.iter().filter(|row| row.get(Column::IngressAccount) == account).map(report));
+        (search.after, search.limit) = (page.next, MOST.saturating_sub(tests.len()));
+        if search.after.is_none() || search.limit == 0 {
+            return Ok(EchoTests { number: Trunk::ECHO_NUMBER.to_owned(), tests });
+        }
+    }
+}
+
+fn report(row: &Cdr) -> EchoTest {
+    let leg = row.audio_legs().map(|legs| legs.caller);
+    let (verdict, detail) = match &leg {
+        None => (TestVerdict::Unconfirmed, "the call has no measurements".to_owned()),
+        Some(leg) if leg.packets == 0 => (TestVerdict::Failed, "no RTP arrived; check the firewall".to_owned()),
+        Some(leg) if leg.silent_ms > 0 => (TestVerdict::Failed, format!("the audio stopped for {} ms", leg.silent_ms)),
+        Some(leg) => (TestVerdict::Passed, format!("{} packets arrived", leg.packets)),
+    };
+    let mut checks = vec![check("audio out", verdict, detail)];
+    if let Some(leg) = leg.as_ref().filter(|leg| leg.packets > 0) {
+        let loss = [leg.downstream_loss_percent, Some(leg.loss_percent())];
+        checks.extend(checks::network(loss, [leg.downstream_jitter_ms, Some(leg.jitter_ms)], leg.round_trip_ms));
+    }
+    EchoTest {
+        call_id: row.get(Column::CallId).to_owned(),
+        ended: show_time(row.ended()),
+        from: [row.get(Column::IngressTrunk), row.get(Column::IngressUser)].concat(),
+        caller: row.get(Column::CallerIn).to_owned(),
+        codec: row.get(Column::Codec).to_owned(),
+        digits: leg.as_ref().map_or(0, |leg| leg.digits),
+        dscp: leg.and_then(|leg| leg.dscp),
+        verdict: TestVerdict::of(&checks),
+        checks,
+    }
+}
