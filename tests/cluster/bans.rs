@@ -93,10 +93,11 @@ fn a_guesser_is_banned_on_all_nodes_until_the_ban_is_lifted() {
     let address = lab.host(66).to_string();
     wait_until("the restarted node to learn the ban", WAIT, || banned(cluster.member(&restarted)).contains(&address));
     for node in cluster.members() {
-        assert_eq!(guesser.send(node, "REGISTER", "bob", "", SILENCE), None);
+        assert!(!guesser.registers(node, "bob", SILENCE));
         wait_until("alice to register from the banned office", WAIT, || office.registers(node, "alice", WAIT / 5));
     }
     assert!(!office.registers(&cluster.members()[0], "bob", SILENCE));
+    assert!(guesser.registers(&cluster.members()[0], "alice", WAIT), "a phone that is new at a banned address");
 
     // No user is banned here, so the page's command for a user is left out.
     let commands = Page::read("operate/bans.md").commands("List and lift bans");

@@ -156,6 +156,8 @@ impl Monitor {
         let request = hash(&[attempt.request, attempt.peer.address.to_canonical().to_string().as_bytes()]);
         let is_trusted = attempt.user.is_some_and(|user| state.trusted.get(trust_key(source, user)).is_some());
         let is_banned = !attempt.peer.is_trunk && !is_trusted && state.bans.applies(now.mono, source, attempt.user);
+        // A retransmission is not counted, so it must not get another verdict when the ban has ended.
+        let is_banned = is_banned || state.bans.is_repeated(now.mono, request);
         match (verdict, attempt.user) {
             (Verdict::Malformed, _) => Verdict::Malformed,
             (Verdict::Stale, Some(_)) if !is_banned => Verdict::Stale,
@@ -190,7 +192,7 @@ impl Monitor {
         self.lock().bans.is_throttled(network(address))
     }
 
-    /// Whether to drop this address's out-of-dialog requests unparsed: it is banned, and no user is trusted there.
+    /// Whether to drop this address's out-of-dialog requests unparsed: it scans or floods, and has no trusted user.
     #[must_use]
     pub fn is_blocked(&self, now: Instant, address: IpAddr) -> bool {
         let (source, state) = (network(address), self.lock());
@@ -243,7 +245,8 @@ impl Monitor {
     #[must_use]
     pub fn snapshot(&self, now: Instant) -> Vec<Event> {
         let state = self.lock();
-        state.trusted.keys().map(Event::Trusted).chain(state.bans.list(now).into_iter().map(Event::Banned)).collect()
+        let bans = state.bans.list(now).into_iter().map(Event::Banned);
+        state.trusted.keys().map(Event::Trusted).chain(state.bans.guesses(now)).chain(bans).collect()
     }
 
     /// Takes what has happened since the last call. Call it several times per second.

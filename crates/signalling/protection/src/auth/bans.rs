@@ -2,7 +2,11 @@
 //!
 //! Anyone can send wrong passwords in a user's name, so a ban of a user applies only to sources that have failed
 //! themselves. A phone with the right password gets in from any new address, while a botnet gets one guess per address.
+//!
+//! Many devices can share an address, so its ban applies only to the users whose passwords were wrong there. Every
+//! other user gets one attempt, until [`GUESSED_USERS`] of them have failed.
 
+use super::generations::Generations;
 use super::{Event, Notice, Output, Peer};
 use crate::network;
 use primitives::clock::Instant;
@@ -19,6 +23,12 @@ const ALLOWANCE: u32 = 20;
 const ANSWERED: u32 = 10;
 /// The burst of failed authentications allowed per user, from all sources.
 const USER_ALLOWANCE: u32 = 50;
+/// The number of users with a recent wrong password at which a source's ban applies to all users.
+const GUESSED_USERS: usize = 20;
+/// The failures during a ban after which the source's requests are dropped. Forgotten phones do not send that many.
+const FLOOD: u32 = 1_000;
+/// How long a request is retransmitted (RFC 3261 §17.1.2.2, Timer F).
+const TRANSACTION: Duration = Duration::from_secs(32);
 /// The time after which one failure is forgiven.
 const REFILL: Duration = Duration::from_secs(5);
 /// The burst of requests without credentials allowed for a source at which no user has authenticated.
@@ -123,8 +133,10 @@ struct Record {
     failures: Bucket,
     probes: Bucket,
     last_failure: Option<Instant>,
-    /// A hash of the request that failed last, so that its retransmissions do not count.
-    last_request: u64,
+    /// Each user whose password was wrong at this source, and when it last was.
+    guessed: Vec<(Box<str>, Instant)>,
+    /// The failures since the ban began.
+    failures_in_ban: u32,
     logged: Option<Instant>,
     ban: Option<(Reason, Instant)>,
 }
@@ -132,6 +144,29 @@ struct Record {
 impl Record {
     fn is_banned(&self, now: Instant) -> bool {
         self.ban.is_some_and(|(_, until)| now < until)
+    }
+
+    /// Whether a ban for `reason` may begin. A guesser must not escape the stricter ban for scanning.
+    fn accepts(&self, now: Instant, reason: Reason) -> bool {
+        !self.is_banned(now) || reason == Reason::Scanning && !self.is_blocked(now)
+    }
+
+    fn is_blocked(&self, now: Instant) -> bool {
+        self.is_banned(now) && (self.failures_in_ban > FLOOD || matches!(self.ban, Some((Reason::Scanning, _))))
+    }
+
+    /// Whether this source has had its attempt at the password of `user`.
+    fn has_guessed(&self, now: Instant, user: &str) -> bool {
+        let mut recent = self.guessed.iter().filter(|(_, at)| now.since(*at) < BAN);
+        recent.clone().count() >= GUESSED_USERS || recent.any(|(known, _)| **known == *user)
+    }
+
+    fn add_guess(&mut self, now: Instant, user: &str) {
+        self.guessed.retain(|(known, _)| **known != *user);
+        if self.guessed.len() >= GUESSED_USERS {
+            self.guessed.remove(0);
+        }
+        self.guessed.push((user.into(), now));
     }
 
     fn has_failed(&self, now: Instant) -> bool {
@@ -146,17 +181,26 @@ impl Record {
 #[derive(Debug, Default)]
 pub(super) struct Bans {
     records: BTreeMap<Subject, Record>,
+    /// When each recently failed request arrived, by its hash.
+    failed: Generations<Instant, SUBJECTS>,
     /// When the table was last searched for records to drop.
     swept: Instant,
 }
 
 impl Bans {
-    /// Whether a ban keeps this source from authenticating as `user`.
+    /// Whether a ban keeps this source from authenticating as `user`, or without one, as anybody.
     pub(super) fn applies(&self, now: Instant, source: IpAddr, user: Option<&str>) -> bool {
         let Some(record) = self.records.get(&Subject::Source(source)) else { return false };
         let is_user_banned =
             |user: &str| self.records.get(&Subject::User(user.into())).is_some_and(|r| r.is_banned(now));
-        record.is_banned(now) || record.has_failed(now) && user.is_some_and(is_user_banned)
+        record.is_blocked(now)
+            || record.is_banned(now) && user.is_some_and(|user| record.has_guessed(now, user))
+            || record.has_failed(now) && user.is_some_and(is_user_banned)
+    }
+
+    /// Whether this is a retransmission of a request that has failed.
+    pub(super) fn is_repeated(&self, now: Instant, request: u64) -> bool {
+        self.failed.get(request).is_some_and(|at| now.since(*at) <= TRANSACTION)
     }
 
     pub(super) fn is_throttled(&self, source: IpAddr) -> bool {
@@ -165,11 +209,14 @@ impl Bans {
 
     /// Records a failed authentication on this node.
     pub(super) fn fail(&mut self, now: Instant, peer: Peer, user: Option<&str>, request: u64, output: &mut Output) {
+        if self.is_repeated(now, request) {
+            return;
+        }
+        self.failed.insert(now, TRANSACTION, request, now);
         let source = peer.address;
         if let Some(record) = self.record(now, Subject::Source(source), output) {
-            if std::mem::replace(&mut record.last_request, request) == request {
-                return;
-            }
+            // The challenge was answered, so it was not part of a scan.
+            record.probes.level = record.probes.level.saturating_sub(1);
             if record.logged.is_none_or(|at| now.since(at) >= LOG_INTERVAL) {
                 record.logged = Some(now);
                 output.note(Notice::Failing { source, user: user.map(Into::into) });
@@ -192,7 +239,12 @@ impl Bans {
     /// begins the ban.
     pub(super) fn count(&mut self, now: Instant, source: IpAddr, user: Option<&str>, output: &mut Output) {
         for subject in [Subject::Source(source)].into_iter().chain(user.map(|user| Subject::User(user.into()))) {
+            let guessed = user.filter(|_| subject == Subject::Source(source));
             if let Some(record) = self.record(now, subject, output) {
+                if let Some(user) = guessed {
+                    record.add_guess(now, user);
+                }
+                record.failures_in_ban = record.failures_in_ban.saturating_add(1);
                 record.last_failure = Some(now);
                 // The level must be able to leak away during a ban.
                 record.failures.level = record.failures.level.min(2 * USER_ALLOWANCE);
@@ -211,8 +263,8 @@ impl Bans {
     }
 
     fn begin(&mut self, now: Instant, subject: Subject, reason: Reason, output: &mut Output) {
-        let Some(record) = self.records.get_mut(&subject).filter(|record| !record.is_banned(now)) else { return };
-        record.ban = Some((reason, now + BAN));
+        let Some(record) = self.records.get_mut(&subject).filter(|record| record.accepts(now, reason)) else { return };
+        (record.ban, record.failures_in_ban) = (Some((reason, now + BAN)), 0);
         let ban = Ban { subject, reason, remaining: BAN };
         output.note(Notice::Banned(ban.clone()));
         output.send(Event::Banned(ban));
@@ -220,8 +272,8 @@ impl Bans {
 
     /// Applies another node's ban.
     pub(super) fn adopt(&mut self, now: Instant, ban: Ban, output: &mut Output) {
-        if let Some(record) = self.record(now, ban.subject, output).filter(|record| !record.is_banned(now)) {
-            record.ban = Some((ban.reason, now + ban.remaining.min(BAN)));
+        if let Some(record) = self.record(now, ban.subject, output).filter(|record| record.accepts(now, ban.reason)) {
+            (record.ban, record.failures_in_ban) = (Some((ban.reason, now + ban.remaining.min(BAN))), 0);
         }
     }
 
@@ -235,6 +287,17 @@ impl Bans {
             Some(Ban { subject: subject.clone(), reason, remaining: until.since(now) })
         };
         self.records.iter().filter_map(ban).collect()
+    }
+
+    /// One failure for each user that a banned source has guessed at, for a node that has missed them.
+    pub(super) fn guesses(&self, now: Instant) -> Vec<Event> {
+        let mut events = Vec::new();
+        for (subject, record) in self.records.iter().filter(|(_, record)| record.is_banned(now)) {
+            let Subject::Source(source) = *subject else { continue };
+            let recent = record.guessed.iter().filter(|(_, at)| now.since(*at) < BAN);
+            events.extend(recent.map(|(user, _)| Event::Failed { source, user: Some(user.clone()) }));
+        }
+        events
     }
 
     /// The record of a subject; `None` if it is new and there is no room.

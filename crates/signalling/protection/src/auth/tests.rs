@@ -6,6 +6,8 @@ use primitives::clock::Wall;
 const VALID: Verdict = Verdict::Valid { nc: Some(1) };
 const OFFICE: &str = "192.0.2.1";
 const GUESSER: &str = "198.51.100.66";
+/// A user name that is not in the tables.
+const DELETED: &str = "deleted";
 
 struct World {
     nodes: [Monitor; 2],
@@ -49,7 +51,8 @@ impl World {
         verdict: Verdict,
     ) -> Verdict {
         let credentials = &Credentials::parse(authorization).unwrap();
-        let attempt = Attempt { user: Some(user), peer, request: request.as_bytes(), credentials };
+        let attempt =
+            Attempt { user: (user != DELETED).then_some(user), peer, request: request.as_bytes(), credentials };
         let verdict = self.nodes[node].review(self.now, attempt, verdict);
         self.exchange();
         verdict
@@ -91,7 +94,6 @@ fn failures_on_all_nodes_add_up_to_one_ban_that_expires() {
     assert!(world.nodes[0].is_throttled(peer(GUESSER).address) && world.bans().is_empty());
     world.guess(GUESSER, "alice", 1);
     assert_eq!(world.bans(), ["198.51.100.66 guessing"]);
-    assert!(world.is_blocked(GUESSER) && !world.is_blocked(OFFICE));
     assert_eq!(world.attempt(peer(GUESSER), "alice", Verdict::Stale), Verdict::Wrong, "a right guess does not show");
     world.wait(599);
     assert!(!world.logs_in(GUESSER, "alice"));
@@ -107,6 +109,7 @@ fn a_banned_address_keeps_its_working_users() {
     world.guess(OFFICE, "alice", 200);
     assert_eq!(world.bans(), ["192.0.2.1 guessing", "user:alice guessing"]);
     assert!(!world.is_blocked(OFFICE) && world.logs_in(OFFICE, "alice") && world.logs_in(OFFICE, "alice"));
+    world.guess(OFFICE, "bob", 1);
     assert!(!world.logs_in(OFFICE, "bob"), "one password does not buy guesses at others");
 }
 
@@ -114,6 +117,7 @@ fn a_banned_address_keeps_its_working_users() {
 fn the_right_password_from_a_banned_address_does_not_ban_its_user() {
     let mut world = World::new();
     world.guess(OFFICE, "alice", 21);
+    world.guess(OFFICE, "bob", 1);
     assert!((0..60).all(|_| !world.logs_in(OFFICE, "bob")));
     assert_eq!(world.bans(), ["192.0.2.1 guessing"]);
 }
@@ -167,6 +171,7 @@ fn a_scanner_is_banned_but_an_office_that_starts_is_not() {
         world.wait(1);
     }
     assert_eq!(world.bans(), ["198.51.100.66 scanning"]);
+    assert!(world.is_blocked(GUESSER) && !world.is_blocked(OFFICE));
 }
 
 #[test]
@@ -178,6 +183,7 @@ fn a_node_that_was_away_learns_bans_and_trust() {
     world.nodes[1].apply(world.now.mono, world.nodes[0].snapshot(world.now.mono));
     assert_eq!(world.bans(), ["192.0.2.1 guessing"]);
     assert!(world.logs_in(OFFICE, "alice") && world.logs_in(OFFICE, "alice"));
+    assert!(world.nodes[1].lock().bans.applies(world.now.mono, peer(OFFICE).address, Some("bob")));
 }
 
 #[test]
@@ -189,7 +195,7 @@ fn forged_addresses_do_not_keep_a_guesser_out_of_the_table() {
     assert!(world.nodes[0].take_output().overflows <= 70_000 - 65_536);
     world.wait(5);
     world.guess(GUESSER, "alice", 21);
-    assert!(world.is_blocked(GUESSER));
+    assert!(!world.logs_in(GUESSER, "alice"));
 }
 
 #[test]
@@ -216,4 +222,50 @@ fn credentials_are_valid_for_one_request_and_its_retransmissions() {
     assert_eq!(send(&world, 1, OFFICE, [&used, "second"]), Verdict::Stale, "after it was forgotten");
     world.now.wall.0 -= 5 * 3_600_000;
     assert!(world.logs_in(OFFICE, "alice") && world.logs_in(OFFICE, "alice"), "after the clock was set back");
+}
+
+#[test]
+fn interleaved_retransmissions_count_once_and_keep_their_verdict() {
+    let mut world = World::new();
+    let requests: Vec<String> = (0..13).map(|_| world.authorization()).collect();
+    for _ in 0..11 {
+        requests.iter().for_each(|it| _ = world.send(0, peer(OFFICE), DELETED, [it, it], Verdict::Wrong));
+        world.wait(3);
+    }
+    assert!(world.bans().is_empty());
+    world.guess(GUESSER, "alice", 21);
+    world.wait(599);
+    let right = world.authorization();
+    for _ in 0..2 {
+        assert_eq!(world.send(0, peer(GUESSER), "alice", [&right, &right], VALID), Verdict::Wrong);
+        world.wait(2);
+    }
+}
+
+#[test]
+fn forgotten_phones_do_not_lock_out_a_phone_that_is_new_at_their_address() {
+    let mut world = World::new();
+    for _ in 0..20 {
+        for user in [DELETED, "old-password"].repeat(20) {
+            world.nodes[(world.serial as usize + 1) % 2].unauthenticated(world.now.mono, peer(OFFICE));
+            world.guess(OFFICE, user, 1);
+        }
+        world.wait(5);
+    }
+    assert_eq!(world.bans()[0], "192.0.2.1 guessing");
+    assert!(!world.is_blocked(OFFICE) && world.logs_in(OFFICE, "desk") && world.logs_in(OFFICE, "lobby"));
+}
+
+#[test]
+fn a_banned_guesser_gets_one_attempt_at_each_of_twenty_users_and_is_dropped_if_it_floods() {
+    let mut world = World::new();
+    world.guess(GUESSER, DELETED, 21);
+    let mut checked = 0;
+    for user in (0..1_000).map(|guess| (guess / 2 % 100).to_string()) {
+        let is_open = |node: &Monitor| !node.lock().bans.applies(world.now.mono, peer(GUESSER).address, Some(&user));
+        checked += usize::from(world.nodes.iter().any(is_open));
+        world.guess(GUESSER, &user, 1);
+    }
+    assert_eq!((checked, world.is_blocked(GUESSER)), (20, false));
+    assert!(!world.logs_in(GUESSER, "alice") && world.is_blocked(GUESSER));
 }
