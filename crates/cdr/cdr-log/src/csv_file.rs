@@ -2,7 +2,7 @@
 
 use super::csv_cell::csv_cell;
 use super::finished::{Finished, Origin};
-use super::{charge_terms, other_charges};
+use super::{audio_columns, charge_terms, other_charges};
 use call::record::{EndedBy, Row};
 pub use cdr::COLUMNS;
 use csv::ByteRecord;
@@ -210,6 +210,16 @@ impl Line {
         self.text(&charge_terms::written(row, bought, false));
         self.text(&row.extension.findings.as_ref().map(|it| it.linked_calls.join(" ")).unwrap_or_default());
         self.text(row.extension.stir.as_deref().map_or("", |stir| &stir.identity));
+        let audio = row.extension.audio.as_deref();
+        let (silent_side, silent_ms) = audio.and_then(audio_columns::silence).unzip();
+        self.some(silent_side);
+        self.some(silent_ms);
+        self.text(audio.map_or("", |audio| &audio.fault));
+        self.text(audio.map_or("", |audio| &audio.diagnosis));
+        self.text(&audio.and_then(audio_columns::legs).unwrap_or_default());
+        self.some(schema::E164::of_word(row.extension.packed_did));
+        self.text(&row.extension.did_account);
+        self.text(&row.extension.caller_shown);
     }
 
     /// Appends the columns from `sell_destination` to `buy_connect_fee`.

@@ -270,11 +270,11 @@ struct Wanted<'f> {
     answered: Option<usize>,
     closes: Option<usize>,
     trunks: [Option<usize>; 2],
-    accounts: [Option<usize>; 3],
+    accounts: [Option<usize>; 4],
     payer: Option<usize>,
     other_charges: Option<usize>,
     carrier: Option<usize>,
-    numbers: [Option<usize>; 4],
+    numbers: [Option<usize>; 6],
 }
 
 impl<'f> Wanted<'f> {
@@ -286,11 +286,11 @@ impl<'f> Wanted<'f> {
             answered: at("answered"),
             closes: at("final"),
             trunks: ["ingress_trunk", "egress_trunk"].map(at),
-            accounts: ["ingress_account", "egress_account", "payer"].map(at),
+            accounts: ["ingress_account", "egress_account", "payer", "did_account"].map(at),
             payer: at("payer"),
             other_charges: at(other_charges::COLUMN),
             carrier: at("egress_trunk"),
-            numbers: ["caller_in", "called_in", "caller_out", "called_out"].map(at),
+            numbers: ["caller_in", "called_in", "caller_out", "called_out", "did", "caller_shown"].map(at),
             header,
             filter,
         }

@@ -62,7 +62,8 @@ pub(crate) const fn quarter(time: Wall) -> u64 {
 /// The column `search_keys`: hashes of the values by which the row can be found. One index then serves every filter.
 pub(crate) fn search_keys(row: &Cdr) -> Vec<i32> {
     use Column as C;
-    let names = [C::Payer, C::IngressAccount, C::EgressAccount, C::IngressTrunk, C::EgressTrunk, C::Destination];
+    let names =
+        [C::Payer, C::IngressAccount, C::EgressAccount, C::IngressTrunk, C::EgressTrunk, C::Destination, C::DidAccount];
     let users = [C::IngressUser, C::EgressUser];
     let charges = row.other_charges();
     let charged = charges.iter().flat_map(|charge| [charge.account.as_str(), charge.destination.as_str()]);

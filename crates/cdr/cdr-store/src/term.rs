@@ -28,7 +28,7 @@ impl Field {
         match self {
             Self::Number | Self::Prefix => &[],
             Self::CallId => &cdr::CALL_IDS,
-            Self::Account => &[Column::IngressAccount, Column::EgressAccount, Column::Payer],
+            Self::Account => &[Column::IngressAccount, Column::EgressAccount, Column::Payer, Column::DidAccount],
             Self::Trunk => &[Column::IngressTrunk, Column::EgressTrunk],
             Self::User => &[Column::IngressUser, Column::EgressUser],
             Self::Destination => &[Column::Destination],

@@ -123,6 +123,14 @@ columns! {
     BuyTerms "buy_terms" Json,
     LinkedCalls "linked_calls" Text,
     Identity "identity" Text,
+    SilentSide "silent_side" Text,
+    SilentMs "silent_ms" Integer,
+    AudioFault "audio_fault" Text,
+    AudioDiagnosis "audio_diagnosis" Text,
+    AudioLegs "audio_legs" Json,
+    Did "did" Text,
+    DidAccount "did_account" Text,
+    CallerShown "caller_shown" Text,
 }
 
 impl Column {

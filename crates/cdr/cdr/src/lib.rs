@@ -2,11 +2,13 @@
 //! sinks that hold rows. Every store must give the same answers as [`MemoryStore`].
 
 mod amount;
+mod audio;
 mod charge;
 mod column;
 mod conversation;
 mod error;
 mod facts;
+mod incoming;
 mod privacy;
 mod row;
 mod search;
@@ -15,11 +17,13 @@ mod totals;
 mod wire;
 
 pub use amount::Amount;
+pub use audio::{AudioLeg, AudioLegs};
 pub use charge::{Charge, Conversion, Terms};
 pub use column::{COLUMNS, COUNT, Column, Kind};
 pub use conversation::{Conversation, erased_recordings};
 pub use error::Error;
 pub use facts::{Fact, Key, Measures};
+pub use incoming::Incoming;
 pub use privacy::{ERASED, digits_to_erase};
 pub use row::Cdr;
 pub use search::{CALL_IDS, Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};

@@ -13,8 +13,8 @@ pub const ERASED: &str = "erased";
 /// The fewest digits of a number to erase. Shorter ones would match other subscribers.
 const ERASED_DIGITS: usize = 7;
 
-const CALLER: [Column; 2] = [Column::CallerIn, Column::CallerOut];
-const CALLED: [Column; 4] = [Column::CalledIn, Column::CalledOut, Column::CalledE164, Column::Lrn];
+const CALLER: [Column; 3] = [Column::CallerIn, Column::CallerOut, Column::CallerShown];
+const CALLED: [Column; 5] = [Column::CalledIn, Column::CalledOut, Column::CalledE164, Column::Did, Column::Lrn];
 
 /// The [`digits`] of a number to erase.
 ///
@@ -49,7 +49,7 @@ impl Cdr {
     pub fn erased(&self, is_erased: impl Fn(&str) -> bool) -> Option<Self> {
         let has = |columns: &[Column]| columns.iter().any(|column| is_erased(self.get(*column)));
         // Many subscribers share an LRN, so it identifies none of them.
-        let (caller, called) = (has(&CALLER), has(&CALLED[..3]));
+        let (caller, called) = (has(&CALLER), has(&CALLED[..4]));
         let is_found = caller || called || self.charged_numbers().iter().any(|number| is_erased(number));
         is_found.then(|| replace(self, caller, called, &is_erased, |_| ERASED.to_owned()))
     }

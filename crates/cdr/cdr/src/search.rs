@@ -8,8 +8,15 @@ use serde::{Deserialize, Serialize};
 /// The fewest digits for which a number also matches the end of a longer one. Users often omit the country code.
 pub const SUFFIX_DIGITS: usize = 6;
 /// The columns in which [`Filter::number`] is searched.
-pub const NUMBERS: [Column; 5] =
-    [Column::CallerIn, Column::CalledIn, Column::CallerOut, Column::CalledOut, Column::CalledE164];
+pub const NUMBERS: [Column; 7] = [
+    Column::CallerIn,
+    Column::CalledIn,
+    Column::CallerOut,
+    Column::CalledOut,
+    Column::CalledE164,
+    Column::Did,
+    Column::CallerShown,
+];
 /// The columns in which [`Filter::call_id`] is searched.
 pub const CALL_IDS: [Column; 4] = [Column::CallId, Column::IngressCallId, Column::EgressCallId, Column::Origid];
 
@@ -123,6 +130,7 @@ impl Filter {
             |name: &str, pays: bool| row.other_charges().iter().any(|it| it.account == name && it.pays() == pays);
         let is_payer = |name: &str| row.customer() == name || is_charged(name, true);
         let is_vendor = |name: &str| is(name, &[Column::EgressAccount]) || is_charged(name, false);
+        let is_owner = |name: &str| !name.is_empty() && is(name, &[Column::DidAccount]);
         let is_destination = |name: &str| {
             is(name, &[Column::Destination]) || row.other_charges().iter().any(|it| it.destination == name)
         };
@@ -137,7 +145,7 @@ impl Filter {
             && self
                 .account
                 .as_deref()
-                .is_none_or(|it| is(it, &[Column::IngressAccount]) || is_payer(it) || is_vendor(it))
+                .is_none_or(|it| is(it, &[Column::IngressAccount]) || is_owner(it) || is_payer(it) || is_vendor(it))
             && self.trunk.as_deref().is_none_or(|it| is(it, &[Column::IngressTrunk, Column::EgressTrunk]))
             && self.ingress_trunk.as_deref().is_none_or(|it| is(it, &[Column::IngressTrunk]))
             && self.egress_trunk.as_deref().is_none_or(|it| is(it, &[Column::EgressTrunk]))

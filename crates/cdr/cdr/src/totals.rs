@@ -38,6 +38,20 @@ pub enum Period {
     Month,
 }
 
+impl Period {
+    /// The start of the period that contains `time`.
+    #[must_use]
+    pub fn start(self, zone: &TimeZone, time: Wall) -> Option<Wall> {
+        let local = Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()?.to_zoned(zone.clone());
+        let start = match self {
+            Self::Hour => local.checked_sub(local.minute().minutes().seconds(local.second())),
+            Self::Day => local.start_of_day(),
+            Self::Month => local.first_of_month().and_then(|first| first.start_of_day()),
+        };
+        u64::try_from(start.ok()?.timestamp().as_second()).ok().map(|seconds| Wall(seconds * 1_000))
+    }
+}
+
 /// A request for totals. They are exact for any range and time zone.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TotalsQuery {
@@ -144,14 +158,7 @@ impl<'q> Grouper<'q> {
     /// The start of the period that contains `time`; `None` if the query has no period.
     #[must_use]
     pub fn period_start(&self, time: Wall) -> Option<Wall> {
-        let period = self.query.period?;
-        let local = Timestamp::from_millisecond(i64::try_from(time.0).ok()?).ok()?.to_zoned(self.zone.clone());
-        let start = match period {
-            Period::Hour => local.checked_sub(local.minute().minutes().seconds(local.second())),
-            Period::Day => local.start_of_day(),
-            Period::Month => local.first_of_month().and_then(|first| first.start_of_day()),
-        };
-        u64::try_from(start.ok()?.timestamp().as_second()).ok().map(|seconds| Wall(seconds * 1_000))
+        self.query.period?.start(&self.zone, time)
     }
 
     /// The groups.

@@ -2,8 +2,11 @@
 //! events.
 
 pub(crate) mod answered;
+pub(crate) mod audio;
 pub(crate) mod charging;
 pub(crate) mod credit_control;
+mod diagnosis;
 mod extra_rows;
+mod incoming;
 pub(crate) mod linked_calls;
 pub(crate) mod meter;

@@ -71,6 +71,12 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
     (if from.is_empty() { asserted.or_else(reason).unwrap_or(from) } else { from }, identity)
 }
 
+/// The number that the caller ID policy presents for the received caller ID `from`, once the INVITE is gone.
+pub(crate) fn shown_again(env: &Env<'_>, source: &Source, from: &str) -> Option<String> {
+    let presented = Presented { from, asserted: None, privacy: false, notation: notation(env, source) };
+    trunk::caller::of_origin(env.view, source.origin(), &presented).from
+}
+
 /// The number that an INVITE presents, before the caller ID policy is applied.
 pub(crate) fn presented(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
     let notation = notation(env, source);

@@ -5,10 +5,10 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::core::requester::Payer;
-use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
+use crate::effect::{Direction, Effect, Event as Count, Point};
 use crate::identity::numbers;
-use crate::input::MediaStats;
 use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord};
+use crate::records::incoming;
 use crate::records::meter::Meters;
 use primitives::clock::{Instant, Wall};
 use rating::{Charge, Deal, Role};
@@ -302,6 +302,7 @@ pub(crate) fn row(
     let destination = destination(env, caller, callee, &payer.account);
     // After a transfer, the ingress columns describe the transferor and not the caller.
     let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_string();
+    let incoming = destination.filter(|_| callee.payer.is_none()).and_then(|to| incoming::fields(env, caller, to));
     let egress_user = callee.user.as_deref().unwrap_or_default().to_owned();
     let headers =
         core.recorded().iter().filter(|header| [0, callee.attempt].contains(&header.attempt)).cloned().collect();
@@ -350,31 +351,14 @@ pub(crate) fn row(
             egress_user,
             findings,
             stir: stir(caller, callee),
+            audio: core.audio.as_ref().and_then(|log| log.record_of(callee.attempt)),
             is_recorded: callee.answered.is_some() && core.media.is_stored(),
             headers,
             unrated_sell_destination,
             unrated_buy_destination,
-            ..Default::default()
+            ..incoming.unwrap_or_default()
         },
     }
-}
-
-/// Adds the media statistics to a CDR row, using the worse of the two sides. A side that was reported as `unheard` and
-/// never sent a packet has the lowest MOS.
-pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats, unheard: Option<MediaSide>) {
-    let sides = [&stats.a, &stats.b];
-    let loss = |side: &crate::input::SideStats| {
-        let sent = side.packets.saturating_add(side.lost);
-        #[allow(clippy::cast_precision_loss, reason = "a percentage for reading")]
-        if sent == 0 { 0.0 } else { side.lost as f32 * 100.0 / sent as f32 }
-    };
-    let known = sides.iter().map(|side| side.mos).filter(|mos| *mos > 0.0);
-    row.mos = known.fold(0.0, |low: f32, mos| if low == 0.0 { mos } else { low.min(mos) });
-    if unheard.is_some_and(|side| sides[side.index()].packets == 0) {
-        row.mos = 1.0;
-    }
-    row.jitter_ms = sides.iter().map(|side| side.jitter_ms).fold(0.0, f32::max);
-    row.loss_percent = sides.iter().map(|side| loss(side)).fold(0.0, f32::max);
 }
 
 fn uncounted(attempt: &Try) -> Option<Effect> {
@@ -402,17 +386,6 @@ impl Core {
         let Some(caller) = &self.caller else { return };
         let row = row(self, env, caller, callee, ending, false);
         self.out.push_back(Effect::Record(Record::Close(Box::new(row))));
-    }
-
-    /// Reports audio quality metrics: the caller's audio for the ingress trunk, and the callee's for the egress trunk.
-    pub(crate) fn count_quality(&mut self, row: &Row, stats: &MediaStats) {
-        let sides = [
-            (&row.ingress_trunk, Direction::Ingress, stats.a.mos),
-            (&row.egress_trunk, Direction::Egress, stats.b.mos),
-        ];
-        for (trunk, direction, mos) in sides.into_iter().filter(|(_, _, mos)| *mos > 0.0) {
-            self.out.push_back(Effect::Event(Count::Heard { trunk: (&**trunk).into(), direction, mos }));
-        }
     }
 
     /// Counts an attempt in the metrics, unless it is already counted.
