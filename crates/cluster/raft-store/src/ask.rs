@@ -51,6 +51,8 @@ pub(crate) enum Ask {
     Mail(Box<mail_queue::Change>),
     /// A change of the receipts of API requests. Supported since inter-node protocol 17.
     Receipts(Box<access::receipts::Change>),
+    /// Outages and time in service. Supported since inter-node protocol 19.
+    Availability(Box<availability::Change>),
     /// A chunk of an import. Its body follows the header.
     Stage {
         import: RequestId,
@@ -110,7 +112,12 @@ impl Ask {
             }
             Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
             Self::Edit(request) => limits::check_signature(&request.by),
-            Self::Tokens(_) | Self::Fraud(_) | Self::Logins(_) | Self::Mail(_) | Self::Receipts(_) => Ok(()),
+            Self::Tokens(_)
+            | Self::Fraud(_)
+            | Self::Logins(_)
+            | Self::Mail(_)
+            | Self::Receipts(_)
+            | Self::Availability(_) => Ok(()),
             Self::Money(change) => limits::check_ledger(change),
             Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
         }

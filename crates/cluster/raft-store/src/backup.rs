@@ -84,6 +84,9 @@ pub struct Statement {
     /// See [`ledger::Ledger::logs`]. Empty in the backups of releases that wrote no `recent`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub logs: Vec<u64>,
+    /// The outages and the time in service, on which customers' SLA credits depend.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub availability: Vec<availability::Span>,
 }
 
 impl Statement {
@@ -106,11 +109,14 @@ impl Statement {
         let mut plans = limits::portions(self.plans, PART).into_iter();
         let mut billing = limits::portions(self.billing, PART).into_iter();
         let (mut recent, mut logs) = (limits::portions(self.recent, PART / 2).into_iter(), self.logs);
+        let mut spans = limits::portions(self.availability, PART / 4).into_iter();
         let next = || {
             let (accounts, payments) = (accounts.next().unwrap_or_default(), payments.next().unwrap_or_default());
             let (plans, billing) = (plans.next().unwrap_or_default(), billing.next().unwrap_or_default());
             let (recent, logs) = (recent.next().unwrap_or_default(), std::mem::take(&mut logs));
-            Some(Self { accounts, payments, plans, billing, recent, logs }).filter(|part| !part.is_empty())
+            let availability = spans.next().unwrap_or_default();
+            Some(Self { accounts, payments, plans, billing, recent, logs, availability })
+                .filter(|part| !part.is_empty())
         };
         std::iter::from_fn(next).collect()
     }
@@ -328,6 +334,7 @@ impl Reader {
             head.ledger.plans.extend(ledger.plans);
             head.ledger.billing.extend(ledger.billing);
             head.ledger.recent.extend(ledger.recent);
+            head.ledger.availability.extend(ledger.availability);
             return;
         }
         if let Ok(Encrypted { encrypted }) = serde_json::from_slice(line) {

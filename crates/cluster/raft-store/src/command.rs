@@ -82,6 +82,9 @@ pub(crate) struct ChangeEntry {
     /// A change of the receipts of API requests, in an entry of its own. Releases without receipts ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) receipts: Option<Box<access::receipts::Change>>,
+    /// Outages and time in service, in an entry of their own. Releases that do not record them ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) availability: Option<Box<availability::Change>>,
 }
 
 /// One revision of a [`Command::Change`].
@@ -112,6 +115,7 @@ impl fmt::Display for Command {
             Self::Change(ChangeEntry { logins: Some(_), .. }) => write!(f, "a change of the logins"),
             Self::Change(ChangeEntry { mail: Some(_), .. }) => write!(f, "a change of the mail queue"),
             Self::Change(ChangeEntry { receipts: Some(_), .. }) => write!(f, "a change of the receipts"),
+            Self::Change(ChangeEntry { availability: Some(_), .. }) => write!(f, "a record of availability"),
             Self::Change(ChangeEntry { base, revisions, .. }) => write!(f, "{} revisions on {base}", revisions.len()),
             Self::Cluster { .. } => write!(f, "a change of the cluster"),
             Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),

@@ -22,12 +22,16 @@ const FRAUD_THRESHOLDS: u32 = 12;
 const LOGINS: u32 = 11;
 /// The first protocol version that supports single sign-on and a required second factor.
 const SIGN_ON: u32 = 17;
+/// The first protocol version that supports the recovery codes of logins.
+const PASSWORD_RESET: u32 = 19;
 /// The first protocol version that supports the mail queue.
 const MAIL: u32 = 15;
 /// The first protocol version that supports complete restores.
 const RECOVERY: u32 = 15;
 /// The first protocol version that supports the receipts of API requests.
 const RECEIPTS: u32 = 17;
+/// The first protocol version that records outages and time in service.
+const AVAILABILITY: u32 = 19;
 
 /// Returns an error while any member runs a release that could not decode or apply this change of the ledger.
 pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
@@ -113,6 +117,9 @@ pub(crate) fn all_keep_logins(cluster: &Cluster, change: &access::logins::Change
     {
         return all_support(cluster, SIGN_ON, "single sign-on is unavailable");
     }
+    if matches!(&change.login, Some((_, Operation::OfferRecovery { .. }))) {
+        return all_support(cluster, PASSWORD_RESET, "passwords cannot be reset by mail");
+    }
     all_support(cluster, LOGINS, "logins and the audit log cannot be changed")
 }
 
@@ -146,6 +153,11 @@ pub(crate) fn all_keep_mail(cluster: &Cluster) -> Result<(), Error> {
 /// Returns an error while any member runs a release without receipts, and so would miss a change to them.
 pub(crate) fn all_keep_receipts(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, RECEIPTS, "the responses to idempotency keys are not kept")
+}
+
+/// Returns an error while any member runs a release that would miss a record of availability.
+pub(crate) fn all_keep_availability(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, AVAILABILITY, "outages are not recorded")
 }
 
 fn all_support(cluster: &Cluster, protocol: u32, what: &str) -> Result<(), Error> {

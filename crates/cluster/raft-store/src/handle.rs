@@ -1,6 +1,7 @@
 //! The public handle to the tables.
 
 pub(crate) mod access_backup;
+mod availability;
 mod billing;
 mod cluster;
 mod entries;
@@ -303,6 +304,14 @@ impl Handle {
             return blocking(&self.shared.core.replica, job).await;
         }
         self.ask(Ask::Rollback { to, by, expect }).await?.applied()
+    }
+
+    /// The rows that a revision in the history added or changed. Blocks.
+    ///
+    /// # Errors
+    /// The history cannot be read.
+    pub fn written(&self, revision: Revision) -> Result<Vec<schema::Row>, Error> {
+        self.shared.core.replica.written(revision)
     }
 
     /// The diff of a revision, one line per row.

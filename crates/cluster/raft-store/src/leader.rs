@@ -5,8 +5,8 @@ use crate::ask::Ask;
 use crate::blocking::blocking;
 use crate::command::{ChangeEntry, Command, Made, RequestId};
 use crate::compatibility::{
-    all_can_apply, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_receipts, all_keep_tokens,
-    may_join_with, may_join_with_blocks, may_join_with_logins,
+    all_can_apply, all_keep_availability, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_receipts,
+    all_keep_tokens, may_join_with, may_join_with_blocks, may_join_with_logins,
 };
 use crate::limits::ENTRY;
 use crate::outcome::{Outcome, Reply};
@@ -132,6 +132,10 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
         Ask::Mail(change) => {
             all_keep_mail(&cluster())?;
             return beside_rows(ChangeEntry { mail: Some(change.clone()), ..ChangeEntry::default() }).await;
+        }
+        Ask::Availability(change) => {
+            all_keep_availability(&cluster())?;
+            return beside_rows(ChangeEntry { availability: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Receipts(change) => {
             all_keep_receipts(&cluster())?;

@@ -195,6 +195,7 @@ impl Draft<'_> {
             | Ask::Logins(_)
             | Ask::Mail(_)
             | Ask::Receipts(_)
+            | Ask::Availability(_)
             | Ask::Fraud(_) => Err(misplaced()),
             Ask::AddLearner { .. } | Ask::SetVoters(_) | Ask::RemoveLearner(_) | Ask::Money(_) => Err(misplaced()),
         }

@@ -5,6 +5,7 @@
 
 mod answers;
 mod apply;
+mod availability;
 mod billing;
 pub(crate) mod entries;
 mod fraud;
@@ -65,6 +66,7 @@ pub(crate) struct Replica {
     pub(crate) logins: RwLock<access::logins::Store>,
     pub(crate) mail: RwLock<mail_queue::Queue>,
     pub(crate) receipts: RwLock<access::receipts::Receipts>,
+    pub(crate) availability: RwLock<::availability::Log>,
     pub(crate) fraud: RwLock<::fraud::Store>,
     /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
@@ -125,6 +127,7 @@ impl Replica {
         let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
         let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
         let (logins, fraud, state) = (RwLock::new(logins::load(&engine)?), RwLock::new(fraud), Mutex::new(state));
+        let availability = RwLock::new(availability::load(&engine)?);
         let (mail, receipts) = (RwLock::new(mail::load(&engine)?), RwLock::new(receipts::load(&engine)?));
         let replica = Self {
             engine,
@@ -135,6 +138,7 @@ impl Replica {
             logins,
             mail,
             receipts,
+            availability,
             fraud,
             applied,
             past,
@@ -156,6 +160,7 @@ impl Replica {
         *self.tokens.write() = tokens::load(&self.engine)?;
         *self.logins.write() = logins::load(&self.engine)?;
         *self.mail.write() = mail::load(&self.engine)?;
+        *self.availability.write() = availability::load(&self.engine)?;
         *self.receipts.write() = receipts::load(&self.engine)?;
         *self.fraud.write() = fraud::load(&self.engine)?;
         if self.publisher.guard().revision != state.revision {
@@ -242,6 +247,11 @@ impl Replica {
         let before = self.tables_at(now.tables(), now.revision, previous)?;
         self.known(revision, now.revision)?;
         Ok((before, store::change(&self.engine, revision)?))
+    }
+
+    /// The rows that a revision in the history added or changed.
+    pub(crate) fn written(&self, revision: Revision) -> Result<Vec<schema::Row>, Error> {
+        Ok(store::change(&self.engine, revision)?.put)
     }
 
     /// The change that undoes a revision.

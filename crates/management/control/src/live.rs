@@ -15,6 +15,7 @@ mod history;
 mod imports;
 mod local;
 mod merge;
+mod outages;
 mod peers;
 mod queries;
 mod question;
@@ -64,6 +65,7 @@ pub struct Control {
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
     backup_jobs: OnceLock<Arc<crate::BackupJobs>>,
+    uptime: parking_lot::Mutex<availability::Uptime>,
 }
 
 impl Control {
@@ -85,7 +87,15 @@ impl Control {
         let local = Arc::new(Local::new(node, machine, events, history, policy));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
-        Ok(Self { peers, parts, local, admission: None, external_store: OnceLock::new(), backup_jobs: OnceLock::new() })
+        Ok(Self {
+            peers,
+            parts,
+            local,
+            admission: None,
+            external_store: OnceLock::new(),
+            backup_jobs: OnceLock::new(),
+            uptime: parking_lot::Mutex::default(),
+        })
     }
 
     /// Collects pages from all nodes, this node's first.
@@ -444,6 +454,11 @@ impl ControlPlane for Control {
 
     fn time(&self) -> Wall {
         self.parts.cluster.corrected_time(api::now())
+    }
+
+    fn pending_spans(&self) -> Vec<availability::Span> {
+        let current = self.uptime.lock().current();
+        self.parts.trunks.outages.pending.lock().spans().chain(current).collect()
     }
 
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {

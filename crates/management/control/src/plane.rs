@@ -209,6 +209,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         api::now()
     }
 
+    /// The outages and the time in service that this node has not yet replicated.
+    fn pending_spans(&self) -> Vec<availability::Span> {
+        Vec::new()
+    }
+
     /// The cluster's CDR history, or `None` if it is switched off. Its methods block.
     fn cdr_store(&self) -> Option<Arc<dyn cdr::Store>> {
         None

@@ -219,6 +219,8 @@ impl CallEffects {
             Effect::Event(event) => {
                 if let Event::Answered { direction: Direction::Ingress, .. } = event {
                     self.media.watch(slot);
+                } else if let Event::Transferred { side } = event {
+                    self.media.transfer(slot, side);
                 }
                 self.done(|| self.trunks.count(&event))
             }
@@ -237,6 +239,7 @@ impl CallEffects {
     pub(crate) fn account(&self, (slot, trace): (&CallSlot, &mut CallTrace), now: Now, record: &Record) {
         self.traces.recorded(trace, now, record);
         self.trunks.measure(record);
+        self.trunks.outages.observe(now.wall, record);
         if let Record::Open(row) = record {
             self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));
         }

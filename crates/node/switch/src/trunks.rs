@@ -6,6 +6,7 @@ mod fencings;
 mod leading;
 mod lines;
 mod measuring;
+mod outages;
 mod probe;
 pub(crate) mod reach;
 mod service_route;
@@ -32,6 +33,7 @@ use fencings::Fencings;
 use leading::Leading;
 use lines::Lines;
 pub(crate) use lines::noted;
+pub use outages::Outages;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use probe::Prober;
@@ -101,6 +103,8 @@ pub struct Trunks {
     last_report: measuring::LastReport,
     /// How the calls of each customer have ended their setup.
     pub customers: Customers,
+    /// The outages that this node has observed.
+    pub outages: Outages,
 }
 
 /// The status of a trunk, for listings.
@@ -158,6 +162,7 @@ impl Trunks {
             quality: Arc::default(),
             last_report: measuring::LastReport::default(),
             customers: Customers::default(),
+            outages: Outages::default(),
         }
     }
 
@@ -312,7 +317,10 @@ impl Trunks {
     /// Updates the metrics for a call event.
     pub fn count(&self, event: &Event) {
         let name = match event {
-            Event::Moved { .. } | Event::TooManyTransactions => return,
+            Event::Moved { .. } | Event::Transferred { .. } | Event::TooManyTransactions => return,
+            Event::AudioFault { fault } => {
+                return metrics::counter!("tandem_audio_faults_total", "fault" => *fault).increment(1);
+            }
             Event::Stir { direction: call::effect::Direction::Ingress, result } => {
                 return metrics::counter!("tandem_stir_verifications_total", "result" => *result).increment(1);
             }

@@ -135,6 +135,7 @@ impl Handle {
         let replica = Arc::clone(&self.shared.core.replica);
         let read = move || replica.entries(None, |_| true, Statement::ENTRIES);
         let entries = blocking(&self.shared.core.replica, read).await?;
+        let availability = self.availability().spans().collect();
         let (view, ledger) = (self.view(), self.ledger());
         let books = ledger.books();
         // A prepaid account that was never funded has no enforced balance. Restoring it with a correction would count
@@ -146,6 +147,14 @@ impl Handle {
             accounts.push((account.clone(), book.balance()));
             recent.extend(book.recent_charges().map(|(day, amount)| (account.clone(), day, amount)));
         }
-        Ok(Statement { accounts, payments, plans: ledger.plan_backups(entries), billing, recent, logs: ledger.logs() })
+        Ok(Statement {
+            accounts,
+            payments,
+            plans: ledger.plan_backups(entries),
+            billing,
+            recent,
+            logs: ledger.logs(),
+            availability,
+        })
     }
 }

@@ -138,6 +138,9 @@ impl Replica {
             Command::Change(ChangeEntry { mail: Some(change), .. }) => {
                 self.change_mail(state, &mut effects.batch, &change).map(Ok)
             }
+            Command::Change(ChangeEntry { availability: Some(change), .. }) => {
+                self.change_availability(&mut effects.batch, &change).map(Ok)
+            }
             Command::Change(ChangeEntry { receipts: Some(change), .. }) => {
                 self.change_receipts(state, &mut effects.batch, &change).map(Ok)
             }
@@ -150,6 +153,7 @@ impl Replica {
                 logins: None,
                 mail: None,
                 receipts: None,
+                availability: None,
             }) => {
                 let rows = |Made { id, info, change }: Made| (id, info, Rows::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())

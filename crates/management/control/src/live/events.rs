@@ -40,7 +40,7 @@ pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
 
 /// Whether this node reports the events that concern the whole cluster. The node that owns the first shard has that
 /// role.
-fn reports_for_cluster(parts: &Parts) -> bool {
+pub(super) fn reports_for_cluster(parts: &Parts) -> bool {
     parts.cluster.acts_for(0, supervise::now().mono)
 }
 

@@ -88,6 +88,10 @@ impl Books {
             let what = format!("the tables are restored, but the account balances are not: {error}");
             Problem::new(503, what).hint("restore the same backup again; nothing is posted twice")
         })?;
+        let outages = availability::Change { spans: head.ledger.availability.clone(), expire: None };
+        if let Err(error) = tables.change_availability(outages).await {
+            answer.warnings.push(format!("the list of outages is not restored: {error}"));
+        }
         answer.summary.push_str(&format!("; balances of {} accounts", head.ledger.accounts.len()));
         if tables.ledger().holds_invoices() {
             answer

@@ -1,7 +1,7 @@
 //! Starts and stops a node's supervision tree, for the executable and the simulation alike, and declares the control
 //! plane's services in it.
 
-use super::{Control, backup, copies, events, fraud, history, publish, settings, traces};
+use super::{Control, backup, copies, events, fraud, history, outages, publish, settings, traces};
 use crate::{
     Admission, EventStorage, HistoryOptions, Machine, NodeSettings, balances, fees, invoices, mail, schedules, vendors,
 };
@@ -98,6 +98,7 @@ impl Services {
             }),
         ];
         local.extend(fraud::services(control));
+        local.push(outages::service(control, &node.options().data_dir));
         local.extend(sinks(control, options.sinks, options.search_sink).map_err(io::Error::other)?);
         local.extend(settings::services(control));
         local.push(traces::service(Arc::clone(&control.local), options.traces));

@@ -31,7 +31,7 @@ impl LastReport {
 }
 
 /// Whether a Q.850 cause is due to the callee or the called number rather than the carrier.
-const fn is_of_callee(q850: u16) -> bool {
+pub(super) const fn is_of_callee(q850: u16) -> bool {
     matches!(q850, 1 | 16..=22 | 28)
 }
 

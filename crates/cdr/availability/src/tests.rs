@@ -1,0 +1,89 @@
+//! Known outages, in seconds of virtual time, and the figures that come back.
+
+use super::*;
+use Condition::{CallsFailed, GatewaysDown, InService, SwitchDown};
+use primitives::clock::Wall;
+
+fn at(second: u64) -> Wall {
+    Wall(second * 1_000)
+}
+
+fn alpha() -> Subject {
+    Subject::Trunk("alpha".into())
+}
+
+fn span(subject: Subject, condition: Condition, since: u64, until: u64) -> Span {
+    Span { subject, condition, since: at(since), until: Some(at(until)) }
+}
+
+fn served(since: u64, until: u64) -> Span {
+    span(Subject::Cluster, InService, since, until)
+}
+
+#[test]
+fn the_cluster_is_down_only_while_no_node_serves() {
+    let (mut drained, mut frozen, mut spans) = (Uptime::default(), Uptime::default(), Vec::new());
+    for second in 1_000..=2_000 {
+        spans.extend(drained.tick(at(second), !(1_101..1_500).contains(&second)));
+        if !(1_401..1_700).contains(&second) {
+            spans.extend(frozen.tick(at(second), true));
+        }
+    }
+    let timeline = Timeline::new(spans.into_iter().chain(drained.current()).chain(frozen.current()), at(2_000));
+    let outages: Vec<_> = timeline.outages(at(0)..at(9_000)).cloned().collect();
+    assert_eq!(outages, [span(Subject::Cluster, SwitchDown, 1_400, 1_500)]);
+    let percent = |since, until| timeline.service_time(&alpha(), at(since)..at(until)).percent();
+    assert_eq!([percent(0, 9_000), percent(1_450, 1_650), percent(0, 1_000)], [Some(90.0), Some(75.0), None]);
+}
+
+#[test]
+fn overlapping_outages_count_once_and_an_open_one_lasts_until_now() {
+    let mut log = Log::from_iter([served(0, 250), served(400, 1_000), span(alpha(), CallsFailed, 190, 210)]);
+    for (second, is_down, changes) in [(200, true, 1), (220, true, 0), (300, false, 1), (900, true, 1)] {
+        let spans = log.transitions(is_down.then(|| (alpha(), GatewaysDown)).into_iter().collect(), at(second));
+        assert_eq!(log.apply(&Change { spans, expire: None }).len(), changes);
+    }
+    // A late copy of the first report must not open the outage again.
+    log.insert(&Span { until: None, ..span(alpha(), GatewaysDown, 200, 0) });
+    let timeline = Timeline::new(log.spans(), at(1_000));
+    let time = timeline.service_time(&alpha(), at(0)..at(5_000));
+    assert_eq!(time, ServiceTime { measured_ms: 1_000_000, down_ms: 310_000, outages: 2 });
+    assert_eq!(timeline.outages(at(0)..at(200)).collect::<Vec<_>>(), [&span(alpha(), GatewaysDown, 190, 300)]);
+    assert_eq!(ServiceTime { down_ms: 1, ..time }.percent(), Some(99.999));
+}
+
+#[test]
+fn a_node_records_its_time_in_service_when_another_starts() {
+    let mut log = Log::from_iter([served(0, 100), served(9_000, 9_001)]);
+    assert!(!log.lacks(&served(0, 300), 600_000) && log.lacks(&served(0, 700), 600_000));
+    log.insert(&served(299, 299));
+    assert!(log.lacks(&served(0, 300), 600_000));
+    log.insert(&served(0, 300));
+    assert!(!log.lacks(&served(0, 301), 600_000));
+}
+
+#[test]
+fn only_a_run_of_failures_is_an_outage() {
+    let mut failures = Failures::default();
+    for call in 0..100 {
+        assert_eq!(failures.fail(alpha(), CallsFailed, Wall(call)), None);
+        if call % 9 == 0 {
+            failures.succeed(alpha(), CallsFailed);
+        }
+    }
+    let found = [100, 2_000, 2_030, 2_060].map(|second| failures.fail(alpha(), CallsFailed, at(second)));
+    let outage = Span { until: Some(Wall(2_060_001)), ..span(alpha(), CallsFailed, 2_000, 0) };
+    assert_eq!(found, [None, None, None, Some(outage)]);
+    assert!(failures.expire(at(2_100)) && !failures.expire(at(4_000)));
+}
+
+#[test]
+fn a_flapping_trunk_keeps_its_longest_outages_until_they_expire() {
+    let long = span(alpha(), GatewaysDown, 0, 50);
+    let mut log = Log::from_iter([long.clone(), served(0, 9_000)]);
+    let spans = (100..1_200).map(|it| span(alpha(), CallsFailed, 2 * it, 2 * it + 1)).collect();
+    log.apply(&Change { spans, expire: None });
+    assert_eq!((log.of(&alpha()).count(), log.get(&long)), (1_000, Some(long)));
+    assert_eq!(log.apply(&Change { spans: Vec::new(), expire: Some(at(5_000)) }).len(), 1_000);
+    assert_eq!(log.spans().collect::<Vec<_>>(), [served(0, 9_000)]);
+}

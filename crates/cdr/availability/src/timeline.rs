@@ -1,0 +1,106 @@
+//! Turns recorded spans into lists of outages and time in service.
+
+use crate::log::KEPT_MS;
+use crate::span::{Condition, Span, Subject};
+use primitives::clock::Wall;
+use std::collections::BTreeMap;
+use std::ops::{AddAssign, Range};
+
+/// The outages up to a moment.
+#[derive(Debug)]
+pub struct Timeline {
+    /// From the first recorded time in service until now. Nothing is known about other times.
+    measured: Range<Wall>,
+    /// Sorted by start, and without overlaps.
+    outages: BTreeMap<Subject, Vec<Span>>,
+}
+
+/// How long something was observed, and how much of that it was out of service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ServiceTime {
+    /// The observed time.
+    pub measured_ms: u64,
+    /// The time out of service.
+    pub down_ms: u64,
+    /// The number of outages. Overlapping ones count as one.
+    pub outages: u64,
+}
+
+impl ServiceTime {
+    /// The time in service, in percent; `None` if nothing was observed. It is rounded down to three decimals, so that
+    /// any outage shows.
+    #[must_use]
+    pub fn percent(&self) -> Option<f64> {
+        let up = u128::from(self.measured_ms.saturating_sub(self.down_ms));
+        (up * 100_000).checked_div(self.measured_ms.into()).map(|thousandths| thousandths as f64 / 1_000.0)
+    }
+}
+
+impl AddAssign for ServiceTime {
+    fn add_assign(&mut self, other: Self) {
+        self.measured_ms += other.measured_ms;
+        self.down_ms += other.down_ms;
+        self.outages += other.outages;
+    }
+}
+
+impl Timeline {
+    /// Evaluates spans in any order.
+    pub fn new(spans: impl IntoIterator<Item = Span>, now: Wall) -> Self {
+        let kept = Wall(now.0.saturating_sub(KEPT_MS))..now;
+        let mut outages = BTreeMap::<Subject, Vec<Span>>::new();
+        for span in spans.into_iter().filter(|span| overlaps(span, &kept)) {
+            outages.entry(span.subject.clone()).or_default().push(span);
+        }
+        outages.values_mut().for_each(join);
+        let served = outages.remove(&Subject::Cluster).unwrap_or_default();
+        let gaps = served.iter().zip(served.iter().skip(1)).filter_map(|(before, after)| {
+            let (since, until) = (before.until?, Some(after.since));
+            Some(Span { subject: Subject::Cluster, condition: Condition::SwitchDown, since, until })
+        });
+        outages.insert(Subject::Cluster, gaps.collect());
+        Self { measured: served.first().map_or(now, |first| first.since.max(kept.start))..now, outages }
+    }
+
+    /// The outages that reach into `range`, by subject and start. Those of the cluster are listed once.
+    pub fn outages(&self, range: Range<Wall>) -> impl Iterator<Item = &Span> {
+        self.outages.values().flatten().filter(move |span| overlaps(span, &range))
+    }
+
+    /// The time of `subject` within `range`. The cluster's outages count for every subject.
+    #[must_use]
+    pub fn service_time(&self, subject: &Subject, range: Range<Wall>) -> ServiceTime {
+        let range = range.start.max(self.measured.start)..range.end.min(self.measured.end);
+        if range.is_empty() {
+            return ServiceTime::default();
+        }
+        let both = self.outages.get(subject).into_iter().chain(self.outages.get(&Subject::Cluster)).flatten();
+        let mut spans: Vec<Span> = both.filter(|span| overlaps(span, &range)).cloned().collect();
+        join(&mut spans);
+        let within = |span: &Span| {
+            span.until.unwrap_or(range.end).min(range.end).0.saturating_sub(span.since.max(range.start).0)
+        };
+        ServiceTime {
+            measured_ms: range.end.0 - range.start.0,
+            down_ms: spans.iter().map(within).sum(),
+            outages: spans.len() as u64,
+        }
+    }
+}
+
+fn overlaps(span: &Span, range: &Range<Wall>) -> bool {
+    span.since < range.end && span.until.is_none_or(|until| until > range.start)
+}
+
+/// Sorts spans, and joins those that overlap or touch.
+fn join(spans: &mut Vec<Span>) {
+    spans.sort_by_key(|span| span.since);
+    spans.dedup_by(|next, kept| {
+        let is_joined = kept.until.is_none_or(|until| next.since <= until);
+        if is_joined {
+            kept.until = kept.until.zip(next.until).map(|(one, other)| one.max(other));
+            kept.condition = kept.condition.min(next.condition);
+        }
+        is_joined
+    });
+}

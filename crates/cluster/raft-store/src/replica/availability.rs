@@ -1,0 +1,32 @@
+//! The outages and the nodes' time in service, stored next to the rows.
+
+use super::Replica;
+use crate::Error;
+use crate::outcome::Outcome;
+use crate::store::{self, Batch, Engine, Family};
+use availability::{Change, Log, Span};
+
+/// The key prefix of spans, followed by subject, condition and start as JSON.
+const PREFIX: &[u8] = b"$u";
+
+pub(super) fn load(engine: &Engine) -> Result<Log, Error> {
+    Ok(store::read_all::<Span>(engine, PREFIX)?.into_iter().map(|(_, span)| span).collect())
+}
+
+impl Replica {
+    /// Applies a change of the spans and adds its writes to the batch.
+    ///
+    /// The state's mark stays as it is. Every cluster writes these entries unasked, and a node of an older release that
+    /// replays the log skips them, so it would otherwise always seem to have diverged.
+    pub(super) fn change_availability(&self, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
+        let mut log = self.availability.write();
+        for span in log.apply(change) {
+            let key = [PREFIX, &store::encode(&(&span.subject, span.condition, span.since))?[..]].concat();
+            match log.get(&span) {
+                Some(span) => batch.put(Family::Cluster, key, store::encode(&span)?),
+                None => batch.delete(Family::Cluster, key),
+            }
+        }
+        Ok(Outcome::Nothing)
+    }
+}

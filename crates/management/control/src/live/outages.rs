@@ -1,0 +1,97 @@
+//! Records availability. Every node reports its own time in service and the outages that its calls reveal, and one node
+//! reports the states of trunks.
+
+mod states;
+
+use super::Control;
+use crate::{ControlPlane as _, state_file};
+use availability::{Change, KEPT_MS, Span, Subject};
+use primitives::clock::Wall;
+use states::States;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use supervise::{Service, blocking, until_tick};
+use tokio::sync::Notify;
+
+const TICK: Duration = Duration::from_secs(1);
+/// The ticks between writes to the node's disk. An outage after a crash seems up to this much longer.
+const SAVE_TICKS: u64 = 5;
+/// The interval at which a node replicates its time in service. It matters only if the node's disk is lost.
+const REPLICATE_MS: u64 = 600_000;
+
+pub(super) fn service(control: &Arc<Control>, data_dir: &Path) -> Service {
+    Service::new("availability", (Arc::clone(control), data_dir.join("availability")), |state| async move {
+        let (control, file) = &*state;
+        // A slow disk or a lost quorum must not delay the ticks, which would look like an outage.
+        let (save, replicate) = (Notify::new(), Notify::new());
+        tokio::join!(
+            control.track_uptime(&save, &replicate),
+            control.save_spans(file, &save),
+            control.replicate_spans(&replicate)
+        );
+    })
+}
+
+impl Control {
+    fn corrected_now(&self) -> Wall {
+        self.parts.cluster.corrected_time(supervise::now().wall)
+    }
+
+    async fn track_uptime(&self, save: &Notify, replicate: &Notify) {
+        let (tables, outages) = (&self.parts.tables, &self.parts.trunks.outages);
+        for tick in 0..u64::MAX {
+            // Until the first upgrade is complete, older nodes serve calls without recording it.
+            let has_begun = tables.availability().spans().next().is_some();
+            let is_serving =
+                (has_begun || tables.records_availability()) && tables.revision() > 0 && self.ready().is_ok();
+            let now = self.corrected_now();
+            let ended = self.uptime.lock().tick(now, is_serving);
+            let current = self.uptime.lock().current();
+            let due = current.filter(|span| tables.availability().lacks(span, REPLICATE_MS));
+            for span in ended.iter().chain(&due) {
+                outages.pending.lock().insert(span);
+            }
+            if ended.is_some() || tick.is_multiple_of(SAVE_TICKS) {
+                outages.expire(supervise::now().wall);
+                save.notify_one();
+            }
+            replicate.notify_one();
+            tokio::time::sleep(until_tick(TICK)).await;
+        }
+    }
+
+    async fn save_spans(&self, file: &Path, due: &Notify) {
+        let path = file.to_owned();
+        let mut saved: Vec<Span> = blocking(move || state_file::load(&path)).await.unwrap_or_default();
+        for span in &saved {
+            self.parts.trunks.outages.pending.lock().insert(span);
+        }
+        loop {
+            due.notified().await;
+            let (path, spans) = (file.to_owned(), self.pending_spans());
+            if spans != saved {
+                match blocking(move || state_file::save(&path, &spans).map(|()| spans)).await {
+                    Ok(spans) => saved = spans,
+                    Err(error) => tracing::debug!(%error, "availability: failed to save the time in service; retrying"),
+                }
+            }
+        }
+    }
+
+    async fn replicate_spans(&self, due: &Notify) {
+        let (tables, pending, mut states) = (&self.parts.tables, &self.parts.trunks.outages.pending, States::default());
+        loop {
+            due.notified().await;
+            let mut spans = states.changes(self).await;
+            spans.extend(pending.lock().spans());
+            // Expiry reads the whole log, so it accompanies only these rare entries.
+            let has_uptime = spans.iter().any(|span| span.subject == Subject::Cluster);
+            let expire = has_uptime.then(|| Wall(self.local.policy.clock.for_deletion().0.saturating_sub(KEPT_MS)));
+            match tables.change_availability(Change { spans: spans.clone(), expire }).await {
+                Ok(()) => spans.iter().for_each(|span| pending.lock().remove(span)),
+                Err(error) => tracing::debug!(%error, "availability: failed to replicate outages; retrying"),
+            }
+        }
+    }
+}
