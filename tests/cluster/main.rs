@@ -3,6 +3,8 @@
 mod abuse;
 mod accounts;
 mod addresses;
+mod announcements;
+mod availability;
 mod backups;
 mod bans;
 mod bridges;

@@ -16,12 +16,13 @@ pub(crate) const TASKS: &[Task] = &[
     ("11 close the month", close_the_month),
     ("portal: read the account", portal::read),
     ("portal: change forwarding and access", portal::change),
+    ("portal: self-service", portal::self_service),
     ("portal: a new account", portal::new_account),
     ("portal: see nothing else", portal::see_nothing_else),
 ];
 
 /// Reads a resource of the REST API, which the demo serves to local clients.
-fn api(demo: &Demo<'_>, path: &str) -> Value {
+pub(crate) fn api(demo: &Demo<'_>, path: &str) -> Value {
     let (status, body) = demo.browser.fetch(&format!("/api/v1/{path}"));
     assert_eq!(status, 200, "{path}: {body}");
     serde_json::from_str(&body).expect("JSON")
@@ -235,6 +236,10 @@ fn post_a_payment(demo: &Demo<'_>) {
 
 fn read_profit(demo: &Demo<'_>) {
     let browser = &demo.browser;
+    for (report, text) in [("numbers", "Missed"), ("channels", "Channels needed"), ("outages", "Outages of the")] {
+        browser.open_until(&format!("/reports?account=acme&period=week&report={report}"), text);
+        browser.check(&format!("report-{report}"));
+    }
     browser.open_until("/profit?period=week", "umbrella");
     browser.check("profit");
     browser.click("globex");

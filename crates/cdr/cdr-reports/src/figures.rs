@@ -94,16 +94,6 @@ impl Figures {
     pub fn margin(&self) -> Option<f64> {
         quotient(i128::from(self.profit().0) * 100, self.sums.revenue.0, 1)
     }
-
-    /// The share of attempts on which the trunk did not fail, in percent. It is rounded down, so that a trunk with any
-    /// failure never shows 100.
-    #[must_use]
-    pub fn availability(&self) -> Option<f64> {
-        let Measures { attempts, trunk_failures, .. } = self.sums;
-        let thousandths =
-            (i128::from(attempts.saturating_sub(trunk_failures)) * 100_000).checked_div(attempts.into())?;
-        quotient(thousandths, 1_000, 3)
-    }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the result is rounded to a few digits")]

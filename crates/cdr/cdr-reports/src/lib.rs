@@ -1,7 +1,10 @@
-//! Reports on traffic, spend, profit and trunk availability, computed from the totals of a CDR store.
+//! Reports from a CDR store: traffic, spend and profit from its totals, and incoming calls and channels from its rows.
 
 mod bundles;
+mod calls;
+pub mod channels;
 mod figures;
+pub mod incoming;
 mod range;
 pub mod reconcile;
 mod report;

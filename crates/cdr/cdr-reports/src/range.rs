@@ -67,6 +67,17 @@ impl Range {
         wall(self.local(time)?.start_of_day().ok()?.timestamp())
     }
 
+    /// The starts of the periods that reach into the range.
+    pub(crate) fn starts(&self, period: Period) -> impl Iterator<Item = Wall> {
+        let next = move |start: &Wall| self.end_of(period, *start);
+        std::iter::successors(period.start(&self.zone, self.since), next).take_while(|start| *start < self.until)
+    }
+
+    /// The start of the period that contains `time`, if there are periods.
+    pub(crate) fn start_of(&self, period: Option<Period>, time: Wall) -> Option<Wall> {
+        period?.start(&self.zone, time)
+    }
+
     /// The exclusive end of the period that begins at `start`.
     pub(crate) fn end_of(&self, period: Period, start: Wall) -> Option<Wall> {
         let start = self.local(start)?;

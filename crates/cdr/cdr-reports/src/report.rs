@@ -20,7 +20,7 @@ pub enum Kind {
     Spend,
     /// Revenue and cost, per currency.
     Profit,
-    /// Failures per egress trunk.
+    /// The calls of each egress trunk or, if the report names accounts and no trunks, of each account.
     Availability,
 }
 
@@ -46,6 +46,8 @@ pub struct Request {
     pub customer_trunks: Option<BTreeSet<String>>,
     /// The credits to deduct from the revenue.
     pub bundle_credits: Vec<BundleCredit>,
+    /// The groups that have a row in every period up to now, even without calls.
+    pub always_listed: Vec<Key>,
 }
 
 /// One group of a report.
@@ -79,6 +81,7 @@ impl Request {
         let implied = match self.kind {
             Kind::Traffic => None,
             Kind::Spend | Kind::Profit => Some(Dimension::Currency),
+            Kind::Availability if self.side() == Side::Customer => Some(Dimension::Payer),
             Kind::Availability => Some(Dimension::EgressTrunk),
         };
         self.by.iter().copied().chain(implied.filter(|implied| !self.by.contains(implied))).collect()
@@ -87,8 +90,10 @@ impl Request {
     /// The vendor side if the report is grouped or filtered by vendor or egress trunk.
     #[must_use]
     pub fn side(&self) -> Side {
-        let mut named = self.dimensions().into_iter().chain(self.only.iter().map(|(dimension, _)| *dimension));
-        let is_vendor = named.any(|dimension| matches!(dimension, Dimension::Vendor | Dimension::EgressTrunk));
+        let names = |wanted| self.by.contains(&wanted) || self.only.iter().any(|(dimension, _)| *dimension == wanted);
+        let is_vendor = names(Dimension::Vendor)
+            || names(Dimension::EgressTrunk)
+            || self.kind == Kind::Availability && !names(Dimension::Payer);
         if is_vendor { Side::Vendor } else { Side::Customer }
     }
 
@@ -100,7 +105,7 @@ impl Request {
         let (side, mut rows) = (self.side(), Vec::new());
         for zone in self.account_zones.values().chain([&self.timezone]).collect::<BTreeSet<_>>() {
             let range = self.times.resolve(zone, now)?;
-            for ((start, key), sums) in self.groups(store, zone, &range)? {
+            for ((start, key), sums) in self.groups(store, zone, &range, now)? {
                 let figures = Figures { side, sums };
                 if self.is_listed(&key, &figures) {
                     let period = self.period.zip(start).and_then(|(period, start)| range.label(period, start));
@@ -125,7 +130,7 @@ impl Request {
     }
 
     /// The sums of the accounts in one time zone, without the names that a customer must not see.
-    fn groups(&self, store: &dyn Store, zone: &str, range: &Range) -> Result<Groups, Error> {
+    fn groups(&self, store: &dyn Store, zone: &str, range: &Range, now: Wall) -> Result<Groups, Error> {
         let dimensions = self.dimensions();
         let query = TotalsQuery {
             since: range.since,
@@ -157,6 +162,14 @@ impl Request {
             }
             *groups.entry((start, key)).or_default() += measures;
         }
+        if !self.always_listed.is_empty() {
+            let begun = |period| range.starts(period).take_while(|start| *start <= now).take(MAX_ROWS + 1);
+            let starts = self.period.map_or_else(|| vec![None], |period| begun(period).map(Some).collect());
+            let keys = self.always_listed.iter().filter(|key| is_in_zone(&key.payer));
+            for group in keys.flat_map(|key| starts.iter().map(move |start| (*start, key.clone()))).take(MAX_ROWS + 1) {
+                groups.entry(group).or_default();
+            }
+        }
         Ok(groups)
     }
 
@@ -166,7 +179,10 @@ impl Request {
             Kind::Traffic => figures.attempts() > 0 || sums.duration_ms > 0,
             Kind::Spend => sums.charges > 0,
             Kind::Profit => sums.charges > 0 || sums.cost.0 != 0,
-            Kind::Availability => sums.attempts > 0 && !key.egress_trunk.is_empty(),
+            Kind::Availability => {
+                let subject = if figures.side == Side::Vendor { &key.egress_trunk } else { &key.payer };
+                !subject.is_empty() && (sums.attempts > 0 || !self.always_listed.is_empty())
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 //! Reports on a small history, compared with figures calculated by hand and with the rows that their searches list.
 
+mod customer;
+
 use crate::{Kind, Report, Request, Times};
 use cdr::{Amount, Cdr, Column, Dimension, MemoryStore, Period, Search, Sink as _, Store as _};
 use primitives::clock::Wall;
@@ -56,7 +58,15 @@ fn customers_count_calls_and_vendors_count_attempts() {
     let trunks = run(&request(Kind::Availability, &[], None)).rows;
     let alpha = trunks[0].figures;
     assert_eq!((trunks.len(), alpha.attempts(), alpha.asr(), alpha.ner()), (2, 3, Some(33.3), Some(66.7)));
-    assert_eq!((alpha.availability(), trunks[1].figures.availability()), (Some(66.666), Some(100.0)));
+    assert_eq!((alpha.sums.trunk_failures, trunks[1].figures.sums.trunk_failures), (1, 0));
+}
+
+#[test]
+fn availability_lists_a_trunk_on_days_without_calls() {
+    let always_listed = vec![cdr::Key { egress_trunk: "dead".into(), ..cdr::Key::default() }];
+    let request = Request { always_listed, ..request(Kind::Availability, &[], Some(Period::Day)) };
+    let rows = request.run(&store(), Wall(1_800_000_000_000)).unwrap().rows;
+    assert_eq!(rows.iter().filter(|row| row.key.egress_trunk == "dead").count(), 31);
 }
 
 #[test]

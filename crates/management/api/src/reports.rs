@@ -1,4 +1,4 @@
-//! Reports on traffic, spend, profit and trunk availability.
+//! Reports on traffic, spend, profit, availability, incoming calls and channels.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 #[serde(deny_unknown_fields)]
 pub struct ReportQuery {
     /// What to group by, separated by commas: `account`, `ingress_trunk`, `vendor`, `trunk`, `destination`, and one of
-    /// `hour`, `day` and `month`.
+    /// `hour`, `day` and `month`. Incoming calls are grouped by `did`, `user` and a period, and channels
+    /// only by a period.
     pub by: Option<String>,
     /// Count calls that ended at or after this time: RFC 3339, a local time, date or month, or an age such as `7d`. By
     /// default the report covers one day.
@@ -18,7 +19,7 @@ pub struct ReportQuery {
     pub until: Option<String>,
     /// The IANA time zone of local times and periods; by default the account's, or else UTC.
     pub timezone: Option<String>,
-    /// Only calls that this account pays for.
+    /// Only calls that this account pays for. Reports on availability, incoming calls and channels are about it.
     pub account: Option<String>,
     /// Only calls from this trunk.
     pub ingress_trunk: Option<String>,
@@ -117,8 +118,34 @@ row! {
     margin: f64,
     /// Attempts on which the trunk timed out, or responded with 408 or 5xx.
     failures: u64,
-    /// The share of attempts without such a failure, in percent.
+    /// The time in service, in percent of the time that was measured.
     availability: f64,
+    /// The time out of service.
+    downtime_seconds: f64,
+    /// The number of outages.
+    outages: u64,
+    /// When the outage began.
+    started: String,
+    /// When it ended; absent while it lasts.
+    ended: String,
+    /// `switch_down`, `gateways_down`, `not_registered`, `disabled`, `no_carrier`, `calls_failed` or `incoming_failed`.
+    cause: String,
+    /// The DID that was called.
+    did: String,
+    /// The SIP user that answered or missed the calls.
+    user: String,
+    /// Incoming calls that no party answered.
+    missed: u64,
+    /// The most concurrent calls.
+    peak_calls: u64,
+    /// Calls that were refused for lack of channels.
+    refused: u64,
+    /// The start of the busy hour, with its UTC offset.
+    busy_hour: String,
+    /// The traffic offered in the busy hour.
+    erlangs: f64,
+    /// The channels that refuse at most 1 % of that traffic, by Erlang B.
+    channels_needed: u64,
     /// The parameters of the CDR search that lists the row's calls. Totals have none.
     search: BTreeMap<String, String>,
 }

@@ -100,10 +100,17 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
-    /// List DIDs and their destinations.
+    /// List, stock, reserve, assign and release DIDs.
     Numbers {
         #[command(flatten)]
-        page: client::lists::Page,
+        arguments: Box<client::numbers::Arguments>,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// List and handle orders that port numbers in or out.
+    Ports {
+        #[command(flatten)]
+        arguments: client::ports::Arguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -190,7 +197,7 @@ pub enum Command {
     Import(client::imports::Import),
     /// Search and export call detail records (CDRs).
     Cdr(Box<client::cdr::Arguments>),
-    /// Report traffic, spend, profit or trunk availability.
+    /// Report traffic, spend, profit, availability, missed calls or channels.
     Report(client::report::Arguments),
     /// Compare a customer's or a carrier's CDR file with ours.
     Reconcile(client::reconcile::Arguments),
@@ -297,7 +304,8 @@ impl Command {
             Self::Mail { arguments, reach } => client::mail::run(&reach.client()?, arguments),
             Self::Rerate { arguments, reach } => client::invoices::rerate(&reach.client()?, arguments),
             Self::Decks { action, reach } => client::decks::run(&reach.client()?, action),
-            Self::Numbers { page, reach } => client::lists::numbers(&reach.client()?, &page),
+            Self::Numbers { arguments, reach } => client::numbers::run(&reach.client()?, *arguments),
+            Self::Ports { arguments, reach } => client::ports::run(&reach.client()?, arguments),
             Self::Registrations { action, page, reach } => match action {
                 None => client::lists::registrations(&reach.client()?, &page),
                 Some(Registrations::Delete { name }) => client::lists::unregister(&reach.client()?, &name),

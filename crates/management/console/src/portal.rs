@@ -4,33 +4,55 @@
 //! principal or audience, and write through `Change`, exactly as the REST API does for a token of the account.
 
 mod calls;
+mod colleagues;
 mod equipment;
 mod numbers;
+mod settings;
 
 use crate::commercial::{TIMEOUT_BULK, account, amount, invoice_files, invoices, rates};
+use crate::operations::recording;
 use crate::ui::{self, Field};
-use crate::{Cx, Menu, Page, Reply, icon};
+use crate::{Cx, Menu, Page, Reply, icon, pbx, url};
 use api::Problem;
 use control::invoice_files::Format;
 use maud::{Markup, html};
 use schema::resource::Shown;
-use schema::{Kind, Row, RowKey};
+use schema::{Kind, Right, Row, RowKey};
 
 pub(crate) fn pages() -> Vec<Page> {
+    let call_flows = |path, kind: Kind, label, icon| {
+        Page::get(path, move |cx| pbx::list(cx, kind)).right(Right::CallFlows).menu(Menu::Service, label, icon)
+    };
     let pages = [
-        Page::get("/portal", overview).menu(Menu::Portal, "Overview", icon::HOME),
-        Page::get("/portal/live", calls::live).menu(Menu::Portal, "Live calls", icon::PULSE),
-        Page::get("/portal/calls", calls::history).menu(Menu::Portal, "Call history", icon::PHONE),
+        Page::get("/portal", overview).menu(Menu::Calls, "Overview", icon::HOME),
+        Page::get("/portal/live", calls::live).menu(Menu::Calls, "Live calls", icon::PULSE),
+        Page::get("/portal/calls", calls::history).menu(Menu::Calls, "Call history", icon::PHONE),
+        Page::get("/portal/reports", crate::reports::page).menu(Menu::Calls, "Reports", icon::CHART),
         Page::get("/portal/calls/{id}", calls::show),
         Page::get("/portal/calls/{id}/pcap", calls::pcap),
-        Page::get("/portal/numbers", numbers::list).menu(Menu::Portal, "Numbers", icon::HASH),
-        Page::get("/portal/numbers/{number}", numbers::form),
+        Page::get("/portal/calls/{id}/recording", recording::audio),
+        Page::get("/portal/recordings", calls::recorded).right(Right::Recordings).menu(
+            Menu::Calls,
+            "Recordings",
+            icon::DOWNLOAD,
+        ),
+        Page::get("/portal/numbers", numbers::list).menu(Menu::Service, "Numbers", icon::HASH),
+        Page::get("/portal/numbers/{number}", numbers::form).right(Right::Forwarding),
         Page::post("/portal/numbers/{number}", numbers::forward),
-        Page::get("/portal/equipment", equipment::list).menu(Menu::Portal, "Trunks and phones", icon::TRUNK),
+        Page::get("/portal/phones", |cx| pbx::list(cx, Kind::User)).menu(Menu::Service, "Phones", icon::PHONE),
+        call_flows("/portal/groups", Kind::Group, "Ring groups", icon::USERS),
+        call_flows("/portal/menus", Kind::Menu, "Voice menus", icon::ROUTE),
+        call_flows("/portal/announcements", Kind::Announcement, "Announcements", icon::LIST),
+        Page::get("/portal/equipment", equipment::list).menu(Menu::Service, "Trunks and devices", icon::TRUNK),
         Page::get("/portal/equipment/trunks/{name}", equipment::trunk_form),
         Page::post("/portal/equipment/trunks/{name}", equipment::change_trunk),
-        Page::get("/portal/equipment/users/{name}", equipment::user_form),
-        Page::post("/portal/equipment/users/{name}", equipment::change_user),
+        Page::get("/portal/equipment/users/{name}", equipment::moved_user),
+        Page::get("/portal/countries", settings::countries).right(Right::Countries).menu(
+            Menu::Service,
+            "Allowed countries",
+            icon::SHIELD,
+        ),
+        Page::post("/portal/countries", settings::change_countries),
         Page::get("/portal/rates", prices).menu(Menu::Portal, "Prices", icon::TAG),
         Page::get("/portal/rates/{deck}/export", rates::export).timeout(TIMEOUT_BULK),
         Page::get("/portal/rates/{deck}/notice", rates::notice).timeout(TIMEOUT_BULK),
@@ -40,6 +62,18 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/portal/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, Format::Pdf)),
         Page::get("/portal/invoices/{number}/xml", |cx| invoice_files::invoice(cx, Format::Xml)),
         Page::get("/portal/invoices/{number}/calls", invoices::calls),
+        Page::get("/portal/notifications", settings::notifications).right(Right::Notifications).menu(
+            Menu::Portal,
+            "Notifications",
+            icon::MAIL,
+        ),
+        Page::post("/portal/notifications", settings::change_notifications),
+        Page::get("/portal/colleagues", colleagues::list).right(Right::Colleagues).menu(
+            Menu::Portal,
+            "Colleagues",
+            icon::USERS,
+        ),
+        Page::post("/portal/colleagues", colleagues::change).right(Right::Colleagues),
     ];
     pages.into_iter().map(Page::for_customers).collect()
 }
@@ -52,13 +86,25 @@ fn own_row(cx: &Cx, kind: Kind, id: &str) -> Result<Shown, Problem> {
 
 async fn overview(cx: Cx) -> Reply {
     let (view, balance) = (cx.view(), account::find(&cx, cx.account()?)?);
+    let links = html! {
+        (ui::link_button("/portal/calls?show=missed", "Missed calls")) (ui::link_button("/portal/calls", "All calls"))
+    };
     let body = html! {
         (ui::live_every("balance", 10, ui::stats(account::stats(&cx, &balance))))
         (account::spend_chart(&cx, &balance).await)
-        (ui::card_with("Latest calls", ui::link_button("/portal/calls", "All calls"), calls::latest(&cx)?))
+        (ui::card_with("Latest calls", links, calls::latest(&cx).await?))
     };
     let company = view.account(&balance.name).and_then(|row| row.invoice.as_ref());
-    cx.page(company.map_or(&*balance.name, |company| &company.name), body)
+    cx.page_with(company.map_or(&*balance.name, |company| &company.name), top_up(&cx, &balance.name), body)
+}
+
+/// The link to the provider's page for payments, if it has one.
+fn top_up(cx: &Cx, account: &str) -> Markup {
+    let view = cx.view();
+    let Some(page) = view.tables().brands().values().find_map(|it| it.top_up_url.as_deref()) else { return html! {} };
+    let (page, fragment) = page.split_at(page.find('#').unwrap_or(page.len()));
+    let query = url("", &[("account", account)]).replace('?', if page.contains('?') { "&" } else { "?" });
+    ui::primary_link(format!("{page}{query}{fragment}"), "Top up")
 }
 
 async fn prices(cx: Cx) -> Reply {
@@ -92,7 +138,7 @@ async fn billing(cx: Cx) -> Reply {
             (account::ledger(&cx, &balance).await?)
         }))
     };
-    cx.page("Billing", body)
+    cx.page_with("Billing", top_up(&cx, &balance.name), body)
 }
 
 fn statement_table(statement: &invoicing::Statement) -> Markup {

@@ -1,11 +1,13 @@
 //! Serves reports from the CDR store. The `cdr-reports` crate does the calculations.
 
+mod customer;
+mod outages;
+
 use crate::ControlPlane;
 use crate::cdr_search::{problem, switched_off};
 use api::{Principal, Problem, ReportQuery, ReportRow, show_time};
 use cdr::{Dimension, Filter, Outcome, Period, Store};
-pub use cdr_reports::Kind;
-use cdr_reports::{BundleCredit, Figures, Request, Row, Side, Times};
+use cdr_reports::{BundleCredit, Figures, Kind as Sums, Range, Request, Row, Side, Times};
 use ledger::Item;
 use ledger::credit::{Calendar, Day};
 use primitives::clock::Wall;
@@ -26,7 +28,26 @@ static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, JOBS, JOBS / 2
 
 const PERIODS: [(&str, Period); 3] = [("hour", Period::Hour), ("day", Period::Day), ("month", Period::Month)];
 
-/// Computes a report. A token of an account gets only that account's traffic and spend.
+/// What a report is about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// Volume and quality.
+    Traffic,
+    /// What customers pay.
+    Spend,
+    /// Revenue and cost.
+    Profit,
+    /// The time in service of trunks or customers.
+    Availability,
+    /// The list of outages.
+    Outages,
+    /// One account's incoming and missed calls.
+    Incoming,
+    /// The channels that one account uses and needs.
+    Channels,
+}
+
+/// Computes a report. A token of an account gets only that account's figures, and no profit.
 ///
 /// # Errors
 /// The query is invalid or not permitted, or the CDR store is unavailable.
@@ -38,17 +59,31 @@ pub async fn report(
     query: ReportQuery,
 ) -> Result<api::Report, Problem> {
     let now = api::now();
+    let kind = match kind {
+        Kind::Traffic => Sums::Traffic,
+        Kind::Spend => Sums::Spend,
+        Kind::Profit => Sums::Profit,
+        Kind::Availability => Sums::Availability,
+        Kind::Outages => return outages::list(control, tables, principal, query, now),
+        Kind::Incoming => return customer::incoming(control, tables, principal, query, now).await,
+        Kind::Channels => return customer::channels(control, tables, principal, query, now).await,
+    };
     let mut request = request(tables.view().tables(), principal, kind, query, now)?;
-    if kind == Kind::Profit {
+    if kind == Sums::Profit {
         request.bundle_credits = bundle_credits(tables, &request, now).await?;
     }
+    let timeline = (kind == Sums::Availability).then(|| {
+        request.always_listed = outages::subjects(tables.view().tables(), &request);
+        outages::timeline(control, tables, now)
+    });
     with_store(control, SLOTS.acquire(principal.account.as_deref()), move |store| {
         let report = request.run(store, now).map_err(problem)?;
         let total = |(currency, sums): (String, Figures)| ReportRow {
             currency: Some(currency).filter(|currency| !currency.is_empty()),
             ..figures(kind, &sums)
         };
-        Ok(api::Report {
+        let times = timeline.map(|timeline| outages::service_times(&timeline, &report.rows));
+        let mut shown = api::Report {
             since: show_time(report.range.since),
             until: show_time(report.range.until),
             counts: if request.side() == Side::Vendor { "attempts" } else { "calls" }.to_owned(),
@@ -58,9 +93,39 @@ pub async fn report(
             complete_until: complete_until(store, report.range.since, report.range.until),
             timezone: request.timezone,
             account_timezones: !request.account_zones.is_empty(),
-        })
+        };
+        for (row, time) in shown.rows.iter_mut().chain(&mut shown.totals).zip(times.into_iter().flatten()) {
+            outages::show(row, time);
+        }
+        Ok(shown)
     })
     .await
+}
+
+/// The range of a report that is in one time zone, and the report without its columns and rows.
+fn frame(tables: &Tables, query: &ReportQuery, now: Wall) -> Result<(Range, api::Report), Problem> {
+    let account = query.account.as_deref().or(query.vendor.as_deref());
+    if let Some(name) = account.filter(|name| tables.accounts().get(*name).is_none()) {
+        return Err(Problem::new(404, format!("there is no account `{name}`")));
+    }
+    let timezone = query.timezone.clone().unwrap_or_else(|| timezone(tables, account));
+    let range = times(query.since.clone(), query.until.clone(), now).resolve(&timezone, now).map_err(problem)?;
+    let (since, until) = (show_time(range.since), show_time(range.until));
+    Ok((range, api::Report { since, until, timezone, counts: "calls".to_owned(), ..api::Report::default() }))
+}
+
+/// Rejects the groupings and filters that a report would ignore.
+fn check_parameters(query: &ReportQuery, supported: &[&str]) -> Result<(), Problem> {
+    let ReportQuery { by, ingress_trunk, vendor, trunk, destination, .. } = query;
+    let all = [
+        ("by", by),
+        ("ingress_trunk", ingress_trunk),
+        ("vendor", vendor),
+        ("trunk", trunk),
+        ("destination", destination),
+    ];
+    let other = all.into_iter().find(|(name, value)| value.is_some() && !supported.contains(name));
+    other.map_or(Ok(()), |(name, _)| Err(Problem::parameter(name, format!("this report does not take `{name}`"))))
 }
 
 /// The bundle credits of the days that a report may cover in any time zone.
@@ -148,16 +213,16 @@ const fn dimensions(is_customer: bool) -> &'static [(&'static str, Dimension)] {
 fn request(
     tables: &Tables,
     principal: &Principal,
-    kind: Kind,
+    kind: Sums,
     query: ReportQuery,
     now: Wall,
 ) -> Result<Request, Problem> {
-    if matches!(kind, Kind::Profit | Kind::Availability) {
+    if kind == Sums::Profit {
         principal.require_staff("this report")?;
     }
     let ReportQuery { by, since, until, timezone: zone, account, ingress_trunk, vendor, trunk, destination } = query;
     let account = principal.account_filter(account)?;
-    let (by, period) = grouping(by.as_deref().unwrap_or_default(), principal.account.is_some())?;
+    let (by, period) = grouping(by.as_deref().unwrap_or_default(), dimensions(principal.account.is_some()))?;
     let mut request = Request { kind, times: times(since, until, now), by, period, ..Request::default() };
     if zone.is_none() && account.is_none() && request.by.contains(&Dimension::Payer) {
         let zones = tables.accounts().values().filter_map(|it| Some((&it.name, it.timezone.as_deref()?)));
@@ -185,8 +250,8 @@ fn request(
     Ok(request)
 }
 
-fn grouping(text: &str, is_customer: bool) -> Result<(Vec<Dimension>, Option<Period>), Problem> {
-    let (known, mut by, mut period) = (dimensions(is_customer), Vec::new(), None);
+fn grouping<D: Copy + PartialEq>(text: &str, known: &[(&str, D)]) -> Result<(Vec<D>, Option<Period>), Problem> {
+    let (mut by, mut period) = (Vec::new(), None);
     for word in text.split(',').map(str::trim).filter(|word| !word.is_empty()) {
         if let Some((_, dimension)) = known.iter().find(|(name, _)| *name == word) {
             if !by.contains(dimension) {
@@ -210,10 +275,13 @@ fn columns(request: &Request) -> Vec<String> {
     let known = dimensions(request.customer_trunks.is_some());
     let name = |dimension| known.iter().find(|(_, known)| *known == dimension).map_or("currency", |(name, _)| *name);
     let figures: &[&str] = match request.kind {
-        Kind::Traffic => &["attempts", "answered", "asr", "ner", "acd_seconds", "pdd_ms", "mos", "minutes"],
-        Kind::Spend => &["charges", "billed_minutes", "spend"],
-        Kind::Profit => &["charges", "billed_minutes", "revenue", "cost", "profit", "margin"],
-        Kind::Availability => &["attempts", "failures", "availability", "ner", "pdd_ms"],
+        Sums::Traffic => &["attempts", "answered", "asr", "ner", "acd_seconds", "pdd_ms", "mos", "minutes"],
+        Sums::Spend => &["charges", "billed_minutes", "spend"],
+        Sums::Profit => &["charges", "billed_minutes", "revenue", "cost", "profit", "margin"],
+        Sums::Availability if request.side() == Side::Customer => {
+            &["attempts", "availability", "ner", "pdd_ms", "downtime_seconds", "outages"]
+        }
+        Sums::Availability => &["attempts", "failures", "availability", "ner", "pdd_ms", "downtime_seconds", "outages"],
     };
     period.chain(request.dimensions().into_iter().map(name)).chain(figures.iter().copied()).map(Into::into).collect()
 }
@@ -221,11 +289,7 @@ fn columns(request: &Request) -> Vec<String> {
 fn row(request: &Request, Row { period, key, figures: sums, search }: Row) -> ReportRow {
     let (grouped, is_customer) = (request.dimensions(), request.customer_trunks.is_some());
     let value = |dimension| grouped.contains(&dimension).then(|| key.get(dimension).to_owned());
-    let label = |wanted| period.clone().filter(|_| request.period == Some(wanted));
     ReportRow {
-        hour: label(Period::Hour),
-        day: label(Period::Day),
-        month: label(Period::Month),
         account: value(Dimension::Payer),
         ingress_trunk: value(Dimension::IngressTrunk).filter(|_| !is_customer),
         vendor: value(Dimension::Vendor),
@@ -233,16 +297,26 @@ fn row(request: &Request, Row { period, key, figures: sums, search }: Row) -> Re
         destination: value(Dimension::Destination),
         currency: value(Dimension::Currency),
         search: Some(parameters(search)),
-        ..figures(request.kind, &sums)
+        ..dated(figures(request.kind, &sums), request.period, period)
     }
 }
 
-fn figures(kind: Kind, figures: &Figures) -> ReportRow {
+/// Adds the `name` of a row's period.
+fn dated(row: ReportRow, period: Option<Period>, name: Option<String>) -> ReportRow {
+    match period {
+        Some(Period::Hour) => ReportRow { hour: name, ..row },
+        Some(Period::Day) => ReportRow { day: name, ..row },
+        Some(Period::Month) => ReportRow { month: name, ..row },
+        None => row,
+    }
+}
+
+fn figures(kind: Sums, figures: &Figures) -> ReportRow {
     let (sums, none) = (&figures.sums, ReportRow::default());
     let attempts = Some(figures.attempts());
     let (charges, billed_minutes) = (Some(sums.charges), figures.billed_minutes());
     match kind {
-        Kind::Traffic => ReportRow {
+        Sums::Traffic => ReportRow {
             attempts,
             answered: Some(figures.answered()),
             asr: figures.asr(),
@@ -253,8 +327,8 @@ fn figures(kind: Kind, figures: &Figures) -> ReportRow {
             minutes: figures.minutes(),
             ..none
         },
-        Kind::Spend => ReportRow { charges, billed_minutes, spend: Some(sums.revenue.to_string()), ..none },
-        Kind::Profit => ReportRow {
+        Sums::Spend => ReportRow { charges, billed_minutes, spend: Some(sums.revenue.to_string()), ..none },
+        Sums::Profit => ReportRow {
             charges,
             billed_minutes,
             revenue: Some(sums.revenue.to_string()),
@@ -263,10 +337,9 @@ fn figures(kind: Kind, figures: &Figures) -> ReportRow {
             margin: figures.margin(),
             ..none
         },
-        Kind::Availability => ReportRow {
+        Sums::Availability => ReportRow {
             attempts,
-            failures: Some(sums.trunk_failures),
-            availability: figures.availability(),
+            failures: (figures.side == Side::Vendor).then_some(sums.trunk_failures),
             ner: figures.ner(),
             pdd_ms: figures.pdd_ms(),
             ..none

@@ -1,4 +1,4 @@
-//! `tandem report`: traffic, spend, profit and trunk availability.
+//! `tandem report`: traffic, spend, profit, availability, incoming calls and channels.
 
 use super::{Client, ClientArgs, csv_table, query_string, text_table};
 use crate::output::{print_line, remark};
@@ -12,15 +12,18 @@ enum Kind {
     Spend,
     Profit,
     Availability,
+    Outages,
+    Incoming,
+    Channels,
 }
 
 /// `tandem report`
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The report: traffic, spend, profit or availability.
+    /// The report: traffic, spend, profit, availability, outages, incoming or channels.
     #[arg(value_name = "KIND", hide_possible_values = true)]
     kind: Kind,
-    /// Group by these, separated by commas: account, ingress_trunk, vendor, trunk, destination, hour, day or month.
+    /// Group by a list of: account, ingress_trunk, vendor, trunk, destination, did, user, hour, day or month.
     #[arg(long, value_name = "LIST")]
     by: Vec<String>,
     /// Count calls that ended at or after this time: 2026-01, 2026-01-31, 2026-01-31T12:00 or 7d. By default one day.
@@ -32,7 +35,7 @@ pub(crate) struct Arguments {
     /// The time zone of times and periods, such as Europe/Berlin. By default the account's, or else UTC.
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
-    /// Only calls that this account pays for.
+    /// The customer: the account that pays, or that the report is about.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
     /// Only calls from this trunk.
@@ -58,7 +61,7 @@ pub(crate) struct Arguments {
     pub reach: ClientArgs,
 }
 
-const COLUMNS: [text_table::Column; 26] = [
+const COLUMNS: [text_table::Column; 39] = [
     ("HOUR", "hour"),
     ("DAY", "day"),
     ("MONTH", "month"),
@@ -85,6 +88,19 @@ const COLUMNS: [text_table::Column; 26] = [
     ("MARGIN%", "margin"),
     ("FAILURES", "failures"),
     ("AVAILABILITY%", "availability"),
+    ("DOWN SECONDS", "downtime_seconds"),
+    ("OUTAGES", "outages"),
+    ("STARTED", "started"),
+    ("ENDED", "ended"),
+    ("CAUSE", "cause"),
+    ("DID", "did"),
+    ("USER", "user"),
+    ("MISSED", "missed"),
+    ("PEAK CALLS", "peak_calls"),
+    ("REFUSED", "refused"),
+    ("BUSY HOUR", "busy_hour"),
+    ("ERLANGS", "erlangs"),
+    ("CHANNELS NEEDED", "channels_needed"),
 ];
 
 /// Prints a report.
@@ -113,6 +129,9 @@ fn path(arguments: &Arguments) -> String {
         Kind::Spend => "spend",
         Kind::Profit => "profit",
         Kind::Availability => "availability",
+        Kind::Outages => "outages",
+        Kind::Incoming => "incoming",
+        Kind::Channels => "channels",
     };
     let by = Some(arguments.by.join(",")).filter(|by| !by.is_empty());
     let parameters = [
@@ -134,7 +153,8 @@ fn lines(report: &api::Report, with_commands: bool, width: usize) -> anyhow::Res
     let exception = if report.account_timezones { " or the account's" } else { "" };
     let range = format!("{since} to {until}, time zone {timezone}{exception}");
     if report.rows.is_empty() {
-        return Ok(vec![format!("no calls from {range}")]);
+        let what = if report.columns.iter().any(|name| name == "cause") { "outages" } else { "calls" };
+        return Ok(vec![format!("no {what} from {range}")]);
     }
     let column = |name: &String| match name.as_str() {
         "attempts" if report.counts == "calls" => Some(("CALLS", "attempts")),

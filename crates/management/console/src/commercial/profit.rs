@@ -3,8 +3,8 @@
 use super::amount;
 use crate::chart::{self, Bar, Chart, Colour};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply, url};
+use crate::ui::{self, Tone};
+use crate::{Cx, Halt, Reply, dates, url};
 use api::{Problem, Report, ReportQuery, ReportRow};
 use control::reports::Kind;
 use jiff::ToSpan as _;
@@ -13,25 +13,10 @@ use maud::{Markup, html};
 
 /// The parameter and label of each dimension.
 const DIMENSIONS: [(&str, &str); 3] = [("account", "Customer"), ("vendor", "Vendor"), ("destination", "Destination")];
-const PERIODS: [(&str, &str); 4] =
-    [("month", "This month"), ("today", "Today"), ("week", "Last 7 days"), ("previous", "Last month")];
 /// The rows of the ranking.
 const RANKED: usize = 8;
 /// The longest range that the chart shows by day.
 const DAYS: usize = 92;
-
-/// The first and last day of the report.
-fn range(cx: &Cx) -> Result<(Date, Date), Problem> {
-    let today = cx.local(api::now()).date();
-    let previous = today.first_of_month().saturating_sub(1.day());
-    Ok(match cx.value("period") {
-        Some("today") => (today, today),
-        Some("week") => (today.saturating_sub(6.days()), today),
-        Some("previous") => (previous.first_of_month(), previous),
-        Some("other") => (cx.parsed("from")?.unwrap_or(today.first_of_month()), cx.parsed("through")?.unwrap_or(today)),
-        _ => (today.first_of_month(), today),
-    })
-}
 
 fn key<'r>(row: &'r ReportRow, dimension: &str) -> &'r str {
     let value = match dimension {
@@ -46,23 +31,20 @@ fn float(amount: Option<&String>) -> f64 {
     amount.map_or(0.0, |amount| amount::float(amount))
 }
 
-async fn report(cx: &Cx, (first, last): (Date, Date), by: &str) -> Result<Report, Problem> {
+async fn report(cx: &Cx, range: (Date, Date), by: &str) -> Result<Report, Problem> {
     let filter = |name: &str| cx.value(name).map(str::to_owned);
     let query = ReportQuery {
         by: Some(by.to_owned()),
-        since: Some(first.to_string()),
-        until: Some(last.saturating_add(1.day()).to_string()),
-        timezone: Some(cx.zone().iana_name().unwrap_or("UTC").to_owned()),
         account: filter("account"),
         vendor: filter("vendor"),
         destination: filter("destination"),
-        ..ReportQuery::default()
+        ..dates::query(cx, range)
     };
     control::reports::report(cx.control(), cx.tables(), cx.principal(), Kind::Profit, query).await
 }
 
 pub(super) async fn page(cx: Cx) -> Reply {
-    let range = range(&cx)?;
+    let range = dates::range(&cx)?;
     // Grouping by a dimension that is filtered would give one row.
     let mut open: Vec<_> = DIMENSIONS.into_iter().filter(|(name, _)| cx.value(name).is_none()).collect();
     // The store has daily sums of a customer or vendor by destination, but reads CDRs for a customer by vendor.
@@ -88,9 +70,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let tabs = html! { @if can_narrow { (ui::tabs(&cx, "by", &open)) } };
     let body = html! {
         (controls(&cx, range, &currencies))
-        @if let Some(time) = groups.complete_until.as_deref().and_then(api::parse_time) {
-            (ui::notice(Tone::Warn, html! { "Calls that ended after " (ui::time(&cx, time)) " may be missing." }))
-        }
+        (dates::incomplete(&cx, &groups))
         @if let Some(total) = total {
             @let rows: Vec<_> = groups.rows.iter().filter(|row| row.currency == total.currency).collect();
             (stats(total))
@@ -109,11 +89,10 @@ pub(super) async fn page(cx: Cx) -> Reply {
     cx.page("Profit", body)
 }
 
-fn controls(cx: &Cx, (first, last): (Date, Date), currencies: &[(&str, &str)]) -> Markup {
-    let periods: Vec<_> = PERIODS.into_iter().chain([("other", "Other dates")]).collect();
+fn controls(cx: &Cx, range: (Date, Date), currencies: &[(&str, &str)]) -> Markup {
     html! {
         div.controls {
-            (ui::tabs(cx, "period", &periods))
+            (dates::tabs(cx))
             @if currencies.len() > 1 { (ui::tabs(cx, "currency", currencies)) }
             @for (name, label) in DIMENSIONS {
                 @if let Some(value) = cx.value(name) {
@@ -123,15 +102,7 @@ fn controls(cx: &Cx, (first, last): (Date, Date), currencies: &[(&str, &str)]) -
                 }
             }
         }
-        @if cx.value("period") == Some("other") {
-            (ui::filters(cx, "Show", html! {
-                @for name in ["period", "by", "account", "vendor", "destination", "currency"] {
-                    @if let Some(value) = cx.value(name) { (ui::hidden(name, value)) }
-                }
-                (Field::date(cx, "from", "First day").value(first.to_string()))
-                (Field::date(cx, "through", "Last day").value(last.to_string()))
-            }))
-        }
+        (dates::form(cx, range, &["by", "account", "vendor", "destination", "currency"]))
     }
 }
 

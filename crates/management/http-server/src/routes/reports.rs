@@ -49,7 +49,10 @@ pub(super) fn routes() -> Vec<Route> {
         route(Kind::Traffic, "traffic", "Attempts, ASR, NER, ACD, PDD, MOS and minutes").for_accounts(),
         route(Kind::Spend, "spend", "What customers pay for calls").for_accounts(),
         route(Kind::Profit, "profit", "Revenue, cost, profit and margin of calls"),
-        route(Kind::Availability, "availability", "The availability of each egress trunk"),
+        route(Kind::Availability, "availability", "The time in service of each trunk or customer").for_accounts(),
+        route(Kind::Outages, "outages", "The outages of trunks, customers and the cluster").for_accounts(),
+        route(Kind::Incoming, "incoming", "An account's incoming and missed calls").for_accounts(),
+        route(Kind::Channels, "channels", "The channels that an account uses and needs").for_accounts(),
         Route::new(Method::POST, "/api/v1/reconcile", "Compares a partner's CDR file with our CDRs", reconcile)
             .without_effect()
             .scope(Scope::Accounts)

@@ -75,6 +75,11 @@ fn a_customer_gets_only_its_own_traffic_and_spend() {
         assert_eq!(get(refused).0, 403, "{refused}");
     }
     assert_eq!(get("traffic?by=vendor").0, 400);
+    for kind in ["availability", "outages", "incoming", "channels"] {
+        let statuses = ["account=acme", "account=rival"].map(|filter| get(&format!("{kind}?{filter}")).0);
+        assert_eq!(statuses, [200, 403], "{kind}");
+        assert!(get(&format!("{kind}?trunk=carrier-trunk")).0 >= 400, "{kind}");
+    }
     for probe in ["vendor=carrier", "egress_trunk=carrier-trunk", "ingress_trunk=carrier-trunk", "charged_to=rival"] {
         assert_eq!(server.ask("GET", &format!("/api/v1/cdrs/search?{probe}"), None).0, 403, "{probe}");
     }
