@@ -3,6 +3,7 @@
 //! `direct` runs the same scenarios without the node, so that a failure elsewhere is the node's and not the scenario's.
 
 mod attempts;
+mod audio_quality;
 mod basic;
 mod browser;
 mod certificates;

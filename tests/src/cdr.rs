@@ -52,6 +52,18 @@ pub struct Cdr {
     pub recording: String,
     #[serde(default)]
     pub identity: String,
+    #[serde(default)]
+    pub mos: Option<f64>,
+    #[serde(default)]
+    pub silent_side: String,
+    #[serde(default)]
+    pub silent_ms: Option<u64>,
+    #[serde(default)]
+    pub audio_fault: String,
+    #[serde(default)]
+    pub audio_diagnosis: String,
+    #[serde(default)]
+    pub audio_legs: String,
 }
 
 impl Cdr {

@@ -10,6 +10,7 @@ const BOXED: &[&str] = &[
     "CdrExtension.terms",
     "CdrExtension.findings",
     "CdrExtension.stir",
+    "CdrExtension.audio",
     "Findings.transfer",
     "CheckpointExtension.received_stir",
     "CheckpointExtension.signed",

@@ -27,6 +27,7 @@ pub fn rtp(mut data: &[u8]) -> bool {
         }));
         session.handle_update(now, update);
     }
+    session.handle_answer(now);
     while let [how, length, rest @ ..] = data {
         let packet;
         (packet, data) = rest.split_at(rest.len().min((*length).into()));
@@ -35,9 +36,9 @@ pub fn rtp(mut data: &[u8]) -> bool {
         now = now + Duration::from_millis(u64::from(how >> 2).pow(2));
         let verdict = session.handle_packet(now, side, 0, component, host(side as u8 + 1, component), packet);
         is_forwarded |= matches!(verdict, Verdict::Forward { .. });
-        let _ = (session.poll_event(), session.handle_timeout(now));
+        let _ = (session.poll_event(), session.handle_timeout(now), session.poll_gaps(now, Duration::ZERO));
     }
-    let _ = session.stats();
+    let _ = session.stats(now);
     is_forwarded
 }
 

@@ -7,6 +7,7 @@
 //! CSV export is the log's first [reader](outbox::reader), and its cursor passes a row when the file containing it is
 //! closed, synced and renamed.
 
+mod audio_columns;
 mod booking;
 mod charge_terms;
 mod cluster;

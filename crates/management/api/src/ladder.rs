@@ -107,10 +107,22 @@ pub struct MediaSide {
     pub lost: u64,
     /// Interarrival jitter in milliseconds (RFC 3550 §6.4.1).
     pub jitter_ms: f64,
-    /// Listening quality by the E-model; 0 if it is not known.
+    /// Listening quality of the side's leg by the E-model, lowered for `silent_ms`; 0 if it is not known.
     #[schemars(range(min = 0, max = 5))]
     pub mos: f64,
     /// The last payload type received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload_type: Option<u8>,
+    /// For how long the side's audio was missing, in milliseconds. Hold and silence suppression do not count.
+    #[serde(default)]
+    pub silent_ms: u64,
+    /// The loss on the way to the side in percent, if its RTCP shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub downstream_loss_percent: Option<f64>,
+    /// The round-trip time to the side in milliseconds, if its RTCP shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round_trip_ms: Option<f64>,
+    /// The DSCP with which the side's RTP arrived, if the call used the media engine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dscp: Option<u8>,
 }

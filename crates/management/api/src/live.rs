@@ -174,6 +174,12 @@ pub struct Call {
     /// The audio statistics of each side.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub media: Vec<MediaSide>,
+    /// Where the audio of an ended call went wrong: `customer`, `carrier`, `tandem` or `unknown`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audio_fault: Option<String>,
+    /// What went wrong with the audio and where, in one sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audio_diagnosis: Option<String>,
     /// The nodes that owned it before.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
@@ -477,8 +483,17 @@ pub struct Number {
     /// Its account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
-    /// The destination of calls to the DID.
+    /// The destination of calls to the DID; empty if it is not in service.
     pub to: String,
+    /// Its label.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// Its place in the life cycle; absent if it is active.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
+    /// When its reservation or quarantine ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
     /// Where its calls go instead, while its account is diverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diverted_to: Option<String>,

@@ -28,12 +28,8 @@ pub const MEANINGS: &[(&str, &str, &str)] = &[
         "Authenticated calls from a trunk or from an account's SIP users, by result",
     ),
     ("tandem_calls_rejected_total", "counter", "Calls that the switch itself rejected, by reason"),
-    (
-        "tandem_media_one_way_total",
-        "counter",
-        "Answered calls in which this trunk sent no RTP while the other party did",
-    ),
-    ("tandem_media_silent_total", "counter", "Answered calls in which neither party sent RTP"),
+    ("tandem_media_one_way_total", "counter", "Answered calls in which this trunk's audio stopped or never started"),
+    ("tandem_media_silent_total", "counter", "Answered calls in which both parties' audio stopped or never started"),
     (
         "tandem_takeover_failures_total",
         "counter",

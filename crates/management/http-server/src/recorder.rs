@@ -88,6 +88,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_queue_full_total", "Entries dropped because an internal queue or table was full"),
     ("tandem_ladders_evicted_total", "SIP traces of ended calls that were evicted, by reason"),
     ("tandem_ladders_saved_total", "SIP traces selected for the disk, by whether they were written or lost"),
+    ("tandem_audio_faults_total", "CDR rows with bad audio, by the location of the fault"),
     ("tandem_hep_packets_total", "SIP messages and RTCP reports for the HEP collector, sent or failed"),
     (
         "tandem_stir_signatures_total",
@@ -348,6 +349,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
     ),
     ("tandem_credit_attempts_total", "money", &["kept", "asked"]),
     ("tandem_credit_refused_total", "reason", &["empty", "unreachable", "crowded"]),
+    ("tandem_audio_faults_total", "fault", &["customer", "carrier", "tandem", "unknown"]),
     ("tandem_hep_packets_total", "result", &["sent", "failed"]),
     ("tandem_siprec_sessions_total", "result", &["started", "unreachable", "timeout", "rejected", "media", "ended"]),
     ("tandem_stir_signatures_total", "result", &["A", "B", "C", "div", "no_number", "no_key"]),

@@ -45,6 +45,8 @@ pub(crate) enum Command {
     Update(SessionId, Box<Update>),
     Locate(SessionId, Box<Found>),
     Watch(SessionId),
+    /// Another party has answered on this side.
+    Transfer(SessionId, Side),
     Engine(SessionId, Box<EngineCommand>),
     Listen(SessionId, Box<(Purpose, Option<Listener>)>),
     /// A running session that moves to an engine worker.
@@ -58,7 +60,7 @@ impl Command {
         match self {
             Self::Open(_) | Self::Adopt(_) => None,
             Self::Change(id, _) | Self::Update(id, _) | Self::Locate(id, _) | Self::Engine(id, _) => Some(*id),
-            Self::Listen(id, _) | Self::Watch(id) | Self::Release(id) => Some(*id),
+            Self::Listen(id, _) | Self::Watch(id) | Self::Transfer(id, _) | Self::Release(id) => Some(*id),
         }
     }
 
@@ -71,7 +73,12 @@ impl Command {
                 matches!(&**command, EngineCommand::Configure(Some(plan)) if plan.is_paused || !plan.links.is_empty())
                     || matches!(**command, EngineCommand::PlayLive { .. })
             }
-            Self::Open(_) | Self::Change(..) | Self::Update(..) | Self::Locate(..) | Self::Watch(_) => false,
+            Self::Open(_)
+            | Self::Change(..)
+            | Self::Update(..)
+            | Self::Locate(..)
+            | Self::Watch(_)
+            | Self::Transfer(..) => false,
         }
     }
 }

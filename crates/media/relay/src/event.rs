@@ -12,7 +12,7 @@ use std::time::Duration;
 /// A media event for the call.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// The first valid media packet from a side arrived. Sent once per session, side and stream.
+    /// The first valid media packet from a side arrived. Sent once per party and stream.
     FirstPacket {
         /// The sending side.
         side: Side,
@@ -25,15 +25,10 @@ pub enum Event {
         /// Time since the last packet, or since the answer or the end of a hold if that was later.
         quiet: Duration,
     },
-    /// One-way or no audio: both sides should have sent media, but at least one sent none for
-    /// [`crate::Options::unheard`], or for all of a shorter call. Sent at most once after [`crate::Handle::watch`] has
-    /// started the detection.
-    Unheard {
-        /// The side that sent media, if either did.
-        heard: Option<Side>,
-    },
+    /// The gaps in the audio from sides A and B. Sent when one has ended, has lasted for [`crate::Options::unheard`], or
+    /// is open at the release.
+    Gaps([Gaps; 2]),
     /// A side sends packets but none can be decrypted, because it uses other keys than it signalled, or no encryption.
-    /// Sent instead of [`Event::Unheard`].
     Unreadable {
         /// The side whose packets cannot be decrypted.
         side: Side,
@@ -108,11 +103,26 @@ pub struct Rtcp<'a> {
 /// immediately, even if the consumer is not ready.
 pub type Tap = Box<dyn Fn(Rtcp<'_>) + Send + Sync>;
 
+/// The time in which a side should have sent audio and none arrived, since the answer, takeover or last transfer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Gaps {
+    /// The total of the gaps that have ended, in milliseconds.
+    pub ended_ms: u32,
+    /// The length of the current gap in milliseconds, or 0. The next packet may yet show it to be silence suppression.
+    pub open_ms: u32,
+}
+
 /// A session's final statistics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Stats {
     /// The statistics of the packets received from side A and from side B, for each stream.
     pub streams: SmallVec<[[SideStats; 2]; 1]>,
+    /// The gaps in the audio from sides A and B.
+    pub gaps: [Gaps; 2],
+    /// The time that `gaps` covers, in milliseconds.
+    pub monitored_ms: u32,
+    /// For how long the worker did not run while audio was flowing, in milliseconds.
+    pub stalled_ms: u32,
     /// The session was lost in a worker crash; the statistics are the last known, or missing.
     pub failed: bool,
 }
@@ -144,15 +154,22 @@ pub struct SideStats {
     pub lost: u64,
     /// The lost packets as a percentage of the expected packets.
     pub loss_percent: f32,
+    /// The percentage of packets that were lost or too late to be played, apart from those in gaps.
+    pub missed_percent: f32,
     /// Interarrival jitter (RFC 3550 A.8) in milliseconds, the mean over the session.
     pub jitter_ms: f32,
-    /// Estimated listening quality of what this side sent, 1.0–4.5 (ITU-T G.107, simplified); 0.0 without packets.
+    /// Estimated listening quality in the worse direction of this side's leg, apart from gaps: 1.0–4.5 (ITU-T G.107,
+    /// simplified), or 0.0 without packets.
     pub mos: f32,
     /// The round-trip time between the relay and this side as measured by RTCP, in milliseconds; `None` if the side
     /// sends no reports.
     pub round_trip_ms: Option<f32>,
-    /// The loss in percent that this side reported for our packets in its last RTCP report.
-    pub reported_loss_percent: Option<f32>,
+    /// The loss in percent between the relay and this side; `None` without two RTCP reports.
+    pub downstream_loss_percent: Option<f32>,
+    /// The jitter in this side's last RTCP report, in milliseconds.
+    pub downstream_jitter_ms: Option<f32>,
+    /// The DSCP with which this side's RTP arrives. It costs system calls, so only sessions with a media engine have it.
+    pub dscp: Option<u8>,
     /// Changes of the SSRC, which restart the sequence.
     pub ssrc_changes: u32,
     /// RTCP packets received.

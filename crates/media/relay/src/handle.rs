@@ -239,11 +239,18 @@ impl Handle {
         }
     }
 
-    /// Starts one-way audio detection when the call is answered. Skipped if the worker is overloaded.
+    /// Starts monitoring the audio when the call is answered. Skipped if the worker is overloaded.
     pub fn watch(&self, id: SessionId) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
             // A rejection only affects a statistic, and is counted.
             let _ = shard.queue.push(Command::Watch(id));
+        }
+    }
+
+    /// Starts measuring anew, because another party has answered on `side`. Skipped if the worker is overloaded.
+    pub fn transfer(&self, id: SessionId, side: Side) {
+        if let Some(shard) = self.shared.shards.get(id.shard()) {
+            let _ = shard.queue.push(Command::Transfer(id, side));
         }
     }
 

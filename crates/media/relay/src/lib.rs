@@ -35,7 +35,7 @@ mod worker;
 
 pub use counters::Gauges;
 pub use error::Error;
-pub use event::{Event, Events, Rtcp, SideStats, Stats, Tap};
+pub use event::{Event, Events, Gaps, Rtcp, SideStats, Stats, Tap};
 pub use handle::{Allocation, Handle, Ports};
 pub use listeners::{LinkSender, Listener, Purpose};
 pub use media::{
@@ -43,7 +43,7 @@ pub use media::{
     Stage, Update,
 };
 pub use null_relay::StillSession;
-pub use options::{Options, monotonic};
+pub use options::{AUDIO_DSCP, Options, VIDEO_DSCP, monotonic};
 pub use primitives::ip::Network;
 pub use reason::{Drops, Reason};
 pub use shard::{ShardMessage, spawn_shard};

@@ -1,13 +1,14 @@
 //! The pure core of a media session, which decides where each packet goes. No sockets, no clock, and no allocation on
 //! the packet path.
 
+mod continuity;
 mod dtmf;
 mod guard;
 mod handshake;
 mod keepalive;
 mod learn;
+mod monitor;
 mod mos;
-mod one_way_audio;
 mod quality;
 mod report;
 mod rtcp;
@@ -15,10 +16,10 @@ mod rtcp_dtls;
 mod rtp;
 mod stream;
 
-use crate::{Component, Event, Reason, Side, Stats, Update};
+use crate::{Component, Event, Reason, Side, Update};
 use dtls::Identity;
 use handshake::Outcome;
-use one_way_audio::{OneWayDetector, PacketCounts};
+use monitor::Monitor;
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
 use std::net::{IpAddr, SocketAddr};
@@ -113,8 +114,7 @@ pub struct Session {
     /// When [`Event::Silence`] was last reported.
     silence_reported: Instant,
     lost_reported: u64,
-    /// One-way audio detection since the answer; `None` once it has reached a result.
-    hearing: Option<OneWayDetector>,
+    monitor: Monitor,
     /// The hosts from which the two parties are expected to send media.
     hosts: Option<[IpAddr; 2]>,
     /// Whether the relay terminates encryption for any side.
@@ -127,14 +127,14 @@ impl Session {
     #[must_use]
     pub fn new(now: Instant, streams: usize, silence: Duration) -> Self {
         let streams = (0..streams.clamp(1, MAX_STREAMS)).map(|_| Stream::default()).collect();
-        let (hearing, hosts, own) = (None, None, Own::default());
+        let (monitor, hosts, own) = (Monitor::default(), None, Own::default());
         Self {
             streams,
             silence,
             quiet_since: now,
             silence_reported: now,
             lost_reported: 0,
-            hearing,
+            monitor,
             hosts,
             is_guarded: false,
             own,
@@ -182,16 +182,16 @@ impl Session {
     pub fn handle_update(&mut self, now: Instant, update: Update) {
         let expected = self.is_expecting();
         let (both, audio) = (self.expects_both(), self.audio());
+        if update.resumes && !self.own.is_answered {
+            self.watch_takeover(now);
+        }
         self.own.is_answered |= update.resumes;
         self.own.is_resumed |= update.resumes;
         if let Some(stream) = self.streams.get_mut(usize::from(update.stream)) {
             stream.update(now, &self.own, update);
             self.is_guarded = self.streams.iter().any(Stream::is_guarded);
         }
-        // Restart one-way audio detection, so that time on hold does not count.
-        if self.hearing.is_some() && !(both && self.expects_both() && audio == self.audio()) {
-            self.watch(now);
-        }
+        self.watch_update(now, both && self.expects_both() && audio == self.audio());
         // The media timeout counts from when media is first expected, not from allocation.
         if !expected {
             self.quiet_since = now;
@@ -325,6 +325,26 @@ impl Session {
         self.streams.get(usize::from(stream)).is_some_and(|stream| stream.is_muxed(side))
     }
 
+    /// Whether a stream carries video.
+    pub(crate) fn is_video(&self, stream: u8) -> bool {
+        self.streams.get(usize::from(stream)).is_some_and(Stream::is_video)
+    }
+
+    /// Records the DSCP of a side's RTP, unless it is known. `peek` returns the source and DSCP of the next packet.
+    pub(crate) fn sample_dscp(&mut self, side: Side, stream: u8, peek: impl FnOnce() -> Option<(SocketAddr, u8)>) {
+        if let Some(stream) = self.streams.get_mut(usize::from(stream)) {
+            stream.sample_dscp(side, peek);
+        }
+    }
+
+    /// Records an RTCP packet that the media engine sends to a side, whose next report then gives the round-trip time.
+    pub(crate) fn note_engine_report(&mut self, now: Instant, to: Side, stream: u8, packet: &[u8]) {
+        let sent = rtcp::parse(packet).and_then(|reports| reports.sent);
+        if let Some((stream, ntp_middle)) = self.streams.get_mut(usize::from(stream)).zip(sent) {
+            stream.note_engine_report(now, to, ntp_middle);
+        }
+    }
+
     /// The arrival time, code and timestamp of the last RFC 4733 packet from a side.
     pub(crate) fn last_event(&self, side: Side, stream: u8) -> Option<(Instant, u8, u32)> {
         self.streams.get(usize::from(stream))?.last_event(side)
@@ -415,38 +435,12 @@ impl Session {
         self.watch(now);
     }
 
-    /// Starts one-way audio detection on the first stream in use, which is the audio in a voice call.
-    pub fn watch(&mut self, now: Instant) {
-        self.hearing = self.streams.get(self.audio()).map(|stream| OneWayDetector::new(now, come(stream)));
-    }
-
-    /// Checks for one-way audio. Returns [`Event::Unheard`] or [`Event::Unreadable`], at most once, if a side that
-    /// should send has delivered no media in the time `timeout` since detection started.
-    pub fn poll_unheard(&mut self, now: Instant, timeout: Duration) -> Option<Event> {
-        let hearing = self.hearing?;
-        if now.since(hearing.since()) < timeout {
-            return None;
-        }
-        if !self.expects_both() {
-            self.watch(now);
-            return None;
-        }
-        self.hearing = None;
-        hearing.verdict(come(self.streams.get(self.audio())?))
-    }
-
     /// The number of packets lost since this method last ran.
     pub fn take_lost(&mut self) -> u64 {
         let lost: u64 = self.streams.iter().map(Stream::lost).sum();
         let new = lost.saturating_sub(self.lost_reported);
         self.lost_reported = self.lost_reported.max(lost);
         new
-    }
-
-    /// The statistics so far.
-    #[must_use]
-    pub fn stats(&self) -> Stats {
-        Stats { streams: self.streams.iter().map(Stream::stats).collect(), failed: false }
     }
 
     /// The stream with this index, but only if the relay terminates encryption for some side of the session. This one
@@ -469,10 +463,6 @@ impl Session {
     fn is_expecting(&self) -> bool {
         self.streams.iter().any(Stream::expects_both)
     }
-}
-
-fn come(stream: &Stream) -> PacketCounts {
-    PacketCounts { heard: stream.received(), foreign: stream.foreign() }
 }
 
 #[cfg(test)]

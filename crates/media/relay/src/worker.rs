@@ -32,8 +32,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-/// The shortest call that is checked for one-way audio when it ends. People who hear nothing hang up within seconds.
-const SHORTEST_JUDGED: Duration = Duration::from_secs(2);
+/// A worker that is this far behind has held up audio for longer than jitter buffers allow.
+const LATE: Duration = Duration::from_millis(200);
 
 /// A gap between two rounds that exceeds the longest tick. The process was then paused, for as long as other nodes wait
 /// before they take over its calls.
@@ -89,6 +89,9 @@ impl Worker {
             let now = clock();
             round = round.wrapping_add(1);
             self.drain_kernel();
+            if now.since(self.next_tick) > LATE || before.since(last_round) > LATE {
+                self.slots.iter_mut().for_each(|slot| slot.session.handle_stall(now, last_round));
+            }
             if now.since(std::mem::replace(&mut last_round, now)) > STALL && self.handle.shared.lease.has_ended() {
                 self.skip_backlog(now, &mut buffer);
             }
@@ -116,12 +119,13 @@ impl Worker {
 
     /// Releases every session with its statistics so far. `failed` means that the worker crashed.
     pub(crate) fn abandon(&mut self, failed: bool) {
+        let now = (self.handle.shared.options.clock)();
         // A panicking event sink must not prevent the other sessions from being released.
         let end = |endpoints, events, stats| {
             let _ = catch_unwind(AssertUnwindSafe(|| release(&self.handle, self.index, endpoints, &events, stats)));
         };
         for slot in self.slots.drain() {
-            let stats = Stats { failed, ..slot.session.stats() };
+            let stats = Stats { failed, ..slot.session.stats(now) };
             end(slot.endpoints, slot.events, stats);
         }
         for command in self.commands.drain(..) {
@@ -130,9 +134,9 @@ impl Worker {
                 Command::Change(_, change) => {
                     self.handle.shared.give_back(change.endpoints.into_iter().flatten().flatten());
                 }
-                Command::Adopt(slot) => end(slot.endpoints, slot.events, Stats { failed, ..slot.session.stats() }),
+                Command::Adopt(slot) => end(slot.endpoints, slot.events, Stats { failed, ..slot.session.stats(now) }),
                 Command::Update(..) | Command::Locate(..) | Command::Engine(..) | Command::Listen(..) => {}
-                Command::Watch(_) | Command::Release(_) => {}
+                Command::Watch(_) | Command::Transfer(..) | Command::Release(_) => {}
             }
         }
         self.report_load(0);
@@ -181,6 +185,7 @@ impl Worker {
                 Command::Update(id, update) => self.update(now, id, *update),
                 Command::Locate(id, found) => self.locate(now, id, &found),
                 Command::Watch(id) => self.listen(now, id),
+                Command::Transfer(id, side) => self.transfer(now, id, side),
                 Command::Engine(id, command) => self.command_engine(now, id, *command),
                 Command::Listen(id, listener) => self.set_listener(now, id, *listener),
                 Command::Adopt(slot) => self.adopt(now, slot),
@@ -281,6 +286,13 @@ impl Worker {
         }
         Side::BOTH.into_iter().for_each(|side| self.fit_rtcp_socket(id, stream, side));
         if let Some(slot) = self.slots.by_id(id) {
+            let options = &self.handle.shared.options;
+            let dscp = if slot.session.is_video(stream) { options.video_dscp } else { options.dscp };
+            for (_, socket) in slot.endpoints.get(usize::from(stream)).into_iter().flatten().flat_map(Endpoint::sockets)
+            {
+                // The stream works with its former marking too.
+                let _ = socket.mark(dscp);
+            }
             slot.answer(now);
             self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
         }
@@ -327,14 +339,21 @@ impl Worker {
         }
     }
 
+    fn transfer(&mut self, now: Instant, id: SessionId, side: Side) {
+        if let Some(slot) = self.slots.by_id(id) {
+            self.tally.lost += slot.session.take_lost();
+            slot.session.handle_transfer(now, side);
+        }
+    }
+
     fn close(&mut self, now: Instant, id: SessionId) {
         if let Some(mut slot) = self.slots.remove(id) {
             slot.flush_frames();
             self.tally.lost += slot.session.take_lost();
-            if let Some(event) = slot.session.poll_unheard(now, SHORTEST_JUDGED) {
+            if let Some(event) = slot.session.poll_gaps(now, Duration::ZERO) {
                 (slot.events)(event);
             }
-            let stats = slot.session.stats();
+            let stats = slot.session.stats(now);
             release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
         }
         // An idle worker has no ticks that would correct its load.
@@ -349,8 +368,10 @@ impl Worker {
         self.deadlines.clear();
         for slot in self.slots.iter_mut() {
             self.tally.lost += slot.session.take_lost();
-            let unheard = slot.session.poll_unheard(now, self.handle.shared.options.unheard);
-            for event in slot.session.handle_timeout(now).into_iter().chain(unheard) {
+            let (session, unheard) = (&mut slot.session, self.handle.shared.options.unheard);
+            let due =
+                [session.poll_gaps(now, unheard), session.poll_unreadable(now, unheard), session.handle_timeout(now)];
+            for event in due.into_iter().flatten() {
                 (slot.events)(event);
             }
             while let Some(event) = slot.session.poll_progress(now) {

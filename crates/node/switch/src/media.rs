@@ -8,7 +8,7 @@ use crate::random;
 use crate::transport::resolver::Resolver;
 use ::call::Input;
 use ::call::effect::{self, EngineRequest, MediaSide, MediaUpdate, Wanted};
-use ::call::input::{MediaStats, SideStats};
+use ::call::input::{Gaps, MediaStats, SideStats};
 use dtls::Failure;
 use parking_lot::Mutex;
 use prompts::Sound;
@@ -153,10 +153,17 @@ impl Media {
         }
     }
 
-    /// Starts one-way audio detection when the call is answered.
+    /// Starts monitoring the audio when the call is answered.
     pub(crate) fn watch(&self, slot: &CallSlot) {
         if let Some(session) = slot.media() {
             self.relay.watch(session);
+        }
+    }
+
+    /// Starts measuring anew, because another party has answered on that side.
+    pub(crate) fn transfer(&self, slot: &CallSlot, replaced: MediaSide) {
+        if let Some(session) = slot.media() {
+            self.relay.transfer(session, side(replaced));
         }
     }
 
@@ -176,7 +183,7 @@ fn events(call: CallRef) -> Events {
             Event::FirstPacket { side, stream: 0 } => Input::MediaHeard(media_side(side)),
             Event::FirstPacket { .. } => return,
             Event::Silence { quiet } => Input::MediaSilent { quiet },
-            Event::Unheard { heard } => Input::MediaUnheard { heard: heard.map(media_side) },
+            Event::Gaps(gaps) => Input::MediaGaps(gaps.map(|it| Gaps { ended_ms: it.ended_ms, open_ms: it.open_ms })),
             Event::Unreadable { side } => Input::MediaUnreadable(media_side(side)),
             Event::Progress { side, stream, progress } => {
                 Input::MediaProgress { side: media_side(side), stream: stream.into(), progress }
@@ -276,17 +283,25 @@ fn update(update: &MediaUpdate) -> Update {
 }
 
 fn figures(stats: &Stats) -> MediaStats {
-    let side = |side: Side| stats.side(side).map(side_figures).unwrap_or_default();
-    MediaStats { a: side(Side::A), b: side(Side::B) }
+    let side = |side: Side| stats.side(side).map(|it| side_figures(it, stats.gaps[side.index()])).unwrap_or_default();
+    MediaStats { a: side(Side::A), b: side(Side::B), monitored_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms }
 }
 
-fn side_figures(side: &relay::SideStats) -> SideStats {
+fn side_figures(side: &relay::SideStats, gaps: relay::Gaps) -> SideStats {
     SideStats {
         packets: side.packets,
         bytes: side.bytes,
         lost: side.lost,
         jitter_ms: side.jitter_ms,
         mos: side.mos,
+        missed_percent: side.missed_percent,
+        unsent: side.dropped.of(relay::Reason::Send),
+        silent_ms: gaps.ended_ms.saturating_add(gaps.open_ms),
+        downstream_loss_percent: side.downstream_loss_percent,
+        downstream_jitter_ms: side.downstream_jitter_ms,
+        round_trip_ms: side.round_trip_ms,
+        digits: side.digits,
+        dscp: side.dscp,
         payload_type: side.payload,
     }
 }

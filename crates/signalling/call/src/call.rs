@@ -5,13 +5,14 @@ use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
 use crate::dialog::{digits, linked_pause};
-use crate::effect::{Effect, Event as Count, MediaSide, Point};
+use crate::effect::{Effect, MediaSide, Point};
 use crate::error::Error;
 use crate::id::CallId;
-use crate::input::Input;
+use crate::input::{Gaps, Input};
 use crate::media::NOT_RECORDED;
 use crate::record::{ENDED_ELSEWHERE, EndedBy, FRAUD, NO_CREDIT, Record, UNREADABLE};
-use crate::records::answered::{Connected, answered_legs};
+use crate::records::answered::Connected;
+use crate::records::audio::Parties;
 use crate::records::charging::Ending;
 use crate::records::linked_calls;
 use crate::state::{Clearing, State, Transferring};
@@ -25,7 +26,6 @@ use crate::transfer::refer;
 use crate::{bridge, receive, siprec, steps};
 use ledger::credit::{Money, book_of};
 use primitives::clock::{Instant, Now};
-use smallvec::SmallVec;
 use std::time::Duration;
 
 /// The state machine of one call.
@@ -92,8 +92,8 @@ impl Call {
                 core.resources.anchored(ports.is_some());
                 event = core.room_made(&env, ports);
             }
-            Input::MediaUnheard { heard } => self.count_unheard(heard),
-            Input::MediaUnreadable(side) => event = self.on_undecryptable(side),
+            Input::MediaGaps(gaps) => self.on_gaps(&env, gaps),
+            Input::MediaUnreadable(_) => event = self.on_undecryptable(),
             Input::MediaSilent { quiet } => event = Some(Event::MediaSilent { since: ago(env.now, quiet) }),
             Input::MediaFreed(stats) => {
                 core.resources.freed();
@@ -154,8 +154,7 @@ impl Call {
         (!self.core.has_emergency_service()).then_some(Event::Hangup { reason })
     }
 
-    fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
-        self.count_unheard(Some(side.other()));
+    fn on_undecryptable(&self) -> Option<Event> {
         // For an emergency call one-way audio is better than none.
         (!self.core.is_emergency()).then_some(Event::Hangup { reason: UNREADABLE })
     }
@@ -247,19 +246,28 @@ impl Call {
         is_reoffered.then_some(Event::Timer)
     }
 
-    /// Emits a no-audio metrics event for each answered leg except `heard`, the side from which media was received.
-    fn count_unheard(&mut self, heard: Option<MediaSide>) {
-        let legs: SmallVec<[_; 2]> = if let State::Clearing(clearing) = &self.state {
+    fn on_gaps(&mut self, env: &Env<'_>, gaps: [Gaps; 2]) {
+        if let Some(call) = self.state.answered() {
+            Parties::of(&self.core, env, call).on_gaps(&mut self.core, env.now.mono, gaps, true);
+        } else if let State::Clearing(clearing) = &self.state
+            && let Some(parties) = clearing.parties()
+        {
             // A short call is judged when the relay releases it.
-            clearing.legs().into_iter().flatten().collect()
-        } else {
-            let call = self.state.connected().filter(|_| !self.core.media.has_local_party());
-            call.into_iter().flat_map(|call| answered_legs(&self.core, call)).collect()
-        };
-        for (side, trunk, direction) in legs.into_iter().filter(|(side, ..)| Some(*side) != heard) {
-            self.core.unheard = heard.map(|_| side);
-            self.core.out.push_back(Effect::Event(Count::Unheard { trunk, direction, both: heard.is_none() }));
+            parties.on_gaps(&mut self.core, env.now.mono, gaps, false);
         }
+    }
+
+    /// Notes that this node's relay will carry the audio of a restored call. If the former node has stopped doing so,
+    /// the audio counts as interrupted from when it `failed` until the last [`Self::note_moved`].
+    pub fn adopt_audio(&mut self, now: Now, failed: Option<Instant>) {
+        if self.state.answered().is_some() {
+            self.core.audio.get_or_insert_default().take_over(now.mono, failed);
+        }
+    }
+
+    /// Notes the time of a [`crate::effect::Event::Moved`].
+    pub fn note_moved(&mut self, now: Now) {
+        self.core.audio.iter_mut().for_each(|log| log.extend_interruption(now.mono));
     }
 
     /// Rolls back the operations that were in progress at the checkpoint, for a call that is restored on the same node.

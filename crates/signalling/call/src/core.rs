@@ -1,6 +1,7 @@
 //! State shared by all call states: ID, transactions, pairs of legs (paths), media and the effect queue.
 
 pub(crate) mod attempt;
+pub(crate) mod audio_log;
 pub(crate) mod caller;
 pub(crate) mod credentials;
 pub(crate) mod emergency;
@@ -132,8 +133,7 @@ pub(crate) struct Core {
     pub(crate) held: Option<Box<Event>>,
     /// The call has ended and freed its state, and only remains to answer retransmissions.
     pub(crate) rests: bool,
-    /// The side that sent no audio after the answer while the other side did.
-    pub(crate) unheard: Option<MediaSide>,
+    pub(crate) audio: Option<Box<audio_log::AudioLog>>,
     /// The call was ended because credit ran out.
     pub(crate) has_run_dry: bool,
     /// A party ended the call by BYE or CANCEL, or reported that it no longer knows the call.
@@ -312,6 +312,7 @@ impl Core {
     /// Frees all state of an ended call except its transactions, which answer retransmissions. At 1,000 CPS there are
     /// 10,000 such calls, and new calls reuse the freed memory while it is still cached.
     pub(crate) fn rest(&mut self) {
+        self.audio = None;
         if !std::mem::replace(&mut self.rests, true) {
             self.caller = None;
             self.rules = self.rules.take().and_then(|state| state.of_ended_call());

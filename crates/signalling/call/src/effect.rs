@@ -525,7 +525,7 @@ pub enum Event {
         /// Listening quality, 1.0–4.5 (ITU-T G.107).
         mos: f32,
     },
-    /// No media was received from a leg since the answer, although neither party was on hold.
+    /// A leg's audio is missing, although neither party was on hold.
     Unheard {
         /// The trunk's name.
         trunk: Arc<str>,
@@ -533,6 +533,16 @@ pub enum Event {
         direction: Direction,
         /// No media was received from the other leg either.
         both: bool,
+    },
+    /// The audio of a CDR row had a fault.
+    AudioFault {
+        /// Its location, as in the CDR column `audio_fault`.
+        fault: &'static str,
+    },
+    /// Another party has answered, so the relay must start measuring anew.
+    Transferred {
+        /// The new party's side.
+        side: MediaSide,
     },
     /// An answered leg moved to or from this node.
     Carried {

@@ -1,5 +1,9 @@
 //! All inputs to a call. The time and the context are passed separately.
 
+mod media_stats;
+
+pub use media_stats::{Gaps, MediaStats, SideStats};
+
 use crate::effect::MediaSide;
 use crate::record::UNREADABLE;
 use ledger::credit::Money;
@@ -59,12 +63,9 @@ pub enum Input {
     Anchored(Option<SmallVec<[[SocketAddr; 2]; 1]>>),
     /// The first media packet from a side was received.
     MediaHeard(MediaSide),
-    /// One-way or no audio: both sides should have sent media since the answer, but at most one did.
-    MediaUnheard {
-        /// The side that sent media, if any.
-        heard: Option<MediaSide>,
-    },
-    /// This side sends media that cannot be decrypted. Reported instead of [`Input::MediaUnheard`].
+    /// A gap in the audio from side A or B has ended, or has become long.
+    MediaGaps([Gaps; 2]),
+    /// This side sends media that cannot be decrypted.
     MediaUnreadable(MediaSide),
     /// RTP timeout: no side that should send has done so within the relay's limit.
     MediaSilent {
@@ -281,32 +282,6 @@ impl Hop {
     pub(crate) fn is_web(&self) -> bool {
         self.carrier().is_web()
     }
-}
-
-/// Media statistics for the first audio stream of one side.
-#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct SideStats {
-    /// Packets received from this side.
-    pub packets: u64,
-    /// The payload bytes received from this side.
-    pub bytes: u64,
-    /// Packets lost on the way to us.
-    pub lost: u64,
-    /// Interarrival jitter in milliseconds (RFC 3550 §6.4.1).
-    pub jitter_ms: f32,
-    /// Estimated listening quality, 1.0–4.5 (ITU-T G.107), 0 if unknown.
-    pub mos: f32,
-    /// The payload type last seen.
-    pub payload_type: Option<u8>,
-}
-
-/// Media statistics of a call.
-#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct MediaStats {
-    /// Statistics of the media received from leg A.
-    pub a: SideStats,
-    /// Statistics of the media received from leg B.
-    pub b: SideStats,
 }
 
 impl Input {

@@ -60,6 +60,22 @@ pub enum Note {
         /// The result.
         text: Box<str>,
     },
+    /// A party's audio is missing, or has returned.
+    AudioGap {
+        /// Whether the party is on leg A.
+        is_caller: bool,
+        /// The gap's length so far in milliseconds; 0 if it turned out to be silence suppression.
+        gap_ms: u32,
+        /// Whether the gap is over.
+        has_ended: bool,
+    },
+    /// The audio of a CDR row had a fault.
+    AudioFault {
+        /// As in the CDR column `audio_fault`.
+        fault: Box<str>,
+        /// As in the CDR column `audio_diagnosis`.
+        diagnosis: Box<str>,
+    },
     /// A trunk's rule acted.
     Rule {
         /// The attempt number for an egress rule; 0 for an ingress rule.

@@ -5,7 +5,7 @@ mod extension;
 mod findings;
 mod stored_charge;
 
-pub use crate::stored::StirRecord;
+pub use crate::stored::{AudioLeg, AudioRecord, StirRecord};
 pub use destination::{CallDirection, Destination};
 pub use extension::{Extension, RecordedHeader};
 pub use findings::{EmergencyRole, Findings};

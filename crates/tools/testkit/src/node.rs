@@ -426,7 +426,7 @@ impl Node {
             Effect::Siprec(request) => return self.serve_recording_session(*request),
             Effect::FreeMedia => {
                 self.books.anchored -= 1;
-                return Some(Input::MediaFreed(Box::default()));
+                return Some(Input::MediaFreed(Box::new(self.policy.media_stats)));
             }
             Effect::Record(record) => self.record(record),
             Effect::Event(event) => self.count(event),

@@ -46,6 +46,7 @@ pub(super) fn as_cdr(call: &api::Call) -> Cdr {
         (Column::EndedBy, text(call.ended_by.as_ref())),
         (Column::Reason, text(call.reason.as_ref())),
         (Column::Codec, &call.codec),
+        (Column::AudioDiagnosis, text(call.audio_diagnosis.as_ref())),
     ])
 }
 
@@ -285,8 +286,10 @@ fn audio(media: &[api::MediaSide], last: &Cdr) -> Markup {
     };
     let side = |side: &api::MediaSide| {
         let loss = 100.0 * float(side.lost) / float(side.lost + side.packets);
-        let rest =
+        let mut rest =
             format!("{}, {loss:.1} % lost, jitter {:.1}\u{a0}ms", counted(side.packets, "packet"), side.jitter_ms);
+        rest.extend(side.downstream_loss_percent.map(|loss| format!(", {loss:.1} % lost towards it")));
+        rest.extend(side.round_trip_ms.map(|ms| format!(", round trip {ms:.0}\u{a0}ms")));
         let value = if side.packets == 0 { ui::badge(Tone::Bad, "No audio received") } else { rated(side.mos, rest) };
         (if side.side == "caller" { "From the caller" } else { "From the callee" }, value)
     };
@@ -294,7 +297,12 @@ fn audio(media: &[api::MediaSide], last: &Cdr) -> Markup {
     let worse = last.get(Column::Mos).parse().ok().filter(|_| media.is_empty());
     let worse = worse.map(|mos| ("Worse leg", rated(mos, format!("{loss} % lost, jitter {jitter} ms"))));
     let codec = Some(last.get(Column::Codec)).filter(|codec| !codec.is_empty()).unwrap_or(DASH);
-    known_facts([("Codec", html! { (codec) })].into_iter().chain(media.iter().map(side)).chain(worse))
+    let silent = html! {
+        @if let Some(ms) = last.integer(Column::SilentMs) { (ui::duration(ms)) " (" (last.get(Column::SilentSide)) ")" }
+    };
+    known_facts(
+        [("Codec", html! { (codec) }), ("Silent", silent)].into_iter().chain(media.iter().map(side)).chain(worse),
+    )
 }
 
 pub(super) async fn pcap(cx: Cx) -> Reply {

@@ -57,6 +57,10 @@ pub(super) fn of_ended(earlier: &[Cdr], last: &Cdr) -> (Tone, String) {
     if !failures.is_empty() {
         text += &format!(" Tried before: {}.", failures.join(", "));
     }
+    let mut diagnoses = earlier.iter().chain([last]).map(|row| row.get(Column::AudioDiagnosis));
+    if let Some(diagnosis) = diagnoses.rfind(|diagnosis| !diagnosis.is_empty()) {
+        return (Tone::Warn, format!("{text} {diagnosis}"));
+    }
     match last.amount(Column::Mos).filter(|mos| (Amount(1)..POOR_MOS).contains(mos)) {
         Some(_) => (Tone::Warn, format!("{text} The audio was poor (MOS {}).", last.get(Column::Mos))),
         None => (outcome(last).0, text),
@@ -104,6 +108,8 @@ mod tests {
             summary(&[&noisy]),
             "Answered at beta; the caller hung up after 1:05. The audio was poor (MOS 2.10)."
         );
+        let diagnosed = noisy.with(&[(Column::AudioDiagnosis, "The fault was in Tandem.")]);
+        assert!(summary(&[&diagnosed]).ends_with("after 1:05. The fault was in Tandem."));
         let unrouted = attempt("", "switch", "404", "3", "no route");
         assert_eq!(summary(&[&unrouted]), "Tandem rejected the call with 404 Not Found: no route.");
         assert!(matches!([&busy, &silent].map(|row| outcome(row).0), [Tone::Neutral, Tone::Bad]));

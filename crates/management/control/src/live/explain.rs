@@ -2,7 +2,7 @@
 //! statistics and, for an ended call, its final CDR.
 
 use ::call::effect::MediaSide;
-use ::call::input::{MediaStats, SideStats};
+use ::call::input::MediaStats;
 use ::call::note::{By, Note, Party};
 use ::call::record::{EndedBy, Row};
 use api::show_time;
@@ -36,6 +36,8 @@ pub(super) struct RenderedTrace {
     pub(super) moves: Vec<api::Move>,
     pub(super) media: Vec<api::MediaSide>,
     pub(super) left_out: u32,
+    /// The location of the last audio fault, and its diagnosis.
+    pub(super) audio_fault: Option<(String, String)>,
     /// The call's final CDR.
     pub(super) last: Option<Row>,
     /// The last known event is a move to another node.
@@ -72,6 +74,9 @@ impl TraceRenderer<'_> {
         match &entry.what {
             EntryContent::Passed(passed) => steps.push(self.message(visit, at, passed, hop, legs)),
             EntryContent::Note(decided) => {
+                if let Note::AudioFault { fault, diagnosis } = decided {
+                    rendered.audio_fault = Some((fault.to_string(), diagnosis.to_string()));
+                }
                 let (leg, kind, what) = words(decided);
                 steps.push(api::TraceStep { party: name_of(decided), ..self.note(at, &leg, kind, what) });
             }
@@ -163,16 +168,22 @@ impl TraceRenderer<'_> {
     }
 
     fn media(&self, stats: &MediaStats) -> [api::MediaSide; 2] {
-        let side = |side: &str, stats: &SideStats| api::MediaSide {
-            node: self.node.to_owned(),
-            side: side.to_owned(),
-            packets: stats.packets,
-            lost: stats.lost,
-            jitter_ms: rounded(stats.jitter_ms),
-            mos: rounded(stats.mos),
-            payload_type: stats.payload_type,
-        };
-        [side("caller", &stats.a), side("callee", &stats.b)]
+        [MediaSide::A, MediaSide::B].map(|side| {
+            let leg = stats.side(side);
+            api::MediaSide {
+                node: self.node.to_owned(),
+                side: side_word(side).to_owned(),
+                packets: leg.packets,
+                lost: leg.lost,
+                jitter_ms: rounded(leg.jitter_ms),
+                mos: rounded(stats.mos(side)),
+                payload_type: leg.payload_type,
+                silent_ms: leg.silent_ms.into(),
+                downstream_loss_percent: leg.downstream_loss_percent.map(rounded),
+                round_trip_ms: leg.round_trip_ms.map(rounded),
+                dscp: leg.dscp,
+            }
+        })
     }
 }
 
@@ -220,6 +231,14 @@ fn side_word(side: MediaSide) -> &'static str {
     }
 }
 
+fn gap_words(party: &str, seconds: u32, has_ended: bool) -> String {
+    match (has_ended, seconds) {
+        (false, _) => format!("no audio from the {party} for {seconds} s"),
+        (true, 0) => format!("the {party} was muted or suppressing silence"),
+        (true, _) => format!("a gap of {seconds} s in the audio from the {party} has ended"),
+    }
+}
+
 fn party(party: &Party) -> String {
     match party {
         Party::Trunk(name) => format!("trunk {name}"),
@@ -237,6 +256,8 @@ fn name_of(note: &Note) -> Option<String> {
         Note::Stir { .. }
         | Note::Rule { .. }
         | Note::Found { .. }
+        | Note::AudioGap { .. }
+        | Note::AudioFault { .. }
         | Note::TurnedAway { .. }
         | Note::Planned { .. }
         | Note::PutOff { .. }
@@ -288,6 +309,11 @@ fn words(note: &Note) -> (String, &'static str, String) {
             let leg = if *attempt == 0 { "a".to_owned() } else { format!("b{attempt}") };
             (leg, "rule", crate::invite_preview::rule_text(*attempt, trunk, *rule, what))
         }
+        Note::AudioGap { is_caller, gap_ms, has_ended } => {
+            let side = if *is_caller { MediaSide::A } else { MediaSide::B };
+            (leg_of(side).to_owned(), "media", gap_words(side_word(side), gap_ms / 1_000, *has_ended))
+        }
+        Note::AudioFault { diagnosis, .. } => (String::new(), "media", diagnosis.to_string()),
         Note::Found { what } => (String::new(), "plan", what.to_string()),
         Note::PutOff { attempt } => {
             let text = "currently unavailable; the others are tried first".to_owned();

@@ -342,6 +342,7 @@ impl Local {
                 api::Call { id: id.to_string(), state: state.to_owned(), ..api::Call::default() }
             }
         };
+        let (audio_fault, audio_diagnosis) = rendered.audio_fault.unzip();
         Some(api::Call {
             node: self.name.clone(),
             site: self.site.clone(),
@@ -349,6 +350,8 @@ impl Local {
             left_out: Some(rendered.left_out).filter(|count| *count > 0),
             moves: rendered.moves,
             media: rendered.media,
+            audio_fault,
+            audio_diagnosis,
             ..call
         })
     }

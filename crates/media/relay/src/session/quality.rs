@@ -107,8 +107,21 @@ impl Reception {
         self.has_skipped = true;
     }
 
+    /// Counts from zero again. The last sequence number stays known, because the media engine continues after it.
+    pub(super) fn restart(&mut self) {
+        *self = Self { source: self.source, last: self.last, has_skipped: true, ..Self::default() };
+    }
+
+    /// How many packets count as lost if this one is recorded next.
+    pub(super) fn missing_before(&self, header: &Header) -> u16 {
+        let source = self.source.filter(|source| source.ssrc == header.ssrc && !self.has_skipped);
+        let missing = source.map(|source| header.sequence.wrapping_sub(source.highest).wrapping_sub(1));
+        missing.filter(|missing| *missing < MAX_DROPOUT).unwrap_or(0)
+    }
+
     fn begin_again(&mut self, now: Instant, header: &Header, earlier: u64) {
-        self.expected_before += self.source.map_or(0, |source| source.expected()) + earlier;
+        let counted = self.source.filter(|_| self.received > 1);
+        self.expected_before += counted.map_or(0, |source| source.expected()) + earlier;
         self.source = Some(Source::new(now, header));
     }
 
@@ -120,7 +133,7 @@ impl Reception {
         }
         let sent = header.timestamp.wrapping_sub(source.timestamp).cast_signed();
         let sent_s = sent as f32 / clock_hz as f32;
-        let came_s = now.since(source.arrived).as_secs_f32();
+        let came_s = now.as_micros().saturating_sub(source.arrived.as_micros()).cast_signed() as f32 * 1e-6;
         (source.timestamp, source.arrived) = (header.timestamp, now);
         self.note_late(source, came_s, sent_s);
         let step = (came_s - sent_s).abs();
@@ -167,7 +180,7 @@ impl Reception {
     }
 
     fn expected(&self) -> u64 {
-        self.expected_before + self.source.map_or(0, |source| source.expected())
+        self.expected_before + self.source.filter(|_| self.received > 0).map_or(0, |source| source.expected())
     }
 
     /// The number of packets missing by sequence number. Duplicates may hide some losses.
@@ -181,19 +194,14 @@ impl Reception {
     }
 
     pub(super) fn loss_percent(&self) -> f32 {
-        self.percent(self.lost())
+        percent(self.lost(), self.expected())
     }
 
-    /// The percentage of packets that the listener misses, whether lost or too late for the jitter buffer.
-    pub(super) fn missed_percent(&self) -> f32 {
-        self.percent(self.lost() + self.late)
-    }
-
-    fn percent(&self, packets: u64) -> f32 {
-        match self.expected() {
-            0 => 0.0,
-            expected => (packets as f64 * 100.0 / expected as f64) as f32,
-        }
+    /// The percentage of packets that the listener misses, whether lost or too late for the jitter buffer. Those that
+    /// were `lost_in_gaps` are left out, because gaps are rated by their duration.
+    pub(super) fn missed_percent(&self, lost_in_gaps: u64) -> f32 {
+        let left_out = lost_in_gaps.min(self.lost());
+        percent(self.lost() + self.late - left_out, self.expected() - left_out)
     }
 
     /// The mean interarrival jitter over the session, in milliseconds.
@@ -203,6 +211,10 @@ impl Reception {
             samples => (self.jitter_sum_s / f64::from(samples) * 1000.0) as f32,
         }
     }
+}
+
+fn percent(packets: u64, expected: u64) -> f32 {
+    (packets as f64 * 100.0 / expected.max(1) as f64) as f32
 }
 
 #[cfg(test)]
@@ -268,7 +280,7 @@ mod tests {
         // No packets arrive during the first half of every 0.9 s.
         let paused = receive(0..900, |n| 450_000_u64.saturating_sub(n % 45 * 20_000));
         assert_eq!((paused.lost(), paused.repeated()), (0, 0));
-        assert!((20.0..30.0).contains(&paused.missed_percent()), "{}", paused.missed_percent());
+        assert!((20.0..30.0).contains(&paused.missed_percent(0)), "{}", paused.missed_percent(0));
         let longer_way = receive(0..900, |n| if n < 450 { 0 } else { 450_000 });
         let wobble = receive(0..900, |n| n % 2 * 15_000);
         for heard in [longer_way, wobble] {
@@ -297,7 +309,7 @@ mod tests {
             }
             prop_assert_eq!(reception.received(), count);
             prop_assert!((0.0..=100.0).contains(&reception.loss_percent()));
-            prop_assert!((reception.loss_percent()..=100.0).contains(&reception.missed_percent()));
+            prop_assert!((reception.loss_percent()..=100.0).contains(&reception.missed_percent(0)));
             prop_assert!((0.0..=1000.0).contains(&reception.jitter_ms()));
         }
     }

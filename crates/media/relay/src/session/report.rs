@@ -1,4 +1,4 @@
-//! Derives a side's round-trip time to the relay, and its reported loss, from RTCP.
+//! Derives a side's round-trip time to the relay, and the loss on the way to it, from RTCP.
 
 use super::rtcp::Heard;
 use primitives::clock::Instant;
@@ -6,16 +6,36 @@ use primitives::clock::Instant;
 /// The longest plausible RTCP round-trip time, in seconds. A longer one indicates a faulty clock.
 const MAX_ROUND_TRIP_S: f32 = 30.0;
 
-/// The last sender report forwarded to the other side, kept to time the matching receiver report (RFC 3550 §6.4.1).
+/// The most packets between two comparable reports. A larger step is a restart of the sequence (RFC 3550 A.1).
+const MAX_INTERVAL: u32 = 3000;
+
+/// The last sender reports for the other side, kept to time the matching receiver report (RFC 3550 §6.4.1). There are
+/// two, because the media engine may send its own instead of the party's.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sent {
-    last: Option<(u32, Instant)>,
+    ntp_middles: [u32; 2],
+    times: [Instant; 2],
 }
 
 impl Sent {
     pub(super) const fn record(&mut self, now: Instant, ntp_middle: u32) {
-        self.last = Some((ntp_middle, now));
+        (self.ntp_middles, self.times) = ([ntp_middle, self.ntp_middles[0]], [now, self.times[0]]);
     }
+
+    fn time_of(&self, last_report: u32) -> Option<Instant> {
+        let index = self.ntp_middles.iter().position(|ntp| last_report != 0 && *ntp == last_report)?;
+        Some(self.times[index])
+    }
+}
+
+/// The counters of a report block.
+#[derive(Clone, Copy, Debug)]
+struct Counters {
+    ssrc: u32,
+    highest: u32,
+    /// Without the packets that never left the relay.
+    lost: i32,
+    jitter: u32,
 }
 
 /// The measurements taken from one side's RTCP reports.
@@ -23,7 +43,10 @@ impl Sent {
 pub(super) struct Reported {
     packets: u32,
     round_trip_s: Option<f32>,
-    loss_percent: Option<f32>,
+    last: Option<Counters>,
+    /// Sums over the intervals between reports. A first report's own totals may date from before a takeover.
+    expected: u32,
+    lost: i32,
 }
 
 impl Reported {
@@ -33,11 +56,19 @@ impl Reported {
 
     /// Processes a report block. The round trip is the time since the relay forwarded the sender report, minus the
     /// side's delay (DLSR), so it depends only on our clock.
-    pub(super) fn record(&mut self, now: Instant, heard: Heard, sent: &Sent) {
-        self.loss_percent = Some(f32::from(heard.fraction_lost) * 100.0 / 256.0);
-        let Some((_, passed)) = sent.last.filter(|(ntp, _)| heard.last_report != 0 && *ntp == heard.last_report) else {
-            return;
-        };
+    ///
+    /// `unsent` counts the stream's packets that were lost before the relay or dropped in it.
+    pub(super) fn record(&mut self, now: Instant, heard: Heard, sent: &Sent, unsent: u32) {
+        let Heard { ssrc, highest, jitter, .. } = heard;
+        let lost = heard.lost.wrapping_sub(unsent.cast_signed());
+        if let Some(last) = self.last.replace(Counters { ssrc, highest, lost, jitter })
+            && last.ssrc == ssrc
+            && let expected @ ..=MAX_INTERVAL = highest.wrapping_sub(last.highest)
+        {
+            self.expected = self.expected.saturating_add(expected);
+            self.lost = self.lost.saturating_add(lost.wrapping_sub(last.lost));
+        }
+        let Some(passed) = sent.time_of(heard.last_report) else { return };
         let round_trip = now.since(passed).as_secs_f32() - heard.delay as f32 / 65_536.0;
         if round_trip <= MAX_ROUND_TRIP_S {
             self.round_trip_s = Some(round_trip.max(0.0));
@@ -52,8 +83,19 @@ impl Reported {
         self.round_trip_s.map(|s| s * 1000.0)
     }
 
-    pub(super) const fn loss_percent(&self) -> Option<f32> {
-        self.loss_percent
+    /// Makes the next report the start of an interval.
+    pub(super) const fn forget_last(&mut self) {
+        self.last = None;
+    }
+
+    /// The loss between the relay and the side; `None` until it has sent two reports.
+    pub(super) fn loss_percent(&self) -> Option<f32> {
+        (self.expected > 0).then(|| (self.lost as f32 * 100.0 / self.expected as f32).clamp(0.0, 100.0))
+    }
+
+    /// The jitter in the last report.
+    pub(super) fn jitter_ms(&self, clock_hz: u32) -> Option<f32> {
+        self.last.filter(|_| clock_hz > 0).map(|last| last.jitter as f32 * 1000.0 / clock_hz as f32)
     }
 }
 
@@ -66,11 +108,10 @@ mod tests {
         let (mut sent, mut reported) = (Sent::default(), Reported::default());
         sent.record(Instant::from_micros(1_000_000), 42);
         let half_a_second = 32_768;
-        let heard = Heard { fraction_lost: 128, lost: 0, last_report: 42, delay: half_a_second };
-        reported.record(Instant::from_micros(1_580_000), heard, &sent);
+        let heard = Heard { last_report: 42, delay: half_a_second, ..Heard::default() };
+        reported.record(Instant::from_micros(1_580_000), heard, &sent, 0);
         assert!((reported.round_trip_ms().expect("measured") - 80.0).abs() < 0.1);
-        assert_eq!(reported.loss_percent(), Some(50.0));
-        reported.record(Instant::from_micros(9_000_000), Heard { last_report: 41, ..heard }, &sent);
+        reported.record(Instant::from_micros(9_000_000), Heard { last_report: 41, ..heard }, &sent, 0);
         assert!((reported.round_trip_ms().expect("kept") - 80.0).abs() < 0.1, "an older report is not timed");
     }
 }

@@ -4,6 +4,7 @@ use super::rtp::{u16_at, u32_at};
 
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
+const BYE: u8 = 203;
 /// The RTCP packet types, which RFC 5761 §4 keeps distinct from RTP payload types.
 const TYPES: std::ops::RangeInclusive<u8> = 192..=223;
 const BLOCK: usize = 24;
@@ -13,15 +14,23 @@ const BLOCK: usize = 24;
 pub(super) struct Reports {
     /// The middle 32 bits of a sender report's NTP time, which the other end returns as LSR.
     pub(super) sent: Option<u32>,
+    /// A sender report's count of the RTP packets sent.
+    pub(super) packets: Option<u32>,
     /// The report block that describes what the sender of this RTCP packet has received.
     pub(super) heard: Option<Heard>,
+    /// The sender is leaving (RFC 3550 §6.6).
+    pub(super) has_bye: bool,
 }
 
 /// A report block (RFC 3550 §6.4.1).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Heard {
-    /// The fraction of packets lost since the previous report, in 256ths.
-    pub(super) fraction_lost: u8,
+    /// The stream that the block describes.
+    pub(super) ssrc: u32,
+    /// The highest sequence number received, extended by its wraps.
+    pub(super) highest: u32,
+    /// Interarrival jitter in timestamp units.
+    pub(super) jitter: u32,
     /// Cumulative packets lost; negative if there were duplicates.
     pub(super) lost: i32,
     /// LSR: identifies the last sender report that the reporting party received; 0 if there was none.
@@ -54,9 +63,11 @@ pub(super) fn parse(mut packet: &[u8]) -> Option<Reports> {
         match kind {
             SENDER_REPORT => {
                 reports.sent = Some(u32_at(one, 10)?);
+                reports.packets = u32_at(one, 20);
                 reports.heard = last_block(one, 28, count)?.or(reports.heard);
             }
             RECEIVER_REPORT => reports.heard = last_block(one, 8, count)?.or(reports.heard),
+            BYE => reports.has_bye = true,
             _ => {}
         }
         if rest.is_empty() {
@@ -74,7 +85,9 @@ fn last_block(report: &[u8], start: usize, count: usize) -> Option<Option<Heard>
     let Some(last) = count.checked_sub(1) else { return Some(None) };
     let at = start + last * BLOCK;
     let heard = Heard {
-        fraction_lost: *report.get(at + 4)?,
+        ssrc: u32_at(report, at)?,
+        highest: u32_at(report, at + 8)?,
+        jitter: u32_at(report, at + 12)?,
         // A signed 24-bit value after the fraction.
         lost: (u32_at(report, at + 4)?.cast_signed() << 8) >> 8,
         last_report: u32_at(report, at + 16)?,
@@ -119,7 +132,7 @@ pub(super) mod tests {
         packet.extend_from_slice(&[0x81, 202, 0, 1, 0, 0, 0, 1]);
         let reports = parse(&packet).expect("valid");
         assert_eq!(reports.sent, Some(0x1234_5678));
-        assert_eq!(reports.heard, Some(Heard { fraction_lost: 64, lost: -2, last_report: 7, delay: 9 }));
+        assert_eq!(reports.heard, Some(Heard { lost: -2, last_report: 7, delay: 9, ..Heard::default() }));
     }
 
     #[test]

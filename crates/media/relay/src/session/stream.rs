@@ -1,7 +1,9 @@
 //! One media stream between two sides: the packet path.
 
 mod direct;
+mod figures;
 
+use super::continuity::Continuity;
 use super::dtmf::Digits;
 use super::guard::Guard;
 use super::handshake::{Handshake, Outcome};
@@ -10,10 +12,8 @@ use super::quality::Reception;
 use super::report::{Reported, Sent};
 use super::rtcp_dtls::RtcpDtls;
 use super::rtp::Header;
-use super::{Own, Route, Verdict, keepalive, mos, rtcp};
-use crate::{
-    Component, Drops, Payload, PayloadKind, Protection, Protocol, Reason, Remote, Side, SideStats, Stage, Update,
-};
+use super::{Own, Route, Verdict, keepalive, rtcp};
+use crate::{Component, Drops, Payload, PayloadKind, Protection, Protocol, Reason, Remote, Side, Stage, Update};
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
 use srtp::Progress;
@@ -53,6 +53,8 @@ struct Party {
     rtcp_dtls: Option<Box<RtcpDtls>>,
     payloads: SmallVec<[Payload; 8]>,
     reception: Reception,
+    continuity: Continuity,
+    dscp: Option<u8>,
     datagrams: Datagrams,
     digits: Digits,
     sent: Sent,
@@ -314,12 +316,6 @@ impl Stream {
     pub(super) fn lost(&self) -> u64 {
         self.parties.iter().map(|party| party.reception.lost()).sum()
     }
-
-    pub(super) fn stats(&self) -> [SideStats; 2] {
-        let round_trip = |party: &Party| party.reported.round_trip_ms().unwrap_or(0.0);
-        let one_way_ms = self.parties.iter().map(round_trip).sum::<f32>() / 2.0;
-        self.parties.each_ref().map(|party| party.stats(one_way_ms))
-    }
 }
 
 /// The packet format after any decryption by the relay: RTP if the relay terminates SRTP, and SRTP if the keys pass end
@@ -340,6 +336,9 @@ impl Party {
         let is_found = self.handshake.is_some() && update.handshake.as_ref().is_some_and(|terms| terms.ice.is_some());
         if let Some(host) = update.host {
             self.rtp.meet(host);
+        }
+        if update.resumes {
+            self.continuity.await_move();
         }
         let flows = (update.sends, update.receives);
         if flows != (self.sends, self.receives) || update.payloads != self.payloads || update.protocol != self.protocol
@@ -440,6 +439,10 @@ impl Party {
         let payload = self.payload(header.payload_type);
         let kind = payload.map_or(PayloadKind::Other, |payload| payload.kind);
         let jitter_clock_hz = payload.filter(|_| kind == PayloadKind::Audio).map_or(0, |payload| payload.clock_hz);
+        if self.continuity.has_paused(now) {
+            self.continuity.end_pause(now, packet[1] & 0x80 != 0, self.reception.missing_before(&header));
+        }
+        self.continuity.record(now, &header);
         self.reception.record(now, &header, packet.len(), jitter_clock_hz);
         match kind {
             PayloadKind::Audio => self.payload = Some(header.payload_type),
@@ -539,8 +542,11 @@ impl Party {
         }
         self.last_sign = Some(now);
         self.reported.count();
+        if !reports.has_bye {
+            self.continuity.record_report(now, reports.packets);
+        }
         if let Some(heard) = reports.heard {
-            self.reported.record(now, heard, &to.sent);
+            self.reported.record(now, heard, &to.sent, to.unsent());
             // Discount duplicates that reached the relay, which the party receives twice wherever it listens.
             let repeated = i32::try_from(to.reception.repeated()).unwrap_or(i32::MAX);
             self.rtp.note_lost(heard.lost.saturating_add(repeated));
@@ -567,29 +573,5 @@ impl Party {
             return Some(Payload { number, forward_as: number, kind, clock_hz });
         }
         self.payloads.iter().find(|payload| payload.number == number).copied()
-    }
-
-    fn stats(&self, one_way_ms: f32) -> SideStats {
-        let jitter_ms = self.reception.jitter_ms();
-        let mos = match self.reception.received() {
-            0 => 0.0,
-            _ => mos::estimate(self.payload.unwrap_or(0), self.reception.missed_percent(), jitter_ms, one_way_ms),
-        };
-        SideStats {
-            packets: self.received(),
-            bytes: self.reception.bytes() + self.datagrams.bytes,
-            lost: self.reception.lost(),
-            loss_percent: self.reception.loss_percent(),
-            jitter_ms,
-            mos,
-            round_trip_ms: self.reported.round_trip_ms(),
-            reported_loss_percent: self.reported.loss_percent(),
-            ssrc_changes: self.reception.ssrc_changes(),
-            rtcp_packets: self.reported.packets(),
-            dropped: self.dropped,
-            last_media: self.reception.last().max(self.datagrams.last),
-            payload: self.payload,
-            digits: self.digits.count(),
-        }
     }
 }

@@ -1,5 +1,6 @@
 //! Behaviour of a session, packet by packet, without a socket.
 
+mod gaps;
 mod silence;
 
 use super::rtcp::tests::{block, report};
@@ -94,7 +95,7 @@ const fn forward_rtcp(component: Component, to: SocketAddr) -> Verdict {
 }
 
 fn side(session: &Session, side: Side) -> SideStats {
-    session.stats().side(side).expect("one stream").clone()
+    session.stats(at(0)).side(side).expect("one stream").clone()
 }
 
 #[test]
@@ -108,7 +109,7 @@ fn audio_goes_from_each_side_to_the_other() {
     assert_eq!(session.poll_event(), None);
     let a = side(&session, Side::A);
     assert_eq!((a.packets, a.bytes, a.lost, a.payload), (2, 344, 0, Some(8)));
-    assert_eq!(session.stats().last_media(), Some(at(21)));
+    assert_eq!(session.stats(at(0)).last_media(), Some(at(21)));
     assert!(a.mos > 4.0);
 }
 
@@ -240,11 +241,11 @@ fn a_call_goes_over_to_fax_and_back() {
 fn who_sends_fax_from_the_start_is_heard() {
     let mut session = Session::new(at(0), 1, SILENCE);
     fax(&mut session, [4000, 6000]);
-    session.watch(at(10_000));
+    session.handle_answer(at(10_000));
     to_a(&mut session, 10_001, A, &udptl(0));
     assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::A, stream: 0 }));
     to_b(&mut session, 10_001, B, &udptl(0));
-    assert_eq!(session.poll_unheard(at(30_000), TIMEOUT), None);
+    assert_eq!(session.poll_gaps(at(30_000), TIMEOUT), None);
 }
 
 #[test]
@@ -262,7 +263,7 @@ fn a_stream_may_come_later() {
     assert_eq!(second(&mut session), forward(Component::Rtp, address(B)));
     assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::A, stream: 1 }));
     (0..20).for_each(|_| session.add_stream());
-    assert_eq!(session.stats().streams.len(), super::MAX_STREAMS);
+    assert_eq!(session.stats(at(0)).streams.len(), super::MAX_STREAMS);
 }
 
 #[test]
@@ -407,7 +408,7 @@ fn digits_are_counted_and_keep_out_of_the_codec() {
 }
 
 #[test]
-fn round_trip_and_reported_loss_come_from_rtcp() {
+fn the_round_trip_comes_from_rtcp() {
     let mut session = session();
     let sender = report(200, 0xaabb_ccdd, &[]);
     let verdict = session.handle_packet(at(0), Side::B, 0, Component::Rtcp, address("198.51.100.1:6001"), &sender);
@@ -416,7 +417,7 @@ fn round_trip_and_reported_loss_come_from_rtcp() {
     session.handle_packet(at(1_120), Side::A, 0, Component::Rtcp, address("192.0.2.1:4001"), &answer);
     let a = side(&session, Side::A);
     assert!((a.round_trip_ms.expect("measured") - 120.0).abs() < 0.1);
-    assert!((a.reported_loss_percent.expect("reported") - 10.16).abs() < 0.1);
+    assert_eq!(a.downstream_loss_percent, None, "one report is no interval");
 }
 
 /// It sends from a port other than the one in its SDP, so only its RTCP reports show where it listens.
@@ -505,7 +506,7 @@ fn of_encrypted_streams_rtcp_passes_unread() {
     assert_eq!(from_a(&rtp(8, 1, 7)), Verdict::Drop(Reason::Malformed));
     assert_eq!(from_a(&[0x80, 200]), Verdict::Drop(Reason::Malformed));
     assert_eq!(session.handle_timeout(at(100_000)), None, "a muted party is there");
-    assert_eq!(side(&session, Side::A).reported_loss_percent, None);
+    assert_eq!(side(&session, Side::A).downstream_jitter_ms, None);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::PACKET_BYTES;
 use crate::counters::Tally;
 use crate::session::{Session, Transmit, Verdict};
 use crate::slots::{Slot, Token};
-use crate::{Reason, Rtcp, Side};
+use crate::{Component, Reason, Rtcp, Side};
 use primitives::clock::Instant;
 use std::net::SocketAddr;
 
@@ -20,6 +20,9 @@ impl Slot {
         let Some(sides) = self.ready.get_mut(stream) else { return };
         let last = std::mem::replace(&mut sides[side][token.component as usize], round);
         let burst = if last == round.wrapping_sub(1) { BURST } else { 1 };
+        if self.service.is_some() && token.component == Component::Rtp {
+            self.session.sample_dscp(token.side, token.stream, || self.endpoints[stream][side].rtp.peek_dscp());
+        }
         for _ in 0..burst {
             let Some(socket) = self.endpoints[stream][side].socket(token.component) else { break };
             match socket.recv_from(&mut buffer[..PACKET_BYTES]) {

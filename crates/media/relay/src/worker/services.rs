@@ -115,14 +115,16 @@ impl Worker {
                 }
             },
             EngineCommand::Info { from, digit } => {
-                slot.drive(&mut self.tally, |engine, out| engine.handle_info(now, from.index(), digit, out));
+                slot.drive(now, &mut self.tally, |engine, out| engine.handle_info(now, from.index(), digit, out));
             }
-            EngineCommand::Link(frame) => slot.drive(&mut self.tally, |engine, _| engine.handle_link_frame(&frame)),
+            EngineCommand::Link(frame) => {
+                slot.drive(now, &mut self.tally, |engine, _| engine.handle_link_frame(&frame))
+            }
             EngineCommand::PlayLive { to, playout } => {
-                slot.drive(&mut self.tally, |engine, _| engine.play_live(now, to.index(), playout));
+                slot.drive(now, &mut self.tally, |engine, _| engine.play_live(now, to.index(), playout));
             }
             EngineCommand::Play { to, playback } => {
-                slot.drive(&mut self.tally, |engine, _| engine.play(now, to.index(), playback));
+                slot.drive(now, &mut self.tally, |engine, _| engine.play(now, to.index(), playback));
             }
         }
         self.timers.arm(slot);
@@ -153,7 +155,7 @@ impl Worker {
             let Some(Reverse((due, id))) = self.timers.0.pop() else { break };
             let Some(slot) = self.slots.by_id(id) else { continue };
             if slot.service.as_mut().and_then(|service| service.armed.take_if(|armed| *armed == due)).is_some() {
-                slot.drive(&mut self.tally, |engine, out| engine.handle_timeout(now, out));
+                slot.drive(now, &mut self.tally, |engine, out| engine.handle_timeout(now, out));
                 slot.deliver_frames(now);
                 if let (Some(service), Some(send)) = (&mut slot.service, self.handle.shared.links.get()) {
                     std::iter::from_fn(|| service.engine.poll_link_frame()).for_each(send);
@@ -218,7 +220,7 @@ impl Slot {
             return false;
         }
         let from = token.side.index();
-        self.drive(tally, |engine, out| match Session::parse(packet).filter(|_| !is_rtcp) {
+        self.drive(now, tally, |engine, out| match Session::parse(packet).filter(|_| !is_rtcp) {
             Some(packet) => engine.handle_packet(now, from, &packet, out),
             None => engine.handle_rtcp(now, from, packet),
         });
@@ -226,16 +228,22 @@ impl Slot {
     }
 
     /// Calls the engine, if there is one, and sends its output.
-    fn drive(&mut self, tally: &mut Tally, act: impl FnOnce(&mut Engine, &mut dyn FnMut(usize, Output<'_>))) {
+    fn drive(
+        &mut self,
+        now: Instant,
+        tally: &mut Tally,
+        act: impl FnOnce(&mut Engine, &mut dyn FnMut(usize, Output<'_>)),
+    ) {
         let Self { service: Some(service), session, endpoints, events, .. } = self else { return };
         let Service { engine, packet, .. } = &mut **service;
-        let mut outlet = Outlet { stream: engine.plan().stream, session, endpoints, events, packet, tally };
+        let mut outlet = Outlet { now, stream: engine.plan().stream, session, endpoints, events, packet, tally };
         act(engine, &mut |to, output| outlet.deliver(Side::BOTH[to], output));
     }
 }
 
 /// The parts of a session through which an engine's output leaves.
 struct Outlet<'s> {
+    now: Instant,
     stream: u8,
     session: &'s mut Session,
     endpoints: &'s Endpoints,
@@ -248,7 +256,10 @@ impl Outlet<'_> {
     fn deliver(&mut self, to: Side, output: Output<'_>) {
         let sent = match output {
             Output::Rtp(packet) => self.send(to, false, packet),
-            Output::Rtcp(packet) => self.send(to, true, packet),
+            Output::Rtcp(packet) => {
+                self.session.note_engine_report(self.now, to, self.stream, packet);
+                self.send(to, true, packet)
+            }
             Output::Digit(digit) => return (self.events)(Event::Digit { to, digit }),
             Output::Undecodable => Err(Reason::Undecodable),
         };

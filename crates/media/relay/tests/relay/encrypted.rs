@@ -145,7 +145,7 @@ fn two_encrypted_sides_have_keys_and_suites_of_their_own() {
             assert_eq!(phones[from.other().index()].open(&sent), rtp(8, n));
         }
     }
-    let stats = session.stats();
+    let stats = session.stats(at(0));
     assert!(stats.side(Side::A).is_some_and(|a| a.packets == 99 && a.mos > 4.0 && a.payload == Some(8)));
 }
 
@@ -161,14 +161,13 @@ fn digits_are_counted_and_get_their_number_before_they_are_sealed() {
     let digit = |payload_type| [&rtp(payload_type, 5)[..12], &[5, 0x80, 0, 160]].concat();
     let sent = pass(&mut session, 1, Side::A, A, &phones[0].seal(&digit(96))).expect("forwarded");
     assert_eq!(phones[1].open(&sent), digit(101));
-    assert_eq!(session.stats().side(Side::A).map(|a| a.digits), Some(1));
+    assert_eq!(session.stats(at(0)).side(Side::A).map(|a| a.digits), Some(1));
 }
 
 #[test]
 fn a_party_with_wrong_keys_is_reported_and_no_other_source_is_latched() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
-    let unheard = Event::Unheard { heard: Some(Side::B) };
-    for (source, reported) in [(A, Event::Unreadable { side: Side::A }), (ELSEWHERE, unheard)] {
+    for (source, reported) in [(A, Some(Event::Unreadable { side: Side::A })), (ELSEWHERE, None)] {
         let mut session = session(protection.clone(), Protection::Clear);
         session.handle_answer(at(0));
         let mut foreign = Phone::new(&protected(Suite::AesCm128HmacSha1_80, 7));
@@ -178,7 +177,7 @@ fn a_party_with_wrong_keys_is_reported_and_no_other_source_is_latched() {
             session.handle_foreign(Side::A, 0, address(source));
             pass(&mut session, u64::from(n) * 20, Side::B, B, &rtp(8, n)).expect("forwarded");
         }
-        assert_eq!(session.poll_unheard(at(10_000), Duration::from_secs(10)), Some(reported));
+        assert_eq!(session.poll_unreadable(at(10_000), Duration::from_secs(10)), reported);
     }
 }
 
@@ -195,7 +194,7 @@ fn a_side_that_is_to_be_encrypted_takes_and_gets_nothing_plain() {
     let sealed = phone.seal(&rtp(8, 3));
     assert_eq!(pass(&mut session, 4, Side::A, A, &sealed), Ok(rtp(8, 3)));
     assert_eq!(pass(&mut session, 4, Side::A, A, &sealed), Err(Reason::Repeated));
-    let a = session.stats().side(Side::A).expect("one stream").clone();
+    let a = session.stats(at(0)).side(Side::A).expect("one stream").clone();
     assert_eq!((a.packets, a.dropped.of(Reason::Forged), a.dropped.of(Reason::Repeated)), (1, 1, 1));
     // An end-to-end encrypted packet cannot be forwarded to a side that uses our keys.
     session.handle_update(at(5), update(Side::B, Protection::Passed));

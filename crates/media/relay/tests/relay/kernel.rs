@@ -174,8 +174,8 @@ fn both_paths_deliver_and_count_the_same() {
         assert!(kernel.jitter_ms > 0.0, "{kernel:?}");
         let is_similar = (kernel.jitter_ms - user.jitter_ms).abs() < 8.0 && kernel.jitter_ms > 8.0;
         testenv::timing::target(is_similar, &format!("jitter of {} and {} ms", kernel.jitter_ms, user.jitter_ms));
-        let SideStats { jitter_ms, mos, last_media, .. } = user;
-        assert_eq!(SideStats { jitter_ms, mos, last_media, ..kernel }, user);
+        let SideStats { jitter_ms, mos, missed_percent, last_media, .. } = user;
+        assert_eq!(SideStats { jitter_ms, mos, missed_percent, last_media, ..kernel }, user);
     }
 }
 
@@ -282,4 +282,34 @@ fn checksums_from_the_wire_are_verified() {
     }
     assert!(call.in_kernel() > before + 10);
     assert_eq!(call.end().lost, 20);
+}
+
+#[test]
+fn audio_that_stops_in_the_kernel_is_a_gap() {
+    let Some(mut call) = Call::with_fast_path(Options { unheard: Duration::ZERO, ..options(host(41)) }) else { return };
+    call.relay.handle().watch(call.id);
+    call.talk_until_offloaded();
+    let stopped = Instant::now();
+    call.talk(1);
+    loop {
+        if let Event::Gaps([a, _]) = call.events.recv_timeout(TIMEOUT).expect("an event")
+            && a.open_ms > 0
+        {
+            // The kernel's time of arrival is converted to the relay's clock.
+            let longest = stopped.elapsed() + Duration::from_millis(500);
+            assert!((4_000..longest.as_millis()).contains(&a.open_ms.into()), "{a:?}");
+            break;
+        }
+    }
+}
+
+#[test]
+fn video_is_marked_differently_from_audio() {
+    let call = Call::start(Options { dscp: 40, ..options(host(42)) });
+    for (sequence, clock_hz, dscp) in [(1, 8_000, 40), (2, 90_000, 34), (3, 8_000, 40)] {
+        Side::BOTH.into_iter().for_each(|side| call.update(side, |update| update.payloads[0].clock_hz = clock_hz));
+        call.parties[0].send_to(&audio(sequence), call.local[0]).expect("sent");
+        assert_eq!(net::pktinfo::peek_dscp(&call.parties[1], true), Some((call.local[1], dscp)));
+        call.parties[1].recv(&mut [0; 2048]).expect("still queued");
+    }
 }

@@ -490,6 +490,7 @@ impl Turn<'_> {
                 Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
                 Effect::Event(Event::Moved { remote, outcome }) => {
                     self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
+                    self.call.note_moved(now);
                     self.here.takeover.moved(self.slot, now.mono, remote, outcome);
                 }
                 other @ (Effect::Send { .. }

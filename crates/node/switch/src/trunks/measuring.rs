@@ -52,7 +52,8 @@ impl Trunks {
             is_delivered: is_answered || is_of_callee(row.q850),
             talked_ms: is_answered.then_some(row.duration_ms),
             pdd_ms: row.pdd_ms,
-            mos: row.mos,
+            // A fault on the caller's leg must not count against the route.
+            mos: row.extension.audio.as_ref().and_then(|audio| audio.callee).map_or(row.mos, |leg| leg.mos),
         };
         let now = supervise::now().wall;
         self.quality.note(self.cluster.me(), &row.egress_trunk, destination(prefix, &called), &finished, now);

@@ -9,6 +9,7 @@ use crate::dialog::bye::ByeReason;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
 use crate::record::{EndedBy, Record, Row};
 use crate::records::answered::Connected;
+use crate::records::audio::Parties;
 use crate::records::charging::{self, Callee, Ending};
 use crate::rejection::{self, SetupResult};
 use crate::setup::dialling::Failed;
@@ -16,9 +17,7 @@ use crate::setup::final_response;
 use crate::state::State;
 use crate::transfer::{progress, transferor};
 use primitives::clock::Instant;
-use schema::Trunk;
 use sip::Method;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a finished call keeps answering retransmissions. After T4 plus T2, no message can still be in flight.
@@ -27,11 +26,14 @@ const LINGER: Duration = Duration::from_secs(9);
 /// The overall timeout for clearing. It is longer than any chain of transactions.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
+/// The final CDR row of an answered call, and its parties.
+type FinalRow = (Box<Row>, Box<Parties>);
+
 /// The state of an ended call that is waiting for its last transactions and media statistics.
 #[derive(Clone, Debug)]
 pub(crate) struct Clearing {
     /// The final CDR row, held until the media statistics arrive or until `figures_until`.
-    row: Option<Box<Row>>,
+    row: Option<FinalRow>,
     figures_until: Instant,
     /// Until when the ended call stays to answer retransmissions, if it still has transactions.
     linger_until: Instant,
@@ -89,6 +91,7 @@ impl Clearing {
         why: ByeReason,
     ) -> State {
         let unacknowledged = core.tx.unacknowledged(MediaSide::A).is_some();
+        let parties = Box::new(Parties::of(core, env, call));
         core.is_ended_by_party = from.is_some();
         core.cancel_reinvites(env);
         core.reinvite = None;
@@ -115,7 +118,7 @@ impl Clearing {
         call.record_wait(core, env);
         let [other, last] = last_rows(core, env, call, from, ending);
         core.out.extend(other.map(|row| Effect::Record(Record::Close(row))));
-        Self::enter(core, env, last, bye_waits)
+        Self::enter(core, env, last.map(|row| (row, parties)), bye_waits)
     }
 
     /// Stores the end time of an answered call early, before it is certain that this node may close its CDR. Used when
@@ -125,7 +128,7 @@ impl Clearing {
         core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(Record::End(row))));
     }
 
-    fn enter(core: &mut Core, env: &Env<'_>, row: Option<Box<Row>>, bye_waits: Option<ByeReason>) -> State {
+    fn enter(core: &mut Core, env: &Env<'_>, row: Option<FinalRow>, bye_waits: Option<ByeReason>) -> State {
         core.replacement = None;
         core.refuse_open(env);
         crate::siprec::end(core, env);
@@ -156,9 +159,8 @@ impl Clearing {
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
             Event::MediaFreed(stats) => {
-                if let Some(row) = &mut self.row {
-                    charging::add_figures(row, &stats, core.unheard);
-                    core.count_quality(row, &stats);
+                if let Some((row, parties)) = &mut self.row {
+                    parties.conclude(core, row, *stats);
                 }
                 self.write_row(core);
             }
@@ -195,16 +197,13 @@ impl Clearing {
         self.settle(core, env)
     }
 
-    /// The legs of the ended call, with their metrics labels, while its media statistics are awaited.
-    pub(crate) fn legs(&self) -> Option<[(MediaSide, Arc<str>, Direction); 2]> {
-        // The switch itself sends no audio through the relay.
-        let row = self.row.as_ref().filter(|row| !Trunk::names_local_party(&row.egress_trunk))?;
-        let (ingress, egress) = (row.ingress_trunk.clone(), row.egress_trunk.clone());
-        Some([(MediaSide::A, ingress, Direction::Ingress), (MediaSide::B, egress, Direction::Egress)])
+    /// The parties of the ended call, while its media statistics are awaited.
+    pub(crate) fn parties(&self) -> Option<&Parties> {
+        self.row.as_ref().map(|(_, parties)| &**parties)
     }
 
     fn write_row(&mut self, core: &mut Core) {
-        if let Some(row) = self.row.take() {
+        if let Some((row, _)) = self.row.take() {
             write_final(core, row);
         }
     }

@@ -9,6 +9,7 @@ use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, local};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::records::answered::Connected;
+use crate::records::audio;
 use crate::steps;
 use crate::transfer::progress;
 
@@ -31,6 +32,9 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Optio
     // Our 2xx cannot be taken back, so it waits for the standby.
     let sends_answer = leg.as_ref().is_none_or(|leg| leg.guest.is_some());
     if let Some((former, leg)) = former.zip(leg) {
+        if attempt.is_some() {
+            audio::start_anew(core, env, former, side);
+        }
         replace(core, env, former, side, leg);
         core.media.admit(&mut core.out, side, recording);
         // Checkpoint, so that after a takeover the parties match the CDR rows.

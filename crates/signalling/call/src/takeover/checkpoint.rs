@@ -146,6 +146,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
         extension: Extension {
             recorded: core.recorded().to_vec(),
             ruled_legs: core.ruled_legs(),
+            gaps: core.audio.as_ref().map(|log| log.stored(now.mono)),
             isup_acm: core.isup.acm.into(),
             services,
             dropped_codecs: u16::from_le_bytes(core.media.legs.each_ref().map(|leg| leg.dropped_codecs)).into(),

@@ -2,6 +2,7 @@
 
 use crate::context::{Env, past};
 use crate::core::Core;
+use crate::core::audio_log::AudioLog;
 use crate::core::caller::Caller;
 use crate::core::leg::{Leg, Path};
 use crate::core::pairing::codecs_between;
@@ -86,6 +87,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
                 undone.answers[at] = answer.map(Into::into);
             }
             core.media.security = snapshot.security;
+            core.audio = snapshot.extension.gaps.map(|gaps| AudioLog::restored(gaps, past(env.now.mono, age)));
             let services = snapshot.extension.services.map(|it| Services::restored(*it, core.id, env.now.mono, age));
             restore_media(&mut core.media, env, services, snapshot.extension.dropped_codecs as u16);
             core.reinvite.iter_mut().for_each(|reinvite| reinvite.vital = !snapshot.is_reinvite_news);

@@ -209,7 +209,7 @@ impl Phases {
             // Nothing was sent, and the next attempt reuses the number.
             Note::PutOff { attempt } => self.attempts.retain(|begun| begun.number != Some(*attempt)),
             // The text contains numbers and names, which spans do not carry.
-            Note::Found { .. } => {}
+            Note::Found { .. } | Note::AudioGap { .. } | Note::AudioFault { .. } => {}
             Note::Calling { attempt, .. } => self.happened(now, SpanEvent::Calling { attempt: *attempt }),
             Note::Stir { .. } | Note::Rule { .. } => {}
         }

@@ -5,7 +5,7 @@ use super::phases::{Event, Leg, Phase, PhaseKind, SpanEvent, Whole};
 use crate::entry::{Fault, MessageDirection, MoveReason, Reply};
 use call::CallId;
 use call::effect::MediaSide;
-use call::input::{MediaStats, SideStats};
+use call::input::MediaStats;
 use call::note::By;
 use call::record::EndedBy;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
@@ -140,15 +140,17 @@ fn describe_whole(whole: &Whole, attributes: &mut Vec<KeyValue>) {
 }
 
 fn sides(stats: &MediaStats) -> impl Iterator<Item = KeyValue> {
-    let side = |name: &str, side: &SideStats| {
+    let side = |name: &str, which: MediaSide| {
+        let side = stats.side(which);
         [
             count(&format!("media.{name}.packets"), side.packets),
             count(&format!("media.{name}.lost"), side.lost),
             figure(&format!("media.{name}.jitter_ms"), side.jitter_ms),
-            figure(&format!("media.{name}.mos"), side.mos),
+            figure(&format!("media.{name}.mos"), stats.mos(which)),
+            count(&format!("media.{name}.silent_ms"), u64::from(side.silent_ms)),
         ]
     };
-    side("a", &stats.a).into_iter().chain(side("b", &stats.b))
+    side("a", MediaSide::A).into_iter().chain(side("b", MediaSide::B))
 }
 
 fn event_of(event: &Event, name_of: &dyn Fn(NodeId) -> String) -> span::Event {

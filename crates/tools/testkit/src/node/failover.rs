@@ -34,6 +34,7 @@ impl Node {
             if let Some((node, is_running)) = self.policy.previous {
                 call.leave_node(node, is_running);
             }
+            call.adopt_audio(now, None);
             call.take_over(&cx, now, silent_for);
             self.calls.push(call);
         }

@@ -8,6 +8,8 @@ use std::net::SocketAddr;
 /// The node's simulated conditions and failures.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
+    /// The final statistics that the relay reports.
+    pub media_stats: call::input::MediaStats,
     /// The inquiries that calls have made.
     pub inquiries: Vec<call::inquiry::Inquiry>,
     /// The replies to the next inquiries; `None` for one that gets none.

@@ -17,13 +17,17 @@ impl Stream {
         if !from.sends || from.protocol != Protocol::Rtp || to.protocol != Protocol::Rtp {
             return None;
         }
-        if from.payloads.iter().any(|payload| payload.clock_hz == VIDEO_HZ) {
+        if self.is_video() {
             return None;
         }
         let Ok((to, None)) = to.places() else { return None };
         let renumbered = from.payloads.iter().filter(|payload| payload.forward_as != payload.number);
         let excluded = renumbered.fold(LIKE_RTCP, |bits, payload| bits | 1 << (payload.number & 0x7f));
         Some(Direct { source: from.rtp.latched()?, to, payload_types: !excluded })
+    }
+
+    pub(in crate::session) fn is_video(&self) -> bool {
+        self.parties.iter().any(|party| party.payloads.first().is_some_and(|payload| payload.clock_hz == VIDEO_HZ))
     }
 
     pub(in crate::session) const fn is_muxed(&self, side: Side) -> bool {

@@ -1,4 +1,4 @@
-//! Media timeout and one-way audio detection.
+//! The media timeout, and packets that must not disturb a session.
 
 use super::*;
 
@@ -79,57 +79,4 @@ proptest! {
 
 fn side_total(session: &Session, of: Side) -> u64 {
     side(session, of).dropped.total()
-}
-
-#[test]
-fn missing_audio_after_the_answer_is_reported_once() {
-    let mut session = session();
-    let unheard = |heard| Some(Event::Unheard { heard });
-    assert_eq!(session.poll_unheard(at(60_000), TIMEOUT), None, "nobody answered");
-    // Early media is not speech: what came before the answer does not count.
-    to_b(&mut session, 500, B, &rtp(8, 1, 8));
-    session.watch(at(1_000));
-    to_a(&mut session, 1_020, A, &rtp(8, 1, 7));
-    assert_eq!(session.poll_unheard(at(10_999), TIMEOUT), None);
-    assert_eq!(session.poll_unheard(at(11_000), TIMEOUT), unheard(Some(Side::A)));
-    assert_eq!(session.poll_unheard(at(60_000), TIMEOUT), None, "once");
-    session.watch(at(60_000));
-    assert_eq!(session.poll_unheard(at(70_000), TIMEOUT), unheard(None));
-    session.watch(at(80_000));
-    to_a(&mut session, 80_020, A, &rtp(8, 2, 7));
-    to_b(&mut session, 80_020, B, &rtp(8, 2, 8));
-    assert_eq!(session.poll_unheard(at(90_000), TIMEOUT), None);
-}
-
-#[test]
-fn audio_that_is_offered_twice_is_watched_where_it_was_taken() {
-    let mut session = Session::new(at(0), 2, SILENCE);
-    for side in Side::BOTH {
-        let refused = Update { remote: Remote::Nowhere, sends: false, receives: false, ..update(side) };
-        session.handle_update(at(0), refused);
-        session.handle_update(at(0), Update { stream: 1, ..update(side) });
-    }
-    session.handle_answer(at(0));
-    assert!(matches!(
-        session.handle_packet(at(1), Side::A, 1, Component::Rtp, address(A), &rtp(8, 1, 7)),
-        Verdict::Forward { .. }
-    ));
-    assert_eq!(session.poll_unheard(at(10_000), TIMEOUT), Some(Event::Unheard { heard: Some(Side::A) }));
-    assert_eq!(side(&session, Side::A).packets, 1);
-}
-
-#[test]
-fn a_party_on_hold_is_not_reported_silent() {
-    let mut session = session();
-    session.watch(at(0));
-    to_a(&mut session, 20, A, &rtp(8, 1, 7));
-    let mut held = update(Side::B);
-    held.sends = false;
-    session.handle_update(at(2_000), held);
-    assert_eq!(session.poll_unheard(at(10_000), TIMEOUT), None);
-    // From the end of the hold both have their ten seconds again.
-    session.handle_update(at(15_000), update(Side::B));
-    assert_eq!(session.poll_unheard(at(24_999), TIMEOUT), None);
-    to_b(&mut session, 24_999, B, &rtp(8, 1, 8));
-    assert_eq!(session.poll_unheard(at(25_000), TIMEOUT), Some(Event::Unheard { heard: Some(Side::B) }));
 }

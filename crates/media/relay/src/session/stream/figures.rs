@@ -1,0 +1,104 @@
+//! The measurements of a stream, apart from the packet path.
+
+use super::{Party, Stream};
+use crate::session::continuity::{Continuity, Expected};
+use crate::session::mos;
+use crate::session::report::Reported;
+use crate::{Drops, Protocol, Reason, Side, SideStats};
+use primitives::clock::Instant;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+impl Stream {
+    pub(in crate::session) fn is_fax(&self) -> bool {
+        self.parties.iter().any(|party| party.sends && party.protocol == Protocol::Datagrams)
+    }
+
+    pub(in crate::session) const fn continuity(&self, side: Side) -> &Continuity {
+        &self.parties[side.index()].continuity
+    }
+
+    /// Decides which parties must send from now on. `is_audio` means that this is the audio of an answered call.
+    pub(in crate::session) fn expect_audio(&mut self, now: Instant, is_audio: bool) {
+        let is_talking = is_audio && self.expects_both();
+        for side in Side::BOTH {
+            // A party without an address that is not on hold is the switch itself, such as a menu.
+            let (party, other) = self.of(side);
+            let expected = match (is_talking && !party.receives_nothing, other.receives_nothing) {
+                (false, _) => Expected::No,
+                (true, true) => Expected::OnceHeard,
+                (true, false) => Expected::Yes,
+            };
+            party.continuity.expect(now, expected);
+        }
+    }
+
+    /// Forgets the gaps of both parties, and everything that was measured of the former party on `side`.
+    pub(in crate::session) fn restart_figures(&mut self, side: Side) {
+        let (party, other) = self.of(side);
+        party.reception.restart();
+        (party.continuity, party.reported) = (Continuity::default(), Reported::default());
+        (party.dropped, party.dscp) = (Drops::default(), None);
+        other.continuity.restart();
+        other.reported.forget_last();
+    }
+
+    pub(in crate::session) fn skip_stall(&mut self, now: Instant, since: Instant) -> Duration {
+        self.parties.iter_mut().map(|party| party.continuity.skip_stall(now, since)).max().unwrap_or_default()
+    }
+
+    pub(in crate::session) fn sample_dscp(&mut self, side: Side, peek: impl FnOnce() -> Option<(SocketAddr, u8)>) {
+        let party = &mut self.parties[side.index()];
+        if party.dscp.is_none() && party.received() > 0 {
+            party.dscp = peek().filter(|(source, _)| party.rtp.is_at(*source)).map(|(_, dscp)| dscp);
+        }
+    }
+
+    pub(in crate::session) const fn note_engine_report(&mut self, now: Instant, to: Side, ntp_middle: u32) {
+        self.parties[to.other().index()].sent.record(now, ntp_middle);
+    }
+
+    pub(in crate::session) fn stats(&self) -> [SideStats; 2] {
+        let round_trip = |party: &Party| party.reported.round_trip_ms().unwrap_or(0.0);
+        let one_way_ms = self.parties.iter().map(round_trip).sum::<f32>() / 2.0;
+        self.parties.each_ref().map(|party| party.stats(one_way_ms))
+    }
+}
+
+impl Party {
+    /// This party's packets that never left the relay. The other party reports them as lost too.
+    pub(super) fn unsent(&self) -> u32 {
+        let dropped = [Reason::Held, Reason::NoRemote, Reason::Send].map(|reason| self.dropped.of(reason));
+        dropped.into_iter().fold(self.reception.lost() as u32, u32::wrapping_add)
+    }
+
+    fn stats(&self, one_way_ms: f32) -> SideStats {
+        let (jitter_ms, payload) = (self.reception.jitter_ms(), self.payload.unwrap_or(0));
+        let missed_percent = self.reception.missed_percent(self.continuity.lost_in_gaps().into());
+        let downstream_loss_percent = self.reported.loss_percent();
+        let worse_percent = missed_percent.max(downstream_loss_percent.unwrap_or(0.0));
+        let mos = match self.reception.received() {
+            0 => 0.0,
+            _ => mos::estimate(payload, worse_percent, jitter_ms, one_way_ms),
+        };
+        SideStats {
+            packets: self.received(),
+            bytes: self.reception.bytes() + self.datagrams.bytes,
+            lost: self.reception.lost(),
+            loss_percent: self.reception.loss_percent(),
+            missed_percent,
+            jitter_ms,
+            mos,
+            round_trip_ms: self.reported.round_trip_ms(),
+            downstream_loss_percent,
+            downstream_jitter_ms: self.payload(payload).and_then(|payload| self.reported.jitter_ms(payload.clock_hz)),
+            dscp: self.dscp,
+            ssrc_changes: self.reception.ssrc_changes(),
+            rtcp_packets: self.reported.packets(),
+            dropped: self.dropped,
+            last_media: self.reception.last().max(self.datagrams.last),
+            payload: self.payload,
+            digits: self.digits.count(),
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Gaps in the audio, and loss per direction. Packet `n` of either side is due `n` × 20 ms after the answer.
+
+use super::*;
+use crate::Gaps;
+
+fn answered() -> Session {
+    let mut session = session();
+    session.handle_answer(at(0));
+    session
+}
+
+fn talk(session: &mut Session, side: Side, packets: impl IntoIterator<Item = u16>) {
+    let source = address([A, B][side.index()]);
+    for n in packets {
+        session.handle_packet(at(u64::from(n) * 20), side, 0, Component::Rtp, source, &rtp(8, n, 7));
+    }
+}
+
+/// A call in which B has sent for 10 s, and A sends for a minute.
+fn stopping() -> Session {
+    let mut session = answered();
+    talk(&mut session, Side::A, 1..=3000);
+    talk(&mut session, Side::B, 1..=500);
+    session
+}
+
+/// The whole seconds for which A and B have been silent at this second.
+fn silent(session: &Session, second: u64) -> [u32; 2] {
+    session.stats(at(second * 1000)).gaps.map(|gaps| (gaps.ended_ms + gaps.open_ms) / 1000)
+}
+
+fn rtcp_from_b(session: &mut Session, second: u64, packet: &[u8]) {
+    session.handle_packet(at(second * 1000), Side::B, 0, Component::Rtcp, address("198.51.100.1:6001"), packet);
+}
+
+fn sender_report(packets: u32) -> Vec<u8> {
+    let mut packet = report(200, 1, &[]);
+    packet[20..24].copy_from_slice(&packets.to_be_bytes());
+    packet
+}
+
+fn only_b(ended_ms: u32, open_ms: u32) -> Option<Event> {
+    Some(Event::Gaps([Gaps::default(), Gaps { ended_ms, open_ms }]))
+}
+
+#[test]
+fn a_gap_is_reported_when_it_is_long_and_when_it_ends() {
+    let mut session = stopping();
+    assert_eq!((silent(&session, 13), silent(&session, 14)), ([0, 0], [0, 4]));
+    assert_eq!(session.poll_gaps(at(19_999), TIMEOUT), None);
+    assert_eq!(session.poll_gaps(at(20_000), TIMEOUT), only_b(0, 10_000));
+    assert_eq!(session.poll_gaps(at(21_000), TIMEOUT), None);
+    talk(&mut session, Side::B, (1500..=2000).chain(2150..=3000));
+    assert_eq!(session.poll_gaps(at(60_000), TIMEOUT), only_b(23_000, 0));
+    let b = side(&session, Side::B);
+    assert_eq!((b.lost, b.missed_percent), (999 + 149, 0.0), "lost by RFC 3550, but not rated twice");
+}
+
+#[test]
+fn sides_that_stop_together_are_reported_together() {
+    let mut session = answered();
+    talk(&mut session, Side::A, 1..=50);
+    talk(&mut session, Side::B, 1..=51);
+    let both = [10_000, 9_980].map(|open_ms| Gaps { ended_ms: 0, open_ms });
+    assert_eq!(session.poll_gaps(at(11_000), TIMEOUT), Some(Event::Gaps(both)));
+}
+
+#[test]
+fn neither_early_media_nor_rtcp_excuses_audio_that_never_starts() {
+    let mut session = session();
+    talk(&mut session, Side::B, 1..=50);
+    assert_eq!(silent(&session, 30), [0, 0], "nobody has answered");
+    session.handle_answer(at(30_000));
+    rtcp_from_b(&mut session, 32, &sender_report(50));
+    assert_eq!((silent(&session, 31), silent(&session, 33)), ([0, 0], [3, 3]));
+}
+
+#[test]
+fn a_silence_descriptor_excuses_only_the_pause_that_follows_it() {
+    // Comfort noise, G.729 annex B after a speech frame, and AMR.
+    for (payload_type, length) in [(13, 11), (18, 12), (97, 7)] {
+        let mut session = stopping();
+        to_b(&mut session, 10_020, B, &rtp(payload_type, 501, 7)[..12 + length]);
+        assert_eq!(silent(&session, 39), [0, 0]);
+        to_b(&mut session, 40_000, B, &rtp(0x88, 502, 7));
+        assert_eq!(silent(&session, 60), [0, 20]);
+    }
+}
+
+#[test]
+fn a_marked_talkspurt_shows_silence_suppression_unless_packets_are_missing() {
+    for (second_byte, sequence, expected) in [(0x88, 501, 0), (0x08, 501, 50), (0x88, 1500, 50)] {
+        let mut session = stopping();
+        to_b(&mut session, 30_000, B, &rtp(second_byte, sequence, 7));
+        assert_eq!(silent(&session, 60), [0, expected]);
+    }
+}
+
+#[test]
+fn rtcp_distinguishes_a_muted_party_from_one_that_is_cut_off_or_gone() {
+    for (packets_per_second, until, expected) in [(0, 60, 0), (50, 60, 50), (0, 30, 50)] {
+        let mut session = stopping();
+        for second in (15..until).step_by(5) {
+            rtcp_from_b(&mut session, u64::from(second), &sender_report(500 + packets_per_second * second));
+        }
+        rtcp_from_b(&mut session, 60, &[0x81, 203, 0, 1, 0, 0, 0, 7]);
+        assert_eq!(silent(&session, 60), [0, expected]);
+    }
+}
+
+#[test]
+fn hold_and_fax_are_no_gaps() {
+    let mut held = stopping();
+    held.handle_update(at(11_000), Update { sends: false, ..update(Side::B) });
+    assert_eq!(silent(&held, 40), [0, 0]);
+    held.handle_update(at(40_000), update(Side::B));
+    // A session refresh changes nothing.
+    held.handle_update(at(49_000), update(Side::B));
+    assert_eq!(silent(&held, 50), [10, 10]);
+    let mut faxing = stopping();
+    fax(&mut faxing, [4000, 6000]);
+    assert_eq!(silent(&faxing, 90), [0, 0]);
+}
+
+#[test]
+fn a_caller_of_the_switch_itself_is_judged_once_it_has_sent() {
+    let mut session = answered();
+    session.handle_update(at(0), Update { remote: Remote::Nowhere, ..update(Side::B) });
+    talk(&mut session, Side::A, 1000..=1500);
+    assert_eq!(silent(&session, 37), [7, 0]);
+}
+
+#[test]
+fn audio_that_is_offered_twice_is_watched_where_it_was_taken() {
+    let mut session = Session::new(at(0), 2, SILENCE);
+    for side in Side::BOTH {
+        session.handle_update(at(0), Update { remote: Remote::Nowhere, sends: false, receives: false, ..update(side) });
+        session.handle_update(at(0), Update { stream: 1, ..update(side) });
+    }
+    session.handle_answer(at(0));
+    session.handle_packet(at(1_000), Side::A, 1, Component::Rtp, address(A), &rtp(8, 1, 7));
+    assert_eq!((silent(&session, 3), side(&session, Side::A).packets), ([0, 3], 1));
+}
+
+#[test]
+fn a_new_party_does_not_inherit_the_figures_of_the_former_one() {
+    let mut session = answered();
+    talk(&mut session, Side::B, (1..=500).step_by(2));
+    session.handle_transfer(at(30_000), Side::B);
+    assert_eq!(side(&session, Side::B).lost, 0);
+    talk(&mut session, Side::B, 1501..=2000);
+    let b = side(&session, Side::B);
+    assert_eq!((silent(&session, 40), b.packets, b.lost), ([10, 0], 500, 0));
+}
+
+#[test]
+fn a_takeover_and_a_stall_are_not_the_gaps_of_a_party() {
+    let mut session = Session::new(at(0), 1, SILENCE);
+    Side::BOTH.into_iter().for_each(|side| session.handle_update(at(0), Update { resumes: true, ..update(side) }));
+    talk(&mut session, Side::A, 250..=500);
+    session.handle_stall(at(16_000), at(10_000));
+    talk(&mut session, Side::A, 800..=1000);
+    assert_eq!((silent(&session, 20), session.stats(at(20_000)).stalled_ms), ([0, 20], 6_000));
+}
+
+#[test]
+fn loss_towards_a_party_leaves_out_what_was_lost_before_the_relay() {
+    let mut session = answered();
+    talk(&mut session, Side::B, 1..=2);
+    for interval in 1..=3_u16 {
+        // 10 % are lost before the relay, and 4 % after it. B's total includes losses on a former node.
+        talk(&mut session, Side::A, (interval * 250 - 249..=interval * 250).filter(|n| n % 10 != 5));
+        let mut heard = block(0, 0, 0);
+        heard[6..8].copy_from_slice(&(900 + interval * 35).to_be_bytes());
+        heard[10..12].copy_from_slice(&(interval * 250).to_be_bytes());
+        heard[15] = 80;
+        rtcp_from_b(&mut session, u64::from(interval) * 5, &report(201, 0, &[heard]));
+    }
+    let (a, b) = (side(&session, Side::A), side(&session, Side::B));
+    assert_eq!((a.loss_percent, a.downstream_loss_percent), (10.0, None));
+    assert_eq!((b.downstream_loss_percent, b.downstream_jitter_ms), (Some(4.0), Some(10.0)));
+    assert!(b.mos < 4.1, "{b:?}");
+}
+
+#[test]
+fn the_engines_sender_report_is_timed() {
+    let mut session = answered();
+    session.note_engine_report(at(750), Side::B, 0, &report(200, 42, &[]));
+    rtcp_from_b(&mut session, 1, &report(201, 0, &[block(0, 42, 0)]));
+    assert_eq!(side(&session, Side::B).round_trip_ms, Some(250.0));
+}

@@ -1,0 +1,157 @@
+//! Turns the relay's reports about a call's audio into CDR fields, metrics and trace notes.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::audio_log::{AudioLog, is_serious, millis};
+use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point, SIDES};
+use crate::input::{Gaps, MediaStats, SideStats};
+use crate::note::Note;
+use crate::record::{AudioLeg, AudioRecord, CallDirection, Row};
+use crate::records::answered::Connected;
+use crate::records::diagnosis::{Evidence, Role};
+use primitives::clock::Instant;
+use routing::Origin;
+use schema::Trunk;
+use std::sync::Arc;
+
+/// The parties of an answered call. Arrays are indexed by side.
+#[derive(Clone, Debug)]
+pub(crate) struct Parties {
+    /// The side that the last CDR row calls the callee.
+    callee: MediaSide,
+    /// The side that has hung up during a transfer, and therefore sends nothing.
+    left: Option<MediaSide>,
+    roles: [Role; 2],
+    labels: [Option<(Arc<str>, Direction)>; 2],
+}
+
+impl Parties {
+    pub(crate) fn of(core: &Core, env: &Env<'_>, call: &Connected) -> Self {
+        let label = |side| {
+            let (trunk, direction, _) = core.counted(core.paths.first()?.leg(side), side, call)?;
+            Some((trunk, direction))
+        };
+        Self {
+            callee: call.side,
+            left: call.left.map(|(side, _)| side),
+            roles: SIDES.map(|side| role(core, env, call, side)),
+            labels: SIDES.map(label),
+        }
+    }
+
+    /// Handles the relay's report of gaps. Each side is counted in the metrics once.
+    pub(crate) fn on_gaps(&self, core: &mut Core, now: Instant, mut gaps: [Gaps; 2], is_live: bool) {
+        let log = core.audio.get_or_insert_default();
+        if let Some(side) = self.left {
+            gaps[side.index()] = log.gaps[side.index()];
+        }
+        let (before, both) = (std::mem::replace(&mut log.gaps, gaps), gaps.into_iter().all(is_serious));
+        log.reported = now;
+        for side in SIDES {
+            let (at, Gaps { ended_ms, open_ms }) = (side.index(), gaps[side.index()]);
+            let gap_ms = if open_ms > 0 { open_ms } else { ended_ms.saturating_sub(before[at].ended_ms) };
+            if is_live && (ended_ms, open_ms > 0) != (before[at].ended_ms, before[at].open_ms > 0) {
+                let is_caller = side == MediaSide::A;
+                core.out.push_back(Effect::Note(Note::AudioGap { is_caller, gap_ms, has_ended: open_ms == 0 }));
+            }
+            if is_serious(gaps[at])
+                && !std::mem::replace(&mut log.is_counted[at], true)
+                && let Some((trunk, direction)) = self.labels[at].clone()
+            {
+                core.out.push_back(Effect::Event(Count::Unheard { trunk, direction, both }));
+            }
+        }
+        // When a node loses its network, all its calls fall silent at once. That must not cause a burst of checkpoints.
+        let is_news = is_live && gaps.iter().any(|side| side.open_ms == 0);
+        core.out.extend(is_news.then_some(Effect::Checkpoint(Point::C4)));
+    }
+
+    /// Adds the relay's final statistics to the call's final CDR row, and reports each leg's MOS for its trunk.
+    pub(crate) fn conclude(&self, core: &mut Core, row: &mut Row, mut stats: MediaStats) {
+        let log = core.audio.take().map(|log| *log).unwrap_or_default();
+        for (side, leg) in SIDES.into_iter().zip([&mut stats.a, &mut stats.b]) {
+            let here_ms =
+                if self.left == Some(side) { log.silent_ms(side.index(), log.reported) } else { leg.silent_ms };
+            leg.silent_ms = here_ms.saturating_add(log.carried_ms[side.index()]);
+        }
+        stats.monitored_ms = stats.monitored_ms.max(u32::try_from(row.duration_ms).unwrap_or(u32::MAX));
+        let scores = SIDES.map(|side| stats.mos(side));
+        let lowest = scores.into_iter().filter(|mos| *mos > 0.0).reduce(f32::min).unwrap_or(0.0);
+        let loss = |leg: &SideStats| leg.lost as f32 * 100.0 / leg.packets.saturating_add(leg.lost).max(1) as f32;
+        row.mos = stats.lowered(lowest, log.interrupted_ms);
+        row.jitter_ms = stats.a.jitter_ms.max(stats.b.jitter_ms);
+        row.loss_percent = loss(&stats.a).max(loss(&stats.b));
+        // A takeover interrupts nothing if the media bypasses the relay.
+        let interrupted_ms = if stats.a.packets + stats.b.packets > 0 { log.interrupted_ms } else { 0 };
+        row.extension.audio = self.judge(core, &stats, interrupted_ms);
+        for (label, mos) in self.labels.iter().zip(scores).filter(|(_, mos)| *mos > 0.0) {
+            let heard = label.clone().map(|(trunk, direction)| Count::Heard { trunk, direction, mos });
+            core.out.extend(heard.map(Effect::Event));
+        }
+    }
+
+    /// The audio fields of a CDR row. An ordinary good call has none, which keeps its row small.
+    fn judge(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> Option<Box<AudioRecord>> {
+        let sides = [self.callee.other(), self.callee];
+        let legs = sides.map(|side| (self.roles[side.index()], *stats.side(side)));
+        let evidence = Evidence { legs, duration_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms, interrupted_ms };
+        let (fault, diagnosis) =
+            evidence.diagnosis().or_else(|| self.roles.contains(&Role::Local).then(Default::default))?;
+        if !fault.is_empty() {
+            core.note(Note::AudioFault { fault: fault.into(), diagnosis: diagnosis.as_str().into() });
+            core.out.push_back(Effect::Event(Count::AudioFault { fault }));
+        }
+        let [caller, callee] = sides.map(|side| Some(stored(stats, side)));
+        Some(Box::new(AudioRecord { fault: fault.to_owned(), diagnosis, caller, callee }))
+    }
+}
+
+/// Judges the audio so far for the current CDR row, because a new party and row are about to replace those of `side`.
+pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide) {
+    core.out.push_back(Effect::Event(Count::Transferred { side }));
+    let Some(log) = core.audio.take() else { return };
+    let gaps = log.stored(call.end_of(side, env).now.mono);
+    let [a, b] = [gaps.a_ms, gaps.b_ms].map(|silent_ms| SideStats { silent_ms, ..SideStats::default() });
+    let monitored_ms = millis(call.callee.duration(env.now.mono).unwrap_or_default());
+    let parties = Parties::of(core, env, call);
+    let record = parties.judge(core, &MediaStats { a, b, monitored_ms, stalled_ms: 0 }, gaps.interrupted_ms);
+    let former = record.map(|record| (call.callee.attempt, record)).or(log.former);
+    core.audio = former.map(AudioLog::after);
+}
+
+fn role(core: &Core, env: &Env<'_>, call: &Connected, side: MediaSide) -> Role {
+    let row = call.callee_of(side);
+    if row.is_some_and(|row| Trunk::names_local_party(&row.trunk)) {
+        return Role::Local;
+    }
+    let is_link = core.paths.first().is_some_and(|path| path.leg(side).flow.is_between_calls());
+    let Some(party) = core.party(side).filter(|_| !is_link) else { return Role::Unknown };
+    let Some(trunk) = party.trunk() else { return Role::Customer };
+    // A trunk may both buy and sell, so the direction of the call decides.
+    let has_plan = trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some());
+    let sells = trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
+    let direction = row.unwrap_or(&call.callee).destination.direction();
+    let is_customer = match row {
+        Some(_) if matches!(direction, CallDirection::Inbound | CallDirection::Internal) => true,
+        Some(_) => has_plan && !sells && env.view.sell_deck_of(Origin::Trunk(trunk)).is_some(),
+        None if trunk.name.starts_with(Trunk::TEST) => return Role::Unknown,
+        None => has_plan && (!sells || direction == CallDirection::Outbound),
+    };
+    if is_customer { Role::Customer } else { Role::Carrier }
+}
+
+fn stored(stats: &MediaStats, side: MediaSide) -> AudioLeg {
+    let leg = stats.side(side);
+    AudioLeg {
+        packets: leg.packets,
+        lost: leg.lost,
+        jitter_ms: leg.jitter_ms,
+        mos: stats.mos(side),
+        silent_ms: leg.silent_ms,
+        digits: leg.digits,
+        downstream_loss_percent: leg.downstream_loss_percent,
+        downstream_jitter_ms: leg.downstream_jitter_ms,
+        round_trip_ms: leg.round_trip_ms,
+        dscp: leg.dscp.map(u32::from),
+    }
+}

@@ -1,0 +1,166 @@
+//! Decides where a call's audio went wrong, and says so in one sentence.
+//!
+//! Every impairment is weighed as the time of audio that it cost. The switch sees each leg only from its own end, so a
+//! party's side includes the networks on the way. The sentence names no trunk, because customers read it.
+
+use crate::input::SideStats;
+
+/// The lowest loss that listeners notice, in percent.
+const LOSS_PERCENT: f32 = 2.0;
+/// Percentages of fewer packets than this, two seconds' worth, mean little.
+const FEWEST_PACKETS: u64 = 100;
+/// The mean jitter that common jitter buffers no longer absorb, in milliseconds.
+const JITTER_MS: f32 = 30.0;
+/// A round trip on one leg that exceeds the 150 ms one way of ITU-T G.114 clearly, in milliseconds.
+const ROUND_TRIP_MS: f32 = 400.0;
+/// The shortest interruption by the switch that is reported by itself, in milliseconds.
+const INTERRUPTION_MS: u32 = 1_000;
+
+/// Who is at the other end of a leg.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Role {
+    Customer,
+    Carrier,
+    /// The switch itself, such as a menu.
+    Local,
+    /// Another call after an attended transfer, or a test call.
+    Unknown,
+}
+
+/// The measurements of one CDR row.
+#[derive(Clone, Copy)]
+pub(super) struct Evidence {
+    /// The caller's leg and the callee's.
+    pub(super) legs: [(Role, SideStats); 2],
+    pub(super) duration_ms: u32,
+    pub(super) stalled_ms: u32,
+    pub(super) interrupted_ms: u32,
+}
+
+struct Impairment {
+    cost_ms: f32,
+    text: String,
+}
+
+impl Evidence {
+    /// The value of `audio_fault` and the sentence; `None` if nothing was wrong.
+    pub(super) fn diagnosis(&self) -> Option<(&'static str, String)> {
+        let legs = [self.of_leg(0, "caller"), self.of_leg(1, "callee")];
+        let [caller_ms, callee_ms] = legs.each_ref().map(|leg| leg.as_ref().map_or(0.0, |leg| leg.cost_ms));
+        let worst_ms = caller_ms.max(callee_ms);
+        // A fault of the switch shows on the legs too, as late and lost packets.
+        if let Some(own) = self.of_switch(worst_ms > 0.0).filter(|own| own.cost_ms * 2.0 >= worst_ms) {
+            return Some(("tandem", format!("The fault was in Tandem: {}.", own.text)));
+        }
+        let (role, text) = match legs {
+            [None, None] => return None,
+            [Some(caller), Some(callee)] if caller_ms.min(callee_ms) * 2.0 >= worst_ms => {
+                (Role::Unknown, format!("{}, and {}", caller.text, callee.text))
+            }
+            [caller, _] if caller_ms >= callee_ms && caller.is_some() => (self.legs[0].0, caller?.text),
+            [_, callee] => (self.legs[1].0, callee?.text),
+        };
+        Some(match role {
+            Role::Customer => ("customer", format!("The fault was in or towards the customer's network: {text}.")),
+            Role::Carrier => ("carrier", format!("The fault was on the carrier's side: {text}.")),
+            Role::Local | Role::Unknown => ("unknown", format!("The location of the fault is unknown: {text}.")),
+        })
+    }
+
+    fn of_switch(&self, are_legs_impaired: bool) -> Option<Impairment> {
+        let unsent = self.legs.map(|(_, leg)| leg.unsent as f32 * 100.0 / leg.packets.max(FEWEST_PACKETS) as f32);
+        let unsent = unsent[0].max(unsent[1]);
+        let interruption = |ms: u32, cause: &str| {
+            (ms >= INTERRUPTION_MS || (ms > 0 && are_legs_impaired)).then(|| Impairment {
+                cost_ms: ms as f32,
+                text: format!("{cause} interrupted the audio for {:.1} s", ms as f32 / 1000.0),
+            })
+        };
+        worst([
+            interruption(self.interrupted_ms, "a node failure"),
+            interruption(self.stalled_ms, "an overloaded or paused node"),
+            (unsent >= LOSS_PERCENT)
+                .then(|| self.share(unsent, format!("it failed to send {unsent:.0} % of the audio"))),
+        ])
+    }
+
+    fn of_leg(&self, index: usize, party: &str) -> Option<Impairment> {
+        let SideStats { packets, lost, silent_ms, missed_percent: missed, jitter_ms, .. } = self.legs[index].1;
+        let SideStats { downstream_loss_percent, round_trip_ms, .. } = self.legs[index].1;
+        let is_sample = packets + lost >= FEWEST_PACKETS;
+        worst([
+            (silent_ms > 0).then(|| Impairment {
+                cost_ms: silent_ms as f32,
+                text: format!("no audio arrived from the {party} for {} s", silent_ms.saturating_add(500) / 1000),
+            }),
+            (is_sample && missed >= LOSS_PERCENT)
+                .then(|| self.share(missed, format!("{missed:.0} % of the audio from the {party} was lost or late"))),
+            downstream_loss_percent
+                .filter(|loss| *loss >= LOSS_PERCENT)
+                .map(|loss| self.share(loss, format!("{loss:.0} % of the audio to the {party} was lost"))),
+            // At their thresholds, jitter and delay weigh as much as loss at its own.
+            (is_sample && jitter_ms >= JITTER_MS).then(|| {
+                let text = format!("the audio from the {party} had {jitter_ms:.0} ms of jitter");
+                self.share(LOSS_PERCENT * jitter_ms / JITTER_MS, text)
+            }),
+            round_trip_ms.filter(|ms| *ms >= ROUND_TRIP_MS).map(|ms| {
+                self.share(LOSS_PERCENT * ms / ROUND_TRIP_MS, format!("the round trip to the {party} took {ms:.0} ms"))
+            }),
+        ])
+    }
+
+    fn share(&self, percent: f32, text: String) -> Impairment {
+        Impairment { cost_ms: self.duration_ms as f32 * percent / 100.0, text }
+    }
+}
+
+fn worst<const N: usize>(found: [Option<Impairment>; N]) -> Option<Impairment> {
+    found.into_iter().flatten().max_by(|one, other| one.cost_ms.total_cmp(&other.cost_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The diagnosis of a one-minute call from a customer to a carrier.
+    fn diagnosis(impair: impl FnOnce(&mut Evidence)) -> Option<(&'static str, String)> {
+        let clean = SideStats { packets: 3000, missed_percent: 0.5, jitter_ms: 4.0, ..SideStats::default() };
+        let legs = [(Role::Customer, clean), (Role::Carrier, clean)];
+        let mut evidence = Evidence { legs, duration_ms: 60_000, stalled_ms: 300, interrupted_ms: 0 };
+        impair(&mut evidence);
+        evidence.diagnosis()
+    }
+
+    #[track_caller]
+    fn check(fault: &str, ending: &str, impair: impl FnOnce(&mut Evidence)) {
+        let found = diagnosis(impair).expect("a fault");
+        assert!(found.0 == fault && found.1.ends_with(ending), "{found:?}");
+    }
+
+    #[test]
+    fn each_impairment_is_located_and_named() {
+        assert_eq!(diagnosis(|_| {}), None);
+        check("carrier", "no audio arrived from the callee for 30 s.", |it| it.legs[1].1.silent_ms = 29_800);
+        check("customer", "9 % of the audio from the caller was lost or late.", |it| it.legs[0].1.missed_percent = 9.0);
+        check("customer", "to the caller was lost.", |it| it.legs[0].1.downstream_loss_percent = Some(5.0));
+        check("carrier", "45 ms of jitter.", |it| it.legs[1].1.jitter_ms = 45.0);
+        check("carrier", "took 700 ms.", |it| it.legs[1].1.round_trip_ms = Some(700.0));
+        check("tandem", "failed to send 10 % of the audio.", |it| it.legs[0].1.unsent = 300);
+        check("tandem", "a node failure interrupted the audio for 2.5 s.", |it| it.interrupted_ms = 2500);
+    }
+
+    #[test]
+    fn of_several_impairments_only_a_dominant_one_is_blamed() {
+        let both = |it: &mut Evidence| (it.legs[0].1.missed_percent, it.legs[1].1.missed_percent) = (5.0, 6.0);
+        check("unknown", "from the callee was lost or late.", both);
+        check("tandem", "for 3.0 s.", |it| {
+            both(it);
+            it.stalled_ms = 3000;
+        });
+        check("carrier", "for 40 s.", |it| {
+            both(it);
+            (it.legs[1].1.silent_ms, it.interrupted_ms) = (40_000, 2500);
+        });
+        check("unknown", "for 9 s.", |it| (it.legs[1].0, it.legs[1].1.silent_ms) = (Role::Unknown, 9000));
+    }
+}
