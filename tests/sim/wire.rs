@@ -140,7 +140,7 @@ impl Datagrams for Datagram {
 }
 
 impl transport::net::Net for Wire {
-    fn bind(&self, at: SocketAddr, _: usize) -> io::Result<Vec<Box<dyn Datagrams>>> {
+    fn bind(&self, at: SocketAddr, _: usize, _: u8) -> io::Result<Vec<Box<dyn Datagrams>>> {
         Ok(vec![Box::new(Datagram::bind(at)?)])
     }
 

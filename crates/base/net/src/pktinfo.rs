@@ -1,6 +1,7 @@
 //! UDP on a wildcard address: gets a datagram's destination address and sets its source address (ip(7), IP_PKTINFO).
+//! Also gets its DSCP.
 
-use nix::sys::socket::sockopt::{Ipv4PacketInfo, Ipv6RecvPacketInfo};
+use nix::sys::socket::sockopt::{IpRecvTos, Ipv4PacketInfo, Ipv6RecvPacketInfo, Ipv6RecvTClass};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
@@ -29,6 +30,23 @@ pub fn receive(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(usize, S
     let asked = message.cmsgs()?.find_map(|control| asked(&control));
     let source = message.address.as_ref().and_then(address).ok_or(io::ErrorKind::InvalidData)?;
     Ok((message.bytes, source, asked))
+}
+
+/// The source and DSCP of the next datagram, which stays queued. `is_ipv4` is the family of the socket.
+pub fn peek_dscp(socket: &impl AsFd, is_ipv4: bool) -> Option<(SocketAddr, u8)> {
+    let report = |is_on: bool| match is_ipv4 {
+        true => setsockopt(socket, IpRecvTos, &is_on),
+        false => setsockopt(socket, Ipv6RecvTClass, &is_on),
+    };
+    let (mut control, mut byte) = (nix::cmsg_space!(libc::in6_pktinfo, libc::c_int), [0]);
+    let (descriptor, mut pieces) = (socket.as_fd().as_raw_fd(), [IoSliceMut::new(&mut byte)]);
+    report(true).ok()?;
+    let message = recvmsg::<SockaddrStorage>(descriptor, &mut pieces, Some(&mut control), MsgFlags::MSG_PEEK);
+    // `receive` has no room for a second control message.
+    report(false).ok()?;
+    let message = message.ok()?;
+    let class = message.cmsgs().ok()?.find_map(|control| traffic_class(&control))?;
+    Some((address(message.address.as_ref()?)?, class >> 2))
 }
 
 /// Sends from the given local address.
@@ -76,6 +94,15 @@ fn asked(control: &ControlMessageOwned) -> Option<IpAddr> {
             Some(Ipv4Addr::from(u32::from_be(info.ipi_spec_dst.s_addr)).into())
         }
         ControlMessageOwned::Ipv6PacketInfo(info) => Some(Ipv6Addr::from(info.ipi6_addr.s6_addr).into()),
+        _ => None,
+    }
+}
+
+#[allow(clippy::wildcard_enum_match_arm, reason = "nothing else has one")]
+fn traffic_class(control: &ControlMessageOwned) -> Option<u8> {
+    match control {
+        ControlMessageOwned::Ipv4Tos(tos) => Some(*tos),
+        ControlMessageOwned::Ipv6TClass(class) => u8::try_from(*class).ok(),
         _ => None,
     }
 }

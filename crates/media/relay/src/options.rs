@@ -12,6 +12,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use transcoder::Budget;
 
+/// The default DSCP of audio: EF (RFC 4594 §4.1).
+pub const AUDIO_DSCP: u8 = 46;
+/// The default DSCP of video: AF41 (RFC 4594 §4.3).
+pub const VIDEO_DSCP: u8 = 34;
+
 /// The relay's configuration.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -48,14 +53,15 @@ pub struct Options {
     pub budget: Arc<Budget>,
     /// The media timeout, after which [`crate::Event::Silence`] is emitted.
     pub silence: Duration,
-    /// How long a side that should send media may send none, after one-way audio detection has started, before
-    /// [`crate::Event::Unheard`] is emitted.
+    /// How long a gap in the audio lasts before it is reported with [`crate::Event::Gaps`].
     pub unheard: Duration,
     /// How long a busy worker sleeps between iterations. This batches packets and halves the cost per packet. Zero
     /// disables it.
     pub nap: Duration,
-    /// The DiffServ code point of every packet sent, 0–63; 46 is expedited forwarding (RFC 3246).
+    /// The DiffServ code point of audio and fax, 0–63.
     pub dscp: u8,
+    /// The DiffServ code point of video, 0–63.
+    pub video_dscp: u8,
     /// Maximum queued commands per worker before [`Error::Busy`].
     pub queue: usize,
     /// Our DTLS identity. Without it, DTLS-SRTP is unavailable.
@@ -68,7 +74,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Default settings for these addresses and ports: one worker per core, a one-minute media timeout, DSCP EF.
+    /// Default settings for these addresses and ports: one worker per core and a one-minute media timeout.
     #[must_use]
     pub fn new(addresses: Vec<IpAddr>, ports: RangeInclusive<u16>) -> Self {
         Self {
@@ -87,7 +93,8 @@ impl Options {
             silence: Duration::from_secs(60),
             unheard: Duration::from_secs(10),
             nap: Duration::from_millis(1),
-            dscp: 46,
+            dscp: AUDIO_DSCP,
+            video_dscp: VIDEO_DSCP,
             queue: 16_384,
             identity: None,
             still: false,
@@ -167,7 +174,7 @@ impl Options {
         if [self.workers, self.engine_workers].iter().any(|workers| !(1..=1024).contains(workers)) {
             return Err(Error::Options("the number of media workers must be between 1 and 1024"));
         }
-        if self.dscp > 63 {
+        if self.dscp.max(self.video_dscp) > 63 {
             return Err(Error::Options("the DSCP must be between 0 and 63"));
         }
         if self.silence.is_zero() || self.queue == 0 {

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use net::pktinfo;
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::cell::Cell;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -11,6 +11,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 /// A socket for RTP or RTCP.
 pub(crate) struct MediaSocket {
     socket: UdpSocket,
+    is_ipv4: bool,
+    dscp: Cell<u8>,
     /// Tracks the local address that the party sends to. Present only if the socket is bound to the wildcard address.
     asked: Option<Box<Asked>>,
 }
@@ -56,6 +58,21 @@ impl MediaSocket {
         }
     }
 
+    /// Sets the DSCP of the packets sent from now on.
+    pub(crate) fn mark(&self, dscp: u8) -> io::Result<()> {
+        if self.dscp.replace(dscp) == dscp {
+            return Ok(());
+        }
+        // The code point is the upper six bits of the old type-of-service byte (RFC 2474 §3).
+        let (socket, tos) = (SockRef::from(&self.socket), u32::from(dscp) << 2);
+        if self.is_ipv4 { socket.set_tos_v4(tos) } else { socket.set_tclass_v6(tos) }
+    }
+
+    /// The source and DSCP of the next packet.
+    pub(crate) fn peek_dscp(&self) -> Option<(SocketAddr, u8)> {
+        pktinfo::peek_dscp(&self.socket, self.is_ipv4)
+    }
+
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
@@ -87,21 +104,18 @@ pub(crate) fn open(local: SocketAddr, dscp: u8) -> Result<MediaSocket, Error> {
 
 fn bind(local: SocketAddr, dscp: u8) -> io::Result<MediaSocket> {
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM.nonblocking().cloexec(), Some(Protocol::UDP))?;
-    // The code point is the upper six bits of the old type-of-service byte (RFC 2474 §3).
-    let tos = u32::from(dscp) << 2;
-    if local.is_ipv4() {
-        socket.set_tos_v4(tos)?;
-    } else {
+    let is_ipv4 = local.is_ipv4();
+    if !is_ipv4 {
         socket.set_only_v6(true)?;
-        socket.set_tclass_v6(tos)?;
     }
     socket.bind(&local.into())?;
-    let socket = UdpSocket::from(socket);
-    if !local.ip().is_unspecified() {
-        return Ok(MediaSocket { socket, asked: None });
+    let mut socket = MediaSocket { socket: socket.into(), is_ipv4, dscp: Cell::new(0), asked: None };
+    socket.mark(dscp)?;
+    if local.ip().is_unspecified() {
+        pktinfo::prepare(&socket, is_ipv4)?;
+        socket.asked = Some(Box::default());
     }
-    pktinfo::prepare(&socket, local.is_ipv4())?;
-    Ok(MediaSocket { socket, asked: Some(Box::default()) })
+    Ok(socket)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod clashes;
 mod cluster;
 #[cfg(test)]
 mod documented;
+mod dscp;
 mod files;
 mod hep;
 mod http;

@@ -181,6 +181,7 @@ fn media(config: &Config) -> relay::Options {
     let mut options = relay::Options::new(config.media.addresses(), first..=last);
     options.advertise = config.media.advertised();
     options.latch_from = config.latch_from();
+    (options.dscp, options.video_dscp) = (config.media.dscp.0, config.media.video_dscp.0);
     options.local = config.local_networks();
     let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     options.start = usize::try_from(since_1970.subsec_nanos()).unwrap_or(0);
@@ -242,6 +243,7 @@ fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, tr
         certificates: tls.map(|tls| transport::tls::Certificates::load(files(tls))).transpose()?,
         advertise: sip.advertise.addresses().to_vec(),
         balancers: config.balancers(),
+        dscp: sip.dscp.0,
         workers,
     })
 }
@@ -380,6 +382,7 @@ fn open_http(opening: PendingServer, config: &Config, control: &Arc<Control>, ta
         imports: imports.clone(),
         oidc: config.http.oidc.clone(),
         portal_url: config.http.portal_url().map(str::to_owned),
+        is_reserved_token: opening.reserved_names(),
         demo: std::env::var_os("TANDEM_DEMO_DIR").map(PathBuf::from),
     });
     opening.open(Arc::clone(control) as _, tables.clone(), imports, Some(pages));

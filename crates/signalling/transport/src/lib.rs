@@ -34,7 +34,7 @@ use gate::Gate;
 use notices::Notices;
 use ractor::Actor;
 use sip::{Flow, TlsFault, Transport};
-pub use socket::may_be_cut;
+pub use socket::{SIP_DSCP, may_be_cut};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -117,6 +117,8 @@ pub struct Options {
     pub balancers: Vec<primitives::ip::Network>,
     /// UDP sockets (SO_REUSEPORT) for each address.
     pub workers: usize,
+    /// The DiffServ code point of all packets, 0–63.
+    pub dscp: u8,
 }
 
 /// A message queued on a connection.
@@ -154,14 +156,15 @@ impl Transports {
     /// # Errors
     /// [`Error::Listen`] names the first that cannot be bound.
     pub fn bind(options: Options, net: &dyn net::Net) -> Result<Arc<Self>, Error> {
-        let bound = options.udp.iter().map(|at| udp::Listener::bind(net, *at, options.workers));
+        let bound = options.udp.iter().map(|at| udp::Listener::bind(net, *at, options.workers, options.dscp));
         let udp = bound.collect::<Result<_, _>>()?;
         let tcp = options.tcp.iter().map(|at| (Transport::Tcp, *at));
         let ws = options.ws.iter().map(|at| (Transport::Ws, *at));
         let tls = options.tls.iter().map(|at| (Transport::Tls, *at));
         let secure = tls.chain(options.wss.iter().map(|at| (Transport::Wss, *at)));
         let secure = secure.filter(|_| options.certificates.is_some());
-        let listeners = tcp.chain(secure).chain(ws).map(|(transport, at)| stream::Listener::bind(transport, at));
+        let listeners =
+            tcp.chain(secure).chain(ws).map(|(transport, at)| stream::Listener::bind(transport, at, options.dscp));
         let listeners = listeners.collect::<Result<_, _>>()?;
         Ok(Arc::new(Self::new(udp, listeners, options)))
     }

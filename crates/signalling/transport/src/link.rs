@@ -105,7 +105,9 @@ impl Transports {
             match link {
                 Link::Accepted(stream) if flow.transport == Transport::Tcp => Ok(Some(Open::plain(stream))),
                 Link::Accepted(stream) => self.accept(stream, flow).await,
-                Link::ToOpen if flow.transport == Transport::Tcp => Ok(connect(flow).await.ok().map(Open::plain)),
+                Link::ToOpen if flow.transport == Transport::Tcp => {
+                    Ok(connect(flow, self.options.dscp).await.ok().map(Open::plain))
+                }
                 Link::ToOpen => self.greet(flow, inbox).await,
             }
         };
@@ -169,7 +171,8 @@ impl Transports {
         let names = inbox.names_of(flow.remote).await;
         let tls = certificates.now();
         // A host that is down is no TLS failure.
-        let Ok(Ok(stream)) = timeout(self.timeouts.handshake.mul_f32(0.9), connect(flow)).await else {
+        let Ok(Ok(stream)) = timeout(self.timeouts.handshake.mul_f32(0.9), connect(flow, self.options.dscp)).await
+        else {
             return Ok(None);
         };
         let opened = tls.connect(stream, &names).await?;
@@ -225,9 +228,9 @@ pub(crate) const fn is_web(transport: Transport) -> bool {
 }
 
 /// Connects from the listening IP address, by which the peer identifies this node.
-async fn connect(flow: Flow) -> io::Result<TcpStream> {
+async fn connect(flow: Flow, dscp: u8) -> io::Result<TcpStream> {
     let socket = if flow.remote.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    socket::stream(&socket, flow.remote);
+    socket::stream(&socket, flow.remote, dscp);
     if flow.local.is_ipv4() == flow.remote.is_ipv4() {
         socket.bind(SocketAddr::new(flow.local.ip(), 0))?;
     }

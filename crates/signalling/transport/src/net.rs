@@ -12,11 +12,11 @@ pub type Received = (usize, SocketAddr, Option<IpAddr>);
 
 /// A factory for UDP sockets.
 pub trait Net: Debug + Send + Sync + 'static {
-    /// Binds `sockets` sockets to one address. Incoming datagrams are spread across them.
+    /// Binds `sockets` sockets to one address, which send with this DSCP. Incoming datagrams are spread across them.
     ///
     /// # Errors
     /// Returns the OS error, including when the address is already in use.
-    fn bind(&self, at: SocketAddr, sockets: usize) -> io::Result<Vec<Box<dyn Datagrams>>>;
+    fn bind(&self, at: SocketAddr, sockets: usize, dscp: u8) -> io::Result<Vec<Box<dyn Datagrams>>>;
 
     /// Opens a socket connected to one peer, on its own port.
     ///

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-/// Class selector 5, signalling (RFC 4594 §4.2, figure 3), in the TOS byte.
-const CS5: u32 = 40 << 2;
+/// The default DSCP of SIP: CS5 (RFC 4594 §4.2).
+pub const SIP_DSCP: u8 = 40;
 /// The kernel buffer size. At 1 KB per message, it holds about 4,000 during a stall.
 const BUFFER: usize = 4 << 20;
 /// The minimum IPv6 link MTU (RFC 8200 §5).
@@ -23,14 +23,14 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(5));
 
 /// Creates a UDP socket. `shared` lets several sockets bind the same address.
-pub(super) fn datagrams(address: SocketAddr, shared: bool) -> io::Result<Socket> {
+pub(super) fn datagrams(address: SocketAddr, shared: bool, dscp: u8) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;
     // The kernel caps the sizes at its own limits.
     let _ = socket.set_recv_buffer_size(BUFFER);
     let _ = socket.set_send_buffer_size(BUFFER);
-    mark(&SockRef::from(&socket), address);
+    mark(&SockRef::from(&socket), address, dscp);
     let _ = may_be_cut(&socket, address);
     Ok(socket)
 }
@@ -66,32 +66,33 @@ fn set_ipv6_mtu(socket: &impl AsFd, mtu: libc::c_int) -> io::Result<()> {
 }
 
 /// Listens for connections.
-pub(super) fn listener(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+pub(super) fn listener(address: SocketAddr, dscp: u8) -> io::Result<std::net::TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     // With a small window a backlog stays at the sender, where overload control cannot measure it. The handshake limits
     // the window, so accepted connections must inherit the size.
     let _ = socket.set_recv_buffer_size(BUFFER);
     socket.set_nonblocking(true)?;
-    mark(&SockRef::from(&socket), address);
+    mark(&SockRef::from(&socket), address, dscp);
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
 }
 
 /// Sets the options of a TCP socket, before connecting or right after accepting.
-pub(super) fn stream(socket: &impl AsFd, remote: SocketAddr) {
+pub(super) fn stream(socket: &impl AsFd, remote: SocketAddr, dscp: u8) {
     let (socket, (idle, interval)) = (SockRef::from(socket), KEEPALIVE);
     let _ = socket.set_tcp_nodelay(true);
     // For outgoing connections; see `listener`.
     let _ = socket.set_recv_buffer_size(BUFFER);
     let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED));
     let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval));
-    mark(&socket, remote);
+    mark(&socket, remote, dscp);
 }
 
-fn mark(socket: &SockRef<'_>, address: SocketAddr) {
-    let _ = if address.is_ipv4() { socket.set_tos_v4(CS5) } else { socket.set_tclass_v6(CS5) };
+fn mark(socket: &SockRef<'_>, address: SocketAddr, dscp: u8) {
+    let tos = u32::from(dscp) << 2;
+    let _ = if address.is_ipv4() { socket.set_tos_v4(tos) } else { socket.set_tclass_v6(tos) };
 }
 
 #[cfg(test)]
@@ -104,29 +105,29 @@ mod tests {
 
     #[test]
     fn datagrams_may_be_cut_and_are_marked_as_signalling() {
-        let four = datagrams(at("127.0.0.1:0"), false).expect("a socket");
+        let four = datagrams(at("127.0.0.1:0"), false, SIP_DSCP).expect("a socket");
         assert_eq!(rustix::net::sockopt::ip_mtu_discover(&four).expect("known"), Ipv4PathMtuDiscovery::DONT);
         assert_eq!(four.tos_v4().expect("known") >> 2, 40);
-        let six = datagrams(at("[::1]:0"), false).expect("a socket");
-        assert_eq!(six.tclass_v6().expect("known") >> 2, 40);
+        let six = datagrams(at("[::1]:0"), false, 24).expect("a socket");
+        assert_eq!(six.tclass_v6().expect("known") >> 2, 24);
         may_be_cut(&six, at("[::1]:0")).expect("the kernel takes it");
     }
 
     #[test]
     fn an_accepted_connection_has_the_receive_buffer_of_a_udp_socket() {
-        let listener = listener(at("127.0.0.1:0")).expect("a port");
+        let listener = listener(at("127.0.0.1:0"), SIP_DSCP).expect("a port");
         listener.set_nonblocking(false).expect("a socket");
         let _client = std::net::TcpStream::connect(listener.local_addr().expect("bound")).expect("connects");
         let (accepted, _) = listener.accept().expect("accepts");
-        let udp = datagrams(at("127.0.0.1:0"), false).expect("a socket");
+        let udp = datagrams(at("127.0.0.1:0"), false, SIP_DSCP).expect("a socket");
         assert_eq!(SockRef::from(&accepted).recv_buffer_size().ok(), udp.recv_buffer_size().ok());
     }
 
     #[test]
     fn a_connection_that_was_forgotten_on_the_way_is_noticed() {
-        let listener = listener(at("127.0.0.1:0")).expect("a port");
+        let listener = listener(at("127.0.0.1:0"), SIP_DSCP).expect("a port");
         let client = std::net::TcpStream::connect(listener.local_addr().expect("bound")).expect("connects");
-        stream(&client, at("127.0.0.1:1"));
+        stream(&client, at("127.0.0.1:1"), SIP_DSCP);
         let client = SockRef::from(&client);
         assert_eq!(client.tcp_user_timeout().expect("known"), Some(UNACKNOWLEDGED));
         assert!(client.keepalive().expect("known") && client.tcp_nodelay().expect("known"));

@@ -33,9 +33,9 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub(super) fn bind(transport: Transport, address: SocketAddr) -> Result<Self, Error> {
+    pub(super) fn bind(transport: Transport, address: SocketAddr, dscp: u8) -> Result<Self, Error> {
         let failed = |source| Error::Listen { transport: transport.param(), address, source };
-        let socket = socket::listener(address).map_err(failed)?;
+        let socket = socket::listener(address, dscp).map_err(failed)?;
         let local = socket.local_addr().map_err(failed)?;
         Ok(Self { transport, local, socket: Arc::new(TcpListener::from_std(socket).map_err(failed)?) })
     }
@@ -172,7 +172,7 @@ async fn accept(transports: Arc<Transports>, index: usize, streams: ActorRef<Spa
         let permit = Arc::clone(&waiting).acquire_owned().await.expect("it is never closed");
         match listener.socket.accept().await {
             Ok((stream, remote)) => {
-                socket::stream(&stream, remote);
+                socket::stream(&stream, remote, transports.options.dscp);
                 let flow = Flow::new(listener.transport, listener.local, remote);
                 if transports.options.balancers.iter().any(|balancer| balancer.holds(remote.ip())) {
                     supervise::spawn(accept_balanced(Arc::clone(&transports), streams.clone(), (stream, flow, permit)));

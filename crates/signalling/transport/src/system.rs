@@ -20,15 +20,15 @@ use tokio::net::UdpSocket;
 pub struct System;
 
 impl Net for System {
-    fn bind(&self, at: SocketAddr, sockets: usize) -> io::Result<Vec<Box<dyn Datagrams>>> {
+    fn bind(&self, at: SocketAddr, sockets: usize, dscp: u8) -> io::Result<Vec<Box<dyn Datagrams>>> {
         // Bind exclusively first: SO_REUSEPORT would let a second node share the address, and the kernel would split
         // the traffic.
-        drop(open(at, false)?);
-        let first = open(at, true)?;
+        drop(open(at, false, dscp)?);
+        let first = open(at, true, dscp)?;
         let local = first.local()?;
         let mut all = vec![first];
         for _ in 1..sockets.max(1) {
-            all.push(open(local, true)?);
+            all.push(open(local, true, dscp)?);
         }
         Ok(all)
     }
@@ -128,8 +128,8 @@ fn is_assigned(address: SocketAddr) -> bool {
     }
 }
 
-fn open(address: SocketAddr, shared: bool) -> io::Result<Box<dyn Datagrams>> {
-    let socket = socket::datagrams(address, shared)?;
+fn open(address: SocketAddr, shared: bool, dscp: u8) -> io::Result<Box<dyn Datagrams>> {
+    let socket = socket::datagrams(address, shared, dscp)?;
     socket.bind(&address.into())?;
     let socket = UdpSocket::from_std(socket.into())?;
     if address.ip().is_unspecified() { Ok(Box::new(WildcardSocket::new(socket)?)) } else { Ok(Box::new(socket)) }

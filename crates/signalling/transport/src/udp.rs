@@ -43,10 +43,10 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub(super) fn bind(net: &dyn Net, address: SocketAddr, workers: usize) -> Result<Self, Error> {
+    pub(super) fn bind(net: &dyn Net, address: SocketAddr, workers: usize, dscp: u8) -> Result<Self, Error> {
         let failed = |source| Error::Listen { transport: "udp", address, source };
         let sockets: Vec<Arc<dyn Datagrams>> =
-            net.bind(address, workers.max(1)).map_err(failed)?.into_iter().map(Arc::from).collect();
+            net.bind(address, workers.max(1), dscp).map_err(failed)?.into_iter().map(Arc::from).collect();
         let first = sockets.first().ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
         let delays = sockets.iter().map(|_| AtomicU64::new(0)).collect();
         Ok(Self { local: first.local().map_err(failed)?, sockets, delays, batch: Mutex::default() })

@@ -1,5 +1,6 @@
 //! `[media]`: the addresses and ports of the RTP relay.
 
+use super::dscp::Dscp;
 use super::networks::Block;
 use serde::Deserialize;
 use std::net::IpAddr;
@@ -32,6 +33,12 @@ pub(crate) struct Media {
     /// Networks from which a party may send media although neither its SDP nor its SIP is from there.
     #[serde(default)]
     pub latch_from: Vec<Block>,
+    /// The DSCP of audio and fax.
+    #[serde(default)]
+    pub dscp: Dscp<{ relay::AUDIO_DSCP }>,
+    /// The DSCP of video.
+    #[serde(default)]
+    pub video_dscp: Dscp<{ relay::VIDEO_DSCP }>,
 }
 
 /// Whether plain RTP is forwarded in the kernel: if possible, never, or as a condition for starting.
@@ -82,6 +89,8 @@ impl Media {
             engine_cores: None,
             clear_keys: true,
             latch_from: Vec::new(),
+            dscp: Dscp(relay::AUDIO_DSCP),
+            video_dscp: Dscp(relay::VIDEO_DSCP),
         }
     }
 

@@ -26,6 +26,8 @@ pub(crate) struct Sip {
     pub advertise: Advertise,
     /// The load balancers, whose connections start with a PROXY protocol header.
     pub proxy_protocol_from: Vec<super::networks::Block>,
+    /// The DSCP of SIP.
+    pub dscp: super::dscp::Dscp<{ switch::transport::SIP_DSCP }>,
 }
 
 /// `advertise = "203.0.113.1"`, or `["203.0.113.1", "2001:db8::1"]`: at most one per family. Listeners of a family
