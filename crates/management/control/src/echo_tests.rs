@@ -11,6 +11,9 @@ use test_call::checks::{self, check};
 /// The number of reports, and how far they go back.
 const MOST: usize = 20;
 const PERIOD_MS: u64 = 7 * 86_400_000;
+/// A call proves little with fewer packets than this, or with less than one per the longest usual packet time.
+const FEWEST_PACKETS: u64 = 100;
+const LONGEST_PACKET_MS: u64 = 60;
 
 /// The latest reports of `account`. Blocks.
 ///
@@ -46,10 +49,14 @@ pub fn latest(
 
 fn report(row: &Cdr) -> EchoTest {
     let leg = row.audio_legs().map(|legs| legs.caller);
+    let enough = FEWEST_PACKETS.max(row.integer(Column::DurationMs).unwrap_or(0) / LONGEST_PACKET_MS);
     let (verdict, detail) = match &leg {
         None => (TestVerdict::Unconfirmed, "the call has no measurements".to_owned()),
         Some(leg) if leg.packets == 0 => (TestVerdict::Failed, "no RTP arrived; check the firewall".to_owned()),
         Some(leg) if leg.silent_ms > 0 => (TestVerdict::Failed, format!("the audio stopped for {} ms", leg.silent_ms)),
+        Some(leg) if leg.packets < enough => {
+            (TestVerdict::Unconfirmed, format!("only {} packets arrived; talk for 20 seconds", leg.packets))
+        }
         Some(leg) => (TestVerdict::Passed, format!("{} packets arrived", leg.packets)),
     };
     let mut checks = vec![check("audio out", verdict, detail)];
