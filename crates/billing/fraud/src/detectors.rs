@@ -36,12 +36,12 @@ pub(crate) struct Destination {
 
 impl Destination {
     /// The risk score, with at most [`COSTLY`] per minute.
-    fn capped_score(&self) -> Money {
+    pub(crate) fn capped_score(&self) -> Money {
         self.usage.score.min(by_the_minute(COSTLY, self.usage.talk_ms))
     }
 
     /// Whether its calls cost more than [`COSTLY`] per minute, by more than rounding explains.
-    fn is_costly(&self) -> bool {
+    pub(crate) fn is_costly(&self) -> bool {
         self.usage.score - self.capped_score() > COSTLY
     }
 }
@@ -105,9 +105,8 @@ impl Evidence<'_> {
             }
             (Detector::UnusualHours, true) => {
                 let total = self.total(|_| true);
-                let usual = history.usual(time);
-                let what =
-                    self.volume(&total, usual, GROWTH).or_else(|| self.cost(&total, usual.saturating_mul(GROWTH)))?;
+                let cost = || self.cost(&total, history.usual_costly(time).saturating_mul(GROWTH));
+                let what = self.volume(&total, history.usual(time), GROWTH).or_else(cost)?;
                 let day = if time.is_weekend { "at the weekend" } else { "on a weekday" };
                 Some(total.hit(format!("unusual for {:02}:00 {day}: {what}", time.hour)))
             }

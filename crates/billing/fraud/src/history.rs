@@ -80,18 +80,29 @@ struct Seen {
 #[serde(default)]
 pub struct History {
     first_day: Option<i64>,
+    /// The scores with at most one point per minute.
     hours: BTreeMap<u8, Peak>,
+    /// The full scores of costly calls.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    costly_hours: BTreeMap<u8, Peak>,
     destinations: BTreeMap<Prefix, Seen>,
 }
 
 impl History {
-    /// Records the risk score and the destinations of the last hour.
-    pub(crate) fn learn(&mut self, time: LocalTime, score: u64, destinations: impl Iterator<Item = Prefix>) {
+    /// Records the capped and the `costly` risk score, and the destinations of the last hour.
+    pub(crate) fn learn(
+        &mut self,
+        time: LocalTime,
+        score: u64,
+        costly: u64,
+        destinations: impl Iterator<Item = Prefix>,
+    ) {
         let day = time.day;
         self.first_day.get_or_insert(day);
-        let peak = self.hours.entry(time.slot(0)).or_insert(Peak { day, latest: 0, earlier: 0 });
-        let latest = if peak.day < day { score } else { peak.latest.max(score) };
-        *peak = Peak { day, latest, earlier: peak.before(day) };
+        record(&mut self.hours, time, score);
+        if costly > 0 {
+            record(&mut self.costly_hours, time, costly);
+        }
         self.destinations.retain(|_, seen| day - seen.last <= MEMORY_DAYS);
         for key in destinations.map(key) {
             if self.destinations.len() < DESTINATIONS || self.destinations.contains_key(&key) {
@@ -107,8 +118,12 @@ impl History {
 
     /// The highest hourly score on earlier days, at this hour or a neighbouring one.
     pub(crate) fn usual(&self, time: LocalTime) -> u64 {
-        let peaks = [23, 0, 1].into_iter().filter_map(|later| self.hours.get(&time.slot(later)));
-        peaks.map(|peak| peak.before(time.day)).max().unwrap_or(0)
+        around(&self.hours, time)
+    }
+
+    /// Like [`History::usual`], for costly calls.
+    pub(crate) fn usual_costly(&self, time: LocalTime) -> u64 {
+        around(&self.costly_hours, time)
     }
 
     /// The highest hourly score on earlier days, at any hour.
@@ -122,6 +137,18 @@ impl History {
             earlier_days >= FAMILIAR_DAYS && time.day - seen.last <= MEMORY_DAYS
         })
     }
+}
+
+fn record(hours: &mut BTreeMap<u8, Peak>, time: LocalTime, score: u64) {
+    let day = time.day;
+    let peak = hours.entry(time.slot(0)).or_insert(Peak { day, latest: 0, earlier: 0 });
+    let latest = if peak.day < day { score } else { peak.latest.max(score) };
+    *peak = Peak { day, latest, earlier: peak.before(day) };
+}
+
+fn around(hours: &BTreeMap<u8, Peak>, time: LocalTime) -> u64 {
+    let peaks = [23, 0, 1].into_iter().filter_map(|later| hours.get(&time.slot(later)));
+    peaks.map(|peak| peak.before(time.day)).max().unwrap_or(0)
 }
 
 fn key(destination: Prefix) -> Prefix {

@@ -54,8 +54,15 @@ impl Leg {
     #[must_use]
     pub fn classify(tables: &Tables, account: &Account, number: Prefix, deal: Option<&Deal>, at: Wall) -> Option<Self> {
         let (sold, bought) = deal.map_or((None, None), |deal| (deal.sold, deal.bought));
-        // The provider's cost shows where revenue is shared. The retail price only stands in for it.
-        let cost = bought.as_ref().or(sold.as_ref()).and_then(|tariff| Cost::of(tables, tariff, at));
+        // The provider's cost shows where revenue is shared. The retail price stands in for it without a buy rate, and
+        // for a costly range that the buy deck does not single out.
+        let (buy, sell) = (bought.as_ref().and_then(|tariff| Cost::of(tables, tariff, at)), sold.as_ref());
+        let sell =
+            sell.filter(|sell| buy.is_none_or(|buy| !buy.is_costly() && buy.tariff.prefix.len() < sell.prefix.len()));
+        let cost = sell
+            .and_then(|tariff| Cost::of(tables, tariff, at))
+            .filter(|sell| buy.is_none() || sell.is_costly())
+            .or(buy);
         let premium = premium_prefix(tables, number);
         let destination = high_risk_destination(tables, account, number, premium, cost);
         let limits = account.fraud.iter().flat_map(|fraud| &fraud.limits);
@@ -71,9 +78,7 @@ impl Leg {
         let risk = match cost {
             _ if destination.is_none() => Risk::PerMinute(Money::ZERO),
             None => Risk::PerMinute(COSTLY),
-            Some(cost) if Money::of_charge(cost.first_minute) > COSTLY => {
-                Risk::Billed(Box::new((*cost.tariff, cost.points_per_unit)))
-            }
+            Some(cost) if cost.is_costly() => Risk::Billed(Box::new((*cost.tariff, cost.points_per_unit))),
             Some(cost) => Risk::PerMinute(Money::of_charge(cost.first_minute.max(EXPENSIVE))),
         };
         Some(Self {
@@ -126,6 +131,11 @@ struct Cost<'t> {
 }
 
 impl<'t> Cost<'t> {
+    /// Whether the first minute is above [`COSTLY`].
+    fn is_costly(&self) -> bool {
+        self.first_minute > Decimal::ONE
+    }
+
     fn of(tables: &Tables, tariff: &'t Tariff, at: Wall) -> Option<Self> {
         let points_per_unit = points_per_unit(tables, tariff.currency, at)?;
         let price = tariff.rate.max(tariff.first_rate.unwrap_or_default()).checked_add(tariff.connect_fee)?;

@@ -166,10 +166,12 @@ impl Monitor {
             let account = tables.accounts().get(name).filter(|_| !enforced.contains(name))?;
             let mut called = counters.high_risk();
             called.retain(|destination| destination.usage.talk_ms > 0);
-            let score = detectors::points(called.iter().map(|destination| destination.usage.score).sum());
+            let score = detectors::points(called.iter().map(Destination::capped_score).sum());
+            let costly =
+                detectors::points(called.iter().filter(|one| one.is_costly()).map(|one| one.usage.score).sum());
             let known = store.histories.get(name);
             let mut history = (!called.is_empty()).then(|| known.cloned().unwrap_or_default())?;
-            history.learn(LocalTime::of(account, now.wall), score, called.iter().map(|destination| destination.prefix));
+            history.learn(LocalTime::of(account, now.wall), score, costly, called.iter().map(|one| one.prefix));
             (known != Some(&history)).then(|| (name.clone(), Some(history)))
         };
         self.accounts.iter().filter_map(learnt).collect()

@@ -136,6 +136,17 @@ fn costly_calls_count_in_full_with_room_for_one_long_call() {
 }
 
 #[test]
+fn habitual_costly_calls_are_learnt() {
+    let mut world = World::new(&[("a", "ignore = ['new_account']")]);
+    for _ in 0..21 {
+        place(&mut world, 3, SATELLITE, 1200);
+        world.run(HOUR);
+        world.step(23 * HOUR);
+    }
+    assert!(world.store.incidents.is_empty(), "{:?}", world.store.incidents);
+}
+
+#[test]
 fn the_same_traffic_is_ordinary_by_day_and_unusual_at_night_or_to_a_new_destination() {
     for (hour, number, open) in
         [(10, CUBA, &[][..]), (3, CUBA, &["unusual_hours"]), (10, "252610000000", &["new_destination"])]

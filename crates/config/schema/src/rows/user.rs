@@ -82,7 +82,8 @@ table! {
             .describe("record", "[Records](../operate/recording.md) the user's calls, in both directions"),
         /// Narrows the [countries](../operate/fraud.md#allowed-countries-and-maximum-rate) of its account.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        countries: Vec<Country> = COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(Right::Countries),
+        countries: Vec<Country> =
+            COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(Right::Countries),
         /// Lowers the `max_rate` of its account.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         max_rate: Option<Decimal> = PER_MINUTE.optional().since(19),

@@ -267,7 +267,7 @@ pub(super) async fn stop(cx: Cx) -> Reply {
     let Incident { id, account, .. } = &incident;
     // The destinations are not among the lines, because they grow while the thief dials.
     let lines = STOP.map(|(_, effect)| format!("{effect} of {account} to the incident's destinations"));
-    let effect = html! { p { "The destinations are " (destinations(&incident)) ", and all high-risk ones. Other calls go on." } };
+    let effect = html! { p { "The destinations are " (destinations(&incident)) ", and all other high-risk ones." } };
     Review::new(format!("Stop the fraud at {account}"))
         .lines(lines.into())
         .effect(effect)
@@ -321,6 +321,11 @@ pub(super) async fn hangup(cx: Cx) -> Reply {
     cx.redirect(spending_url(&name), &ended(&hung_up))
 }
 
+/// The page whose button was pressed.
+fn origin(cx: &Cx, account: &str) -> String {
+    if cx.value("from") == Some("customer") { super::words::account_url(account) } else { spending_url(account) }
+}
+
 pub(super) async fn suspend(cx: Cx) -> Reply {
     let (name, hangup) = (named(&cx)?.name.to_string(), cx.may(Scope::Calls));
     let mut lines = vec![format!("~ account {name}: reject all calls from and to it, except emergency calls")];
@@ -328,17 +333,17 @@ pub(super) async fn suspend(cx: Cx) -> Reply {
     let by = Review::new(format!("Suspend {name}")).lines(lines).button("Suspend").confirm(&cx)?;
     let done = operations::suspend(cx.tables(), cx.control(), by.into(), &name, hangup).await?;
     cx.redirect(
-        spending_url(&name),
+        origin(&cx, &name),
         &format!("{name} is suspended. {}", done.hangup.as_ref().map(ended).unwrap_or_default()),
     )
 }
 
 pub(super) async fn resume(cx: Cx) -> Reply {
     let name = named(&cx)?.name.clone();
-    let change = Change::new(format!("Resume {name}"));
+    let change = Change::new(format!("Resume {name}")).schedulable();
     change
         .patch(schema::RowKey::Account(name.clone()), serde_json::json!({ "suspended": false }), None)
         .commit(&cx)
         .await?;
-    cx.redirect(spending_url(&name), &format!("{name} can call again."))
+    cx.redirect(origin(&cx, &name), &format!("{name} can call again."))
 }

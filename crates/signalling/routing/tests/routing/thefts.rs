@@ -118,13 +118,14 @@ fn risk_follows_the_cost_and_the_type_of_a_number() {
     for (currency, number, prefix, cost, incidents) in [
         ("EUR", "+41791234567", "41", "0.05", 0),
         ("EUR", "+41791234567", "41", "0.25", 1),
+        ("EUR", "+41781234567", "41", "0.05", 1),
         ("JPY", "+41791234567", "41", "9", 0),
         ("EUR", "+448451234567", "44", "0.05", 0),
         ("EUR", "+448451234567", "44", "0.50", 1),
         ("EUR", "+448701234567", "44870", "0.05", 0),
         ("EUR", "+448701234567", "44", "0.05", 1),
     ] {
-        let mut office = Office::new("GB", currency, &[("4", "99")], &[(prefix, cost)]);
+        let mut office = Office::new("GB", currency, &[("4", "99"), ("4178", "8")], &[(prefix, cost)]);
         assert!(office.dial(9, number));
         assert_eq!(office.run().store.incidents.len(), incidents, "{number} at {cost} {currency} for {prefix}");
     }
