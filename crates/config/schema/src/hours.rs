@@ -4,6 +4,7 @@
 
 use crate::digits::serde_by_text;
 use jiff::Timestamp;
+use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use primitives::clock::Wall;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -50,14 +51,33 @@ impl Hours {
     /// Whether the time `at` is within these opening hours.
     #[must_use]
     pub fn open_at(&self, at: Wall) -> bool {
-        let Some(time) = i64::try_from(at.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()) else {
-            return false;
-        };
-        let local = self.zone.to_datetime(time);
+        let Some(local) = self.local(at) else { return false };
         let day = u16::try_from(local.weekday().to_monday_zero_offset()).unwrap_or(0);
         let minute = u16::try_from(i16::from(local.hour()) * 60 + i16::from(local.minute())).unwrap_or(0);
         let minute = day * DAY + minute;
         self.open.iter().any(|range| range.contains(&minute))
+    }
+
+    /// The time `at` in the zone of these hours.
+    pub(crate) fn local(&self, at: Wall) -> Option<DateTime> {
+        Some(self.zone.to_datetime(Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?))
+    }
+
+    /// The name of the time zone.
+    #[must_use]
+    pub fn zone_name(&self) -> &str {
+        self.text.split(';').find_map(|part| part.split_whitespace().nth(2)).unwrap_or_default()
+    }
+
+    /// The periods, such as `08:00-12:00`, that begin on each day from Monday to Sunday.
+    #[must_use]
+    pub fn by_day(&self) -> [Vec<&str>; 7] {
+        let mut week = <[Vec<&str>; 7]>::default();
+        for mut words in self.text.split(';').map(str::split_whitespace) {
+            let (days, times) = (words.next().and_then(|days| parse_days(days).ok()), words.next());
+            days.into_iter().flatten().for_each(|day| week[usize::from(day)].extend(times));
+        }
+        week
     }
 
     /// The opening hours as the operator wrote them.

@@ -7,9 +7,9 @@ use crate::column::{Column, Section};
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Announcement, Band, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
-    PlanHead, Ported, Price, Rate, Route, Schedule, Screen, State, Storage, Stream, Trunk, TrunkProfile, User, Webhook,
-    Zone, words,
+    Account, Announcement, Band, Brand, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
+    PlanHead, PortOrder, Ported, Price, Rate, Route, Schedule, Screen, State, Storage, Stream, Trunk, TrunkProfile,
+    User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -150,6 +150,10 @@ kinds! {
     Sink(Arc<CdrSink>) = "sink", b'F', CdrSink, key(Name);
     /// The trunk settings for a kind of peer.
     Profile(Arc<TrunkProfile>) = "profile", b'Y', TrunkProfile, key(Name);
+    /// An order that ports numbers.
+    Port(Arc<PortOrder>) = "port", b'p', PortOrder, key(Name);
+    /// The provider's name and logo.
+    Brand(Arc<Brand>) = "brand", b'b', Brand, key(Name);
 }
 
 impl Kind {
@@ -204,12 +208,14 @@ impl Row {
     pub fn account(&self) -> Option<&Name> {
         match self {
             Self::Account(row) => Some(&row.name),
+            Self::Port(row) => Some(&row.account),
             Self::Trunk(row) => row.account.as_ref(),
             Self::Number(row) => row.account.as_ref(),
             Self::User(row) => row.account.as_ref(),
             Self::Webhook(row) => row.account.as_ref(),
             Self::Group(row) => row.account.as_ref(),
             Self::Menu(row) => row.account.as_ref(),
+            Self::Announcement(row) => row.account.as_ref(),
             _ => None,
         }
     }
@@ -225,6 +231,7 @@ impl Row {
             Self::Trunk(row) => row.external_id.as_ref(),
             Self::Number(row) => row.external_id.as_ref(),
             Self::User(row) => row.external_id.as_ref(),
+            Self::Port(row) => row.external_id.as_ref(),
             Self::Screen(row) => row.external_id.as_ref(),
             _ => None,
         }
@@ -255,9 +262,11 @@ impl Row {
             Self::Group(row) => RowKey::Group(row.name.clone()),
             Self::Menu(row) => RowKey::Menu(row.name.clone()),
             Self::Mailer(row) => RowKey::Mailer(row.name.clone()),
+            Self::Brand(row) => RowKey::Brand(row.name.clone()),
             Self::Storage(row) => RowKey::Storage(row.name.clone()),
             Self::Sink(row) => RowKey::Sink(row.name.clone()),
             Self::Profile(row) => RowKey::Profile(row.name.clone()),
+            Self::Port(row) => RowKey::Port(row.name.clone()),
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
             Self::Zone(row) => RowKey::Zone(row.name.clone()),
             Self::State(row) => RowKey::State(row.name.clone()),
@@ -285,9 +294,12 @@ impl RowKey {
         bytes.push(tag(self.kind()));
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => bytes.extend_from_slice(name.as_bytes()),
-            Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Stream(name) => {
-                bytes.extend_from_slice(name.as_bytes())
-            }
+            Self::Trunk(name)
+            | Self::User(name)
+            | Self::Screen(name)
+            | Self::Stream(name)
+            | Self::Port(name)
+            | Self::Brand(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
             }
@@ -337,9 +349,11 @@ impl RowKey {
             Kind::Group => Self::Group(name()?),
             Kind::Menu => Self::Menu(name()?),
             Kind::Mailer => Self::Mailer(name()?),
+            Kind::Brand => Self::Brand(name()?),
             Kind::Storage => Self::Storage(name()?),
             Kind::Sink => Self::Sink(name()?),
             Kind::Profile => Self::Profile(name()?),
+            Kind::Port => Self::Port(name()?),
             Kind::Webhook => Self::Webhook(name()?),
             Kind::Zone => Self::Zone(name()?),
             Kind::State => Self::State(name()?),
@@ -405,6 +419,8 @@ impl fmt::Display for RowKey {
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
             Self::Storage(name) | Self::Sink(name) | Self::Profile(name) => f.write_str(name),
+            Self::Brand(name) => f.write_str(name),
+            Self::Port(name) => f.write_str(name),
             Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => {
                 f.write_str(name)
             }

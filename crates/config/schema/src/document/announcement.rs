@@ -8,13 +8,13 @@ use toml::de::DeTable;
 const MAX_EMBEDDING: usize = 16 << 20;
 
 /// Replaces each announcement's `file` in a TOML document with an `audio` key on the same line. `read` returns the
-/// contents of a file, or why it cannot be read. A document that cannot be parsed is returned unchanged.
+/// audio of a file, or why it cannot be read. A document that cannot be parsed is returned unchanged.
 ///
 /// # Errors
 /// Returns the line of the first file that cannot be used, and a message with the reason and a hint.
 pub fn embed_audio(
     mut document: String,
-    mut read: impl FnMut(&str) -> Result<Vec<u8>, String>,
+    mut read: impl FnMut(&str) -> Result<Sound, String>,
 ) -> Result<String, (usize, String)> {
     let is_worth_parsing = document.len() <= MAX_EMBEDDING && document.contains("announcement");
     let Some(Ok(tables)) = is_worth_parsing.then(|| DeTable::parse(&document)) else { return Ok(document) };
@@ -23,9 +23,8 @@ pub fn embed_audio(
     for row in rows.iter().flat_map(|rows| rows.iter()).filter_map(|row| row.get_ref().as_table()) {
         let Some((key, value)) = row.get_key_value("file").filter(|_| row.get("audio").is_none()) else { continue };
         let Some(file) = value.get_ref().as_str() else { continue };
-        let convert = |bytes: Vec<u8>| Sound::from_wav(&bytes).map_err(|error| format!("{error}; {}", error.hint()));
         let line = || document[..key.span().start].matches('\n').count() + 1;
-        let audio = read(file).and_then(convert).map_err(|why| (line(), format!("{file}: {why}")))?;
+        let audio = read(file).map_err(|why| (line(), format!("{file}: {why}")))?;
         edits.push((key.span().start..value.span().end, format!("audio = \"{}\"", audio_text(&audio))));
     }
     drop(tables);

@@ -8,6 +8,12 @@ use crate::rows::{Name, RowAction, ScheduledChange};
 use serde_json::Value as Json;
 
 impl ScheduledChange {
+    /// Whether a new row or a patch can be scheduled, that is, has no secret.
+    #[must_use]
+    pub fn may_hold(row: &Json) -> bool {
+        !has_secret(row)
+    }
+
     pub(crate) fn check(&self, fields: &Fields<'_, '_>) {
         let Self { action, table, parent, key, .. } = self;
         let Some(kind) = Kind::of_plural(table) else { return };

@@ -2,7 +2,7 @@
 
 use super::reference::{Reference, target_of};
 use super::{Code, MASKED, Refusal};
-use crate::column::{CustomerAccess, Refers};
+use crate::column::{CustomerAccess, Refers, Right, Section};
 use crate::digits::E164;
 use crate::row::{Kind, Row, RowKey, all_columns};
 use crate::rows::{Destination, Name};
@@ -58,7 +58,8 @@ impl Audience {
         match (row, row.account()) {
             (Row::Deck(deck), _) => pays_by(&deck.name),
             (Row::Rate(rate), _) => pays_by(&rate.deck),
-            (Row::Webhook(_) | Row::Group(_) | Row::Menu(_), _) if self.is_customer() => false,
+            (Row::Webhook(_), _) if self.is_customer() => false,
+            (Row::Group(_) | Row::Menu(_) | Row::Announcement(_), _) if !self.has(tables, Right::CallFlows) => false,
             (_, owner) => owner == Some(account),
         }
     }
@@ -77,11 +78,28 @@ impl Audience {
         matches!(self, Self::Customer(_))
     }
 
+    /// Whether this party has a right. The provider has all.
+    #[must_use]
+    pub fn has(&self, tables: &Tables, right: Right) -> bool {
+        let Self::Customer(account) = self else { return true };
+        tables.accounts().get(account).is_some_and(|row| row.rights().grants(right))
+    }
+
+    /// Whether this party may change the column at a dotted path, in the rows that it owns.
+    #[must_use]
+    pub fn may_set(&self, tables: &Tables, kind: Kind, path: &str) -> bool {
+        !self.is_customer() || Right::of_column(kind, path).is_some_and(|right| self.has(tables, right))
+    }
+
+    /// Whether this party may create and delete rows of a table.
+    #[must_use]
+    pub fn manages(&self, tables: &Tables, kind: Kind) -> bool {
+        !self.is_customer() || Right::of_table(kind).is_some_and(|right| self.has(tables, right))
+    }
+
     /// Checks that this party may change these fields, given as dotted paths.
-    pub(super) fn may_change(&self, kind: Kind, fields: &[String]) -> Result<(), Vec<Refusal>> {
-        let is_allowed =
-            |path: &str| kind.section().column(path).is_some_and(|column| column.customer == CustomerAccess::Change);
-        match fields.iter().find(|field| self.is_customer() && !is_allowed(field)) {
+    pub(super) fn may_change(&self, tables: &Tables, kind: Kind, fields: &[String]) -> Result<(), Vec<Refusal>> {
+        match fields.iter().find(|field| !self.may_set(tables, kind, field)) {
             Some(field) => Err(vec![forbidden(format!("a customer may not change `{field}`")).field(field)]),
             None => Ok(()),
         }
@@ -140,14 +158,7 @@ impl Tables {
         let mut fields = row.to_public_json();
         hide(audience, &mut fields);
         if let Audience::Customer(account) = audience {
-            for column in
-                row.key().kind().section().columns.iter().filter(|it| it.value.refers == Some(Refers::Destination))
-            {
-                let named = fields[column.key].as_str().and_then(|text| target_of(Refers::Destination, text));
-                if named.is_some_and(|named| self.account_of(&named).as_ref() != Some(account)) {
-                    fields[column.key] = MASKED.into();
-                }
-            }
+            self.mask(row.key().kind().section(), account, &mut fields);
         }
         if let (Row::Rate(rate), Audience::Customer(_), Value::Object(fields)) = (row, audience, &mut fields) {
             let conditions = rate.qualifier.conditions();
@@ -162,6 +173,38 @@ impl Tables {
             }
         }
         fields
+    }
+
+    fn mask(&self, section: &Section, account: &Name, fields: &mut Value) {
+        for column in &section.columns {
+            let items = match fields.get_mut(column.key) {
+                Some(Value::Array(items)) => items.as_mut_slice(),
+                Some(value) => std::slice::from_mut(value),
+                None => continue,
+            };
+            for item in items {
+                if let Some(inner) = column.nested() {
+                    self.mask(inner, account, item);
+                } else if column.value.refers == Some(Refers::Destination)
+                    && let Some(named) = item.as_str().and_then(|text| target_of(Refers::Destination, text))
+                    && !self.is_available(&named, account)
+                {
+                    *item = MASKED.into();
+                }
+            }
+        }
+    }
+
+    /// Whether the customer of `account` may name this row: its own, or a built-in announcement for its call flows.
+    pub(super) fn is_available(&self, key: &RowKey, account: &Name) -> bool {
+        match self.account_of(key) {
+            _ if matches!(key, RowKey::Number(it) if self.did(*it).is_some_and(|did| !did.in_service())) => false,
+            Some(owner) => owner == *account,
+            None => {
+                matches!(key, RowKey::Announcement(name) if prompts::BUILT_IN.contains(&&**name))
+                    && Audience::Customer(account.clone()).has(self, Right::CallFlows)
+            }
+        }
     }
 
     /// Whether the customers of `deck` must not see the name of a zone or band, because it is or begins with the name of
@@ -180,7 +223,7 @@ impl Tables {
     }
 
     /// The rows that refer to a DID, user, trunk, group or menu.
-    fn referring_to(&self, key: &RowKey) -> Vec<Row> {
+    pub(super) fn referring_to(&self, key: &RowKey) -> Vec<Row> {
         let mut rows = Vec::new();
         let mut find = |term: Term<'_>| {
             rows.extend(self.users().find(term).cloned().map(Row::User));
@@ -203,7 +246,7 @@ impl Tables {
         rows
     }
 
-    /// The account of the user, trunk, group or menu that a destination names.
+    /// The account of the user, trunk, group, menu or announcement that a destination names.
     #[must_use]
     pub fn owner_of(&self, to: &Destination) -> Option<&Name> {
         match to {
@@ -211,9 +254,8 @@ impl Tables {
             Destination::Trunk(name) => self.trunks().get(name)?.account.as_ref(),
             Destination::Group(name) => self.groups().get(name)?.account.as_ref(),
             Destination::Menu(name) => self.menus().get(name)?.account.as_ref(),
-            Destination::Number(_) | Destination::Plan(_) | Destination::Announcement(_) | Destination::Stream(_) => {
-                None
-            }
+            Destination::Announcement(name) => self.announcements().get(name)?.account.as_ref(),
+            Destination::Number(_) | Destination::Plan(_) | Destination::Unassigned | Destination::Stream(_) => None,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Name;
 use crate::column::fields::Fields;
-use crate::column::syntax::{NAME, Syntax, TEXT};
+use crate::column::syntax::{NAME, Syntax, TEXT, name_of};
 use crate::column::table::{flattened, table};
 use crate::column::value::{Problem, Read, Value, text};
 use base64::Engine as _;
@@ -19,6 +19,9 @@ table! {
     pub struct Announcement {
         /// Unique name. It replaces a built-in announcement of the same name.
         name: Name = NAME.required(),
+        /// The account that owns the announcement. Without one, it is the provider's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<Name> = name_of("account").optional().since(19),
         /// The audio, stored as a WAV file in Base64. It is empty only in a document whose `file` was not uploaded.
         #[serde(serialize_with = "write_audio", deserialize_with = "read_audio")]
         audio: Sound = flattened().convert(AudioKeys::stored, AudioKeys::of),
@@ -26,12 +29,16 @@ table! {
 }
 
 impl Announcement {
-    /// The most audio in all announcements together, in bytes: 70 minutes at 16 kHz. Every node keeps it in memory.
+    /// The most audio of the provider, and of all accounts together, in bytes: 70 minutes at 16 kHz.
+    /// Every node keeps it in memory.
     pub const MAX_TOTAL_BYTES: usize = 64 << 20;
+    /// The most audio in the announcements of one account, in bytes: about 6 minutes at 16 kHz.
+    pub const MAX_ACCOUNT_BYTES: usize = 6 << 20;
 }
 
 /// The text form of audio: a WAV file in Base64.
-pub(crate) fn audio_text(audio: &Sound) -> String {
+#[must_use]
+pub fn audio_text(audio: &Sound) -> String {
     BASE64_STANDARD.encode(audio.to_wav())
 }
 
@@ -89,7 +96,7 @@ table! {
     /// An announcement's audio as written.
     #[derive(Clone, PartialEq)]
     struct AudioKeys {
-        /// Path of a WAV file, relative to the tables file. `tandem apply` uploads its contents.
+        /// Path of an audio file, relative to the tables file. `tandem apply` uploads its contents.
         file: Option<Name> = TEXT.optional(),
         /// The WAV file in Base64. Exports use this form.
         audio: Option<Sound> = Syntax::new("text", audio, audio_text).masked_by(summary).optional(),

@@ -6,6 +6,7 @@ use crate::column::fields::Fields;
 use crate::column::syntax::{NAME, Syntax, TEXT, keyword, name_of, number, seconds};
 use crate::column::table::{distinct_tables, flattened, table};
 use crate::column::value::{Read, Value, parsed, problem, text};
+use crate::holiday::Holiday;
 use crate::hours::Hours;
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -27,13 +28,23 @@ pub struct OpeningHours {
     pub hours: Hours,
     /// The destination outside them.
     pub on_closed: Destination,
+    /// The days that are closed entirely, in the time zone of `hours`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holidays: Vec<Holiday>,
 }
 
 impl OpeningHours {
-    /// The destination of a call at the time `at`, if that is outside the opening hours.
+    /// The destination of a call at the time `at`, if that is outside the opening hours or on a holiday.
     #[must_use]
     pub fn closed_at(&self, at: Wall) -> Option<&Destination> {
-        (!self.hours.open_at(at)).then_some(&self.on_closed)
+        (!self.hours.open_at(at) || self.holiday_at(at).is_some()).then_some(&self.on_closed)
+    }
+
+    /// The holiday that includes the time `at`.
+    #[must_use]
+    pub fn holiday_at(&self, at: Wall) -> Option<&Holiday> {
+        let day = self.hours.local(at)?.date();
+        self.holidays.iter().find(|holiday| holiday.includes(day))
     }
 }
 
@@ -141,21 +152,30 @@ table! {
         hours: Option<Hours> = Syntax::text("text", parsed).optional(),
         /// Where calls go outside `hours`. Required with `hours`.
         on_closed: Option<Destination> = ONWARD.optional(),
+        /// Up to 100 closed days, in the time zone of `hours`: `"2027-03-26"`, `"12-25"` for every year, or a range such
+        /// as `"12-24..01-01"`.
+        holidays: Vec<Holiday> = HOLIDAY.set().at_most(100, "remove past ones").since(19),
     }
 }
+
+const HOLIDAY: Syntax<Holiday> = Syntax::text("dates", parsed);
 
 impl OpeningKeys {
     fn stored(self, fields: &Fields<'_, '_>) -> Option<OpeningHours> {
         match (fields.has("hours"), fields.has("on_closed")) {
             (true, false) => fields.wrong("hours", "`hours` needs `on_closed`", "write where calls go at other times"),
             (false, true) => fields.wrong("on_closed", "`on_closed` has no effect", "write `hours`, or remove it"),
+            (false, false) if !self.holidays.is_empty() => {
+                fields.wrong("holidays", "`holidays` needs `hours`", "write them, such as \"Daily 00:00-24:00 UTC\"");
+            }
             (true, true) | (false, false) => {}
         }
-        Some(OpeningHours { hours: self.hours?, on_closed: self.on_closed? })
+        Some(OpeningHours { hours: self.hours?, on_closed: self.on_closed?, holidays: self.holidays })
     }
 
     fn of(stored: &OpeningHours) -> Self {
-        Self { hours: Some(stored.hours.clone()), on_closed: Some(stored.on_closed.clone()) }
+        let OpeningHours { hours, on_closed, holidays } = stored.clone();
+        Self { hours: Some(hours), on_closed: Some(on_closed), holidays }
     }
 }
 

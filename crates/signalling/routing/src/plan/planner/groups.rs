@@ -122,7 +122,11 @@ impl<'a> Planner<'a> {
     ) -> Option<Result<(), Refusal>> {
         let opening = opening?;
         let to = opening.closed_at(self.query.at)?;
-        let why = || format!("closed: open {}", opening.hours);
+        let at = self.query.at;
+        let why = || match opening.holiday_at(at) {
+            Some(holiday) => format!("closed: holiday {holiday}"),
+            None => format!("closed: open {}", opening.hours),
+        };
         self.note(false, || (format!("{table} {name}"), by_words(None, Prefix::EMPTY, led), why()));
         let via = self.words(|| format!(" {table} {name} when closed"));
         Some(self.lead_to(row, to, Led { via: &via, ..led }))
