@@ -44,6 +44,7 @@ mod mail;
 mod media_services;
 mod menus;
 mod newer;
+mod numbers;
 mod overload;
 mod phones;
 mod portal;

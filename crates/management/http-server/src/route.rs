@@ -84,6 +84,8 @@ pub(crate) struct Route<S> {
     pub(crate) timeout: Duration,
     /// The body size limit, in bytes.
     pub(crate) body_max: usize,
+    /// The limit for an account's requests instead of the usual one, for a route that takes a file.
+    pub(crate) account_body_max: Option<usize>,
     pub(crate) handler: MethodRouter<S>,
 }
 
@@ -118,6 +120,7 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
             response_headers: Vec::new(),
             timeout: TIMEOUT,
             body_max: BODY_MAX,
+            account_body_max: None,
             handler,
         }
     }

@@ -18,7 +18,7 @@ const STEPS: usize = 512;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The file has another format, which is named if it is recognised.
-    #[error("it is {0}, but only WAV files are supported")]
+    #[error("it is {0}, but a WAV file is needed here")]
     NotWav(&'static str),
     /// A part of the file is missing or inconsistent.
     #[error("the WAV file is damaged or incomplete")]
@@ -75,21 +75,32 @@ impl Sound {
     pub fn from_wav(file: &[u8]) -> Result<Self, Error> {
         let (format, data) = chunks(file)?;
         let frames = data.len() / (format.channels * usize::from(format.bits / 8));
-        if frames == 0 {
-            return Err(Error::Empty);
-        }
-        let seconds = (frames as u64).div_ceil(format.rate.into());
-        if seconds > MAX_DURATION.as_secs() {
-            return Err(Error::TooLong(seconds));
-        }
-        let is_wideband = format.rate >= 16_000;
+        Self::check_length(frames, format.rate)?;
         if matches!(format, Format { tag: ULAW, channels: 1, rate: 8000 | 16_000, .. }) {
-            return Ok(Self { ulaw: data.into(), is_wideband });
+            return Ok(Self { ulaw: data.into(), is_wideband: format.rate == 16_000 });
         }
         let samples = decode(&format, data);
         let mix = |frame: &[f32]| frame.iter().sum::<f32>() / frame.len() as f32;
-        let mono: Vec<f32> = samples.chunks_exact(format.channels).map(mix).collect();
-        Ok(Self::encoded(&resample(mono, format.rate, if is_wideband { 16_000 } else { 8000 }), is_wideband))
+        Self::from_samples(samples.chunks_exact(format.channels).map(mix).collect(), format.rate)
+    }
+
+    /// Converts mono samples from -1 to 1 at `rate` hertz, like [`Self::from_wav`].
+    ///
+    /// # Errors
+    /// Fails if the rate or the length is out of range.
+    pub fn from_samples(mono: Vec<f32>, rate: u32) -> Result<Self, Error> {
+        Self::check_length(mono.len(), rate)?;
+        let is_wideband = rate >= 16_000;
+        Ok(Self::encoded(&resample(mono, rate, if is_wideband { 16_000 } else { 8000 }), is_wideband))
+    }
+
+    fn check_length(frames: usize, rate: u32) -> Result<(), Error> {
+        match (frames as u64).div_ceil(rate.max(1).into()) {
+            0 => Err(Error::Empty),
+            _ if !(8000..=192_000).contains(&rate) => Err(Error::Rate(rate)),
+            seconds if seconds > MAX_DURATION.as_secs() => Err(Error::TooLong(seconds)),
+            _ => Ok(()),
+        }
     }
 
     /// Writes a WAV file from which [`Self::from_wav`] reads the same sound.
@@ -142,7 +153,6 @@ fn read_format(chunk: &[u8]) -> Result<Format, Error> {
     let (channels, rate, bits) = (usize::from(word(2)?), u32::from(word(6)?) << 16 | u32::from(word(4)?), word(14)?);
     match (tag, bits) {
         _ if channels == 0 => Err(Error::Damaged),
-        _ if !(8000..=192_000).contains(&rate) => Err(Error::Rate(rate)),
         (PCM, 8 | 16 | 24 | 32) | (FLOAT, 32) | (ALAW | ULAW, 8) => Ok(Format { tag, channels, rate, bits }),
         _ => Err(Error::Encoding { tag, bits }),
     }

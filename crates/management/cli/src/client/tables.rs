@@ -140,12 +140,13 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
     if comes_once { Ok(text) } else { toml_input::text(file, MOST).map_err(describe) }
 }
 
-/// Reads an announcement's file, but only enough of it to see that it is too large.
-fn read_audio(path: &Path) -> Result<Vec<u8>, String> {
+/// Decodes an announcement's file, but reads only enough of it to see that it is too large.
+fn read_audio(path: &Path) -> Result<prompts::Sound, String> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path)
         .and_then(|file| file.take(prompts::MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes));
-    read.map(|_| bytes).map_err(|error| crate::system::why(&error))
+    read.map_err(|error| crate::system::why(&error))?;
+    audio_file::decode(&bytes).map_err(|error| format!("{error}; {}", error.hint()))
 }
 
 /// The node's error for these rows, if it rejects them.

@@ -39,6 +39,7 @@ pub(super) struct Gate {
     /// scrapers add parameters, and a failed liveness probe would kill the node.
     parameters: Option<Declared>,
     body_max: usize,
+    account_body_max: usize,
     timeout: Duration,
     /// `None` for a route without an effect.
     once: Option<Once>,
@@ -58,6 +59,7 @@ impl Gate {
             for_customers,
             parameters,
             body_max,
+            account_body_max: route.account_body_max.unwrap_or(ACCOUNT_BODY_MAX),
             timeout,
             once,
             rejects_if_match,
@@ -101,9 +103,9 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
         false => "the change may still be applied: check before you retry",
     };
     let (once, body_max) = (key.and_then(|key| Some((gate.once.clone()?, key))), gate.body_max);
-    let is_account = share.is_some();
+    let (is_account, most) = (share.is_some(), gate.account_body_max);
     let work = async move {
-        let request = if is_account { with_short_body(request, body_max).await? } else { request };
+        let request = if is_account { with_short_body(request, most, body_max).await? } else { request };
         match once {
             Some((once, key)) => once.run(key, request, next).await,
             None => Ok(next.run(request).await),
@@ -133,17 +135,17 @@ async fn holding<T: Send + 'static>(
     task.await.ok().flatten().ok_or_else(|| Problem::new(500, "internal error").hint("see the node's log"))
 }
 
-/// Enforces [`ACCOUNT_BODY_MAX`] before anything is parsed, also on a body of undeclared length.
-async fn with_short_body(request: Request, route_max: usize) -> Result<Request, Problem> {
+/// Enforces an account's limit before anything is parsed, also on a body of undeclared length.
+async fn with_short_body(request: Request, most: usize, route_max: usize) -> Result<Request, Problem> {
     let (parts, body) = request.into_parts();
     let mut body = body.into_data_stream();
-    let bytes = read_beyond(&mut body, ACCOUNT_BODY_MAX).await?;
-    if bytes.len() <= ACCOUNT_BODY_MAX {
+    let bytes = read_beyond(&mut body, most).await?;
+    if bytes.len() <= most {
         return Ok(Request::from_parts(parts, bytes.into()));
     }
     let _ = timeout(DISCARD, discard(body, route_max)).await;
-    let what = format!("the body of an account's request is longer than {ACCOUNT_BODY_MAX} bytes");
-    Err(Problem::new(413, what).hint("send only the fields that change"))
+    let what = format!("the body of an account's request is longer than {most} bytes");
+    Err(Problem::new(413, what).hint("send only the fields that change, or a smaller file"))
 }
 
 /// The sender of a request, limited to the account in [`ACCOUNT_HEADER`] if there is one.

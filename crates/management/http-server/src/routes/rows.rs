@@ -1,5 +1,6 @@
 //! Every table as a REST resource. The routes are generated from the list of tables and share their handlers.
 
+mod audio;
 mod read;
 mod write;
 
@@ -15,7 +16,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use schema::column::Section;
 use schema::resource::{Audience, Refusal};
-use schema::{Kind, RowKey};
+use schema::{Kind, Right, RowKey};
 use schemars::json_schema;
 
 const JSON: &str = "application/json";
@@ -104,7 +105,10 @@ pub(super) fn routes(others: &[Route]) -> Vec<Route> {
     let is_new = |route: &Route| !others.iter().any(|other| other.method == route.method && other.path == route.path);
     let batch = Route::new(Method::POST, "/api/v1/changes", "Changes several rows as one revision", write::batch);
     let batch = writing(batch).header(IF_MATCH).body::<Changes>().response::<Changed>();
-    Table::all().flat_map(of_table).filter(is_new).chain([batch]).collect()
+    let summary = "Adds, reserves, assigns, releases, edits or deletes many DIDs";
+    let numbers = Route::new(Method::POST, "/api/v1/number-changes", summary, write::numbers).scope(Scope::Tables);
+    let numbers = numbers.query::<write::Options>().body::<api::NumberChange>().response::<Changed>();
+    Table::all().flat_map(of_table).filter(is_new).chain([batch, numbers]).chain(audio::routes()).collect()
 }
 
 fn of_table(table: Table) -> Vec<Route> {
@@ -122,8 +126,12 @@ fn of_table(table: Table) -> Vec<Route> {
     // Prices and spending limits need the same scope as CDRs and balances. A schedule may hold either.
     let is_priced = matches!(kind, Kind::Account | Kind::Deck | Kind::Rate);
     let scope = if is_priced || kind == Kind::Schedule { Scope::Records } else { Scope::Read };
-    let is_owned = matches!(kind, Kind::Trunk | Kind::User | Kind::Number);
-    let reading = |route: Route| Route { for_accounts: is_owned || is_priced, ..route.scope(scope) };
+    // The ownership check decides by the rights of the account.
+    let is_managed = Right::of_table(kind).is_some();
+    let managing = |route: Route| if is_managed { route.for_customers() } else { route };
+    let is_owned = is_managed || matches!(kind, Kind::Account | Kind::Trunk | Kind::Number);
+    let reading =
+        |route: Route| Route { for_accounts: is_owned || is_priced || kind == Kind::Port, ..route.scope(scope) };
     let by_customers = |route: Route| if is_owned { route.for_customers() } else { route };
     let list = Route::new(Method::GET, &all, format!("Lists the rows of {of}"), read::list);
     let create = Route::new(Method::POST, &all, format!("Creates a row of {of}"), write::create);
@@ -132,12 +140,12 @@ fn of_table(table: Table) -> Vec<Route> {
     let delete = Route::new(Method::DELETE, &one, format!("Deletes a row of {of}"), write::delete);
     let mut routes = vec![
         reading(list).query::<Listing>().query::<read::ByExternalId>().response_as(page(table)),
-        Route { statuses: vec![StatusCode::CREATED], ..with_row(writing(create)) }
+        Route { statuses: vec![StatusCode::CREATED], ..with_row(managing(writing(create))) }
             .body_as(table.content(JSON, Form::New))
             .response_header("Location", "The URL of the row"),
         with_row(reading(get)).query::<read::Within>(),
         by_customers(with_row(conditional(patch))).body_as(table.content(JSON, Form::Patch)),
-        conditional(delete).query::<write::Cascade>(),
+        managing(conditional(delete)).query::<write::Cascade>(),
     ];
     if matches!(kind, Kind::Trunk | Kind::Screen) {
         let summary = format!("Adds and removes entries of a list in a row of {of}");

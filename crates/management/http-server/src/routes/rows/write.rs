@@ -24,10 +24,13 @@ pub(super) const WARNING: &str = "x-tandem-warning";
 /// The most bytes of warnings in headers. By default, nginx rejects a response with more than 4 KB of headers.
 const WARNINGS_MAX: usize = 2_048;
 
+/// How often a change of numbers may lose the race for them. Each time, another request has won.
+const SELECTIONS: usize = 32;
+
 /// The leader's reply, and the warnings about the edits.
 type Submitted = Result<(EditReply, Vec<String>), raft_store::Error>;
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Clone, Deserialize, JsonSchema)]
 pub(super) struct Options {
     /// Answer as usual, but change nothing.
     #[serde(default)]
@@ -57,6 +60,7 @@ pub(super) struct Cascade {
 }
 
 /// The parts of a request that changes rows, other than the rows themselves.
+#[derive(Clone)]
 pub(super) struct Writer {
     principal: Principal,
     options: Options,
@@ -92,7 +96,7 @@ impl Writer {
     }
 
     /// Submits one action, and answers with its row unless `status` is 204.
-    async fn one(
+    pub(super) async fn one(
         self,
         state: &AppState,
         table: Table,
@@ -225,6 +229,33 @@ pub(super) async fn batch(
         }
         error
     })?;
+    Ok(changed(reply, warnings, dry_run))
+}
+
+/// Selects the numbers again if another request has changed one of them meanwhile.
+pub(super) async fn numbers(
+    State(state): State<AppState>,
+    mut writer: Writer,
+    Body(change): Body<api::NumberChange>,
+) -> Result<Response, Problem> {
+    Kind::Number.section().check(&Value::Object(change.row.clone()), "row.")?;
+    // A repetition would select other numbers, so the route stores its response under the key instead.
+    writer.headers.remove("idempotency-key");
+    let mut attempts = 1..SELECTIONS;
+    loop {
+        state.tables.read_index().await?;
+        let (view, change) = (state.tables.view(), change.clone());
+        let edits =
+            crate::routes::blocking(move || control::numbers::edits(view.tables(), &change, api::now())).await?;
+        match writer.clone().submit(&state, edits).await?.map_err(Problem::from) {
+            Ok((reply, warnings)) => return Ok(changed(reply, warnings, writer.options.dry_run)),
+            Err(problem) if problem.code == api::Code::PreconditionFailed && attempts.next().is_some() => {}
+            Err(problem) => return Err(problem),
+        }
+    }
+}
+
+fn changed(reply: EditReply, warnings: Vec<String>, dry_run: bool) -> Response {
     let result = |Shown { key, mut row, etag }: Shown| {
         key.kind().section().add_defaults(&mut row);
         ChangedRow { key: Some(key.id()), etag: Some(etag), row: serde_json::from_value(row).ok() }
@@ -233,7 +264,7 @@ pub(super) async fn batch(
     let results = reply.rows.into_iter().map(|row| row.map(result).unwrap_or_default()).collect();
     let changed =
         Changed { revision: reply.revision, dry_run, results, changes: reply.lines, losses: reply.losses, warnings };
-    Ok((headers, Json(changed)).into_response())
+    (headers, Json(changed)).into_response()
 }
 
 /// Applies the header `If-Match` to the patches and deletions that have no `if_match` of their own.
