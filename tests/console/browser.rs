@@ -117,6 +117,11 @@ impl Browser {
         self.act("upload", &json!([label, file_name, content]));
     }
 
+    #[track_caller]
+    pub(crate) fn upload_bytes(&self, label: &str, file_name: &str, content: &[u8]) {
+        self.act("upload", &json!([label, file_name, content]));
+    }
+
     /// The target of the link with this text.
     #[track_caller]
     pub(crate) fn href(&self, text: &str) -> String {

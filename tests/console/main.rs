@@ -7,6 +7,7 @@
 mod browser;
 mod commercial;
 mod configuration;
+mod customer;
 mod demo;
 mod deployment;
 mod devtools;
@@ -25,7 +26,7 @@ type Task = (&'static str, fn(&Demo<'_>));
 
 #[test]
 fn main_tasks_are_done_in_a_browser() {
-    perform("1 see the cluster,6 add a customer,portal: see nothing else,warnings,conflict,policy,roles");
+    perform("1 see the cluster,6 add a customer,voice menu,portal: see nothing else,warnings,conflict,policy,roles");
 }
 
 #[test]
@@ -39,7 +40,7 @@ fn perform(wanted: &str) {
     if !tests::has(Tool::Chromium) {
         return;
     }
-    let tasks = [operations::TASKS, commercial::TASKS, configuration::TASKS, logins::TASKS].concat();
+    let tasks = [operations::TASKS, commercial::TASKS, configuration::TASKS, customer::TASKS, logins::TASKS].concat();
     let (lab, began) = (Lab::shared(), Instant::now());
     let demo = Demo::start(&lab);
     report(&format!("console: started in {:.1?}", began.elapsed()));

@@ -45,9 +45,9 @@
     return control.matches("select, [type=checkbox], [type=radio]");
   },
 
-  upload(label, name, text) {
+  upload(label, name, content) {
     const files = new DataTransfer();
-    files.items.add(new File([text], name));
+    files.items.add(new File([Array.isArray(content) ? Uint8Array.from(content) : content], name));
     this.control(label).files = files.files;
   },
 

@@ -25,6 +25,8 @@ pub struct Options {
     pub oidc: Option<OidcOptions>,
     /// The address that customers open, if it differs from the console's.
     pub portal_url: Option<String>,
+    /// Whether a token of node.toml has this name.
+    pub is_reserved_token: Box<dyn Fn(&str) -> bool + Send + Sync>,
     /// The directory of the `tandem demo` that runs this node, if one does.
     pub demo: Option<PathBuf>,
 }
@@ -33,6 +35,7 @@ pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) menu: Vec<MenuEntry>,
     pub(crate) uploads: Uploads,
+    pub(crate) customer_uploads: Uploads,
     /// What pages keep between requests, by type.
     pub(crate) page_state: Mutex<axum::http::Extensions>,
     /// The CSRF token of local users who need no login.
@@ -42,5 +45,7 @@ pub(crate) struct App {
     pub(crate) throttle: Mutex<Throttle>,
     /// For the portal's own listener, whose clients must not be able to lock staff out.
     pub(crate) portal_throttle: Mutex<Throttle>,
+    /// Counts the requests for a new password, which must not keep anybody from signing in.
+    pub(crate) reset_throttle: Mutex<Throttle>,
     pub(crate) provider: Option<Provider>,
 }

@@ -3,6 +3,10 @@
 //! The node keeps no state between the steps. The preview posts the form's fields again, with a digest of what it showed.
 
 mod diff;
+mod later;
+
+pub(crate) use diff::new_values;
+pub(crate) use later::{scheduled_time, time_field};
 
 use crate::context::{Cx, Halt};
 use crate::ui::{self, Field, Tone};
@@ -39,6 +43,7 @@ pub(crate) struct Review {
     effect: Markup,
     button: String,
     has_comment: bool,
+    is_schedulable: bool,
 }
 
 impl Review {
@@ -50,6 +55,7 @@ impl Review {
             effect: html! {},
             button: "Apply".into(),
             has_comment: true,
+            is_schedulable: false,
         }
     }
 
@@ -102,6 +108,7 @@ impl Review {
                 @if self.has_comment {
                     (Field::text(cx, "_comment", "Comment").placeholder(&self.title).hint("Recorded with your name."))
                 }
+                @if self.is_schedulable { (time_field(cx, later::AT).hint("Leave it empty to make the change now.")) }
                 div.row.submit {
                     button.primary { (self.button) }
                     button name="_back" value="true" data-back[!cx.has_form_page] { "Back" }
@@ -155,6 +162,12 @@ impl Change {
         Self { review: self.review.effect(effect), ..self }
     }
 
+    /// Lets staff enter a later time in the preview. [`Change::commit`] then halts, so its caller must have nothing
+    /// left to do but report the change.
+    pub(crate) fn schedulable(self) -> Self {
+        Self { review: Review { is_schedulable: true, ..self.review }, ..self }
+    }
+
     pub(crate) fn edits(&self, cx: &Cx) -> Edits {
         let mut edits = Edits { edits: self.edits.clone(), audience: cx.audience(), permits: self.permits };
         control::rows::add_defaults(&mut edits, cx.tables());
@@ -181,7 +194,7 @@ impl Change {
         self.submit(cx, false).await
     }
 
-    async fn submit(self, cx: &Cx, is_previewed: bool) -> Result<u64, Halt> {
+    async fn submit(mut self, cx: &Cx, is_previewed: bool) -> Result<u64, Halt> {
         let edits = self.edits(cx);
         let submit =
             async |dry_run, by| match cx.tables().edit(EditRequest { edits: edits.clone(), dry_run, by }, None).await {
@@ -200,12 +213,19 @@ impl Change {
             return Err(problem.into());
         }
         let title = self.review.title.clone();
+        let later = self.review.is_schedulable.then(|| later::changes(&edits)).flatten();
+        self.review.is_schedulable = later.is_some();
+        let is_risky = !preview.losses.is_empty() || edits.permits.foreign;
         let lines = diff::lines(cx.view().tables(), &edits, &preview);
         let warnings = if cx.principal().account.is_none() { [preview.losses, warnings].concat() } else { warnings };
         let by = match is_previewed || !warnings.is_empty() {
             true => self.review.lines(lines).warnings(warnings).confirm(cx)?,
             false => cx.sign(&title),
         };
+        if let Some(at) = scheduled_time(cx, later::AT)? {
+            let changes = later.ok_or_else(|| Problem::new(422, "this change cannot be scheduled"))?;
+            return Err(later::schedule(cx, &title, changes, is_risky, at, by).await.into());
+        }
         let revision = submit(false, by).await?.revision;
         cx.audit(format!("{title}: revision {revision}"));
         Ok(revision)

@@ -7,7 +7,7 @@ pub(crate) mod account;
 pub(crate) mod amount;
 mod balances;
 mod corrections;
-mod customers;
+pub(crate) mod customers;
 mod derive;
 mod import;
 pub(crate) mod invoice_files;
@@ -36,7 +36,6 @@ pub(crate) fn pages() -> Vec<Page> {
         records(Page::get("/customers", customers::list)).menu(Menu::Business, "Customers", icon::USERS),
         Page::get("/new/customer", new_customer::form).scope(Scope::Tables),
         Page::post("/new/customer", new_customer::create),
-        records(Page::get("/customers/{name}", customers::show)),
         records(Page::get("/customers/{name}/settings", settings::page)),
         Page::get("/customers/{name}/payment", payment::form).scope(Scope::Accounts),
         Page::post("/customers/{name}/payment", payment::post).scope(Scope::Accounts),
@@ -87,7 +86,7 @@ pub(crate) fn page_url(cx: &Cx, collection: &str, key: &str) -> String {
     format!("{root}/{collection}/{}", segment(key))
 }
 
-fn customer_url(name: &str) -> String {
+pub(crate) fn customer_url(name: &str) -> String {
     format!("/customers/{}", segment(name))
 }
 

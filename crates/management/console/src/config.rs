@@ -77,10 +77,11 @@ impl<'p> Table<'p> {
     }
 
     fn add_button(self, cx: &Cx) -> Markup {
-        let url = match matches!(self.kind, Kind::Announcement | Kind::Schedule) {
-            // Audio and changes are more than columns, so they have pages of their own.
-            true => format!("/{}s/new", self.kind),
-            false => url(&format!("/config/new/{}", self.kind), &[("in", self.parent.unwrap_or_default())]),
+        // Audio and changes are more than columns, so they have pages of their own.
+        let url = match self.kind.as_str() {
+            "announcement" => "/new/announcement".to_owned(),
+            "schedule" => "/schedules".to_owned(),
+            kind => url(&format!("/config/new/{kind}"), &[("in", self.parent.unwrap_or_default())]),
         };
         html! { @if cx.may(Scope::Tables) { (ui::primary_link(url, format!("Add {}", self.kind))) } }
     }
@@ -214,11 +215,12 @@ fn form_card(cx: &Cx, kind: Kind, form: &RowForm) -> Markup {
 }
 
 fn edit(cx: &Cx, key: &RowKey) -> Reply {
-    if let RowKey::Announcement(name) = key {
-        return cx.redirect(format!("/announcements/{}", crate::segment(name)), "");
+    let announcement = cx.view().tables().get(key).filter(|_| key.kind() == Kind::Announcement);
+    if let Some(editor) = announcement.as_ref().and_then(crate::pbx::staff_url) {
+        return cx.redirect(editor, "");
     }
-    if key.kind() == Kind::Schedule {
-        return cx.redirect("/schedules", "");
+    if let RowKey::Schedule(name) = key {
+        return cx.redirect(format!("/schedules/{}", crate::segment(name)), "");
     }
     let body = form_card(cx, key.kind(), &RowForm::edit(cx, key)?);
     cx.page_with(format!("Edit {key}"), ui::link_button(row_url(key), "Cancel"), body)
@@ -232,7 +234,7 @@ async fn change(cx: Cx) -> Reply {
     } else {
         (RowForm::edit(&cx, &key)?.change(&cx, format!("Edit {key}"))?, row_url(&key))
     };
-    let revision = change.across_accounts(cx.value("across").is_some()).commit(&cx).await?;
+    let revision = change.across_accounts(cx.value("across").is_some()).schedulable().commit(&cx).await?;
     cx.redirect(next, &format!("Saved as revision {revision}."))
 }
 
@@ -248,6 +250,6 @@ async fn new(cx: Cx) -> Reply {
 async fn create(cx: Cx) -> Reply {
     let table = Table::requested(&cx, None)?;
     let change = RowForm::new(table.kind).within(table.parent).change(&cx, format!("Add {}", table.kind))?;
-    let revision = change.across_accounts(cx.value("across").is_some()).commit(&cx).await?;
+    let revision = change.across_accounts(cx.value("across").is_some()).schedulable().commit(&cx).await?;
     cx.redirect(table.url(), &format!("Saved as revision {revision}."))
 }

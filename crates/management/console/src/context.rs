@@ -1,7 +1,7 @@
 //! The context of one request: the node, the user and the submitted values.
 
 use crate::app::App;
-use crate::form::{Pairs, Upload};
+use crate::form::{Pairs, Upload, Uploads};
 use crate::links::{segment, url};
 use crate::session::{User, cookie};
 use api::{Principal, Problem, Scope};
@@ -130,6 +130,11 @@ impl Cx {
 
     pub(crate) fn may(&self, scope: Scope) -> bool {
         self.principal().has(scope)
+    }
+
+    /// Whether the user is staff, or a customer with this right.
+    pub(crate) fn has(&self, right: schema::Right) -> bool {
+        self.audience().has(self.view().tables(), right)
     }
 
     /// The account of a portal user.
@@ -268,12 +273,16 @@ impl Cx {
         self.value(name).map(parse).transpose()
     }
 
+    pub(crate) fn uploads(&self) -> &Uploads {
+        if self.principal().account.is_some() { &self.app.customer_uploads } else { &self.app.uploads }
+    }
+
     /// The file that was uploaded in this field, or whose ticket the field carries.
     pub(crate) fn file(&self, name: &str) -> Result<Arc<Upload>, Problem> {
         let ticket =
             self.value(name).ok_or_else(|| Problem::parameter(name, "no file is selected").hint("choose one"))?;
         let gone = || Problem::parameter(name, "this node no longer has the uploaded file").hint("upload it again");
-        self.app.uploads.find(&self.principal().token, ticket).ok_or_else(gone)
+        self.uploads().find(&self.principal().token, ticket).ok_or_else(gone)
     }
 
     /// This page's URL with some parameters replaced. An empty value removes one.

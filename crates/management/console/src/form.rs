@@ -4,6 +4,7 @@ use api::Problem;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
+use control::announcements::MAX_CUSTOMER_BYTES;
 use control::logins::random_secret;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -36,12 +37,21 @@ struct Kept {
 
 /// Recently uploaded files, in this node's memory.
 #[derive(Default)]
-pub(crate) struct Uploads(Arc<Mutex<VecDeque<Kept>>>);
+pub(crate) struct Uploads {
+    kept: Arc<Mutex<VecDeque<Kept>>>,
+    is_for_customers: bool,
+}
 
 impl Uploads {
+    /// A store with smaller limits. Customers' files must not displace those of the staff.
+    pub(crate) fn for_customers() -> Self {
+        Self { is_for_customers: true, ..Self::default() }
+    }
+
     /// Keeps a file and returns its ticket.
     fn keep(&self, owner: &str, upload: Upload) -> String {
-        let (ticket, mut kept) = (random_secret(), self.0.lock());
+        let (ticket, mut kept) = (random_secret(), self.kept.lock());
+        kept.retain(|kept| !self.is_for_customers || kept.owner != owner);
         kept.push_back(Kept {
             ticket: ticket.clone(),
             owner: owner.to_owned(),
@@ -51,7 +61,7 @@ impl Uploads {
         while kept.iter().map(|kept| kept.upload.bytes.len()).sum::<usize>() > KEPT_MAX.0 || kept.len() > KEPT_MAX.1 {
             kept.pop_front();
         }
-        let all = Arc::clone(&self.0);
+        let all = Arc::clone(&self.kept);
         tokio::spawn(async move {
             tokio::time::sleep(KEPT_FOR).await;
             all.lock().retain(|kept| kept.since.elapsed() < KEPT_FOR);
@@ -60,7 +70,7 @@ impl Uploads {
     }
 
     pub(crate) fn find(&self, owner: &str, ticket: &str) -> Option<Arc<Upload>> {
-        let kept = self.0.lock();
+        let kept = self.kept.lock();
         kept.iter().find(|kept| kept.ticket == ticket && kept.owner == owner).map(|kept| Arc::clone(&kept.upload))
     }
 }
@@ -75,22 +85,34 @@ pub(crate) async fn read(
     body: Body,
     uploader: Option<(&Uploads, &str)>,
 ) -> Result<Pairs, Problem> {
-    let most = if uploader.is_some() { UPLOAD_MAX } else { FORM_MAX };
-    let bytes = to_bytes(body, most).await.map_err(|_| {
-        Problem::new(413, format!("the form is incomplete, or larger than {} KiB", most >> 10))
-            .hint("compress a large file, or load it with `tandem import`")
-    })?;
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let Ok(boundary) = multer::parse_boundary(kind) else { return Ok(decode(&bytes)) };
+    let boundary = multer::parse_boundary(kind).ok();
+    let (most, most_text) = match uploader {
+        Some((uploads, _)) if !uploads.is_for_customers => (UPLOAD_MAX, UPLOAD_MAX),
+        Some(_) if boundary.is_some() => (MAX_CUSTOMER_BYTES, FORM_MAX),
+        Some(_) | None => (FORM_MAX, FORM_MAX),
+    };
+    let too_large = |most: usize| {
+        Problem::new(413, format!("the form is incomplete, or larger than {} KiB", most >> 10))
+            .hint("compress a large file")
+    };
+    let bytes = to_bytes(body, most).await.map_err(|_| too_large(most))?;
+    let Some(boundary) = boundary else { return Ok(decode(&bytes)) };
     let malformed = |error: multer::Error| Problem::new(400, format!("the form is malformed: {error}"));
     let mut parts = multer::Multipart::new(futures_util::stream::iter([Ok::<_, Infallible>(bytes)]), boundary);
-    let mut pairs = Pairs::new();
+    let (mut pairs, mut text) = (Pairs::new(), 0);
     while let Some(part) = parts.next_field().await.map_err(malformed)? {
         let (field, file) = (part.name().unwrap_or_default().to_owned(), part.file_name().map(str::to_owned));
         let bytes = part.bytes().await.map_err(malformed)?;
+        text += size_of::<(String, String)>() + field.len() + file.as_ref().map_or(bytes.len(), String::len);
+        if text > most_text {
+            return Err(too_large(most_text));
+        }
         match (file, uploader) {
             (None, _) => pairs.push((field, String::from_utf8_lossy(&bytes).into_owned())),
             (Some(name), Some((uploads, owner))) if !name.is_empty() => {
+                // A slice would keep the whole form in memory, uncounted.
+                let bytes = if uploads.is_for_customers { Bytes::copy_from_slice(&bytes) } else { bytes };
                 pairs.push((field, uploads.keep(owner, Upload { name, bytes })));
             }
             (Some(_), _) => {}

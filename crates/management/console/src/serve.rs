@@ -62,11 +62,13 @@ pub(crate) fn router(options: Options, pages: Vec<Page>) -> Router {
         options,
         menu,
         uploads: Uploads::default(),
+        customer_uploads: Uploads::for_customers(),
         page_state: Mutex::default(),
         local_csrf: random_secret(),
         local_logins: Mutex::default(),
         throttle: Mutex::default(),
         portal_throttle: Mutex::default(),
+        reset_throttle: Mutex::default(),
     });
     let mut endpoints = BTreeMap::<&str, Endpoint>::new();
     for page in pages {
@@ -111,7 +113,9 @@ async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Resp
         Err(halt) => Err(halt),
     };
     let mut response = respond(&cx, reply);
-    response.headers_mut().extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    for (name, value) in HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
     response
 }
 
@@ -151,6 +155,9 @@ async fn admit(
             false => Problem::new(403, "your role does not permit this").hint("ask an administrator").into(),
         });
     }
+    if let Some(right) = page.right {
+        control::visible::require(&cx.view(), cx.principal(), right)?;
+    }
     if !page.is_post {
         return Ok(());
     }
@@ -158,8 +165,9 @@ async fn admit(
     if !is_same_origin(&cx.headers) {
         return Err(forged().into());
     }
-    let may_upload = cx.may(Scope::Tables) && cx.principal().account.is_none();
-    let uploader = may_upload.then_some((&cx.app.uploads, cx.user.principal.token.as_str()));
+    let may_upload =
+        if cx.principal().account.is_some() { cx.has(schema::Right::CallFlows) } else { cx.may(Scope::Tables) };
+    let uploader = may_upload.then_some((cx.uploads(), cx.user.principal.token.as_str()));
     let limit = if uploader.is_some() { UPLOAD_TIMEOUT } else { FORM_TIMEOUT };
     let read = timeout(limit, form::read(&cx.headers, body, uploader)).await;
     cx.form = read.map_err(|_| Problem::new(408, "the form took too long to arrive").hint("send it again"))??;

@@ -55,6 +55,7 @@ fn differences(section: &Section, above: &str, [old, new, sent]: [&Value; 3], is
             ui::shortened(&text(column, value), SHOWN)
         };
         match column.nested().filter(|_| !column.is_list) {
+            _ if column.key == "audio" => found.extend((!sent.is_null()).then(|| "a new recording".to_owned())),
             _ if column.is_secret() => {
                 found.extend((!sent.is_null()).then(|| format!("a new {}", ui::label(&path()).to_lowercase())));
             }
@@ -68,6 +69,18 @@ fn differences(section: &Section, above: &str, [old, new, sent]: [&Value; 3], is
         }
     }
     found
+}
+
+/// What a patch or a new row sets, such as `Channels: 30`. `above` is the path of `section`.
+pub(crate) fn new_values(section: &Section, above: &str, patch: &Value) -> String {
+    let set = |column: &Column| {
+        let (value, path) = (patch.get(column.key)?, format!("{above}.{}", column.key));
+        Some(match column.nested().filter(|_| value.is_object()) {
+            Some(inner) => format!("{} ({})", ui::label(&path), new_values(inner, &path, value)),
+            None => format!("{}: {}", ui::label(&path), ui::shortened(&text(column, value), SHOWN)),
+        })
+    };
+    section.columns.iter().filter_map(set).collect::<Vec<_>>().join("; ")
 }
 
 fn text(column: &Column, value: &Value) -> String {

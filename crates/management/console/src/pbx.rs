@@ -1,0 +1,64 @@
+//! The editors of an account's phones, ring groups, menus and announcements.
+//!
+//! Each page exists for staff below `/customers/NAME` and for the customer below `/portal`, with one handler. What a
+//! customer may change is decided by the tables, as for the API.
+
+mod audio;
+mod editor;
+mod hours;
+mod lists;
+mod owner;
+
+pub(crate) use lists::{Registered, card, list};
+pub(crate) use owner::staff_url;
+
+use crate::Page;
+use api::Scope;
+use control::announcements::TIMEOUT;
+use schema::{Kind, Right};
+
+/// The path of a page for staff, and in the portal.
+macro_rules! paths {
+    ($below:literal) => {
+        [concat!("/customers/{name}", $below), concat!("/portal", $below)]
+    };
+}
+
+/// All pages but the portal's lists, which are in its menu.
+pub(crate) fn pages() -> Vec<Page> {
+    let row = |kind, path| {
+        let post = Page::post(path, move |cx| editor::submit(cx, kind)).timeout(TIMEOUT);
+        vec![Page::get(path, move |cx| editor::page(cx, kind)).scope(Scope::Records), post]
+    };
+    let opening = |kind, path| {
+        let post = Page::post(path, move |cx| hours::submit(cx, kind));
+        vec![Page::get(path, move |cx| hours::page(cx, kind)).scope(Scope::Tables), post]
+    };
+    let sound = |_, path| vec![Page::get(path, audio::download)];
+    let listing = |kind, path| vec![Page::get(path, move |cx| list(cx, kind)).scope(Scope::Records)];
+    let pages = [
+        twice(Kind::User, paths!("/new/phone"), row),
+        twice(Kind::User, paths!("/phones/{id}"), row),
+        twice(Kind::Group, paths!("/new/group"), row),
+        twice(Kind::Group, paths!("/groups/{id}"), row),
+        twice(Kind::Group, paths!("/groups/{id}/hours"), opening),
+        twice(Kind::Menu, paths!("/new/menu"), row),
+        twice(Kind::Menu, paths!("/menus/{id}"), row),
+        twice(Kind::Menu, paths!("/menus/{id}/hours"), opening),
+        twice(Kind::Announcement, paths!("/new/announcement"), row),
+        twice(Kind::Announcement, paths!("/announcements/{id}"), row),
+        twice(Kind::Announcement, paths!("/announcements/{id}/audio"), sound),
+        // The provider's own announcements.
+        listing(Kind::Announcement, "/announcements"),
+        row(Kind::Announcement, "/new/announcement"),
+        row(Kind::Announcement, "/announcements/{id}"),
+        sound(Kind::Announcement, "/announcements/{id}/audio"),
+    ];
+    pages.into_iter().flatten().collect()
+}
+
+fn twice(kind: Kind, [staff, portal]: [&'static str; 2], make: impl Fn(Kind, &'static str) -> Vec<Page>) -> Vec<Page> {
+    // A customer who may not add phones may still change their passwords.
+    let limited = |page: Page| if kind == Kind::User { page } else { page.right(Right::CallFlows) };
+    make(kind, staff).into_iter().chain(make(kind, portal).into_iter().map(Page::for_customers).map(limited)).collect()
+}
