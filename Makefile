@@ -4,7 +4,7 @@ SHELL := /bin/sh
 ENV := . scripts/build-env
 ARGS ?=
 
-.PHONY: help soak console fuzz run test test-long variations timing kernel qemu api network sinks siprec stir incidents sim check deny oldest fix bench speech load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help soak console fuzz run test test-long variations timing kernel qemu api network sinks siprec stir incidents sim check deny oldest fix bench pages speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -26,6 +26,7 @@ help:
 	@echo 'make release       build an optimised executable, without link-time optimisation'
 	@echo 'make dist          build the shipped executable with full LTO; BOLT=1 adds profile-guided layout'
 	@echo 'make bench         compare capacity with Kamailio and rtpengine'
+	@echo 'make pages         time the console and portal pages with 1,000 customers and a million DIDs'
 	@echo 'make speech        score speech through each codec pair between real user agents, with PESQ'
 	@echo 'make sinks         test the ClickHouse and Kafka sinks, and a database outage of minutes'
 	@echo 'make siprec        record a call with Kamailio and rtpengine while its site is killed'
@@ -131,6 +132,9 @@ fix:
 bench: $(if $(TANDEM_BIN),,dist)
 	@scripts/install build bench
 	@$(ENV); cargo run --release -p benches -- --tandem "$(or $(TANDEM_BIN),$$CARGO_TARGET_DIR/laid-out/tandem)" $(ARGS)
+
+pages: $(if $(TANDEM_BIN),,release)
+	@$(ENV); python3 -B benches/pages.py "$(or $(TANDEM_BIN),$$CARGO_TARGET_DIR/release/tandem)" $(ARGS)
 
 speech: release
 	@scripts/install test bench speech
