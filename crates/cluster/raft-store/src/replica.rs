@@ -221,6 +221,16 @@ impl Replica {
 
     /// The diff of a past revision, as lines.
     pub(crate) fn show(&self, revision: Revision) -> Result<Vec<String>, Error> {
+        // The undo data has the old rows, so later revisions, which may be imports, need not be undone.
+        let (now, mut before) = (self.publisher.view(), Tables::default());
+        let undo = self.inverse(revision, now.revision)?;
+        now.tables().decks().values().for_each(|deck| before.put(schema::Row::Deck(deck.head.clone())));
+        now.tables().plans().values().for_each(|plan| before.put(schema::Row::Plan(plan.head().clone())));
+        before.apply_unchecked(&undo);
+        if revision > 0 && undo.put.iter().all(|row| before.get(&row.key()).is_some()) {
+            return Ok(store::change(&self.engine, revision)?.lines(&before));
+        }
+        // The deck or plan of some rows has been deleted since.
         let (before, change) = self.change(revision)?;
         Ok(change.lines(&before))
     }

@@ -82,7 +82,13 @@ fn requested(cx: &Cx) -> Result<RevisionInfo, Problem> {
 
 async fn show(cx: Cx) -> Reply {
     let info = requested(&cx)?;
-    let lines = cx.tables().show(info.revision).await?;
+    let changes = match info.added + info.changed + info.deleted <= DETAILED || cx.value("rows").is_some() {
+        true => ui::diff(&cx.tables().show(info.revision).await?),
+        false => html! {
+            p.muted { "This revision is large, and may take some seconds to read." }
+            (ui::filters(&cx, "Show the changes", ui::hidden("rows", "true")))
+        },
+    };
     let actions = html! {
         @if cx.may(Scope::Tables) {
             @if info.revision < cx.tables().revision() {
@@ -97,7 +103,7 @@ async fn show(cx: Cx) -> Reply {
         ("Comment", html! { (info.comment) }),
         ("Rows", html! { (counts(&info)) }),
     ]);
-    let body = html! { div.card { (facts) } (ui::card("Changes", ui::diff(&lines))) };
+    let body = html! { div.card { (facts) } (ui::card("Changes", changes)) };
     cx.page_with(format!("Revision {}", info.revision), actions, body)
 }
 
