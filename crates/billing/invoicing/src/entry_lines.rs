@@ -119,7 +119,7 @@ impl Billing<'_> {
     fn numbers_of(&self, fee: &str) -> Option<String> {
         let fee = self.account.fees.iter().find(|it| *it.name == *fee && it.per == FeeUnit::Number)?;
         let owned = self.view.tables().numbers().find(Term::Account(&self.account.name));
-        let mut numbers = owned.filter(|row| fee.numbers.covers(row.number.digits())).fuse();
+        let mut numbers = owned.filter(|row| fee.counts(row)).fuse();
         let mut named: Vec<String> = numbers.by_ref().take(MAX_NUMBERS).map(|row| row.number.to_string()).collect();
         named.extend(Some(numbers.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")));
         (!named.is_empty()).then(|| format!("Numbers on {}: {}", self.today(), named.join(", ")))

@@ -67,7 +67,7 @@ pub fn fee_units(tables: &Tables, account: &Account, fee: &Fee) -> u32 {
         FeeUnit::Channel if account.channels > 0 => account.channels,
         FeeUnit::Channel => tables.trunks().find(owned).fold(0, |sum: u32, trunk| sum.saturating_add(trunk.channels)),
         FeeUnit::Number => {
-            let numbers = tables.numbers().find(owned).filter(|row| fee.numbers.covers(row.number.digits()));
+            let numbers = tables.numbers().find(owned).filter(|row| fee.counts(row));
             u32::try_from(numbers.count()).unwrap_or(u32::MAX)
         }
     }

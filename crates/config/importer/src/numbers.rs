@@ -15,7 +15,7 @@ use schema::digits::E164;
 use schema::error::Error;
 use schema::row::Row;
 use schema::tables::Tables;
-use schema::{ByReason, Destination, Name, Number, is_name};
+use schema::{ByReason, Destination, Name, Number, NumberStatus, is_name};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -36,15 +36,19 @@ pub struct NumberOptions {
     pub to: Option<Destination>,
     /// The country for numbers without a country code.
     pub country: Option<Country>,
+    /// Whether the numbers go into stock, without an account or destination.
+    pub stock: bool,
+    /// The label for rows without one.
+    pub label: Option<Name>,
 }
 
 impl Numbers {
     /// Creates a reader for a file of DIDs. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path, options: NumberOptions) -> Self {
-        let NumberOptions { replace, account, to, country } = options;
+        let NumberOptions { replace, account, to, country, stock, label } = options;
         let list = NumberList { file: Some(file.into()), ..NumberList::new(replace) };
-        Self { sheet: Sheet::new(file, NumberForm { list, phones: Phones::of(country), account, to }) }
+        Self { sheet: Sheet::new(file, NumberForm { list, phones: Phones::of(country), account, to, stock, label }) }
     }
 }
 
@@ -84,6 +88,27 @@ impl NumberList {
     pub fn add(&mut self, number: Arc<Number>) {
         self.numbers.rows.insert(number.number, number);
     }
+
+    /// Leaves a DID as it is if the file would take it from its customer, or end its quarantine or port-out. A carrier's
+    /// list has the assigned numbers too, and an old export has those that have left since.
+    fn keep_unavailable(&mut self, tables: &Tables) {
+        let mut kept = BTreeMap::<NumberStatus, (usize, E164)>::new();
+        self.numbers.rows.retain(|number, row| {
+            let is_unavailable = |was: &&Arc<Number>| match was.status {
+                NumberStatus::Free => false,
+                NumberStatus::Active | NumberStatus::PortingIn | NumberStatus::Reserved => !row.in_service(),
+                NumberStatus::Quarantined | NumberStatus::PortedOut => true,
+            };
+            let Some(was) = tables.did(*number).filter(is_unavailable) else { return true };
+            kept.entry(was.status).or_insert((0, *number)).0 += 1;
+            *row = Arc::clone(was);
+            // A number within a block has no row of its own.
+            was.number == *number
+        });
+        self.report.warnings.extend(kept.into_iter().map(|(status, (count, first))| {
+            format!("numbers that are {}, and stay as they are: {count} (first {first})", status.in_words())
+        }));
+    }
 }
 
 impl List for NumberList {
@@ -96,16 +121,20 @@ impl List for NumberList {
             vec![
                 ("number", row.number.to_string()),
                 ("account", optional(row.account.as_ref())),
-                ("to", row.to.to_string()),
+                ("to", if row.in_service() { row.to.to_string() } else { format!("({})", row.status.in_words()) }),
             ]
         };
         spread(self.numbers().values(), self.numbers().len()).map(sample).collect()
     }
 
     fn complete(&mut self, tables: &Tables) {
+        self.keep_unavailable(tables);
         for (number, row) in &mut self.numbers.rows {
             let Some(was) = tables.numbers().get(number) else { continue };
             let row = Arc::make_mut(row);
+            if was.in_service() {
+                row.status = was.status;
+            }
             row.external_id.clone_from(&was.external_id);
             row.location.clone_from(&was.location);
             row.recording.clone_from(&was.recording);
@@ -114,6 +143,7 @@ impl List for NumberList {
                     ACCOUNT => row.account.clone_from(&was.account),
                     ON_FAILURE => row.on_failure.clone_from(&was.on_failure),
                     EMERGENCY_ADDRESS => row.emergency_address.clone_from(&was.emergency_address),
+                    LABEL => row.label.clone_from(&was.label),
                     OPEN_LENGTH => row.open_length = was.open_length,
                     RING_SECONDS => row.ring_seconds = was.ring_seconds,
                     ON_BUSY | ON_NO_ANSWER | ON_UNREACHABLE => keep_reason(row, was, *column),
@@ -157,6 +187,8 @@ struct NumberForm {
     phones: Phones,
     account: Option<Name>,
     to: Option<Destination>,
+    stock: bool,
+    label: Option<Name>,
 }
 
 const NUMBER: usize = 0;
@@ -170,10 +202,11 @@ const ON_NO_ANSWER: usize = 7;
 const ON_UNREACHABLE: usize = 8;
 const LAST: usize = 9;
 const OPEN_LENGTH: usize = 10;
+const LABEL: usize = 11;
 
 /// The columns whose existing values are kept if a file lacks them.
-const KEPT: [usize; 8] =
-    [ACCOUNT, ON_FAILURE, EMERGENCY_ADDRESS, RING_SECONDS, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE, OPEN_LENGTH];
+const KEPT: [usize; 9] =
+    [ACCOUNT, ON_FAILURE, EMERGENCY_ADDRESS, RING_SECONDS, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE, OPEN_LENGTH, LABEL];
 
 impl Form for NumberForm {
     const COLUMNS: &'static [Column] = &[
@@ -188,6 +221,7 @@ impl Form for NumberForm {
         Column::optional("on_unreachable", &[]),
         Column::optional("last_number", &["last", "lastdid", "endnumber"]),
         Column::optional("open_length", &[]),
+        Column::optional("label", &[]),
     ];
 
     const MAX_ROWS: usize = 10_000_000;
@@ -197,13 +231,20 @@ impl Form for NumberForm {
     const LISTS_NUMBERS: bool = true;
 
     fn given(&self) -> Vec<usize> {
-        self.to.iter().map(|_| TO).collect()
+        Vec::from_iter((self.stock || self.to.is_some()).then_some(TO))
     }
 
     fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
         self.list.silent = layout.lacks(&KEPT);
         self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
+        self.list.silent.retain(|column| *column != LABEL || self.label.is_none());
+        let assigning = [ACCOUNT, TO, ON_FAILURE, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE];
+        for place in assigning.into_iter().filter(|_| self.stock).filter_map(|column| layout.place(column)) {
+            let hint = format!("remove the column, or skip it with {}", layout.ignore_option(place));
+            let what = "a number in stock has no account or destination".into();
+            errors.cell(layout.line, place, &layout.headers[place], what, hint);
+        }
     }
 
     fn stands_in(&mut self, file: &Arc<Path>) {
@@ -255,6 +296,7 @@ impl NumberForm {
         let number = cells.need(NUMBER, errors, |text| self.phones.read(text, cells.line()));
         let account = cells.get(ACCOUNT, errors, name).map(|account| account.or_else(|| self.account.clone()));
         let to = match &self.to {
+            _ if self.stock => Ok(Destination::Unassigned),
             Some(to) if cells.text(TO).is_empty() => Ok(to.clone()),
             Some(_) | None => cells.need(TO, errors, destination),
         };
@@ -269,6 +311,7 @@ impl NumberForm {
             "false" | "no" | "0" => Ok(false),
             _ => super::values::problem(format!("{text:?} is neither true nor false"), "write `true` for a block"),
         });
+        let label = cells.get(LABEL, errors, words);
         let by_reason = ByReason { busy: busy?, no_answer: no_answer?, unreachable: unreachable? };
         Ok(Number {
             number: number?,
@@ -282,6 +325,9 @@ impl NumberForm {
             recording: None,
             original_to: None,
             open_length: open_length?.unwrap_or(false),
+            label: label?.map(Name::from).or_else(|| self.label.clone()),
+            status: if self.stock { NumberStatus::Free } else { NumberStatus::Active },
+            until: None,
             by_reason: (by_reason != ByReason::default()).then(|| by_reason.into()),
         })
     }

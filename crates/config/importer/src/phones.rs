@@ -133,13 +133,11 @@ fn is_within_america(digits: &str) -> bool {
 
 /// Every number from the first to the last.
 pub(super) fn range(first: E164, last: E164) -> Read<Vec<E164>> {
-    let number = |of: E164| of.to_string().trim_start_matches('+').parse::<u64>().unwrap_or(0);
-    let (from, to) = (number(first), number(last));
-    if first.digits().len() != last.digits().len() || to < from || to - from >= MOST {
+    let Some(numbers) = schema::phone::range(first, last, MOST) else {
         let hint = format!("a block has up to {MOST} ascending numbers of the same length");
         return problem(format!("{first} to {last} is not a valid block"), hint);
-    }
-    Ok((from..=to).filter_map(|number| format!("+{number}").parse().ok()).collect())
+    };
+    Ok(numbers)
 }
 
 #[cfg(test)]

@@ -86,7 +86,8 @@ impl List for PortedList {
     fn complete(&mut self, tables: &Tables) {
         let mut dids = tables
             .numbers()
-            .keys()
+            .iter()
+            .filter_map(|(did, row)| row.status.is_active().then_some(did))
             .filter(|did| self.ported.get(**did).is_some_and(|lrn| tables.ported().get(**did) != Some(lrn)));
         if let Some(first) = dids.next() {
             let count = 1 + dids.count();

@@ -48,6 +48,7 @@ impl Tables {
         self.unlisted(document, scope).iter().for_each(|key| after.delete(key));
         // Keys are in an order that has plans before routes and decks before rates.
         document.rows().for_each(|row| after.put(self.with_stored_values(row)));
+        after.follow_port_orders(self, true);
         let faults = after.follow_profiles(self).err().unwrap_or_else(|| after.faults_since(self));
         if faults.is_empty() {
             return Ok(self.diff(&after));

@@ -74,6 +74,12 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.chunks[chunk..].iter().flat_map(|chunk| chunk.entries.iter()).skip(at).map(|(key, value)| (key, value))
     }
 
+    /// The number of entries with keys >= `from` and < `to`. It reads only the lengths of the chunks between them.
+    pub(crate) fn count_between(&self, from: &K, to: &K) -> usize {
+        let ((first, Ok(start) | Err(start)), (last, Ok(end) | Err(end))) = (self.search(from), self.search(to));
+        self.chunks[first..last].iter().map(|chunk| chunk.entries.len()).sum::<usize>() + end - start
+    }
+
     /// The keys in order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + Clone {
         self.iter().map(|(key, _)| key)

@@ -26,8 +26,57 @@ pub fn read(text: &str) -> Option<E164> {
     without_separators(text).parse().ok().filter(|number| !text.contains('/') && !may_be_block(text, *number))
 }
 
+/// Every number from `first` to `last`; `None` unless they have the same length, ascend, and are at most `most`.
+#[must_use]
+pub fn range(first: E164, last: E164, most: u64) -> Option<Vec<E164>> {
+    let value = |of: E164| of.digits().to_string().parse::<u64>().ok();
+    let (from, to) = (value(first)?, value(last)?);
+    let is_valid = first.digits().len() == last.digits().len() && to.checked_sub(from)? < most;
+    is_valid.then(|| (from..=to).filter_map(|number| format!("+{number}").parse().ok()).collect())
+}
+
+/// Reads numbers and ranges such as `+442079460100..+442079460199`, and returns each number once, in order.
+///
+/// # Errors
+/// Says which entry is invalid, or that there are more than `most` numbers.
+pub fn read_list(entries: &[impl AsRef<str>], most: usize) -> Result<Vec<E164>, String> {
+    let one = |text: &str| {
+        read(text).ok_or_else(|| {
+            let forms = "write it as +442079460100, and a range as +442079460100..+442079460199";
+            format!("`{}` is not an international number; {forms}", text.trim())
+        })
+    };
+    let mut numbers = std::collections::BTreeSet::new();
+    for entry in entries {
+        let entry: &str = entry.as_ref();
+        let (first, last) = entry.split_once("..").unwrap_or((entry, entry));
+        let invalid = || format!("`{entry}` is not a range of up to {most} ascending numbers of the same length");
+        numbers.extend(range(one(first)?, one(last)?, most as u64).ok_or_else(invalid)?);
+        if numbers.len() > most {
+            return Err(format!("there are more than {most} numbers"));
+        }
+    }
+    Ok(numbers.into_iter().collect())
+}
+
+/// The entries for [`read_list`], with consecutive numbers as ranges.
+#[must_use]
+pub fn show_list(numbers: &[E164]) -> Vec<String> {
+    let show = |run: &[E164]| if let [first, .., last] = run { format!("{first}..{last}") } else { run[0].to_string() };
+    numbers.chunk_by(|one, next| range(*one, *next, 2).is_some()).map(show).collect()
+}
+
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn lists_have_ranges_and_a_limit() {
+        let numbers = super::read_list(&["+44 20 7946 0199", "+442079460099 .. +442079460101"], 4).unwrap();
+        assert_eq!(super::show_list(&numbers), ["+442079460099..+442079460101", "+442079460199"]);
+        for wrong in ["+442079460101..+442079460099", "+442079460100..+442079460104", "+442079460100..9", "020"] {
+            assert!(super::read_list(&[wrong], 4).is_err(), "{wrong}");
+        }
+    }
+
     #[test]
     fn trunk_prefix_in_brackets_is_dropped_unless_it_belongs_to_the_number() {
         for (text, number) in [

@@ -8,6 +8,7 @@ mod deck;
 mod dno;
 mod indexed;
 mod named;
+mod number_filter;
 mod ported;
 
 pub use bodies::{Opening, PlanRows};
@@ -16,6 +17,7 @@ pub use deck::DeckRows;
 pub use deck::Rates;
 pub use dno::DnoRows;
 pub use indexed::{Indexed, Table, Term};
+pub use number_filter::NumberFilter;
 pub use ported::PortedRows;
 
 use crate::change::Change;
@@ -94,7 +96,7 @@ impl Tables {
         &self.ported
     }
 
-    /// The DID that serves a number: its own row, or else the longest block that has it.
+    /// The DID of a number, in any status: its own row, or else the longest block that has it.
     #[must_use]
     pub fn did(&self, number: E164) -> Option<&Arc<Number>> {
         let digits = number.digits();

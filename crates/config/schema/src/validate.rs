@@ -6,6 +6,7 @@ mod decks;
 mod destructive;
 mod domains;
 mod focus;
+mod life_cycle;
 mod menus;
 mod numbering;
 mod numbers;
@@ -64,6 +65,7 @@ impl Tables {
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
         rules.mailers();
+        rules.brands();
         rules.storage();
         rules.streams();
         rules.groups_and_menus();
@@ -74,6 +76,8 @@ impl Tables {
         rules.trunks();
         rules.routes();
         rules.numbers();
+        rules.port_orders();
+        rules.caller_ids();
         rules.numberings();
         rules.faults.truncate(MAX_FAULTS);
         for fault in rules.faults.iter_mut().filter(|fault| fault.absent.is_none()) {
@@ -254,6 +258,13 @@ impl Rules<'_> {
         for name in self.tables.mailers().keys().skip(1) {
             let what = "there is more than one mailer".into();
             self.fault(RowKey::Mailer(name.clone()), "name", what, "change the existing one instead");
+        }
+    }
+
+    fn brands(&mut self) {
+        for name in self.tables.brands().keys().skip(1) {
+            let what = "there is more than one brand".into();
+            self.fault(RowKey::Brand(name.clone()), "name", what, "change the existing one instead");
         }
     }
 

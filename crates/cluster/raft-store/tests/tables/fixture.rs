@@ -130,6 +130,10 @@ name = "main"
 prompt = "hold-music"
 options = [{ digits = "42", to = "group:sales" }]
 
+[[brand]]
+name = 'brand'
+title = 'Old title'
+
 [[mailer]]
 name = "relay"
 server = "mail.example"
@@ -147,6 +151,14 @@ url = "postgres://db.example/cdr"
 [[profile]]
 name = "pbx"
 trunk = { codecs = ["PCMA"] }
+
+[[port]]
+name = "leaving"
+direction = "out"
+account = "acme"
+numbers = ["+442071230000"]
+status = "cancelled"
+other_carrier = "Gamma"
 
 [[stream]]
 name = "agent"
@@ -177,10 +189,12 @@ pub(crate) fn altered(row: &Row) -> Option<Row> {
         Kind::Exchange => json.replace("0.9213", "0.9214"),
         Kind::Group => json.replace("900111", "900112"),
         Kind::Menu => json.replace("42", "43"),
+        Kind::Brand => json.replace("Old title", "New title"),
         Kind::Mailer => json.replace("mail.example", "other.example"),
         Kind::Storage => json.replace("3650", "3651"),
         Kind::Sink => json.replace("db.example", "other.example"),
         Kind::Profile => json.replace("PCMA", "PCMU"),
+        Kind::Port => json.replace("Gamma", "Delta"),
         Kind::Stream => json.replace("agent.example", "other.example"),
         Kind::Webhook => json.replace("portal.example", "other.example"),
         Kind::Zone => json.replace("\"33\"", "\"34\""),

@@ -225,3 +225,23 @@ fn imported_users_keep_the_fields_that_the_file_omits() {
     let misfit = read("name,password,plan\ncarol,p,x\n", acme()).expect("it reads").fits(&tables).expect_err("no plan");
     assert!(messages(misfit)[0].starts_with("u.csv:2: carol: `plan` names plan `x`"));
 }
+
+#[test]
+fn import_neither_takes_a_number_from_its_customer_nor_revives_one() {
+    let tables = tables_of(
+        "number = [{ number = '+442079460100', to = 'number:+4930123456', status = 'porting_in' },\n\
+         { number = '+442079460101', status = 'quarantined' }, { number = '+442079460102', status = 'free' }]",
+    );
+    let import = |options: NumberOptions| {
+        let mut reader = Numbers::new(Path::new("n.csv"), options);
+        reader.feed(b"number,last_number,label\n+442079460100,+442079460103,London\n");
+        let mut list = reader.finish().expect("a good file");
+        list.complete(&tables);
+        let rows = list.numbers().values().map(|row| format!("{} {}", row.status, row.label.as_deref().unwrap_or("-")));
+        rows.collect::<Vec<_>>().join(", ")
+    };
+    let stock = NumberOptions { stock: true, ..NumberOptions::default() };
+    assert_eq!(import(stock), "porting_in -, quarantined -, free London, free London");
+    let assigned = NumberOptions { to: "number:+4930123457".parse().ok(), ..NumberOptions::default() };
+    assert_eq!(import(assigned), "porting_in London, quarantined -, active London, active London");
+}

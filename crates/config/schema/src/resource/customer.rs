@@ -1,8 +1,10 @@
 //! Judges a customer's change to a permitted column by its effect, and records what the customer has replaced.
 
 use super::ownership::forbidden;
+use super::sources::move_gateways;
 use super::{Audience, Code, MASKED, Refusal};
 use crate::additions::Withheld;
+use crate::column::Refers;
 use crate::column::value::split_host_port;
 use crate::row::Row;
 use crate::rows::{Destination, Ingress, Number};
@@ -44,28 +46,44 @@ impl Tables {
             if *value == MASKED && shown[source] == MASKED {
                 *value = old[source].clone();
             }
+            // The items of a list may have moved, so each is recognised by how it was shown.
+            let lists = shown[source].as_array().zip(old[source].as_array());
+            let pairs = lists.into_iter().flat_map(|(shown, old)| shown.iter().zip(old));
+            for (masked, real) in pairs.filter(|(masked, real)| masked != real) {
+                if let Some(item) = value.as_array_mut().into_iter().flatten().find(|item| **item == *masked) {
+                    item.clone_from(real);
+                }
+            }
         }
     }
 
-    /// The row to store when a customer changes `was` to `now`.
-    pub(super) fn changed_by_customer(&self, was: &Row, now: &Row, nodes: &Nodes) -> Result<Row, Vec<Refusal>> {
-        let kept = was.references();
+    /// The row to store when a customer changes `was` to `now`, or creates it.
+    pub(super) fn changed_by_customer(&self, was: Option<&Row>, now: &Row, nodes: &Nodes) -> Result<Row, Vec<Refusal>> {
+        let kept = was.map(Row::references).unwrap_or_default();
         for new in now.references().into_iter().filter(|new| !kept.contains(new)) {
             let is_restored =
                 new.field == "to" && kept.iter().any(|old| old.field == "original_to" && old.target == new.target);
             // A row that does not exist gets the same answer as another account's.
-            if !self.account_of(&new.target).map_or(is_restored, |owner| Some(&owner) == now.account()) {
+            let is_allowed = new.target == now.key()
+                || now.account().is_some_and(|account| self.is_available(&new.target, account))
+                || (is_restored && self.account_of(&new.target).is_none());
+            if !is_allowed {
                 let what = match is_restored {
                     true => "the original destination is no longer available".to_owned(),
                     false => format!("your account has no {}", new.target),
                 };
-                let refusal = Refusal::new(Code::Foreign, what, "name one of your own, or `number:+…`");
+                let hint = match new.how == Refers::Destination {
+                    true => "choose one of your own, or a phone number",
+                    false => "choose one of your own",
+                };
+                let refusal = Refusal::new(Code::Foreign, what, hint);
                 return Err(vec![refusal.field(new.field)]);
             }
         }
+        self.check_destinations(was, now)?;
         match (was, now) {
-            (Row::Number(was), Row::Number(now)) => Ok(Row::Number(self.forwarded(was, now, nodes)?.into())),
-            (Row::Trunk(was), Row::Trunk(now)) => match self.override_forbidden_to_customer(was, now) {
+            (Some(Row::Number(was)), Row::Number(now)) => Ok(Row::Number(self.forwarded(was, now, nodes).into())),
+            (Some(Row::Trunk(was)), Row::Trunk(now)) => match self.override_forbidden_to_customer(was, now) {
                 Some(path) => Err(vec![forbidden(format!("a customer may not change `{path}`")).field(path)]),
                 None => Ok(Row::Trunk(self.with_sources(was, now, nodes)?.into())),
             },
@@ -73,24 +91,29 @@ impl Tables {
         }
     }
 
-    fn forwarded(&self, was: &Number, now: &Number, nodes: &Nodes) -> Result<Number, Vec<Refusal>> {
-        let is_restored = was.original_to.as_deref() == Some(&now.to);
-        for (field, to) in now.destinations().filter(|new| !was.destinations().any(|old| old == *new)) {
+    fn check_destinations(&self, was: Option<&Row>, now: &Row) -> Result<(), Vec<Refusal>> {
+        let kept = was.map(destinations).unwrap_or_default();
+        for (field, to) in destinations(now).into_iter().filter(|new| !kept.contains(new)) {
             let what = if matches!(to, Destination::Number(number) if number.digits().len() < FEWEST_DIGITS) {
                 format!("a customer may not forward to a short or emergency number such as `{to}`")
-            } else if now.account.as_ref().is_some_and(|account| self.pays_vendor(to, account)) {
+            } else if now.account().is_some_and(|account| self.pays_vendor(to, account)) {
                 "a customer may not send its calls to a trunk on which it sells termination".to_owned()
             } else {
                 continue;
             };
             return Err(vec![forbidden(what).field(field)]);
         }
+        Ok(())
+    }
+
+    fn forwarded(&self, was: &Number, now: &Number, nodes: &Nodes) -> Number {
+        let is_restored = was.original_to.as_deref() == Some(&now.to);
         let is_providers = !matches!(was.to, Destination::Number(_)) && self.owner_of(&was.to).is_none();
         let original_to = match is_providers && was.to != now.to && !nodes.withheld.has("original_to") {
             true => Some(Box::new(was.to.clone())),
             false => was.original_to.clone().filter(|_| !is_restored),
         };
-        Ok(Number { original_to, ..now.clone() })
+        Number { original_to, ..now.clone() }
     }
 
     /// Whether a call to a destination can reach a trunk for which `account` is paid, without dialling a number.
@@ -115,11 +138,22 @@ impl Tables {
                 Destination::User(_)
                 | Destination::Number(_)
                 | Destination::Plan(_)
+                | Destination::Unassigned
                 | Destination::Announcement(_)
                 | Destination::Stream(_) => {}
             }
         }
         false
+    }
+}
+
+#[allow(clippy::wildcard_enum_match_arm, reason = "a customer can set no destination in other tables")]
+fn destinations(row: &Row) -> Vec<(&'static str, &Destination)> {
+    match row {
+        Row::Number(row) => row.destinations().collect(),
+        Row::Group(row) => row.destinations().collect(),
+        Row::Menu(row) => row.destinations().collect(),
+        _ => Vec::new(),
     }
 }
 
@@ -145,6 +179,13 @@ pub(super) fn changed_by_provider(was: &Row, now: &Row, nodes: &Nodes) -> Row {
             }
         }
         ingress.rejected.retain(|block| !ingress.from.contains(block));
+    }
+    if let (Row::Trunk(was), Row::Trunk(now)) = (was, &mut row)
+        && let (Some(old), Some(&left)) = (&was.ingress, now.stranded_gateways(was).first())
+        && old.replaced.iter().chain(&old.unverified).any(|block| block.holds(left))
+    {
+        // This completes or undoes a move that the customer has begun.
+        move_gateways(was, Arc::make_mut(now));
     }
     row
 }

@@ -1,19 +1,21 @@
 //! Creates, patches and deletes single rows. All edits of a request become one change, or none.
 
+mod life_cycle;
 mod schedule;
 
 use super::customer::{Nodes, changed_by_provider};
 use super::ownership::{Audience, Permits, forbidden};
 use super::{Code, Refusal, Shown, patch};
 use crate::change::Change;
+use crate::column::Right;
 use crate::column::output::masked_url;
 use crate::document::json;
 use crate::row::{Kind, Row, RowKey};
-use crate::rows::Name;
+use crate::rows::{Account, Name};
 use crate::tables::Tables;
 use crate::validate::Fault;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::fmt;
 
 /// Minimum number of characters of a password that a phone or PBX uses to authenticate to us.
@@ -134,6 +136,7 @@ impl Edits {
             };
             refusals.into_iter().map(of_edit).collect::<Vec<_>>()
         };
+        life_cycle::follow(before, &mut after, nodes).map_err(placed)?;
         let faults = after.follow_profiles(before).err().unwrap_or_else(|| after.faults_since(before));
         if !faults.is_empty() {
             return Err(placed(faults.into_iter().map(|fault| self.refusal(before, &after, fault)).collect()));
@@ -172,7 +175,7 @@ impl Edits {
 
     fn one(&self, before: &Tables, tables: &mut Tables, edit: &Edit, nodes: &Nodes) -> Refused<RowKey> {
         let key = match &edit.action {
-            Action::Create { kind, parent, row } => return self.create(tables, *kind, parent.as_ref(), row),
+            Action::Create { kind, parent, row } => return self.create(tables, *kind, parent.as_ref(), row, nodes),
             Action::Patch(key, _) | Action::Entries { key, .. } | Action::Delete { key, .. } => key,
         };
         let key = &tables.addressed(key);
@@ -204,17 +207,55 @@ impl Edits {
     fn created(&self, tables: &Tables, kind: Kind, parent: Option<&Name>, row: &Value) -> Refused<Vec<Row>> {
         let mut row = checked(kind, row)?.clone();
         if let Some(account) = self.audience.account()
-            && matches!(kind, Kind::Trunk | Kind::User | Kind::Number | Kind::Webhook | Kind::Group | Kind::Menu)
+            && kind.section().column("account").is_some()
             && row["account"].is_null()
         {
             row["account"] = account.to_string().into();
         }
+        if let (Some(account), Some(name)) = (self.customer(tables), row["name"].as_str()) {
+            row["name"] = account.row_name(kind, name).into();
+        }
         read(tables, kind, parent, row)
     }
 
-    fn create(&self, tables: &mut Tables, kind: Kind, parent: Option<&Name>, row: &Value) -> Refused<RowKey> {
+    /// The account, if its customer makes the edits.
+    fn customer<'t>(&self, tables: &'t Tables) -> Option<&'t Account> {
+        let name = self.audience.account().filter(|_| self.audience.is_customer())?;
+        tables.accounts().get(name).map(|row| &**row)
+    }
+
+    /// Checks a customer's right to create a row with these fields, before they are parsed.
+    fn check_new(&self, tables: &Tables, kind: Kind, row: &Value) -> Refused<()> {
+        let account = self.customer(tables).filter(|_| self.audience.manages(tables, kind));
+        let account =
+            account.ok_or_else(|| vec![forbidden(format!("your account may not create {}", kind.plural()))])?;
+        let most = account.most_rows(kind);
+        if tables.list((kind, None), None, (Some(&account.name), None)).count() >= most {
+            return Err(vec![forbidden(format!("your account has reached its limit of {most} {}", kind.plural()))]);
+        }
+        let row = checked(kind, row)?;
+        self.check_no_hashes(tables, kind, row)?;
+        let account = row.get("account").filter(|name| !name.is_null()).map(|_| &*account.name);
+        let given = json!({ "name": row["name"], "password": row["password"], "account": account });
+        self.check_before_parsing(tables, kind, given, row.clone())
+    }
+
+    /// A hash would bypass the minimum length of a password.
+    fn check_no_hashes(&self, tables: &Tables, kind: Kind, sent: &Value) -> Refused<()> {
+        let hashes = HASHES.into_iter().filter(|path| sent.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
+        self.audience.may_change(tables, kind, &hashes.map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    fn create(
+        &self,
+        tables: &mut Tables,
+        kind: Kind,
+        parent: Option<&Name>,
+        row: &Value,
+        nodes: &Nodes,
+    ) -> Refused<RowKey> {
         if self.audience.is_customer() {
-            return Err(vec![forbidden("a customer may not create rows")]);
+            self.check_new(tables, kind, row)?;
         }
         let above = kind.parent().zip(parent).and_then(|(kind, name)| RowKey::of_id(kind, None, name));
         if let Some(above) = above.filter(|above| tables.get(above).is_none()) {
@@ -229,13 +270,16 @@ impl Edits {
             let what = format!("{key} would not belong to account `{account}`");
             return Err(vec![Refusal::new(Code::Invalid, what, "correct `account`").field("account").of_row(&key)]);
         }
-        if tables.get(&key).is_some() {
+        if tables.get(&key).is_some_and(|old| !life_cycle::assigns(&old, new)) {
             let hint = match kind == Kind::User {
                 true => "choose another name, or name it NAME@DOMAIN in the account's own SIP domain",
                 false => "choose another key, or change the row with PATCH",
             };
             let refusal = Refusal::new(Code::Exists, format!("{key} already exists"), hint);
             return Err(vec![refusal.field(key_fields(kind)[0]).of_row(&key)]);
+        }
+        if self.audience.is_customer() {
+            tables.changed_by_customer(None, new, nodes)?;
         }
         rows.into_iter().for_each(|row| tables.put(row));
         Ok(key)
@@ -248,10 +292,11 @@ impl Edits {
         // A customer must not be able to probe a hidden value by repeating it.
         let mut sent = patch.clone();
         super::ownership::hide(&self.audience, &mut sent);
-        self.audience.may_change(kind, &patch::changed_fields(patch, &sent))?;
-        // A hash would bypass the minimum length of a password.
-        let hashes = HASHES.into_iter().filter(|path| patch.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
-        self.audience.may_change(kind, &hashes.map(str::to_owned).collect::<Vec<_>>())?;
+        self.audience.may_change(tables, kind, &patch::changed_fields(patch, &sent))?;
+        self.check_no_hashes(tables, kind, patch)?;
+        if let Row::Number(did) = was {
+            self.leave_status(did, patch, &mut new)?;
+        }
         patch::merge(&mut new, patch, "")?;
         // A client may send back a URL as it was shown.
         for field in URLS {
@@ -261,7 +306,7 @@ impl Edits {
         }
         if self.audience.is_customer() {
             tables.unmask(was, &self.audience, &mut new);
-            self.check_before_parsing(kind, old.clone(), new.clone())?;
+            self.check_before_parsing(tables, kind, old.clone(), new.clone())?;
         }
         if let Row::Trunk(trunk) = was {
             trunk.remove_inherited(&old, patch, self.audience.is_customer(), &mut new);
@@ -280,9 +325,9 @@ impl Edits {
             let mut fields = patch::changed_fields(&old, &now.to_full_json());
             // The hashes and the realm follow the password, and validation ties the realm to the account's.
             // `changed_by_customer` checks the overrides.
-            fields.retain(|field| field != "realm" && field != "overrides" && !HASHES.contains(&field.as_str()));
-            self.audience.may_change(kind, &fields)?;
-            *now = tables.changed_by_customer(was, now, nodes)?;
+            fields.retain(|field| field != "overrides" && !follows_password(kind, field));
+            self.audience.may_change(tables, kind, &fields)?;
+            *now = tables.changed_by_customer(Some(was), now, nodes)?;
         } else {
             *now = changed_by_provider(was, now, nodes);
         }
@@ -295,14 +340,14 @@ impl Edits {
 
     /// Refuses a customer's forbidden fields and long lists by their JSON, because all other changes wait while the
     /// leader parses a row.
-    fn check_before_parsing(&self, kind: Kind, mut old: Value, mut new: Value) -> Refused<()> {
+    fn check_before_parsing(&self, tables: &Tables, kind: Kind, mut old: Value, mut new: Value) -> Refused<()> {
         // A client may send back the defaults that it was shown.
         kind.section().add_defaults(&mut old);
         kind.section().add_defaults(&mut new);
         let mut fields = patch::changed_fields(&old, &new);
         // A new password has removed these. The parsed row is checked again.
-        fields.retain(|field| !field.ends_with("realm") && !HASHES.contains(&field.as_str()));
-        self.audience.may_change(kind, &fields)?;
+        fields.retain(|field| !follows_password(kind, field));
+        self.audience.may_change(tables, kind, &fields)?;
         let length = |row: &Value, path: &str| {
             path.split('.').fold(row, |table, key| &table[key]).as_array().map_or(0, Vec::len)
         };
@@ -315,8 +360,8 @@ impl Edits {
     }
 
     fn delete(&self, tables: &mut Tables, key: &RowKey, cascade: bool) -> Refused<()> {
-        if self.audience.is_customer() {
-            return Err(vec![forbidden("a customer may not delete rows")]);
+        if !self.audience.manages(tables, key.kind()) {
+            return Err(vec![forbidden(format!("your account may not delete {}", key.kind().plural()))]);
         }
         if let (RowKey::Account(account), true) = (key, cascade) {
             let kinds = Kind::WORDS.iter().filter_map(|word| Kind::of_word(word));
@@ -337,8 +382,10 @@ impl Edits {
         let path = section
             .filter(|_| fields.get(field).is_none())
             .map_or(field.to_owned(), |(name, _)| format!("{name}.{field}"));
-        if self.audience.is_customer() {
-            // The fault may name rows of other accounts.
+        // Any other fault may name rows of other accounts.
+        let is_internal = row.as_ref().is_some_and(|row| self.audience.sees(after, row))
+            && (absent.is_some() || field == "extension" || Right::of_table(key.kind()) == Some(Right::CallFlows));
+        if self.audience.is_customer() && !is_internal {
             let refusal = Refusal::new(Code::Invalid, "the value conflicts with other settings", "ask your provider");
             return refusal.field(path);
         }
@@ -355,6 +402,11 @@ impl Edits {
         };
         refusal.field(path).of_row(&key)
     }
+}
+
+/// Whether a new password changes this field too.
+fn follows_password(kind: Kind, field: &str) -> bool {
+    HASHES.contains(&field) || (kind == Kind::User && field == "realm")
 }
 
 /// An entity tag without its quotes, and without what a compressing proxy adds: `W/` (nginx) or `-gzip` (Apache). RFC

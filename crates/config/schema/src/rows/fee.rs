@@ -59,7 +59,7 @@ table! {
     pub struct Fee {
         /// The fee's name in the ledger. Unique within the account.
         name: Name = NAME.required(),
-        /// The unit. `number` counts the DIDs whose `account` is this one. `channel` counts the account's `channels`
+        /// The unit. `number` counts the account's active DIDs. `channel` counts the account's `channels`
         /// or, if that is 0, the sum of its trunks' `channels`.
         per: FeeUnit = keyword().or(FeeUnit::Account).always_exported(),
         /// Price per unit and month in the account's currency, with at most six decimals.
@@ -94,6 +94,12 @@ table! {
 }
 
 impl Fee {
+    /// Whether a fee per number is charged for this DID of its account.
+    #[must_use]
+    pub fn counts(&self, did: &super::Number) -> bool {
+        did.status.is_active() && self.numbers.covers(did.number.digits())
+    }
+
     pub(super) fn check_name(&self, earlier: &[Self], fields: &Fields<'_, '_>) {
         if earlier.iter().any(|other| other.name == self.name) {
             let what = format!("the account has another fee named `{}`", self.name);

@@ -1,16 +1,18 @@
 //! `[[number]]`: DIDs. `[[ported]]`: numbers ported to another network.
 
 use super::{Location, Name, Recording, is_name};
+use crate::column::Right;
 use crate::column::field::Field;
 use crate::column::fields::Fields;
 use crate::column::output::Output;
-use crate::column::syntax::{FLAG, PHONE_NUMBER, STRING, Syntax, TEXT, name_of, seconds};
+use crate::column::syntax::{FLAG, PHONE_NUMBER, STRING, Syntax, TEXT, TIME, keyword, name_of, seconds};
 use crate::column::table::{Declared, flattened, nested, table};
 use crate::column::value::{Read, Value, problem, text, words};
 use crate::column::{Refers, Section};
 use crate::country::code_of;
 use crate::digits::{E164, Prefix, serde_by_text};
 use crate::routing_number::{BadRoutingNumber, RoutingNumber};
+use primitives::clock::Wall;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
@@ -20,7 +22,7 @@ use std::sync::Arc;
 pub const MAX_CHAIN: usize = 8;
 
 /// Where calls to a DID are routed.
-#[derive(Clone, PartialEq, Eq, Debug, Hash)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Hash)]
 pub enum Destination {
     /// To a trunk: its registered contacts, or else its gateways.
     Trunk(Name),
@@ -38,6 +40,53 @@ pub enum Destination {
     Group(Name),
     /// To a voice menu.
     Menu(Name),
+    /// The `to` of a DID that is not in service. It cannot be written.
+    #[default]
+    Unassigned,
+}
+
+impl Destination {
+    const fn is_unassigned(&self) -> bool {
+        matches!(self, Self::Unassigned)
+    }
+}
+
+crate::word::words! {
+    /// Where a DID is in its life cycle.
+    NumberStatus {
+        /// It takes calls, and its fees are charged.
+        Active = "active",
+        /// In stock.
+        Free = "free",
+        /// In stock, and held for an account.
+        Reserved = "reserved",
+        /// Still served by another carrier. Only calls from carriers reach it.
+        PortingIn = "porting_in",
+        /// Recently given up, so that its former callers do not reach a stranger.
+        Quarantined = "quarantined",
+        /// Served by another carrier.
+        PortedOut = "ported_out",
+    }
+}
+
+impl NumberStatus {
+    /// Whether the DID takes everybody's calls, and counts for fees.
+    #[must_use]
+    pub const fn is_active(&self) -> bool {
+        matches!(self, Self::Active)
+    }
+
+    /// Whether the DID has a destination, and may be a caller ID.
+    #[must_use]
+    pub const fn in_service(self) -> bool {
+        matches!(self, Self::Active | Self::PortingIn)
+    }
+
+    /// The status as part of a sentence, such as `ported out`.
+    #[must_use]
+    pub fn in_words(self) -> String {
+        self.as_str().replace('_', " ")
+    }
 }
 
 /// The text is not a valid destination.
@@ -78,6 +127,7 @@ impl fmt::Display for Destination {
             Self::Group(name) => write!(f, "group:{name}"),
             Self::Menu(name) => write!(f, "menu:{name}"),
             Self::Plan(name) => write!(f, "plan:{name}"),
+            Self::Unassigned => Ok(()),
         }
     }
 }
@@ -99,7 +149,9 @@ table! {
         /// The account that owns the DID.
         account: Option<Name> = name_of("account").optional(),
         /// Destination of calls to the DID. A forwarding chain may contain at most 8 DIDs.
-        to: Destination = did_destination().required().label(DESTINATION_FORMS),
+        #[serde(default, skip_serializing_if = "Destination::is_unassigned")]
+        to: Destination =
+            did_destination().or(Destination::Unassigned).unset("required in service").label(DESTINATION_FORMS),
         /// Fallback destination when `to` is unreachable or does not answer. `on_busy`, `on_no_answer` and
         /// `on_unreachable` take precedence.
         on_failure: Option<Destination> = did_destination().optional(),
@@ -108,7 +160,7 @@ table! {
         by_reason: Option<Box<ByReason>> = flattened().if_any_set(),
         /// Ring timeout for `to`, 30 by default if `on_no_answer` is set. For a group, a written value replaces the
         /// group's own.
-        ring_seconds: Option<u32> = seconds(1..=3600).optional().customer_may_change(),
+        ring_seconds: Option<u32> = seconds(1..=3600).optional().customer_may_change(Right::Forwarding),
         /// The address as free text, for your own records. It is not sent with calls.
         emergency_address: Option<String> = STRING.read_by(|value| Ok(words(value)?.to_string())).optional(),
         /// The address and callback number for emergency calls that present this DID.
@@ -126,6 +178,15 @@ table! {
         /// with it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         open_length: bool = FLAG.or(false).since(18),
+        /// A name such as "Reception" or "London", which the customer sees. Listings can filter by it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        label: Option<Name> = TEXT.optional().since(19).customer_may_change(Right::Forwarding),
+        /// Its place in the [life cycle](../operate/number-stock.md). Only `active` and `porting_in` are in service.
+        #[serde(default, skip_serializing_if = "NumberStatus::is_active")]
+        status: NumberStatus = keyword().or(NumberStatus::Active).since(19),
+        /// When a reserved or quarantined DID becomes free.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        until: Option<Wall> = TIME.optional().since(19),
     }
 }
 
@@ -133,11 +194,65 @@ fn check(row: &Number, fields: &Fields<'_, '_>) {
     if let Some((what, hint)) = row.block_fault() {
         fields.wrong("open_length", what, hint);
     }
+    // An invalid status is reported already, and has been replaced by the default.
+    if fields.text("status").is_some_and(|word| NumberStatus::of_word(word).is_none()) {
+        return;
+    }
+    let is_reserved = row.status == NumberStatus::Reserved;
+    for (key, is_needed) in [("to", row.in_service()), ("account", is_reserved)] {
+        if is_needed && !fields.has(key) {
+            fields.lacks(key);
+        }
+    }
+    let unwanted = [
+        row.destinations().next().filter(|_| !row.in_service()).map(|(key, _)| key),
+        (row.account.is_some() && !row.in_service() && !is_reserved).then_some("account"),
+        (row.until.is_some() && !is_reserved && row.status != NumberStatus::Quarantined).then_some("until"),
+    ];
+    for key in unwanted.into_iter().flatten() {
+        let what = format!("a number that is {} cannot have `{key}`", row.status.in_words());
+        fields.wrong(key, &what, "remove it, or change `status`");
+    }
 }
 
 impl Number {
     /// The fewest digits of a block's number. A shorter one would take the calls to a whole area.
     pub(crate) const SHORTEST_BLOCK: usize = 6;
+
+    /// A DID without an account, a destination or any other setting.
+    #[must_use]
+    pub const fn bare(number: E164, status: NumberStatus) -> Self {
+        Self {
+            number,
+            external_id: None,
+            account: None,
+            to: Destination::Unassigned,
+            on_failure: None,
+            by_reason: None,
+            ring_seconds: None,
+            emergency_address: None,
+            location: None,
+            recording: None,
+            original_to: None,
+            open_length: false,
+            label: None,
+            status,
+            until: None,
+        }
+    }
+
+    /// Whether the DID has a destination, and may be a caller ID.
+    #[must_use]
+    pub const fn in_service(&self) -> bool {
+        self.status.in_service()
+    }
+
+    /// Whether the DID can be assigned to `account` from stock.
+    #[must_use]
+    pub fn is_available_to(&self, account: Option<&str>) -> bool {
+        self.status == NumberStatus::Free
+            || (self.status == NumberStatus::Reserved && self.account.as_deref() == account)
+    }
 
     /// Why the DID cannot have `open_length`, and how to fix that.
     #[must_use]
@@ -162,7 +277,7 @@ impl Number {
     pub fn destinations(&self) -> impl Iterator<Item = (&'static str, &Destination)> {
         let by_reason = self.by_reason.as_deref();
         let all = [
-            ("to", Some(&self.to)),
+            ("to", Some(&self.to).filter(|to| !to.is_unassigned())),
             ("on_failure", self.on_failure.as_ref()),
             ("on_busy", by_reason.and_then(|by| by.busy.as_ref())),
             ("on_no_answer", by_reason.and_then(|by| by.no_answer.as_ref())),
@@ -255,7 +370,7 @@ fn routing_number() -> Field<RoutingNumber> {
 }
 
 fn did_destination() -> Field<Destination> {
-    DESTINATION.called("same as `to`").field().value_since("announcement:", 10).customer_may_change()
+    DESTINATION.called("same as `to`").field().value_since("announcement:", 10).customer_may_change(Right::Forwarding)
 }
 
 /// A destination such as `trunk:acme-pbx`. A space after the colon is allowed.

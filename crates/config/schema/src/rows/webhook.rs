@@ -36,6 +36,8 @@ words! {
         TableChanged = "table.changed",
         /// An emergency number was dialled.
         CallEmergency = "call.emergency",
+        /// A port order was created or changed.
+        PortChanged = "port.changed",
     }
 }
 
@@ -60,6 +62,7 @@ table! {
         events: Vec<EventType> = linked_keyword("[event types](../operate/events.md#event-types)")
             .set()
             .value_since("fraud.", 10)
+            .value_since("port.", 19)
             .value_since("call.emergency", 12),
         /// Deliver only this account's events, with the fields that it may see.
         account: Option<Name> = NAME.optional(),

@@ -2,7 +2,8 @@
 
 use crate::cow_map::CowMap;
 use crate::digits::E164;
-use crate::rows::{Account, Destination, Location, Number, Recording, Trunk, User};
+use crate::rows::{Account, Destination, Location, Number, NumberStatus, Recording, Trunk, User};
+use primitives::clock::Wall;
 use rustc_hash::FxBuildHasher;
 use smallvec::SmallVec;
 use std::hash::BuildHasher;
@@ -29,6 +30,19 @@ pub enum Term<'r> {
     Suspended,
     /// The DID is a block.
     OpenLength,
+    /// The DID has this status.
+    Status(NumberStatus),
+    /// The DID has this label.
+    Label(&'r str),
+    /// The DID becomes free at this time.
+    Until(Wall),
+}
+
+impl Term<'_> {
+    /// Where the term is in an index. Times stay in order, so that the due rows are found without a scan.
+    fn position(self) -> u64 {
+        if let Self::Until(at) = self { at.0 } else { FxBuildHasher.hash_one(self) }
+    }
 }
 
 /// A row that can be looked up in a secondary index, for example by its account.
@@ -41,7 +55,7 @@ pub trait Indexed {
 #[derive(Clone, Debug)]
 pub struct Table<K, R> {
     rows: CowMap<K, Arc<R>>,
-    /// The hash of a term, and a row that has it. `None` sorts before every key and is only used for searching.
+    /// The position of a term, and a row that has it. `None` sorts before every key and is only used for searching.
     index: CowMap<(u64, Option<K>), ()>,
 }
 
@@ -73,11 +87,25 @@ impl<K: Ord + Clone, R: Indexed> Table<K, R> {
 
     /// Like [`Table::find`], for keys >= `from`.
     pub fn find_from<'t>(&'t self, term: Term<'t>, from: Option<K>) -> impl Iterator<Item = &'t Arc<R>> {
-        let hash = FxBuildHasher.hash_one(term);
+        let hash = term.position();
         let entries = self.index.iter_from(Some(&(hash, from))).take_while(move |((of, _), ())| *of == hash);
         let rows = entries.filter_map(|((_, key), ())| self.rows.get(key.as_ref()?));
         // Different terms may have the same hash.
         rows.filter(move |row| row.terms().any(|own| own == term))
+    }
+
+    /// The number of rows that have `term`, for display. No row is read, so terms with the same hash count together.
+    #[must_use]
+    pub fn count(&self, term: Term<'_>) -> usize {
+        let position = term.position();
+        self.index.count_between(&(position, None), &(position.saturating_add(1), None))
+    }
+
+    /// The rows whose [`Term::Until`] is not after `now`, earliest first.
+    pub fn due(&self, now: Wall) -> impl Iterator<Item = &Arc<R>> {
+        self.index.keys().take_while(move |(at, _)| *at <= now.0).filter_map(|(at, key)| {
+            self.rows.get(key.as_ref()?).filter(|row| row.terms().any(|own| own == Term::Until(Wall(*at))))
+        })
     }
 
     pub(super) fn put(&mut self, key: K, row: Arc<R>) {
@@ -99,7 +127,7 @@ impl<K: Ord + Clone, R: Indexed> Table<K, R> {
 }
 
 fn hashes(row: &impl Indexed) -> SmallVec<[u64; 4]> {
-    row.terms().map(|term| FxBuildHasher.hash_one(term)).collect()
+    row.terms().map(Term::position).collect()
 }
 
 fn common<'r>(account: Option<&'r str>, external_id: Option<&'r str>) -> impl Iterator<Item = Term<'r>> {
@@ -147,6 +175,9 @@ impl Indexed for Number {
         common(self.account.as_deref(), self.external_id.as_deref())
             .chain(destinations)
             .chain(self.open_length.then_some(Term::OpenLength))
+            .chain([Term::Status(self.status)])
+            .chain(self.label.as_deref().map(Term::Label))
+            .chain(self.until.map(Term::Until))
             .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }

@@ -95,6 +95,10 @@ small_tables! {
     sinks: Sink(CdrSink),
     /// The trunk profiles by name, including the shipped ones that are in use.
     profiles: Profile(TrunkProfile),
+    /// The port orders by name.
+    ports: Port(PortOrder),
+    /// The brands by name. There is at most one.
+    brands: Brand(Brand),
 }
 
 /// A table whose rows are keyed by name.

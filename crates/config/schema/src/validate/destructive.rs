@@ -235,7 +235,12 @@ fn of_user(was: &User, now: &User) -> Vec<&'static str> {
 }
 
 fn of_number(was: &Number, now: &Number) -> Vec<&'static str> {
+    if was.in_service() && !now.in_service() {
+        return vec!["it is taken out of service"];
+    }
     describe([
+        (was.status == crate::NumberStatus::Quarantined && now.status != was.status, "its quarantine ends"),
+        (was.status == crate::NumberStatus::PortedOut && now.status.is_active(), "it is no longer ported out"),
         (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
         (was.emergency_address.is_some() && now.emergency_address.is_none(), "its emergency address is removed"),
         (was.account.is_some() && now.account.is_none(), "it no longer belongs to an account"),

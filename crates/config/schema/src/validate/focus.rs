@@ -67,12 +67,18 @@ impl Focus {
             }
         } else if let RowKey::Number(number) = key {
             self.forwarders(after, *number);
+            if let Some(row) = after.did(*number).filter(|row| !row.in_service()) {
+                self.users.extend(after.users().find(Term::Caller(*number)).map(|user| user.name.clone()));
+                self.trunks |= after.trunks().find(Term::Caller(*number)).next().is_some();
+                // The caller IDs within a block are not indexed under its number.
+                return !row.open_length;
+            }
         } else if let RowKey::Route { plan, .. } = key {
             self.plans.insert(plan.clone());
         } else {
-            // Nothing refers to a rate, ported or DNO number, or schedule. Emergency numbers may collide with any
-            // extension, and a state's prefixes with those of any other.
-            return matches!(key.kind(), Kind::Rate | Kind::Ported | Kind::Dno | Kind::Schedule)
+            // Nothing refers to a rate, ported or DNO number, schedule or port order. Emergency numbers may collide with
+            // any extension, and a state's prefixes with those of any other.
+            return matches!(key.kind(), Kind::Rate | Kind::Ported | Kind::Dno | Kind::Schedule | Kind::Port)
                 || (now.is_some() && !matches!(key.kind(), Kind::Screen | Kind::State));
         }
         true

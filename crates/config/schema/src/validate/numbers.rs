@@ -26,7 +26,7 @@ impl Rules<'_> {
             Destination::Group(name) => self.refer(key, field, Kind::Group, Some(name)),
             Destination::Menu(name) => self.refer(key, field, Kind::Menu, Some(name)),
             // A number that is not one of our DIDs is routed by a plan.
-            Destination::Number(_) => {}
+            Destination::Number(_) | Destination::Unassigned => {}
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::{read, sections};
 use schema::column::{Column, CustomerAccess, Type};
-use schema::{Kind, Row, Tables, Withheld};
+use schema::{Kind, Row, SelfService, Tables, Withheld};
 use std::collections::BTreeSet;
 
 const PROTOCOL: u32 = 13;
@@ -21,13 +21,16 @@ fn properties(column: &Column) -> Vec<String> {
         Type::Boolean => "boolean".to_owned(),
         Type::Object(section) => section.heading.to_owned(),
     };
+    let is_granted_by_default =
+        matches!(column.customer, CustomerAccess::Change(right) if SelfService::default().grants(right));
     let flags = [
         ("list", column.is_list),
-        ("required", column.is_required),
+        // Every DID of that release was in service.
+        ("required", column.is_required || column.unset == "required in service"),
         ("secret", value.is_secret),
         ("free text", column.is_list && value.is_free_text),
         ("provider only", column.customer == CustomerAccess::Hidden),
-        ("customer may change", column.customer == CustomerAccess::Change),
+        ("customer may change", is_granted_by_default),
     ];
     let is_released =
         |word: &&str| !column.later_values.iter().any(|(text, since)| *since > PROTOCOL && word.contains(text));

@@ -66,3 +66,24 @@ fn interventions_are_not_lost_unnoticed() {
     let delete = Action::Delete { key: RowKey::User("bob".into()), cascade: false };
     assert_eq!(edit(&tables, delete).expect_err("calls are diverted to bob")[0].code, Code::InUse);
 }
+
+#[test]
+fn change_that_breaks_a_pending_schedule_is_reported_once() {
+    let did = json!({ "number": "+442071230000", "to": "user:bob" });
+    let create = json!({ "action": "create", "table": "numbers", "row": did.to_string() });
+    let other = json!({ "action": "patch", "table": "accounts", "key": "acme", "row": r#"{"cps": 5}"# });
+    for earlier in [0, 25] {
+        let mut tables = schedule(&tables_of(TABLES), "cut-over", "2036-02-01", &create).expect("valid");
+        for serial in 0..earlier {
+            tables = schedule(&tables, &format!("s{serial}"), "2036-01-01", &other).expect("valid");
+        }
+        let early =
+            edit(&tables, Action::Create { kind: Kind::Number, parent: None, row: did.clone() }).expect("valid");
+        let broken = vec![(schema::Name::from("cut-over"), "number +442071230000 already exists".to_owned())];
+        assert_eq!(early.schedules_broken_since(&tables), broken);
+        let later =
+            edit(&early, Action::Patch(RowKey::User("bob".into()), json!({ "external_id": "b" }))).expect("valid");
+        assert!(later.schedules_broken_since(&early).is_empty());
+        assert_eq!(later.failing_schedules(), broken);
+    }
+}

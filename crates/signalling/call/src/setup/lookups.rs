@@ -38,7 +38,7 @@ pub(crate) fn next(core: &Core, env: &Env<'_>, caller: &Caller) -> Option<Reques
         return None;
     }
     let (called, shown) = (caller.called.parse::<E164>().ok()?, caller.number());
-    let (did, none) = (env.view.number(called), Findings::default());
+    let (did, none) = (env.view.number_from(caller.source.origin(), called), Findings::default());
     let known = caller.findings.as_deref().unwrap_or(&none);
     let account = did.map_or_else(|| Some(caller.source.account()), |did| did.account.clone());
     let applies = |row: &Lookup| applies(row, called, did.is_some(), caller.source.origin().trunk(), account.as_ref());
@@ -178,7 +178,7 @@ fn record(
     match result {
         Ok(answer) if answer.is_blocked => Err(BLOCKED),
         Ok(answer) => {
-            let lacks_lrn = env.view.number(request.called).is_none() && env.view.lrn(request.called).is_none();
+            let lacks_lrn = env.view.active_number(request.called).is_none() && env.view.lrn(request.called).is_none();
             if row.provides(LookupResult::Lrn) && lacks_lrn && !findings.is_dipped && !answer.is_portability_unknown {
                 findings.set_lrn(answer.lrn);
             }

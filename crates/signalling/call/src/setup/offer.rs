@@ -53,8 +53,9 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: New
     } else {
         attempt.media.as_deref_mut().unwrap_or(&mut core.media).renew_callee(seed);
     }
-    let dialled = E164::dialled(&attempt.payer().or(core.caller.as_deref())?.called);
-    let dids = [dialled.and_then(|number| env.view.number(number)), attempt.plan.forwarded_by.as_ref()];
+    let payer = attempt.payer().or(core.caller.as_deref())?;
+    let dialled = E164::dialled(&payer.called).and_then(|number| env.view.number_from(payer.source.origin(), number));
+    let dids = [dialled, attempt.plan.forwarded_by.as_ref()];
     let may_bypass = [&other, &party.source].into_iter().all(|party| party.as_ref().is_some_and(allows_bypass));
     let preconditions = preconditions_of(core, attempt);
     let negotiates = attempt.requester.is_none() && preconditions.is_some_and(|it| it.contains(&Preconditions::Local));

@@ -138,7 +138,7 @@ impl<'s> Search<'s> {
     fn follow(&mut self, row: &Number, destination: &Destination) {
         let (view, attempt) = (self.view, self.attempt);
         let is_end = match destination {
-            Destination::Number(number) if let Some(next) = view.number(*number) => {
+            Destination::Number(number) if let Some(next) = view.active_number(*number) => {
                 return self.through_number(next, *number);
             }
             Destination::Group(name) if attempt.member.as_ref().is_some_and(|member| member.group == *name) => true,
@@ -153,6 +153,7 @@ impl<'s> Search<'s> {
                 return self.fall_back(row, opening.map(|opening| &opening.on_closed).into_iter());
             }
             _ if attempt.member.is_some() => false,
+            Destination::Unassigned => false,
             Destination::Trunk(name) => {
                 attempt.plan.is_none() && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
             }

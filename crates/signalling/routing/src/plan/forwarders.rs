@@ -58,7 +58,7 @@ fn follow(
     *numbers = rest;
     for (branch, destination) in branches(view, row) {
         let next = if let Destination::Number(number) = destination {
-            view.number(*number).map(|next| (&**next, *number))
+            view.active_number(*number).map(|next| (&**next, *number))
         } else {
             None
         };
@@ -106,6 +106,7 @@ fn is_end(view: &View, (row, reached): (&Number, E164), destination: &Destinatio
             Destination::Number(number) => calls(*number),
             // A menu's choice is not known here, so it is taken to lead anywhere.
             Destination::Menu(_) => true,
+            Destination::Unassigned => false,
             Destination::Group(_) => fallback::reaches(view, row, destination, attempt),
         }
 }

@@ -18,6 +18,10 @@ number = [
     { number = "+442071230000", account = "acme", to = "trunk:pbx", on_failure = "number:+447700900000" },
     { number = "+442071230001", account = "acme", to = "trunk:beta" },
     { number = "+442071230002", to = "trunk:alpha", on_busy = "trunk:pbx", on_unreachable = "trunk:beta" },
+    { number = "+441134960000", account = "acme", to = "trunk:pbx", status = "porting_in" },
+    { number = "+441134960001", account = "acme", to = "number:+441134960000" },
+    { number = "+441134960002", account = "acme", status = "reserved" },
+    { number = "+441134960003", status = "ported_out" },
 ]
 "#;
 
@@ -61,4 +65,16 @@ fn diversion_to_an_own_did_replaces_the_fallbacks_and_does_not_loop() {
     for did in ["+442071230000", "+442071230001"] {
         assert_eq!(trunks(diverted, "inbound", did).as_deref(), Ok("beta"), "{did}");
     }
+}
+
+#[test]
+fn status_of_a_did_decides_whose_calls_reach_it() {
+    let call = |from, called| trunks(("ACME", "cps = 0"), from, called);
+    assert_eq!(call("inbound", "+441134960000").as_deref(), Ok("pbx"));
+    for (from, called) in [("pbx", "+441134960000"), ("inbound", "+441134960001"), ("pbx", "+441134960003")] {
+        assert_eq!(call(from, called).as_deref(), Ok("alpha beta"), "{from} to {called}");
+    }
+    assert_eq!(call("pbx", "+441134960002"), Err(Refusal::UnknownNumber));
+    assert_eq!(call("inbound", "+441134960003"), Err(Refusal::NoPlan));
+    assert_eq!(trunks(("ACME", "credit_limit = '5'"), "pbx", "+441134960000"), Err(Refusal::Unpriced));
 }

@@ -1,11 +1,19 @@
 //! Turns a schedule into edits, and checks in advance that they can be made.
 
 use super::{Action, Edit, Edits};
+use crate::change::RowDiff;
 use crate::resource::{Audience, Code, Permits, Refusal};
-use crate::row::{Kind, RowKey};
-use crate::rows::{RowAction, Schedule, ScheduledChange};
+use crate::row::{Kind, Row, RowKey};
+use crate::rows::{Name, RowAction, Schedule, ScheduledChange};
 use crate::tables::Tables;
+use rustc_hash::FxHashSet;
 use std::sync::Arc;
+
+/// How many of the next schedules are rehearsed after any change, and the most that are rehearsed together.
+const NEXT: usize = 20;
+const REHEARSED: usize = 200;
+/// The number of changed and referenced rows from which a change is taken to concern every schedule.
+const MANY: usize = 10_000;
 
 impl Tables {
     /// The schedules that have not failed, in the order in which they are due.
@@ -56,6 +64,64 @@ impl Tables {
         tables.after(schedule).map(drop).map_err(|refusals| refusals.into_iter().map(of_schedule).collect())
     }
 
+    /// Those of the next 200 schedules that would fail, with the reason. Blocks.
+    #[must_use]
+    pub fn failing_schedules(&self) -> Vec<(Name, String)> {
+        self.failures(self.pending_schedules().into_iter().take(REHEARSED))
+    }
+
+    /// The schedules that would fail in these tables but not in `before`, with the reason. It rehearses the next 20,
+    /// and later ones that name a changed row or a row that one refers to. Blocks.
+    #[must_use]
+    pub fn schedules_broken_since(&self, before: &Self) -> Vec<(Name, String)> {
+        let mut pending = self.pending_schedules();
+        if pending.len() > NEXT {
+            let (ids, later) = (self.ids_changed_since(before), pending.split_off(NEXT));
+            let is_concerned = |row: &&Arc<Schedule>| ids.len() >= MANY || words(row).any(|word| ids.contains(word));
+            pending.extend(later.into_iter().filter(is_concerned).take(REHEARSED - NEXT));
+        }
+        let mut failing = self.failures(pending.iter().copied());
+        if !failing.is_empty() {
+            let was_skipped =
+                |name: &Name| self.schedules().contains_key(name) && pending.iter().all(|row| row.name != *name);
+            let same = before.pending_schedules().into_iter().filter(|row| !was_skipped(&row.name));
+            let known = before.failures(same.take(2 * REHEARSED));
+            failing.retain(|failure| !known.contains(failure));
+        }
+        failing
+    }
+
+    /// The identifiers of the changed rows and of the rows that they name, without a leading `+`.
+    fn ids_changed_since(&self, before: &Self) -> FxHashSet<String> {
+        let mut ids = FxHashSet::default();
+        before.steps(self, |step| {
+            let row = match step {
+                _ if ids.len() >= MANY => None,
+                RowDiff::Added(row) | RowDiff::Changed(row) => Some(row),
+                RowDiff::Gone(key, _) => before.get(&key),
+            };
+            let Some(row) = row else { return };
+            let keys = row.references().into_iter().map(|reference| reference.target).chain([row.key()]);
+            ids.extend(keys.map(|key| key.id().trim_start_matches('+').to_owned()));
+            if let Row::Schedule(schedule) = &row {
+                ids.extend(words(schedule).map(str::to_owned));
+            }
+        });
+        ids
+    }
+
+    /// Carries out schedules one after the other on a copy, and returns those that fail.
+    fn failures<'s>(&self, schedules: impl Iterator<Item = &'s Arc<Schedule>>) -> Vec<(Name, String)> {
+        let (mut tables, mut failing) = (self.clone(), Vec::new());
+        for schedule in schedules {
+            match tables.after(schedule) {
+                Ok(after) => tables = after,
+                Err(refusals) => failing.extend(refusals.into_iter().next().map(|it| (schedule.name.clone(), it.what))),
+            }
+        }
+        failing
+    }
+
     /// These tables with a schedule carried out.
     fn after(&self, schedule: &Schedule) -> Result<Self, Vec<Refusal>> {
         let edited = self.edits_of(schedule)?.apply(self)?;
@@ -64,6 +130,19 @@ impl Tables {
         }
         Err(edited.losses.into_iter().map(|loss| Refusal::new(Code::Unconfirmed, loss, "")).collect())
     }
+}
+
+/// The keys and values in a schedule's changes that may identify rows, without a leading `+` or `trunk:`.
+fn words(schedule: &Schedule) -> impl Iterator<Item = &str> {
+    let words = schedule.changes.iter().flat_map(|change| {
+        // The JSON is compact, so a string is a value unless a colon follows it.
+        let parts = change.row.as_deref().unwrap_or_default().split('"');
+        let strings = parts.clone().skip(1).zip(parts.skip(2)).step_by(2);
+        let values =
+            strings.filter(|(_, next)| !next.starts_with(':')).filter_map(|(value, _)| value.rsplit(':').next());
+        values.chain(change.key.as_deref()).chain(change.parent.as_deref())
+    });
+    words.map(|word| word.trim_start_matches('+'))
 }
 
 fn action_of(change: &ScheduledChange) -> Option<Action> {

@@ -1,0 +1,107 @@
+//! What edits imply for the life cycle of DIDs: the settings that a new status ends, and the caller IDs that go with it.
+
+use super::{Edits, Refused};
+use crate::column::Refers;
+use crate::digits::E164;
+use crate::resource::ownership::forbidden;
+use crate::resource::{Code, Nodes, Refusal};
+use crate::row::{Kind, Row, RowKey};
+use crate::rows::{CallerPolicy, Number, NumberStatus, PortStatus};
+use crate::tables::Tables;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// Whether a new row assigns a DID from stock, and so may replace the row `old`.
+pub(super) fn assigns(old: &Row, new: &Row) -> bool {
+    let (Row::Number(old), Row::Number(new)) = (old, new) else { return false };
+    new.status.is_active() && old.is_available_to(new.account.as_deref())
+}
+
+impl Edits {
+    /// Removes the fields of a DID that end with its status, if `patch` changes that. The next customer must inherit
+    /// nothing from the last one.
+    pub(super) fn leave_status(&self, was: &Number, patch: &Value, fields: &mut Value) -> Refused<()> {
+        if self.audience.is_customer() && !was.in_service() {
+            return Err(vec![forbidden("the number is not in service yet")]);
+        }
+        let status = patch.get("status").map(|new| new.as_str().and_then(NumberStatus::of_word).unwrap_or_default());
+        if let (Some(status), Value::Object(fields)) = (status.filter(|new| *new != was.status), fields) {
+            fields.retain(|key, _| match key.as_str() {
+                "number" | "open_length" => true,
+                "until" => false,
+                "account" => status.in_service() || status == NumberStatus::Reserved,
+                _ => status.in_service() || !was.in_service(),
+            });
+        }
+        Ok(())
+    }
+}
+
+/// Completes the edited tables `after` with the effects of port orders and of DIDs that leave service.
+pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &Nodes) -> Refused<()> {
+    if !std::ptr::eq(before.ports(), after.ports()) {
+        check_completions(before, after)?;
+        after.follow_port_orders(before, false);
+    }
+    let (mut left, mut keys) = (BTreeSet::new(), BTreeSet::new());
+    before.numbers().differences(after.numbers(), |number, _, now| {
+        let Some(was) = before.did(*number).filter(|was| was.in_service()) else { return };
+        if now.map_or(was.status == NumberStatus::PortingIn, |now| !now.in_service()) {
+            left.insert(*number);
+            keys.extend(after.referring_to(&RowKey::Number(*number)).iter().map(Row::key));
+            if let Some(account) = was.account.as_deref().filter(|_| was.open_length) {
+                for kind in [Kind::Account, Kind::Trunk, Kind::User] {
+                    keys.extend(after.list((kind, None), None, (Some(account), None)).map(|row| row.key()));
+                }
+            }
+        }
+    });
+    let has_left =
+        |number: E164| left.contains(&number) || before.did(number).is_some_and(|did| left.contains(&did.number));
+    for key in keys {
+        let Some(row) = after.get(&key) else { continue };
+        if let Some(patch) = without_caller_ids(&row, has_left) {
+            let placed = |all: Vec<Refusal>| all.into_iter().map(|refusal| refusal.of_row(&key)).collect::<Vec<_>>();
+            Edits::default().patch(after, &row, &patch, nodes).map_err(placed)?;
+        }
+    }
+    Ok(())
+}
+
+/// The patch that removes a row's caller ID and emergency callback number, if they have left service.
+fn without_caller_ids(row: &Row, has_left: impl Fn(E164) -> bool) -> Option<Value> {
+    let mut patch = Value::Null;
+    for reference in row.references() {
+        if matches!(reference.target, RowKey::Number(number) if has_left(number)) {
+            *reference.field.split('.').fold(&mut patch, |table, key| &mut table[key]) = Value::Null;
+            if let (Row::Trunk(trunk), Refers::CallerId) = (row, reference.how)
+                && trunk.ingress.as_ref().is_some_and(|ingress| ingress.caller_policy == CallerPolicy::Replace)
+            {
+                patch["ingress"]["caller_policy"] = json!("owned");
+            }
+        }
+    }
+    patch.is_object().then_some(patch)
+}
+
+/// Checks that an order says `completed` exactly if its numbers have moved.
+fn check_completions(before: &Tables, after: &Tables) -> Refused<()> {
+    for now in after.ports().values() {
+        let was = before.ports().get(&now.name);
+        let was_completed = was.is_some_and(|was| was.status == PortStatus::Completed);
+        let is_completed = now.status == PortStatus::Completed;
+        let same = was
+            .filter(|was| (was.direction, &was.account, &was.numbers) == (now.direction, &now.account, &now.numbers));
+        let (what, hint) = if was_completed && (!is_completed || same.is_none()) {
+            ("the order is completed, and its numbers have moved", "create an order in the other direction")
+        } else if is_completed && same.is_none_or(|was| was.status == PortStatus::Cancelled) {
+            ("only an open order can be completed, with the numbers that it has", "save it as requested first")
+        } else {
+            continue;
+        };
+        return Err(vec![
+            Refusal::new(Code::Invalid, what, hint).field("status").of_row(&RowKey::Port(now.name.clone())),
+        ]);
+    }
+    Ok(())
+}

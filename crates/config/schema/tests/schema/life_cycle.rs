@@ -1,0 +1,173 @@
+//! The life cycle of DIDs, and port orders.
+
+use crate::{change_of, complaints, tables_of};
+use primitives::clock::Wall;
+use schema::resource::{Action, Edit, Edits};
+use schema::tables::Term;
+use schema::{CallerPolicy, E164, Kind, Number, NumberFilter, NumberStatus, Prefix, Row, RowKey, Scope, Tables};
+use serde_json::{Value, json};
+
+const TABLES: &str = r#"
+account = [{ name = "acme", currency = "EUR" }, { name = "bolt", currency = "EUR" }]
+user = [
+    { name = "alice", account = "acme", password = "p", caller = "+442071230000" },
+    { name = "berlin", account = "acme", password = "p", caller = "+493012345" },
+]
+number = [
+    { number = "+442071230000", account = "acme", to = "user:alice", label = "Alice", record = true },
+    { number = "+442071230001", status = "free" },
+    { number = "+49301234", account = "acme", to = "user:berlin", open_length = true },
+]
+[[trunk]]
+name = "pbx"
+account = "acme"
+ingress = { from = ["192.0.2.1"], caller_policy = "replace", default_caller = "+442071230000" }
+"#;
+const ACTIVE: &str = "+442071230000";
+const FREE: &str = "+442071230001";
+const ARRIVING: [&str; 2] = ["+441134960000", "+441134960001"];
+
+fn edit(tables: &Tables, actions: impl IntoIterator<Item = Action>) -> Result<Tables, String> {
+    let edits = actions.into_iter().map(|action| Edit { action, if_match: None }).collect();
+    let after = Edits { edits, ..Edits::default() }.apply(tables).map_err(|refusals| refusals[0].what.clone())?.after;
+    assert_eq!(tables_of(&after.to_toml()), after, "an export restores it");
+    Ok(after)
+}
+
+fn key(number: &str) -> RowKey {
+    RowKey::Number(number.parse().expect("E.164"))
+}
+
+fn status(tables: &Tables, number: &str) -> Option<NumberStatus> {
+    tables.did(number.parse().expect("E.164")).map(|row| row.status)
+}
+
+fn order(name: &str, direction: &str, numbers: &[&str]) -> Action {
+    let to = (direction == "in").then_some("user:alice");
+    let row = json!({ "name": name, "direction": direction, "account": "acme", "numbers": numbers, "to": to });
+    Action::Create { kind: Kind::Port, parent: None, row }
+}
+
+fn advance(name: &str, patch: Value) -> Action {
+    Action::Patch(RowKey::Port(name.into()), patch)
+}
+
+#[test]
+fn each_status_has_its_own_keys() {
+    for (keys, complaint) in [
+        ("", "has no `to`"),
+        ("status = 'reserved'", "has no `account`"),
+        ("status = 'free'\nto = 'number:+4930123456'", "free cannot have `to`"),
+        ("status = 'quarantined'\naccount = 'acme'", "cannot have `account`"),
+        ("status = 'free'\nuntil = '2036-01-01'", "cannot have `until`"),
+        ("status = 'ported_out'\n[[user]]\nname = 'a'\npassword = 'p'\ncaller = '+442071230001'", "is ported out"),
+    ] {
+        let messages = complaints(&format!("[[number]]\nnumber = '{FREE}'\n{keys}\n"));
+        assert!(messages.len() == 1 && messages[0].contains(complaint), "{keys}: {messages:?}");
+    }
+}
+
+#[test]
+fn reserved_number_goes_only_to_its_account() {
+    let reserve = |account: &str| Action::Patch(key(FREE), json!({ "status": "reserved", "account": account }));
+    let create = |account: &str| {
+        let row = json!({ "number": FREE, "account": account, "to": "number:+447700900123" });
+        Action::Create { kind: Kind::Number, parent: None, row }
+    };
+    let tables = edit(&tables_of(TABLES), [reserve("acme")]).unwrap();
+    assert!(edit(&tables, [reserve("bolt")]).unwrap_err().contains("belongs to account `acme`"));
+    assert!(edit(&tables, [create("bolt")]).unwrap_err().contains("already exists"));
+    assert_eq!(status(&edit(&tables, [create("acme")]).unwrap(), FREE), Some(NumberStatus::Active));
+}
+
+#[test]
+fn released_number_keeps_nothing_of_its_customer_and_is_no_caller_id() {
+    let release = |number| Action::Patch(key(number), json!({ "status": "quarantined", "until": "2036-01-01" }));
+    let tables = edit(&tables_of(TABLES), [release(ACTIVE), release("+49301234")]).unwrap();
+    let until = schema::time::date("2036-01-01").unwrap();
+    let bare = Number { until: Some(until), ..Number::bare(ACTIVE.parse().unwrap(), NumberStatus::Quarantined) };
+    assert_eq!(serde_json::from_value::<Number>(json!(bare)).unwrap(), bare);
+    assert_eq!(tables.get(&key(ACTIVE)), Some(Row::Number(bare.into())));
+    assert!(tables.users().values().all(|user| user.caller.is_none()));
+    let ingress = tables.trunks().get("pbx").unwrap().ingress.as_ref().unwrap();
+    assert_eq!((ingress.caller_policy, ingress.default_caller), (CallerPolicy::Owned, None));
+    assert_eq!([Wall(until.0 - 1), until].map(|now| tables.numbers().due(now).count()), [0, 2]);
+    let freed = edit(&tables, [Action::Patch(key(ACTIVE), json!({ "status": "free" }))]).unwrap();
+    assert_eq!(tables.losses(&freed), ["number +442071230000: its quarantine ends"]);
+}
+
+#[test]
+fn port_in_follows_moved_dates_splits_and_cancellation() {
+    let confirm = |at: &str| advance("a", json!({ "status": "confirmed", "confirmed_at": at }));
+    let tables = edit(&tables_of(TABLES), [order("a", "in", &ARRIVING), confirm("2036-01-01")]).unwrap();
+    let tables =
+        edit(&tables, [confirm("2036-02-01"), Action::Patch(key(ARRIVING[1]), json!({ "label": "Fax" }))]).unwrap();
+    assert_eq!(Some(tables.schedules()["port-a"].at), schema::time::date("2036-02-01"));
+    let rejected = edit(&tables, [advance("a", json!({ "status": "rejected", "reason": "postcode" }))]).unwrap();
+    assert!(rejected.schedules().is_empty());
+    for (action, complaint) in [
+        (Action::Delete { key: RowKey::Schedule("port-a".into()), cascade: false }, "reserved for the cut-over"),
+        (Action::Delete { key: key(ARRIVING[0]), cascade: false }, "not a DID"),
+        (order("b", "in", &ARRIVING), "open port orders a and b"),
+        (order("b", "in", &[ACTIVE]), "active for account acme"),
+        (order("b", "out", &[FREE]), "free without an account"),
+    ] {
+        let what = edit(&tables, [action]).unwrap_err();
+        assert!(what.contains(complaint), "{what}");
+    }
+    let split =
+        edit(&tables, [advance("a", json!({ "numbers": [ARRIVING[0]] })), order("b", "in", &ARRIVING[1..])]).unwrap();
+    let done = split.edits_of(&split.schedules()["port-a"]).unwrap().apply(&split).unwrap().after;
+    assert_eq!(status(&done, ARRIVING[0]), Some(NumberStatus::Active));
+    assert_eq!(done.get(&key(ARRIVING[1])), tables.get(&key(ARRIVING[1])));
+    let cancel = |name| edit(&done, [advance(name, json!({ "status": "cancelled" }))]);
+    assert!(cancel("a").unwrap_err().contains("is completed"));
+    assert_eq!(status(&cancel("b").unwrap(), ARRIVING[1]), None);
+}
+
+#[test]
+fn one_number_is_ported_out_of_a_block_and_back() {
+    let tables = edit(&tables_of(TABLES), [order("a", "out", &["+493012345"])]).unwrap();
+    let done = edit(&tables, [advance("a", json!({ "status": "completed" }))]).unwrap();
+    let statuses = ["+493012345", "+493012346"].map(|number| status(&done, number));
+    assert_eq!(statuses, [Some(NumberStatus::PortedOut), Some(NumberStatus::Active)]);
+    assert_eq!(done.users().get("berlin").unwrap().caller, None);
+    let back = edit(&done, [order("b", "in", &["+493012345"])]).unwrap();
+    assert_eq!(status(&back, "+493012345"), Some(NumberStatus::PortingIn));
+}
+
+#[test]
+fn order_in_a_file_keeps_its_numbers_and_schedule_when_the_file_is_pruned() {
+    let text = format!(
+        "{TABLES}[[port]]\nname = 'a'\ndirection = 'in'\naccount = 'acme'\nnumbers = {ARRIVING:?}\nto = 'user:alice'\n\
+         status = 'confirmed'\nconfirmed_at = '2036-01-01'\n"
+    );
+    let tables = tables_of(&text);
+    assert_eq!((status(&tables, ARRIVING[0]), tables.schedules().len()), (Some(NumberStatus::PortingIn), 1));
+    assert!(change_of(&tables, &text, Scope::Declare).is_empty());
+}
+
+#[test]
+fn index_finds_and_counts_what_a_scan_does() {
+    let mut tables = Tables::default();
+    assert_eq!(tables.numbers().count(Term::Label("a")), 0);
+    for serial in 0..3000_usize {
+        let number: E164 = format!("+{}", 100 + serial * 7).parse().unwrap();
+        let bare = Number::bare(number, [NumberStatus::Free, NumberStatus::Quarantined][serial % 2]);
+        tables.put(Row::Number(Number { label: Some(["a", "b", "c"][serial % 3].into()), ..bare }.into()));
+    }
+    assert_eq!(
+        [Term::Label("a"), Term::Status(NumberStatus::Free)].map(|term| tables.numbers().count(term)),
+        [1000, 1500]
+    );
+    for prefix in ["", "1", "2", "44", "100", "2093"].map(Prefix::leading) {
+        let filter =
+            NumberFilter { prefix, status: Some(NumberStatus::Free), label: Some("a"), ..NumberFilter::default() };
+        let scanned = tables.numbers().values().filter(|row| {
+            prefix.begins(row.number.digits())
+                && Some(row.status) == filter.status
+                && row.label.as_deref() == filter.label
+        });
+        assert!(tables.find_numbers(&filter, None).eq(scanned), "{prefix}");
+    }
+}
