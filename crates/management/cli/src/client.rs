@@ -28,7 +28,9 @@ pub(crate) mod mail;
 #[cfg(test)]
 pub(crate) mod mock;
 mod moment;
+pub(crate) mod numbers;
 pub(crate) mod operations;
+pub(crate) mod ports;
 pub(crate) mod profiles;
 pub(crate) mod reconcile;
 pub(crate) mod rejections;

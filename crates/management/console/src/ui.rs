@@ -181,6 +181,7 @@ pub(crate) fn table_title(kind: Kind) -> String {
         "deck" => "Rate decks",
         "plan" => "Routing plans",
         "user" => "SIP users",
+        "port" => "Port orders",
         "ported" => "Ported numbers",
         "dno" => "Do-not-originate list",
         "exchange" => "Exchange rates",

@@ -158,7 +158,8 @@ pub(crate) fn dead_routes(view: &View) -> Vec<String> {
 /// A warning if a carrier's call to one of the account's DIDs would be rejected.
 pub(crate) fn failing_diversion(view: &View, account: &str) -> Option<String> {
     let (carrier, target) = (Trunk::named(""), view.account(account)?.divert.clone()?);
-    let mut numbers = view.tables().numbers().find(Term::Account(account)).map(|row| row.number);
+    let owned = view.tables().numbers().find(Term::Account(account));
+    let mut numbers = owned.filter(|row| row.in_service()).map(|row| row.number);
     let Some(number) = numbers.find(|number| schema::Destination::Number(*number) != target) else {
         return Some(format!("no DID has `account = \"{account}\"`"));
     };

@@ -18,12 +18,14 @@ use tokio::time::MissedTickBehavior;
 const EVERY: Duration = Duration::from_millis(500);
 /// How late a schedule may run, in milliseconds. A later one probably comes from an old file or backup.
 const LATEST_MS: u64 = 86_400_000;
+/// The most DIDs that one revision returns to the stock.
+const FREED: usize = 250;
 /// The author of the revisions.
 const AUTHOR: &str = "scheduler";
 /// The limit of the column `error`, in bytes.
 const ERROR_BYTES: usize = 256;
 
-/// Runs the schedules until the node stops, and removes each `disabled_until` that has passed.
+/// Runs the schedules until the node stops, and ends the outages, reservations and quarantines whose time has passed.
 pub(crate) async fn run(tables: &Handle, clock: &Clock) {
     let mut ticks = tokio::time::interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -61,6 +63,16 @@ async fn run_due(tables: &Handle, now: Wall) -> Result<(), Error> {
         let (key, comment) = (RowKey::Trunk(trunk.name.clone()), "`disabled_until` has passed".to_owned());
         patch(tables, &rows, key, json!({ "disabled_until": null }), comment).await?;
     }
+    free_numbers(tables, &rows, now).await
+}
+
+/// Returns DIDs whose `until` has passed to the stock, unless they have changed since `rows`.
+async fn free_numbers(tables: &Handle, rows: &Tables, now: Wall) -> Result<(), Error> {
+    let due = rows.numbers().due(now).take(FREED).map(|did| RowKey::Number(did.number));
+    let edits: Vec<Edit> = due.map(|key| unless_changed(rows, key, json!({ "status": "free" }))).collect();
+    if !edits.is_empty() {
+        submit(tables, edits, "reservation or quarantine has ended".to_owned()).await?;
+    }
     Ok(())
 }
 
@@ -86,12 +98,16 @@ async fn carry_out(tables: &Handle, rows: &Tables, schedule: &Schedule, now: Wal
 
 /// Patches a row unless it has changed since `rows`, and returns whether it did.
 async fn patch(tables: &Handle, rows: &Tables, key: RowKey, fields: Value, comment: String) -> Result<bool, Error> {
-    let if_match = rows.show(&key, &Audience::Provider).map(|shown| shown.etag);
-    let edits = Edits {
-        edits: vec![Edit { action: Action::Patch(key, fields), if_match }],
-        permits: Permits { losses: true, ..Permits::default() },
-        ..Edits::default()
-    };
+    submit(tables, vec![unless_changed(rows, key, fields)], comment).await
+}
+
+fn unless_changed(rows: &Tables, key: RowKey, fields: Value) -> Edit {
+    Edit { if_match: rows.show(&key, &Audience::Provider).map(|shown| shown.etag), action: Action::Patch(key, fields) }
+}
+
+/// Returns whether the edits were accepted.
+async fn submit(tables: &Handle, edits: Vec<Edit>, comment: String) -> Result<bool, Error> {
+    let edits = Edits { edits, permits: Permits { losses: true, ..Permits::default() }, ..Edits::default() };
     match tables.edit(EditRequest { edits, dry_run: false, by: signed(comment) }, None).await {
         Ok(_) => Ok(true),
         Err(Error::Edit(_)) => Ok(false),

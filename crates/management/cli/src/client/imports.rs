@@ -69,6 +69,12 @@ pub(crate) enum Import {
         /// Destination for rows without one: trunk:NAME, user:NAME, number:+… or plan:NAME.
         #[arg(long, value_name = "DESTINATION")]
         to: Option<String>,
+        /// Put the numbers into stock. Those that are in use stay as they are.
+        #[arg(long, conflicts_with_all = ["account", "to"])]
+        stock: bool,
+        /// Label for rows without one.
+        #[arg(long, value_name = "TEXT")]
+        label: Option<String>,
         /// Country of numbers without a country code, such as GB.
         #[arg(long, value_name = "CODE")]
         country: Option<String>,
@@ -189,8 +195,15 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
         Import::Rates { deck, simulate, file, .. } => {
             (format!("import/rates?{}", extra_query(&[("deck", Some(deck)), ("simulate", simulate.as_ref())])), file)
         }
-        Import::Numbers { account, to, country, ownership, file } => {
-            let own = [("account", account.as_ref()), ("to", to.as_ref()), ("country", country.as_ref())];
+        Import::Numbers { account, to, stock, label, country, ownership, file } => {
+            let stock = stock.then(|| "true".to_owned());
+            let own = [
+                ("account", account.as_ref()),
+                ("to", to.as_ref()),
+                ("stock", stock.as_ref()),
+                ("label", label.as_ref()),
+                ("country", country.as_ref()),
+            ];
             (format!("import/numbers?{}{}", extra_query(&own), ownership.query()), file)
         }
         Import::States(arguments) => return super::states::run(arguments),

@@ -194,10 +194,16 @@ fn gateway_text(gateway: &api::Gateway) -> String {
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn numbers(client: &Client, page: &Page) -> anyhow::Result<ExitCode> {
-    let columns =
-        [("NUMBER", "number"), ("ACCOUNT", "account"), ("TO", "to"), ("STATE", "state"), ("ON FAILURE", "on_failure")];
-    list(client, &page.path("numbers"), &columns, "no number; apply a tables file", number_row)
+pub(super) fn numbers(client: &Client, path: &str) -> anyhow::Result<ExitCode> {
+    let columns = [
+        ("NUMBER", "number"),
+        ("ACCOUNT", "account"),
+        ("TO", "to"),
+        ("STATE", "state"),
+        ("ON FAILURE", "on_failure"),
+        ("LABEL", "label"),
+    ];
+    list(client, path, &columns, "no number; add some with `tandem numbers add` or a tables file", number_row)
 }
 
 /// Formats a DID's failover destinations, each with its condition if it has one, and its diversion.
@@ -206,8 +212,10 @@ fn number_row(number: &mut Value) {
     let known = |field: &str| number.get(field).and_then(Value::as_str).map(str::to_owned);
     let ways = reasons.into_iter().filter_map(|(field, why)| Some(format!("{why}{}", known(field)?)));
     let ways: Vec<String> = ways.chain(known("on_failure")).collect();
-    if let Some(to) = known("diverted_to") {
-        number["state"] = json!(format!("DIVERTED to {to}"));
+    let until = known("until").map(|until| format!(" until {until}")).unwrap_or_default();
+    let status = known("status").map(|status| status.replace('_', " ") + &until);
+    if let Some(state) = status.or_else(|| known("diverted_to").map(|to| format!("DIVERTED to {to}"))) {
+        number["state"] = json!(state);
     }
     number["on_failure"] = json!(ways.join(", "));
 }

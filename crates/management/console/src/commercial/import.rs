@@ -10,14 +10,11 @@ use crate::change::Review;
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
 use api::{Imported, Problem};
-use control::logins::random_secret;
-use control::{Import, ImportOf, Past, Upload};
+use control::{ImportOf, Past};
 use importer::Profile;
 use maud::{Markup, html};
 use raft_store::Signature;
 
-/// The importer yields to calls between chunks of this many bytes.
-const CHUNK: usize = 64 << 10;
 /// The bytes at the start of a file that show whether it is text.
 const SAMPLE: usize = 4 << 10;
 
@@ -121,43 +118,16 @@ pub(super) async fn submit(cx: Cx) -> Reply {
 }
 
 async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Problem> {
-    let (file, deck, mut profile) = (cx.file("file")?, cx.required("deck")?.to_owned(), Profile::default());
+    let (deck, mut profile) = (cx.required("deck")?.to_owned(), Profile::default());
     for (option, value) in options {
         profile.set(option, value).map_err(|error| Problem::new(400, error.what).hint(error.hint))?;
     }
-    let (dry_run, past, by) = match pass {
-        Pass::Preview(past) => (true, past, cx.sign("")),
-        Pass::Apply(by) => (false, None, by),
+    let (past, by) = match pass {
+        Pass::Preview(past) => (past, None),
+        Pass::Apply(by) => (None, Some(by)),
     };
-    let what = ImportOf::Rates { deck, preview: dry_run, past };
-    let running = cx.imports().begin(&random_secret(), &what, &file.name, &by)?;
-    let ((chunks, upload), progress) = (Upload::channel(), running.progress());
-    progress.received(file.bytes.len());
-    let feed = async {
-        let starts = (0..file.bytes.len()).step_by(CHUNK);
-        for chunk in
-            starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK)))).chain([None])
-        {
-            // The importer stops reading a hopeless file.
-            let _ = chunks.send(chunk).await;
-        }
-    };
-    let (name, replace) = (file.name.clone(), cx.value("replace").is_some());
-    let import = Import {
-        what,
-        file: name,
-        sheet: None,
-        profile,
-        replace,
-        dry_run,
-        expect: None,
-        since: None,
-        by,
-        upload,
-        progress,
-    };
-    let ((), result) = tokio::join!(feed, cx.control().import(import));
-    running.end(result.as_ref().err());
+    let what = ImportOf::Rates { deck, preview: by.is_none(), past };
+    let result = crate::importing::run(cx, what, profile, cx.value("replace").is_some(), by).await;
     result.map_err(|problem| Problem { error: reworded(&problem.error), ..problem })
 }
 

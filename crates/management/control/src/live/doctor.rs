@@ -45,6 +45,12 @@ impl Control {
         let votes: Vec<_> = replicated.members().values().map(|it| (&*it.site, voters.contains(&it.id))).collect();
         findings.extend(fragile_quorum(&votes));
         findings.extend(differences(&nodes));
+        // The author of a change is warned, but a customer or a program may have made it.
+        let view = self.parts.tables.view();
+        for (name, why) in blocking(move || view.tables().failing_schedules()).await {
+            let what = format!("schedule {name} would fail: {why}");
+            findings.push(Warning.finding("schedules", what, "change or cancel the schedule"));
+        }
         findings.extend(self.storage_warnings().into_iter().map(|it| Warning.finding(it.check, it.what, it.fix)));
         for (name, diagnosis) in nodes {
             findings.extend(diagnosis.findings.into_iter().map(|finding| finding.on(&name)));

@@ -89,6 +89,7 @@ impl Control {
             Destination::Trunk(name) => view.trunk(name).map(|trunk| trunk_aor(trunk)),
             Destination::Number(_)
             | Destination::Plan(_)
+            | Destination::Unassigned
             | Destination::Announcement(_)
             | Destination::Stream(_)
             | Destination::Group(_)

@@ -111,7 +111,9 @@ async fn numbers(state: State<AppState>, request: Request) -> Answered {
     // Allow a space after the colon.
     let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
     let (to, country) = (given("to", to)?, given("country", asked.country)?);
-    let options = NumberOptions { replace: how.replace, account: asked.account.map(Into::into), to, country };
+    let (account, label) = (asked.account.map(Into::into), asked.label.map(Into::into));
+    let options = NumberOptions { replace: how.replace, account, to, country, stock: asked.stock, label };
+    control::numbers::check_import(&options)?;
     let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
     import(state, ImportOf::Numbers(options, permits), how, request).await
 }

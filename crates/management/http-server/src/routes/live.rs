@@ -3,12 +3,13 @@
 use super::paging::{self, Selected};
 use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route, blocking};
-use api::{Listing, Nodes, Number, Numbers, Principal, Problem, Registrations, Scope, Trunks};
+use crate::request::Parameters;
+use api::{Listing, Nodes, Number, NumberSearch, Numbers, Principal, Problem, Registrations, Scope, Trunks};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
 use routing::View;
-use schema::{Destination, Kind, Row, RowKey};
+use schema::{Destination, Kind, NumberFilter, RowKey};
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -41,8 +42,11 @@ pub(super) fn routes() -> Vec<Route> {
             .for_accounts()
             .response::<api::SipAddresses>(),
         listing(Route::new(Method::GET, "/api/v1/numbers", "DIDs and the status of their destinations", numbers))
+            .query::<NumberSearch>()
             .query::<RowOptions>()
             .response_as(rows_in_schema::<Numbers, Number>(Kind::Number)),
+        Route::new(Method::GET, "/api/v1/number-stock", "The number of DIDs per status", number_stock)
+            .response::<api::NumberStock>(),
     ]
 }
 
@@ -88,14 +92,20 @@ async fn sip_addresses(State(state): State<AppState>) -> Json<api::SipAddresses>
     Json(state.control.sip_addresses())
 }
 
+async fn number_stock(State(state): State<AppState>) -> Json<api::NumberStock> {
+    Json(control::numbers::stock(state.tables.view().tables()))
+}
+
 async fn numbers(
     State(state): State<AppState>,
     principal: Principal,
+    Parameters(search): Parameters<NumberSearch>,
     Selected(listing): Selected,
     options: RowOptions,
 ) -> Answered<Value> {
     let view = state.tables.view();
-    let (rows, next) = page_of_numbers(&view, &listing, options.external_id.as_deref())?;
+    let (searched, external_id) = (Arc::clone(&view), options.external_id.clone());
+    let (rows, next) = blocking(move || page_of_numbers(&searched, &listing, &search, external_id.as_deref())).await?;
     let Trunks { trunks, missing, .. } = state.control.trunks().await?;
     let states = trunks.into_iter().map(|trunk| (trunk.name.clone(), state_of_trunk(&trunk))).collect();
     let registered = state.control.registered(registering(&rows, &states)).await?;
@@ -113,13 +123,14 @@ type NumberRows = Vec<Arc<schema::Number>>;
 fn page_of_numbers(
     view: &View,
     listing: &Listing,
+    search: &NumberSearch,
     external_id: Option<&str>,
 ) -> Result<(NumberRows, Option<String>), Problem> {
     let after =
         listing.after.as_deref().map(|id| RowKey::of_id(Kind::Number, None, id).ok_or_else(paging::invalid_cursor));
-    let after = after.transpose()?;
-    let rows = view.tables().list((Kind::Number, None), after.as_ref(), (listing.account.as_deref(), external_id));
-    let selected = rows.filter_map(|row| if let Row::Number(number) = row { Some(number) } else { None });
+    let after = if let Some(RowKey::Number(number)) = after.transpose()? { Some(number) } else { None };
+    let filter = NumberFilter { external_id, ..control::numbers::filter(search, listing.account.as_deref())? };
+    let selected = view.tables().find_numbers(&filter, after).filter(|row| Some(row.number) != after).cloned();
     Ok(paging::page(selected, paging::limit(listing.limit)?, |row| row.number.to_string()))
 }
 
@@ -144,6 +155,7 @@ fn registering(rows: &NumberRows, trunks: &States) -> Vec<Destination> {
         Destination::Trunk(name) => trunks.get(&**name).is_none_or(|state| state.is_empty()),
         Destination::Number(_)
         | Destination::Plan(_)
+        | Destination::Unassigned
         | Destination::Announcement(_)
         | Destination::Stream(_)
         | Destination::Group(_)
@@ -180,6 +192,7 @@ fn numbers_of(
         },
         Destination::Number(_)
         | Destination::Plan(_)
+        | Destination::Unassigned
         | Destination::Announcement(_)
         | Destination::Stream(_)
         | Destination::Group(_)
@@ -194,8 +207,11 @@ fn numbers_of(
         .map(|row| Number {
             number: row.number.to_string(),
             account: row.account.as_ref().map(ToString::to_string),
-            to: shown(&row.to),
-            diverted_to: diversion(row),
+            to: if row.in_service() { shown(&row.to) } else { String::new() },
+            label: row.label.as_deref().map(str::to_owned),
+            status: (!row.status.is_active()).then(|| row.status.to_string()),
+            until: row.until.map(api::show_time),
+            diverted_to: diversion(row).filter(|_| row.in_service()),
             on_failure: row.on_failure.as_ref().map(shown),
             on_busy: by_reason(row, |by| &by.busy).map(shown),
             on_no_answer: by_reason(row, |by| &by.no_answer).map(shown),

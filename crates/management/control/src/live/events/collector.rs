@@ -12,7 +12,8 @@ use cdr_log::Consumer;
 use events::{Event, RETENTION};
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
-use schema::EventType;
+use schema::resource::Audience;
+use schema::{EventType, Row};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,8 @@ const IDLE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(1);
 /// The most CDRs turned into events in one collection.
 const CDRS: usize = 2000;
+/// The largest revision that is searched for port orders, in rows. A larger one is an import or a restore.
+const SEARCHED: u64 = 20_000;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -162,7 +165,9 @@ impl Collector {
             missing.push(info);
         }
         if reports_for_cluster(parts) {
-            events.publish(&missing.iter().rev().map(changed).collect::<Vec<_>>())?;
+            // The event of the revision comes last, because it marks the revision as reported.
+            let of_revision = |info: &RevisionInfo| port_orders(&parts.tables, info).into_iter().chain([changed(info)]);
+            events.publish(&missing.iter().rev().flat_map(of_revision).collect::<Vec<_>>())?;
             reported = current;
         }
         events.set_revision(reported);
@@ -174,6 +179,25 @@ impl Collector {
 /// backup reuses revision numbers.
 fn occurrence(info: &RevisionInfo) -> String {
     format!("{} {}", info.revision, info.at.0)
+}
+
+/// An event for each port order that a revision created or changed.
+fn port_orders(handle: &raft_store::Handle, info: &RevisionInfo) -> Vec<Event> {
+    let view = handle.view();
+    if view.tables().ports().is_empty() || info.added + info.changed + info.deleted > SEARCHED {
+        return Vec::new();
+    }
+    let rows = handle.written(info.revision).inspect_err(|error| {
+        tracing::warn!(%error, revision = info.revision, "events: failed to read a revision; its port orders get no event");
+    });
+    let event = |row: Row| {
+        let Row::Port(order) = &row else { return None };
+        let audiences = [Audience::Provider, Audience::Customer(order.account.clone())];
+        let [all, own] = audiences.map(|audience| view.tables().to_json(&row, &audience));
+        let event = Event::new(EventType::PortChanged, (&order.name, &occurrence(info)), show_time(info.at), &all);
+        Some(event.visible_to(&order.account, &own))
+    };
+    rows.into_iter().flatten().filter_map(event).collect()
 }
 
 fn changed(info: &RevisionInfo) -> Event {

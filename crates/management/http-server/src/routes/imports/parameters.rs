@@ -78,6 +78,11 @@ sheet_parameters!(OfNumbers {
     pub(super) account: Option<String>,
     /// Destination for rows without one, such as `trunk:acme-pbx`.
     pub(super) to: Option<String>,
+    /// Put the numbers into stock. Those that are in use stay as they are.
+    #[serde(default)]
+    pub(super) stock: bool,
+    /// Label for rows without one.
+    pub(super) label: Option<String>,
     /// Country of numbers without a country code, such as `GB`.
     pub(super) country: Option<String>,
 });

@@ -1,0 +1,50 @@
+//! Runs an import of the file that was uploaded in the field `file`.
+
+use crate::context::Cx;
+use api::{Imported, Problem};
+use control::logins::random_secret;
+use control::{Import, ImportOf, Upload};
+use importer::Profile;
+use raft_store::Signature;
+
+/// The importer yields to calls between chunks of this many bytes.
+const CHUNK: usize = 64 << 10;
+
+/// Imports the file in the name of `by`. Without that, it only reports what would change.
+pub(crate) async fn run(
+    cx: &Cx,
+    what: ImportOf,
+    profile: Profile,
+    replace: bool,
+    by: Option<Signature>,
+) -> Result<Imported, Problem> {
+    let (file, dry_run, by) = (cx.file("file")?, by.is_none(), by.unwrap_or_else(|| cx.sign("")));
+    let running = cx.imports().begin(&random_secret(), &what, &file.name, &by)?;
+    let ((chunks, upload), progress) = (Upload::channel(), running.progress());
+    progress.received(file.bytes.len());
+    let feed = async {
+        let starts = (0..file.bytes.len()).step_by(CHUNK);
+        for chunk in
+            starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK)))).chain([None])
+        {
+            // The importer stops reading a hopeless file.
+            let _ = chunks.send(chunk).await;
+        }
+    };
+    let import = Import {
+        what,
+        file: file.name.clone(),
+        sheet: None,
+        profile,
+        replace,
+        dry_run,
+        expect: None,
+        since: None,
+        by,
+        upload,
+        progress,
+    };
+    let ((), result) = tokio::join!(feed, cx.control().import(import));
+    running.end(result.as_ref().err());
+    result
+}

@@ -1,0 +1,46 @@
+//! The number stock: all DIDs by status, changes of many at once, imports and port orders.
+
+mod bulk;
+mod import;
+mod list;
+mod ports;
+
+use crate::{Cx, Menu, Page, icon, ui};
+use api::Scope;
+use maud::{Markup, html};
+use schema::NumberStatus;
+use std::time::Duration;
+
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
+
+pub(crate) fn pages() -> Vec<Page> {
+    vec![
+        Page::get("/numbers", list::show).menu(Menu::Configuration, "Numbers", icon::HASH),
+        Page::get("/numbers/change", bulk::form).scope(Scope::Tables),
+        Page::post("/numbers/change", bulk::submit),
+        Page::get("/numbers/import", import::form).scope(Scope::Tables),
+        Page::post("/numbers/import", import::submit).timeout(IMPORT_TIMEOUT),
+        Page::get("/ports", ports::list).menu(Menu::Configuration, "Port orders", icon::CLOCK),
+        Page::get("/new/port", ports::form).scope(Scope::Tables),
+        Page::post("/new/port", ports::create),
+        Page::get("/ports/{name}", ports::show),
+        Page::post("/ports/{name}", ports::advance),
+        Page::get("/portal/ports", ports::list).for_customers().menu(Menu::Service, "Number porting", icon::CLOCK),
+        Page::get("/portal/ports/{name}", ports::show).for_customers(),
+    ]
+}
+
+pub(crate) const fn status_name(status: NumberStatus) -> &'static str {
+    match status {
+        NumberStatus::Active => "Active",
+        NumberStatus::Free => "Free",
+        NumberStatus::Reserved => "Reserved",
+        NumberStatus::PortingIn => "Porting in",
+        NumberStatus::Quarantined => "Quarantined",
+        NumberStatus::PortedOut => "Ported out",
+    }
+}
+
+fn preview_form(cx: &Cx, fields: Markup) -> Markup {
+    html! { div.card { (ui::form(cx, "", "Preview", fields)) } }
+}
