@@ -12,10 +12,11 @@ pub(crate) fn silence(audio: &AudioRecord) -> Option<(&'static str, u32)> {
     }
 }
 
-/// The JSON of both legs; `None` if no packet was counted.
+/// The JSON of both legs; `None` for a fault without packet counts.
 pub(crate) fn legs(audio: &AudioRecord) -> Option<String> {
     let legs = cdr::AudioLegs { caller: leg(audio.caller?), callee: leg(audio.callee?) };
-    (legs.caller.packets > 0 || legs.callee.packets > 0).then(|| serde_json::to_string(&legs).ok())?
+    (audio.fault.is_empty() || legs.caller.packets > 0 || legs.callee.packets > 0)
+        .then(|| serde_json::to_string(&legs).ok())?
 }
 
 fn leg(stored: AudioLeg) -> cdr::AudioLeg {

@@ -52,8 +52,8 @@ impl AudioLeg {
 }
 
 impl Cdr {
-    /// The measurements per leg. A row has them if its audio had a fault or the switch itself was a party, unless no
-    /// packet arrived at all.
+    /// The measurements per leg. A row has them if the switch itself was a party, or if packets arrived and the audio
+    /// had a fault.
     #[must_use]
     pub fn audio_legs(&self) -> Option<AudioLegs> {
         serde_json::from_str(self.get(Column::AudioLegs)).ok()

@@ -39,7 +39,7 @@ pub(super) struct Continuity {
     expected: Expected,
     /// The arrival of the last packet, or the time since which audio is expected if that is later.
     last: Instant,
-    /// The payload type and payload length of the last packet.
+    /// The payload type and payload length of the last packet that was not an RFC 4733 event.
     last_payload: Option<(u8, u16)>,
     /// Whether a packet has arrived since audio is expected.
     is_heard: bool,
@@ -63,13 +63,16 @@ impl Continuity {
         now.as_micros() > self.last.as_micros() + PAUSE_US
     }
 
-    pub(super) const fn record(&mut self, now: Instant, header: &Header) {
+    pub(super) const fn record(&mut self, now: Instant, header: &Header, is_event: bool) {
         self.last = now;
-        self.last_payload = Some((header.payload_type, header.payload.1 - header.payload.0));
+        if !is_event {
+            self.last_payload = Some((header.payload_type, header.payload.1 - header.payload.0));
+        }
         (self.is_heard, self.is_moving) = (true, false);
     }
 
-    /// Judges a pause by the packet that ends it: its marker bit, and the sequence numbers `missing` before it.
+    /// Judges a pause by the packet that ends it: whether it is marked audio of the same stream, and the sequence
+    /// numbers `missing` before it.
     #[cold]
     pub(super) fn end_pause(&mut self, now: Instant, has_marker: bool, missing: u16) {
         self.is_cut_off |= self.is_heard && missing >= OUTAGE_PACKETS;

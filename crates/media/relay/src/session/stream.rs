@@ -439,10 +439,12 @@ impl Party {
         let payload = self.payload(header.payload_type);
         let kind = payload.map_or(PayloadKind::Other, |payload| payload.kind);
         let jitter_clock_hz = payload.filter(|_| kind == PayloadKind::Audio).map_or(0, |payload| payload.clock_hz);
+        let is_event = kind == PayloadKind::TelephoneEvent;
         if self.continuity.has_paused(now) {
-            self.continuity.end_pause(now, packet[1] & 0x80 != 0, self.reception.missing_before(&header));
+            let has_marker = packet[1] & 0x80 != 0 && !is_event && self.reception.ssrc() == Some(header.ssrc);
+            self.continuity.end_pause(now, has_marker, self.reception.missing_before(&header));
         }
-        self.continuity.record(now, &header);
+        self.continuity.record(now, &header, is_event);
         self.reception.record(now, &header, packet.len(), jitter_clock_hz);
         match kind {
             PayloadKind::Audio => self.payload = Some(header.payload_type),

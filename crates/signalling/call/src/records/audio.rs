@@ -115,7 +115,8 @@ pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &Connected, side:
     let monitored_ms = millis(call.callee.duration(env.now.mono).unwrap_or_default());
     let parties = Parties::of(core, env, call);
     let record = parties.judge(core, &MediaStats { a, b, monitored_ms, stalled_ms: 0 }, gaps.interrupted_ms);
-    let former = record.map(|record| (call.callee.attempt, record)).or(log.former);
+    let former =
+        record.filter(|record| !record.fault.is_empty()).map(|record| (call.callee.attempt, record)).or(log.former);
     core.audio = former.map(AudioLog::after);
 }
 
@@ -135,6 +136,7 @@ fn role(core: &Core, env: &Env<'_>, call: &Connected, side: MediaSide) -> Role {
         Some(_) if matches!(direction, CallDirection::Inbound | CallDirection::Internal) => true,
         Some(_) => has_plan && !sells && env.view.sell_deck_of(Origin::Trunk(trunk)).is_some(),
         None if trunk.name.starts_with(Trunk::TEST) => return Role::Unknown,
+        None if direction == CallDirection::Internal => true,
         None => has_plan && (!sells || direction == CallDirection::Outbound),
     };
     if is_customer { Role::Customer } else { Role::Carrier }

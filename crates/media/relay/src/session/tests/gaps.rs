@@ -88,10 +88,11 @@ fn a_silence_descriptor_excuses_only_the_pause_that_follows_it() {
 }
 
 #[test]
-fn a_marked_talkspurt_shows_silence_suppression_unless_packets_are_missing() {
-    for (second_byte, sequence, expected) in [(0x88, 501, 0), (0x08, 501, 50), (0x88, 1500, 50)] {
+fn only_marked_audio_that_continues_the_stream_shows_silence_suppression() {
+    let others = [rtp(8, 501, 7), rtp(0x88, 1500, 7), rtp(0x88, 501, 9), digit(0x80 + 101, 501)];
+    for (packet, expected) in others.into_iter().map(|packet| (packet, 50)).chain([(rtp(0x88, 501, 7), 0)]) {
         let mut session = stopping();
-        to_b(&mut session, 30_000, B, &rtp(second_byte, sequence, 7));
+        to_b(&mut session, 30_000, B, &packet);
         assert_eq!(silent(&session, 60), [0, expected]);
     }
 }
