@@ -121,8 +121,33 @@ pub enum CustomerAccess {
     Hidden,
     /// See it.
     Read,
-    /// Change it.
-    Change,
+    /// Change it, if its account has this right.
+    Change(Right),
+}
+
+/// Something that the provider can let a customer do, with a key of `[account.self_service]`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Right {
+    /// Change where its DIDs lead.
+    Forwarding,
+    /// Change the IP addresses of its trunks.
+    Addresses,
+    /// Change SIP passwords.
+    Passwords,
+    /// Listen to recordings.
+    Recordings,
+    /// Manage SIP users.
+    Phones,
+    /// Manage ring groups, menus and announcements.
+    CallFlows,
+    /// Restrict the countries that can be called.
+    Countries,
+    /// Choose who gets mail, and when.
+    Notifications,
+    /// Manage API tokens.
+    ApiKeys,
+    /// Manage logins.
+    Colleagues,
 }
 
 /// When a column appears in exported TOML.

@@ -8,6 +8,7 @@ mod edit;
 mod ownership;
 mod patch;
 mod reference;
+mod rights;
 mod shown;
 mod sources;
 

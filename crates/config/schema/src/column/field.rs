@@ -2,7 +2,7 @@
 
 use super::fields::Fields;
 use super::output::Output;
-use super::{Column, CustomerAccess, Exported, Type, ValueType};
+use super::{Column, CustomerAccess, Exported, Right, Type, ValueType};
 
 /// A type that a field can have.
 pub(crate) trait Stored: Clone + PartialEq + Send + Sync + 'static {}
@@ -113,9 +113,9 @@ impl<T: Stored> Field<T> {
         self
     }
 
-    /// A customer may change the column in its own rows.
-    pub(crate) fn customer_may_change(mut self) -> Self {
-        self.column.customer = CustomerAccess::Change;
+    /// A customer with this right may change the column in its own rows.
+    pub(crate) fn customer_may_change(mut self, right: Right) -> Self {
+        self.column.customer = CustomerAccess::Change(right);
         self
     }
 

@@ -45,7 +45,7 @@ impl Row {
 }
 
 impl Trunk {
-    fn overrides(&self, path: &str) -> bool {
+    pub(crate) fn overrides(&self, path: &str) -> bool {
         self.profile.as_ref().is_some_and(|profile| profile.overrides.iter().any(|own| **own == *path))
     }
 
@@ -94,7 +94,8 @@ impl Tables {
     /// A key that a customer's change would detach from the profile or return to it. Only the provider decides that.
     pub(crate) fn override_forbidden_to_customer(&self, was: &Trunk, now: &Trunk) -> Option<&'static str> {
         let mut moved = PATHS.iter().map(String::as_str).filter(|path| was.overrides(path) != now.overrides(path));
-        moved.find(|path| column(path).customer != CustomerAccess::Change || self.inheritable(was, path).is_some())
+        let is_customers = |path: &str| matches!(column(path).customer, CustomerAccess::Change(_));
+        moved.find(|path| !is_customers(path) || self.inheritable(was, path).is_some())
     }
 
     /// The overrides that are probably unintended, each as its key and a warning.

@@ -5,6 +5,7 @@
 
 use super::ownership::forbidden;
 use super::{Action, Audience, Code, Edit, Nodes, Refusal};
+use crate::column::value::split_host_port;
 use crate::row::RowKey;
 use crate::rows::{Cidr, Egress, Ingress, Trunk};
 use crate::tables::Tables;
@@ -30,7 +31,16 @@ impl Tables {
         let (Some(old), Some(wanted)) = (&was.ingress, &now.ingress) else { return Ok(now.clone()) };
         let field = if old.from == wanted.from { "ingress.requested" } else { "ingress.from" };
         let ingress = self.sources(now, old, wanted, nodes).map_err(|what| vec![forbidden(what).field(field)])?;
-        Ok(Trunk { ingress: Some(ingress), ..now.clone() })
+        let mut trunk = Trunk { ingress: Some(ingress), ..now.clone() };
+        // An older node would take the new gateway for one that the provider has set.
+        if !nodes.withheld.has("self_service") {
+            move_gateways(was, &mut trunk);
+        }
+        if let Some(left) = unverified_gateway_left(was, &trunk) {
+            let what = format!("your incoming calls go to {left}, so only one public address can replace it");
+            return Err(vec![forbidden(what).field(field)]);
+        }
+        Ok(trunk)
     }
 
     fn sources(&self, trunk: &Trunk, old: &Ingress, wanted: &Ingress, nodes: &Nodes) -> Result<Ingress, String> {
@@ -144,12 +154,84 @@ impl Tables {
         if from.is_empty() && !old.from.is_empty() {
             return Err(invalid(format!("{key} would have no source address"), "replace it in `ingress.from` instead"));
         }
+        let ingress = Ingress { from: from.clone(), unverified: unverified.clone(), ..old };
+        let mut decided = Trunk { ingress: Some(ingress), ..Trunk::clone(row) };
+        move_gateways(row, &mut decided);
+        if let Some(left) = unverified_gateway_left(row, &decided) {
+            return Err(invalid(format!("{key} would still be called at {left}"), "change `egress.gateways` first"));
+        }
         let patch = json!({ "ingress": { "from": from, "unverified": unverified, "requested": requested } });
         let if_match = self.show(&key, &Audience::Provider).map(|shown| shown.etag);
         Ok(Edit { action: Action::Patch(key, patch), if_match })
     }
 }
 
+impl Trunk {
+    /// The addresses that Tandem sends to, without those that only the customer vouches for.
+    pub fn verified_egress(&self) -> impl Iterator<Item = IpAddr> {
+        self.egress.iter().flat_map(Egress::addresses).filter(|address| !self.is_unverified_at(*address))
+    }
+
+    /// The addresses of its gateways that were source addresses in `was`, and no longer are.
+    #[must_use]
+    pub fn stranded_gateways(&self, was: &Self) -> Vec<IpAddr> {
+        let lists = |trunk: &Self, at: IpAddr| trunk.ingress.iter().flat_map(|it| &it.from).any(|it| it.holds(at));
+        let gateways = self.egress.iter().flat_map(|egress| &egress.gateways);
+        let addresses = gateways.filter_map(|gateway| split_host_port(&gateway.address)?.0.parse::<IpAddr>().ok());
+        let mut stranded: Vec<IpAddr> = addresses.filter(|at| lists(was, *at) && !lists(self, *at)).collect();
+        stranded.dedup();
+        stranded
+    }
+}
+
+/// Once it is no longer listed as unverified, such a gateway would count as one that the provider has set.
+fn unverified_gateway_left(was: &Trunk, now: &Trunk) -> Option<IpAddr> {
+    now.stranded_gateways(was).into_iter().find(|address| was.is_unverified_at(*address))
+}
+
+/// Moves the gateways at a removed source address to the address that replaces it, if that is unambiguous. The old
+/// address may soon be a stranger's.
+pub(super) fn move_gateways(was: &Trunk, now: &mut Trunk) {
+    let stranded = now.stranded_gateways(was);
+    let (&[old], Some(new)) = (stranded.as_slice(), successor(was, now)) else { return };
+    // A customer must not direct calls into the provider's internal networks.
+    let network = Cidr::holding(old, if old.is_ipv4() { 24 } else { 64 });
+    let is_safe = is_public(new) || network.is_some_and(|it| it.holds(new)) || !now.is_unverified_at(new);
+    let is_inherited = now.profile.is_some() && !now.overrides("egress.gateways");
+    let Some(egress) = &mut now.egress else { return };
+    // A vendor's gateways receive the calls of other accounts.
+    if !is_safe || is_inherited || egress.buy_deck.is_some() || egress.addresses().any(|used| used == new) {
+        return;
+    }
+    let host = if new.is_ipv4() { new.to_string() } else { format!("[{new}]") };
+    for gateway in &mut egress.gateways {
+        let at_old = split_host_port(&gateway.address).filter(|(host, _)| host.parse() == Ok(old));
+        if let Some(port) = at_old.map(|(_, port)| port) {
+            gateway.address = port.map_or_else(|| host.clone(), |port| format!("{host}:{port}")).into();
+        }
+    }
+}
+
+/// The only source address that was added, or else the only one that remains.
+fn successor(was: &Trunk, now: &Trunk) -> Option<IpAddr> {
+    let (old, new) = (&was.ingress.as_ref()?.from, &now.ingress.as_ref()?.from);
+    let added: Vec<Cidr> = new.iter().copied().filter(|block| !old.contains(block)).collect();
+    let candidates = if added.is_empty() { new } else { &added };
+    let [block] = candidates.as_slice() else { return None };
+    let host_length = if block.network().is_ipv4() { 32 } else { 128 };
+    (block.length() == host_length).then_some(block.network())
+}
+
+/// Whether this is a unicast address outside the local, private and shared ranges (RFC 6890).
+fn is_public(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(ip) => {
+            !ip.is_private() && !matches!(ip.octets(), [0 | 127 | 224..=255, ..] | [169, 254, ..] | [100, 64..=127, ..])
+        }
+        IpAddr::V6(ip) => matches!(ip.segments()[0], 0x2000..=0x3fff),
+    }
+}
+
 fn is_called_at(trunk: &Trunk, block: &Cidr) -> bool {
-    trunk.egress.iter().flat_map(Egress::addresses).any(|address| block.holds(address))
+    trunk.verified_egress().any(|address| block.holds(address))
 }

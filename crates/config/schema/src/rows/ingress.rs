@@ -5,6 +5,7 @@ use super::password::{Password, check_digest};
 use super::rule::{check_ingress, trunk_rules};
 use super::{Cidr, Name, words};
 use crate::column::Refers;
+use crate::column::Right;
 use crate::column::fields::Fields;
 use crate::column::syntax::{FLAG, PHONE_NUMBER, PREFIXES, Syntax, TECH_PREFIX, USERNAME, keyword, name_of};
 use crate::column::table::{flattened, table};
@@ -35,7 +36,7 @@ table! {
     pub struct Ingress {
         /// Allowed source addresses, such as `["192.0.2.0/24", "2001:db8::1"]`. Required unless `username` or
         /// `certificate` is set; over WebSocket, one of those is needed too.
-        from: Vec<Cidr> = ADDRESSES.set().customer_may_change(),
+        from: Vec<Cidr> = ADDRESSES.set().customer_may_change(Right::Addresses),
         /// Digest user name (realm `tandem`). Must be unique across users and trunks.
         username: Option<Name> = USERNAME.optional(),
         /// The password, hashed with [`crate::REALM`].
@@ -84,7 +85,7 @@ table! {
         unverified: Vec<Cidr> = ADDRESSES.set().since(17),
         /// Addresses that the customer wants in `from`. They have no effect until you approve them.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        requested: Vec<Cidr> = ADDRESSES.set().since(17).customer_may_change(),
+        requested: Vec<Cidr> = ADDRESSES.set().since(17).customer_may_change(Right::Addresses),
         /// The entries of `from` that are removed when you approve a requested address.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         replaced: Vec<Cidr> = ADDRESSES.set().since(18),

@@ -2,6 +2,7 @@
 
 use super::Name;
 use crate::REALM;
+use crate::column::Right;
 use crate::column::fields::Fields;
 use crate::column::syntax::{PASSWORD, Syntax};
 use crate::column::table::table;
@@ -13,7 +14,7 @@ table! {
     #[derive(Clone, PartialEq)]
     pub(super) struct Password {
         /// Digest password. Only its hashes are stored.
-        password: Option<Name> = PASSWORD.optional().customer_may_change(),
+        password: Option<Name> = PASSWORD.optional().customer_may_change(Right::Passwords),
         /// Alternative to `password`: the MD5 hash of `username:tandem:password`.
         ha1: Option<String> = Syntax::text("32 hexadecimal digits", |value| hash(value, 32)).secret().optional(),
         /// The SHA-256 equivalent of `ha1`, set in addition to it.

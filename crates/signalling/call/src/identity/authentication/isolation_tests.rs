@@ -148,7 +148,7 @@ fn permitted(section: &'static Section, above: &[&'static str]) -> Vec<(Vec<&'st
         let path = [above, &[column.key]].concat();
         match column.nested() {
             Some(inner) => permitted(inner, &path),
-            None => Vec::from_iter((column.customer == CustomerAccess::Change).then_some((path, column))),
+            None => Vec::from_iter(matches!(column.customer, CustomerAccess::Change(_)).then_some((path, column))),
         }
     };
     section.columns.iter().flat_map(of_column).collect()
@@ -161,6 +161,10 @@ fn values(column: &Column, keys: &[RowKey]) -> Vec<Value> {
         Type::Boolean => vec![json!(true), json!(false)],
         Type::Integer => vec![json!(column.value.range.0), json!(column.value.range.1)],
         _ if column.value.format == Some("cidr") => (1..=11).flat_map(block).collect(),
+        _ if column.value.format == Some("e164") => vec![json!(ACME), json!(BRAVO), json!(MOBILE)],
+        _ if column.value.format == Some("iso-3166-alpha-2") => vec![json!("GB"), json!("FR")],
+        _ if column.value.format == Some("email") => vec![json!("a@acme.test")],
+        _ if column.value.format == Some("decimal") || column.key == "extension" => vec![json!("101"), json!("112")],
         _ if !column.value.keywords.is_empty() => column.value.keywords.iter().map(|word| json!(word)).collect(),
         _ if column.value.refers == Some(Refers::Destination) => {
             let named = keys.iter().map(|key| json!(format!("{}:{}", key.kind(), key.id())));
@@ -189,6 +193,8 @@ fn as_acme(tables: &Tables, key: &RowKey, patch: Value) -> Option<Tables> {
 #[test]
 fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
     let start = testkit::tables::view(TABLES).tables().clone();
+    let rights = json!({ "self_service": { "phones": 9, "allowed_countries": true, "notifications": true } });
+    let start = apply(&start, Audience::Provider, Action::Patch(RowKey::Account("acme".into()), rights)).unwrap();
     let keys: Vec<RowKey> = start.rows().map(|row| row.key()).collect();
     let mut choices = Vec::new();
     for key in start.rows().filter(|row| row.account().is_some_and(|name| &**name == "acme")).map(|row| row.key()) {
@@ -226,6 +232,19 @@ fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
         }
     }
     assert!(unchanged.is_empty(), "no change was accepted; extend `values` or `TABLES` for {unchanged:?}");
+}
+
+#[test]
+fn customers_new_users_take_no_name_of_another_party() {
+    let rights = json!({ "self_service": { "phones": 9 } });
+    let start = testkit::tables::view(TABLES).tables().clone();
+    let start = apply(&start, Audience::Provider, Action::Patch(RowKey::Account("acme".into()), rights)).unwrap();
+    for name in ["desk", "bravo", "bob@bravo.test", "anonymous", "ua", MOBILE] {
+        let row = json!({ "name": name, "password": "long-enough-1234" });
+        let after =
+            apply(&start, Audience::Customer("acme".into()), Action::Create { kind: Kind::User, parent: None, row });
+        assert_eq!(observe(&after.expect(name), &REQUESTS), observe(&start, &REQUESTS), "{name}");
+    }
 }
 
 #[test]

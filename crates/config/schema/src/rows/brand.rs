@@ -1,0 +1,79 @@
+//! `[[brand]]`: how the provider appears to its customers.
+
+use super::Name;
+use crate::column::syntax::{NAME, Syntax, TEXT};
+use crate::column::table::table;
+use crate::column::value::{Read, Value, http_url, problem, text};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use rustc_hash::FxBuildHasher;
+use serde::{Deserialize, Serialize};
+use std::hash::BuildHasher as _;
+
+table! {
+    /// Your name and logo in the [customer portal](../operate/self-service.md#your-brand). There can be only one.
+    #[section(heading = "`[[brand]]`", since = 19)]
+    #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    pub struct Brand {
+        /// The name of this row.
+        name: Name = NAME.required(),
+        /// The name that customers see instead of Tandem.
+        title: Option<Name> = TEXT.optional(),
+        /// A PNG, JPEG, WebP or SVG file of up to 128 KiB, in Base64.
+        logo: Option<Name> = Syntax::text("text", logo).masked_by(summary).optional(),
+        /// How customers reach you, such as a phone number or mail address.
+        support: Option<Name> = TEXT.optional(),
+        /// The portal's address for links in mail, unless the node has `[http.portal] url`.
+        portal_url: Option<Name> = LINK.read_by(origin).optional(),
+        /// Your page for payments. The portal links to it, with the parameter `account`.
+        top_up_url: Option<Name> = LINK.optional(),
+    }
+}
+
+impl Brand {
+    /// The size limit of a logo, in bytes.
+    pub const LOGO_MAX: usize = 128 << 10;
+
+    /// The logo's media type and content.
+    #[must_use]
+    pub fn logo_file(&self) -> Option<(&'static str, Vec<u8>)> {
+        image(self.logo.as_ref()?)
+    }
+}
+
+const LINK: Syntax<Name> = Syntax::text("HTTP or HTTPS URL", http_url).format("uri");
+
+fn origin(value: &Value<'_>) -> Read<Name> {
+    let url = http_url(value)?;
+    let bare = url.trim_end_matches('/');
+    if bare.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '?', '#', '@'])) {
+        return Ok(bare.into());
+    }
+    problem(value, "the portal's address may have only a host and port", "write it as https://portal.example.com")
+}
+
+fn image(encoded: &str) -> Option<(&'static str, Vec<u8>)> {
+    let file = BASE64_STANDARD.decode(encoded).ok()?;
+    let media_type = match file.as_slice() {
+        [0x89, b'P', b'N', b'G', ..] => "image/png",
+        [0xff, 0xd8, 0xff, ..] => "image/jpeg",
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => "image/webp",
+        other if other.trim_ascii_end().ends_with(b"</svg>") => "image/svg+xml",
+        _ => return None,
+    };
+    Some((media_type, file))
+}
+
+fn logo(value: &Value<'_>) -> Read<Name> {
+    let encoded = text(value)?;
+    match image(encoded) {
+        Some((_, file)) if file.len() <= Brand::LOGO_MAX => Ok(encoded.into()),
+        Some(_) => problem(value, "the logo is larger than 128 KiB", "scale it down to a height of 100 pixels"),
+        None => problem(value, "the logo is not a PNG, JPEG, WebP or SVG image", "use a file of one of these types"),
+    }
+}
+
+/// What diffs show instead of the image.
+fn summary(logo: &Name) -> String {
+    format!("(image, digest {:08x})", FxBuildHasher.hash_one(logo) as u32)
+}

@@ -1,0 +1,71 @@
+//! `[account.self_service]`: what the provider lets a customer do.
+
+use crate::column::Right;
+use crate::column::syntax::{FLAG, number};
+use crate::column::table::table;
+use serde::{Deserialize, Serialize};
+
+table! {
+    /// What the account's customer may [do itself](../operate/self-service.md), in the portal and with the API.
+    #[section(heading = "`[account.self_service]`")]
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+    #[serde(default)]
+    pub struct SelfService {
+        /// Change where its DIDs lead.
+        forwarding: bool = FLAG.or(true),
+        /// Change the IP addresses of its trunks.
+        addresses: bool = FLAG.or(true),
+        /// Change the passwords of its trunks and SIP users.
+        passwords: bool = FLAG.or(true),
+        /// Listen to its recordings.
+        recordings: bool = FLAG.or(true),
+        /// Change and delete its SIP users, and add some until it has this many. 0 allows none of that.
+        phones: u32 = number(0..=10_000).or(0),
+        /// Manage its ring groups, menus, opening hours and announcements.
+        call_flows: bool = FLAG.or(false),
+        /// Restrict the countries that it and its SIP users can call.
+        allowed_countries: bool = FLAG.or(false),
+        /// Change its mail addresses and low-balance threshold.
+        notifications: bool = FLAG.or(false),
+        /// Create and revoke its API tokens.
+        api_keys: bool = FLAG.or(false),
+        /// Invite colleagues to the portal, and remove them.
+        colleagues: bool = FLAG.or(false),
+    }
+}
+
+impl Default for SelfService {
+    fn default() -> Self {
+        Self {
+            forwarding: true,
+            addresses: true,
+            passwords: true,
+            recordings: true,
+            phones: 0,
+            call_flows: false,
+            allowed_countries: false,
+            notifications: false,
+            api_keys: false,
+            colleagues: false,
+        }
+    }
+}
+
+impl SelfService {
+    /// Whether the customer has this right.
+    #[must_use]
+    pub const fn grants(&self, right: Right) -> bool {
+        match right {
+            Right::Forwarding => self.forwarding,
+            Right::Addresses => self.addresses,
+            Right::Passwords => self.passwords,
+            Right::Recordings => self.recordings,
+            Right::Phones => self.phones > 0,
+            Right::CallFlows => self.call_flows,
+            Right::Countries => self.allowed_countries,
+            Right::Notifications => self.notifications,
+            Right::ApiKeys => self.api_keys,
+            Right::Colleagues => self.colleagues,
+        }
+    }
+}
