@@ -10,7 +10,9 @@ use tests::need::{self, Tool};
 use tests::page::Page;
 use tests::process::{Process, wait_until};
 use tests::wall_clock::{HOUR, WallClock};
-use tests::{Cluster, Lab};
+use tests::{Cluster, Lab, Node};
+
+use crate::sign_in::{accept, send};
 
 const WAIT: Duration = Duration::from_secs(30);
 const NODES: [&str; 3] = ["fra-1", "lon-1", "ams-1"];
@@ -219,4 +221,49 @@ fn notice_and_warning_arrive(lab: &Lab, cluster: &Cluster<'_>, server: &Server) 
     assert_eq!((notices.len(), warnings.len(), &notices[0]["files"]), (2, 1, &json!(["special-notice.xlsx"])));
     assert!(notices[0]["body"].to_string().contains("Increases: 1"), "{notices:?}");
     assert!(warnings[0]["body"].to_string().contains("below 5.00 EUR"), "{warnings:?}");
+}
+
+#[test]
+fn colleague_is_invited_and_resets_a_forgotten_password_by_mail() {
+    if !need::has(Tool::Smtp) {
+        return;
+    }
+    let lab = Lab::shared();
+    let (server, node) = (Server::start(&lab, 201), Node::start_empty(&lab, ""));
+    let tables = "account = [{ name = 'acme', currency = 'EUR', suspended = true, self_service.colleagues = true }]\n\
+                  brand = [{ name = 'own', title = 'Tele & Co', portal_url = 'https://portal.test' }]\n";
+    let file = lab.write("portal.toml", &(tables.to_owned() + &server.mailer(2525, "tls = 'off'")));
+    assert_eq!(node.cli(&["apply", "-y", "-f", &file.to_string_lossy()]).0, Some(0));
+    let at = |path: &str| format!("{}{path}", node.url());
+    let mailed_link = |subject: &str| {
+        wait_until(subject, WAIT, || !server.received(subject).is_empty());
+        let mail = server.received(subject).remove(0);
+        assert_eq!(mail["to"], "bob@acme.test");
+        let mut words = mail["body"].as_str().expect("text").split_whitespace();
+        at(words.find_map(|word| word.strip_prefix("https://portal.test")).expect("the configured address"))
+    };
+    let headers = [("tandem-account", "acme"), ("content-type", "application/json")];
+    let invited = send(&at("/api/v1/logins"), &headers, r#"{"name": "bob@acme.test", "role": "customer"}"#);
+    assert!(invited.status() == 201 && !invited.body().contains("code="), "{invited:?}");
+    let cookie = accept(&mailed_link("Your login at Tele & Co"));
+    accept(node.cli(&["logins", "create", "root@tele.test", "--role", "admin"]).1.lines().next().expect("a link"));
+
+    let forget = |name: &str| {
+        let response = send(&at("/forgot"), &[], &format!("name={name}"));
+        (response.status().as_u16(), response.headers().get("set-cookie").cloned())
+    };
+    let answers = ["root@tele.test", "nobody@acme.test", "bob@acme.test", "bob@acme.test"].map(forget);
+    assert!(answers.iter().all(|answer| answer.0 == 303 && *answer == answers[0]), "{answers:?}");
+    assert!((0..20).any(|_| forget("nobody@acme.test").0 == 429));
+    let link = mailed_link("Reset your password at Tele & Co");
+    let open = || send(&at("/portal/numbers"), &[("cookie", &cookie)], "");
+    assert!(["Tele &amp; Co", "is suspended"].iter().all(|text| open().body().contains(text)));
+
+    let reset = |link: &str| send(link, &[], "new_password=another-password&repeated=another-password");
+    let responses = [format!("{link}0"), link.replace("/reset", "/welcome"), link.clone(), link].map(|it| reset(&it));
+    assert!(!format!("{responses:?}").contains("tandem_session"), "a session would bypass the second factor");
+    assert_eq!(responses.map(|it| it.status().as_u16()), [404, 404, 303, 404]);
+    assert_eq!(open().status(), 303, "the old session has ended");
+    assert_eq!(send(&at("/login"), &[], "name=bob@acme.test&password=another-password").status(), 303);
+    assert_eq!(node.json(&["mail"])["mail"].as_array().map(Vec::len), Some(2));
 }

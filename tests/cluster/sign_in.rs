@@ -8,7 +8,7 @@ use ureq::http::{Request, Response};
 const PASSWORD: &str = "twelve-and-more";
 
 /// Posts `form`, or else gets the URL.
-fn send(url: &str, headers: &[(&str, &str)], form: &str) -> Response<String> {
+pub(crate) fn send(url: &str, headers: &[(&str, &str)], form: &str) -> Response<String> {
     let client: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).max_redirects(0).build().into();
     let request = if form.is_empty() { Request::get(url) } else { Request::post(url) };
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
@@ -24,7 +24,7 @@ fn invite(node: &Node<'_>, arguments: &[&str]) -> String {
 }
 
 /// Returns the session's cookie.
-fn accept(link: &str) -> String {
+pub(crate) fn accept(link: &str) -> String {
     let form = format!("new_password={PASSWORD}&repeated={PASSWORD}");
     let response = send(link, &[("x-forwarded-proto", "https, http")], &form);
     let mut lines = response.headers().get_all("set-cookie").iter().filter_map(|line| line.to_str().ok());
@@ -47,7 +47,7 @@ fn portal_listener_serves_nothing_to_staff() {
         Node::start_with(&lab, &Tables::usual(&lab), &format!("[http.portal]\nlisten = '{listen}'\nurl = '{portal}'"));
     let get = |path: &str, headers: &[(&str, &str)]| send(&format!("{portal}{path}"), headers, "").status().as_u16();
     // On the other port, a local client is an admin at this point.
-    let paths = ["/search", "/logins", "/api/v1/calls", "/api/v1/logins", "/metrics", "/readyz"];
+    let paths = ["/search", "/logins", "/api/v1/calls", "/api/v1/login-policy", "/metrics", "/readyz"];
     assert_eq!(paths.map(|path| get(path, &[])), [303, 404, 401, 404, 404, 200]);
 
     let [admin, customer] = [&["admin"][..], &["customer", "--account", "acme"]].map(|role| {

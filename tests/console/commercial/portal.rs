@@ -74,14 +74,14 @@ pub(super) fn change(demo: &Demo<'_>) {
     browser.fill("Or to another number", "+44 7700 900123");
     browser.check("portal-forwarding");
     browser.click("Preview");
-    browser.expect("trunk:acme-pbx");
+    browser.expect("Trunk acme-pbx");
     browser.expect_no("gamma");
     browser.click("Apply");
     let number = api(demo, "numbers/+442071230800");
     let found = ["to", "on_busy", "on_failure"].map(|field| number[field].as_str().unwrap_or_default());
     assert_eq!(found, ["number:+447700900123", "trunk:acme-pbx", "trunk:alpha"]);
 
-    browser.click("Trunks and phones");
+    browser.click("Trunks and devices");
     browser.check("portal-equipment");
     browser.click("Change access of acme-pbx");
     let own = browser.read("document.querySelector('textarea').value");
@@ -97,13 +97,14 @@ pub(super) fn change(demo: &Demo<'_>) {
     browser.expect("192.0.2.77/32 (unverified)");
 
     let before = demo.cli(&["export"]);
-    browser.click("Change password of carol");
+    browser.click("Phones");
+    browser.click("carol");
     browser.check("portal-password");
-    browser.fill("New password", "a better password");
+    browser.fill("Password", "a better password");
     browser.click("Preview");
     assert!(!browser.text().contains("a better password"));
     browser.click("Apply");
-    browser.expect("The password of carol is changed");
+    browser.expect("Phone carol is changed");
     assert_ne!(demo.cli(&["export"]), before);
 
     super::decide_addresses_as_documented(demo);
@@ -115,6 +116,42 @@ pub(super) fn change(demo: &Demo<'_>) {
     browser.click("Apply");
     browser.expect("192.0.2.77/32 is approved");
     assert!(!demo.cli(&["trunks", "addresses"]).contains("192.0.2.77"));
+}
+
+pub(super) fn self_service(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    apply(demo, "[[account]]\nname = 'diy'\ncurrency = 'EUR'\ncountries = ['FR', 'IE']\ndivert = 'trunk:alpha'\n");
+    demo.sign_in_as("customer", Some("diy"));
+    assert_eq!(["tokens", "colleagues", "countries"].map(|page| browser.fetch(&format!("/portal/{page}")).0), [403; 3]);
+    browser.expect("are diverted");
+    browser.expect_no("alpha");
+    browser.expect_no("API keys");
+
+    demo.sign_in_as("operator", None);
+    browser.open("/customers/diy/self-service");
+    browser.fill("Create and revoke its API tokens", "true");
+    browser.fill("Restrict the countries that it and its SIP users can call", "true");
+    browser.check("self-service");
+    browser.click("Preview");
+    browser.click("Apply");
+
+    demo.sign_in_as("customer", Some("diy"));
+    browser.click("Allowed countries");
+    browser.expect_no("Cuba");
+    browser.fill("Ireland", "true");
+    browser.check("portal-countries");
+    browser.click("Preview");
+    browser.click("Apply");
+    assert_eq!(api(demo, "accounts/diy")["customer_countries"][0], "IE");
+    browser.click("API keys");
+    browser.fill("Name", "crm");
+    browser.click("Create key");
+    browser.expect("tandem_");
+    browser.click("Done");
+    browser.check("portal-keys");
+    browser.click("Revoke");
+    browser.click("Revoke");
+    browser.expect("No API keys");
 }
 
 pub(super) fn new_account(demo: &Demo<'_>) {
@@ -190,7 +227,7 @@ pub(super) fn see_nothing_else(demo: &Demo<'_>) {
         "/export?format=csv",
         "export=calls",
         "0801",
-        "users/",
+        "phones/",
     ] {
         assert!(seen.iter().any(|url| url.contains(part)), "no URL has `{part}`: {seen:?}");
     }
@@ -200,8 +237,7 @@ pub(super) fn see_nothing_else(demo: &Demo<'_>) {
         (first("invoices?account=globex", "invoices", "number"), first("calls?account=globex", "calls", "id"));
     let past = first("cdrs/search?account=globex&limit=1", "cdrs", "call_id");
     let csrf = browser.read("document.querySelector('[name=_csrf]').value");
-    let rows =
-        ["numbers/+493023120000", "equipment/trunks/globex-sbc", "equipment/trunks/alpha", "equipment/users/hans"];
+    let rows = ["numbers/+493023120000", "equipment/trunks/globex-sbc", "equipment/trunks/alpha", "phones/hans"];
     for row in rows {
         let form = [
             ("_csrf", &*csrf),

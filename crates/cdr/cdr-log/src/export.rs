@@ -8,6 +8,7 @@ use crate::csv_cell::csv_cell;
 use crate::csv_file::COLUMNS;
 use crate::other_charges::{self, OtherCharge};
 use crate::read::{Columns, Filter};
+use cdr::{Cdr, Column};
 use rust_decimal::Decimal;
 
 /// Columns that reveal nothing about the other party of a call.
@@ -193,7 +194,42 @@ pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
 /// If the account pays for the call, the row appears as in a customer's export. For any other call from or to the
 /// account, the row shows only the account's own side and no amounts.
 #[must_use]
-pub fn customer_row(account: &str, mut columns: Columns) -> Option<Columns> {
+pub fn customer_row(account: &str, columns: Columns) -> Option<Columns> {
+    let whole = Cdr::from_map(&columns);
+    let mut shown = own_side(account, columns, whole.incoming(account).is_some())?;
+    let known = call_log_fields(account, &whole).into_iter().filter(|(_, value)| !value.is_empty());
+    shown.extend(known.map(|(name, value)| (name.to_owned(), value)));
+    Some(shown)
+}
+
+/// What a call log needs beyond the columns of an export, from the account's point of view. A caller must not learn
+/// that the number it dialled is hosted here, or forwarded.
+fn call_log_fields(account: &str, row: &Cdr) -> Vec<(&'static str, String)> {
+    let own = |owner: Column, column: Column| if row.get(owner) == account { row.get(column) } else { "" };
+    let forwarding = row.charges().into_iter().find(|it| it.account == account && it.role.name() == "forwarder");
+    let did = row.incoming_did(account);
+    let direction = match [Column::IngressAccount, Column::EgressAccount].map(|side| row.get(side) == account) {
+        _ if forwarding.is_some() => "forwarded",
+        [true, true] => "internal",
+        [true, false] => "outbound",
+        [false, _] => "inbound",
+    };
+    let missed = row.incoming(account).map(|call| call.is_missed.to_string()).unwrap_or_default();
+    let target = forwarding.map(|charge| csv_cell(&charge.number).into_owned()).unwrap_or_default();
+    let fields = [
+        ("direction", direction),
+        ("did", did.unwrap_or_default()),
+        // The other columns have the caller's number even if it is withheld.
+        ("caller_in", did.map_or("", |_| own(Column::DidAccount, Column::CallerShown))),
+        ("missed", missed.as_str()),
+        ("called_e164", target.as_str()),
+        ("ingress_user", own(Column::IngressAccount, Column::IngressUser)),
+        ("egress_user", own(Column::EgressAccount, Column::EgressUser)),
+    ];
+    fields.into_iter().map(|(name, value)| (name, value.to_owned())).collect()
+}
+
+fn own_side(account: &str, mut columns: Columns, is_incoming: bool) -> Option<Columns> {
     let filter = Filter { payer: Some(account.to_owned()), ..Filter::default() };
     if let Some(charged) = row(&filter, columns.clone()) {
         return Some(charged);
@@ -203,8 +239,9 @@ pub fn customer_row(account: &str, mut columns: Columns) -> Option<Columns> {
     let own: &[&str] = if is("ingress_account", account) && is("final", "true") {
         &["ingress_trunk", "ingress_account", "caller_in", "called_in", "ingress_call_id"]
     } else if is("egress_account", account) {
-        // A row does not record whether its caller ID was withheld.
         &["called_out"]
+    } else if is_incoming {
+        &[]
     } else {
         return None;
     };

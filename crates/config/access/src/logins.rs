@@ -17,6 +17,8 @@ pub const LOGINS_MAX: usize = 20_000;
 pub const SESSIONS_MAX: usize = 20;
 /// The most entries of the audit log. A further one drops the oldest.
 pub const AUDIT_MAX: usize = 20_000;
+/// The least time between two recovery codes of a login, since anybody can ask for one.
+const RECOVERY_INTERVAL_MS: u64 = 15 * 60_000;
 /// How many recent entries of the audit log are searched to recognise a repeated change.
 const REPEATS_WITHIN: usize = 1000;
 
@@ -45,9 +47,20 @@ pub struct Login {
     /// password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
+    /// The code that was mailed to a customer who has forgotten the password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Ticket>,
 }
 
 impl Login {
+    /// Whether this code may become its [`Login::recovery`]. Staff get none, because anybody who may change the tables
+    /// can redirect the cluster's mail.
+    #[must_use]
+    pub fn may_recover_with(&self, code: &Ticket) -> bool {
+        let is_due = |last: &Ticket| last.expires.0.abs_diff(code.expires.0) >= RECOVERY_INTERVAL_MS;
+        self.account.is_some() && self.password.is_some() && self.recovery.as_ref().is_none_or(is_due)
+    }
+
     fn start_session(&mut self, session: Ticket, now: Wall) {
         self.sessions.retain(|session| now < session.expires);
         self.sessions.push(session);
@@ -63,7 +76,7 @@ impl fmt::Debug for Login {
     }
 }
 
-/// A random secret that expires: a session or an invitation.
+/// A random secret that expires: a session, an invitation or a recovery code.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Ticket {
     /// The SHA-256 of the secret.
@@ -164,6 +177,8 @@ pub enum Operation {
     /// Starts a session for a user whom the identity provider has authenticated, and sets its role. Adds the login if
     /// the name is free. Since inter-node protocol 17.
     SingleSignOn { subject: String, role: String, session: Ticket },
+    /// Sets its recovery code, and leaves its credentials and sessions as they are. Since inter-node protocol 19.
+    OfferRecovery { recovery: Ticket },
 }
 
 /// The result of a [`Change`].
@@ -290,7 +305,7 @@ impl Store {
                 login = Login { role, account, version, invitation: Some(invitation), ..login };
             }
             Operation::Restore(restored) => login = *restored,
-            Operation::SetRole { role, account } => login = Login { role, account, ..login },
+            Operation::SetRole { role, account } => login = Login { role, account, recovery: None, ..login },
             Operation::Reset { invitation } => {
                 let (invitation, sessions) = (Some(invitation), Vec::new());
                 login = Login { version, password: None, totp: None, invitation, sessions, ..login };
@@ -318,6 +333,14 @@ impl Store {
                 login.start_session(session, now);
             }
             Operation::EndSession { hash } => login.sessions.retain(|session| session.hash != hash),
+            Operation::OfferRecovery { recovery } if login.may_recover_with(&recovery) => {
+                login.recovery = Some(recovery)
+            }
+            Operation::OfferRecovery { .. } => return Err(Outcome::Stale),
+        }
+        // New credentials use up the code.
+        if login.version == version {
+            login.recovery = None;
         }
         self.logins.insert(name.to_owned(), login);
         Ok(())

@@ -44,6 +44,10 @@ pub struct CdrSearch {
     pub call_id: Option<String>,
     /// Only CDRs with this STIR/SHAKEN attestation: `A`, `B` or `C`.
     pub attestation: Option<String>,
+    /// The call log of `account`, without the attempts that repeat a call: `all`, `incoming`, `missed`, `outgoing` or
+    /// `recorded`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub call_log: Option<String>,
     /// Only unanswered calls.
     #[serde(default)]
     pub failed: bool,

@@ -22,9 +22,10 @@ pub struct NewLogin {
 pub struct Invitation {
     /// The name of the login.
     pub name: String,
-    /// The path and query of the link, to append to the address of any node. It cannot be shown again.
+    /// The path and query of the link, to append to the address of any node. It cannot be shown again. Empty if the
+    /// link was mailed to a customer's colleague.
     pub path: String,
-    /// The whole link, for a customer on a node with `[http.portal] url`.
+    /// The whole link, for a customer, if the portal's URL is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// When the link stops working (RFC 3339).

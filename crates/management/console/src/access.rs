@@ -2,6 +2,7 @@
 
 use crate::icon::Icon;
 use api::{Principal, Scope};
+use schema::Right;
 
 /// The users of a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,16 +34,20 @@ pub(crate) enum Menu {
     Business,
     Configuration,
     Administration,
+    Calls,
+    Service,
     Portal,
 }
 
 impl Menu {
     /// The groups in order, with their headings.
-    pub(crate) const ALL: [(Self, &str); 5] = [
+    pub(crate) const ALL: [(Self, &str); 7] = [
         (Self::Monitor, "Monitor"),
         (Self::Business, "Business"),
         (Self::Configuration, "Configuration"),
         (Self::Administration, "Administration"),
+        (Self::Calls, "Calls"),
+        (Self::Service, "Phone service"),
         (Self::Portal, "Your account"),
     ];
 }
@@ -55,4 +60,5 @@ pub(crate) struct MenuEntry {
     pub(crate) icon: Icon,
     pub(crate) path: &'static str,
     pub(crate) access: Access,
+    pub(crate) right: Option<Right>,
 }

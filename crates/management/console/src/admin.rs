@@ -41,7 +41,7 @@ fn posted_role(cx: &Cx) -> Result<(Role, Option<String>), Problem> {
     Ok((role, cx.value("account").map(str::to_owned)))
 }
 
-fn state(login: &api::Login) -> Tone {
+pub(crate) fn state(login: &api::Login) -> Tone {
     match login.state.as_str() {
         "active" => Tone::Good,
         "invited" => Tone::Info,
@@ -105,10 +105,11 @@ async fn create(cx: Cx) -> Reply {
         let hint = "from then on the console requires a login, and only an admin can create more";
         return Err(Problem::new(422, "the first login must be an admin").field("role").hint(hint).into());
     }
-    invitation(&cx, cx.auditor().create(NewLogin { name, role, account }).await?)
+    invitation(&cx, cx.auditor().create(NewLogin { name, role, account }).await?, "/logins")
 }
 
-fn invitation(cx: &Cx, invitation: Invitation) -> Reply {
+/// Shows the link of an invitation. `back` is the URL of the list.
+pub(crate) fn invitation(cx: &Cx, invitation: Invitation, back: &str) -> Reply {
     let Invitation { name, path, url, expires } =
         &with_portal_url(invitation, cx.tables(), cx.app.options.portal_url.as_deref());
     let origin = cx.headers.get("origin").and_then(|origin| origin.to_str().ok()).unwrap_or_default();
@@ -121,7 +122,7 @@ fn invitation(cx: &Cx, invitation: Invitation) -> Reply {
         @if cx.user.session.is_none() {
             p { (ui::primary_link(path, "Choose the password now")) }
         } @else {
-            p { (ui::link_button("/logins", "Done")) }
+            p { (ui::link_button(back, "Done")) }
         }
     };
     cx.page("Invitation", html! { div.card { (body) } })
@@ -169,7 +170,7 @@ async fn change(cx: Cx) -> Reply {
             review(format!("Reset {name}"), "its password, second factor and sessions stop working", "Reset")?;
             let link = auditor.reset(&name).await?;
             cx.skip_audit();
-            return invitation(&cx, link);
+            return invitation(&cx, link, "/logins");
         }
         Some("delete") => {
             review(format!("Delete {name}"), "its sessions end at once", "Delete")?;

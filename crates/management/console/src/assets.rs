@@ -3,6 +3,7 @@
 use axum::Router;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::routing::get;
+use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::LazyLock;
 
 const STYLE: &str = concat!(
@@ -10,6 +11,7 @@ const STYLE: &str = concat!(
     include_str!("../assets/charts.css"),
     include_str!("../assets/operations.css"),
     include_str!("../assets/commercial.css"),
+    include_str!("../assets/portal.css"),
 );
 
 /// Name, media type and content.
@@ -24,6 +26,13 @@ pub(crate) fn url(name: &str) -> String {
     static VERSION: LazyLock<String> =
         LazyLock::new(|| access::tokens::hash(ASSETS.map(|(_, _, content)| content).concat().as_bytes()));
     format!("/assets/{name}?v={}", &VERSION[..12])
+}
+
+/// The URL of the provider's logo, which also changes with its content.
+pub(crate) fn logo_url(logo: &str) -> String {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(logo.as_bytes());
+    format!("/logo?v={:x}", hasher.finish())
 }
 
 pub(crate) fn router() -> Router {

@@ -3,10 +3,11 @@
 use crate::access::{Menu, MenuEntry};
 use crate::context::{Cx, NOTICE_COOKIE, Reply};
 use crate::ui::{self, Tone};
-use crate::{assets, demo, icon};
+use crate::{assets, demo, icon, service_state};
 use api::Problem;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _};
+use control::self_service::provider_name;
 use maud::{DOCTYPE, Markup, html};
 
 impl Cx {
@@ -19,10 +20,13 @@ impl Cx {
     pub(crate) fn page_with(&self, title: impl AsRef<str>, actions: Markup, body: Markup) -> Reply {
         // A refresh in the background must not consume the notice of another tab.
         let notice = self.cookie(NOTICE_COOKIE).filter(|_| !self.headers.contains_key("x-refresh"));
+        let (view, identity) = (self.view(), Identity::of(self));
+        let account = self.principal().account.as_deref().filter(|_| !self.user.lacks_second_factor);
         let main = html! {
             main #main tabindex="-1" {
                 div.title { h1 { (title.as_ref()) } div.row { (actions) } }
                 @if let Some(notice) = &notice { div role="status" { (ui::notice(Tone::Good, notice)) } }
+                @if let Some(account) = account.and_then(|name| view.account(name)) { (service_state::notices(self, account)) }
                 @match &self.problem {
                     // The details may name the provider's nodes.
                     Some(problem) if problem.status >= 500 && (self.peer.is_portal || self.principal().account.is_some()) => {
@@ -39,15 +43,15 @@ impl Cx {
         let document = html! {
             (DOCTYPE)
             html lang="en" data-zone=[self.cookie("tandem_zone")] data-posted=[posted] {
-                (head(title.as_ref()))
+                (head(title.as_ref(), &identity))
                 @if self.principal().role.is_some() && !self.user.lacks_second_factor {
                     body.framed {
                         a.skip href="#main" { "Skip to content" }
-                        (menu(self))
+                        (menu(self, &identity))
                         div.content { (top_bar(self)) (demo::bar(self)) (main) }
                     }
                 } @else {
-                    body.bare { header { (brand()) } (main) }
+                    body.bare { header { (brand(&identity)) } (main) }
                 }
             }
         };
@@ -60,13 +64,36 @@ impl Cx {
     }
 }
 
-fn head(title: &str) -> Markup {
+/// The name and logo of a page: Tandem's for staff, and the provider's for customers and visitors.
+struct Identity {
+    name: String,
+    /// The URL of the provider's logo.
+    logo: Option<String>,
+    support: Option<schema::Name>,
+}
+
+impl Identity {
+    fn of(cx: &Cx) -> Self {
+        if cx.principal().role.is_some() && cx.principal().account.is_none() {
+            return Self { name: "Tandem".to_owned(), logo: None, support: None };
+        }
+        let view = cx.view();
+        let brand = view.tables().brands().values().next();
+        Self {
+            name: provider_name(view.tables()).to_owned(),
+            logo: brand.and_then(|brand| brand.logo.as_deref()).map(assets::logo_url),
+            support: brand.and_then(|brand| brand.support.clone()),
+        }
+    }
+}
+
+fn head(title: &str, identity: &Identity) -> Markup {
     html! {
         head {
             meta charset="utf-8";
             meta name="viewport" content="width=device-width, initial-scale=1";
-            title { (title) " · Tandem" }
-            link rel="icon" href=(assets::url("icon.svg"));
+            title { (title) " · " (identity.name) }
+            link rel="icon" href=(identity.logo.clone().unwrap_or_else(|| assets::url("icon.svg")));
             link rel="stylesheet" href=(assets::url("console.css"));
             // Not deferred, so that the theme is set before anything is drawn.
             script src=(assets::url("console.js")) {}
@@ -74,17 +101,20 @@ fn head(title: &str) -> Markup {
     }
 }
 
-fn brand() -> Markup {
-    html! { a.brand href="/" { img src=(assets::url("icon.svg")) alt="" width="28" height="28"; "Tandem" } }
+fn brand(identity: &Identity) -> Markup {
+    let logo = identity.logo.clone().unwrap_or_else(|| assets::url("icon.svg"));
+    html! { a.brand href="/" { img src=(logo) alt="" height="28"; span { (identity.name) } } }
 }
 
-fn menu(cx: &Cx) -> Markup {
-    let entries: Vec<&MenuEntry> = cx.app.menu.iter().filter(|entry| entry.access.admits(cx.principal())).collect();
+fn menu(cx: &Cx, identity: &Identity) -> Markup {
+    let is_shown =
+        |entry: &&MenuEntry| entry.access.admits(cx.principal()) && entry.right.is_none_or(|right| cx.has(right));
+    let entries: Vec<&MenuEntry> = cx.app.menu.iter().filter(is_shown).collect();
     let covers = |path: &&str| cx.path.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     let current = entries.iter().map(|entry| entry.path).filter(covers).max_by_key(|path| path.len());
     html! {
         nav #menu aria-label="Main" {
-            (brand())
+            (brand(identity))
             @for (menu, heading) in Menu::ALL {
                 @if entries.iter().any(|entry| entry.menu == menu) {
                     p.group aria-hidden="true" { (heading) }
@@ -98,6 +128,7 @@ fn menu(cx: &Cx) -> Markup {
             }
             p.origin {
                 @if cx.principal().account.is_none() { "Node " (cx.app.options.node) ", site " (cx.app.options.site) br; }
+                @if let Some(support) = &identity.support { "Support: " (support) br; }
                 "Times in " (cx.zone().iana_name().unwrap_or("UTC"))
             }
         }

@@ -9,7 +9,7 @@ mod fraud;
 mod outage;
 mod overview;
 mod quality;
-mod recording;
+pub(crate) mod recording;
 mod route;
 mod snapshots;
 mod status;

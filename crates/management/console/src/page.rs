@@ -5,6 +5,7 @@ use crate::context::{Cx, Reply};
 use crate::icon::Icon;
 use api::Scope;
 use futures_util::future::LocalBoxFuture;
+use schema::Right;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -14,6 +15,7 @@ pub(crate) struct Page {
     pub(crate) is_post: bool,
     pub(crate) path: &'static str,
     pub(crate) access: Access,
+    pub(crate) right: Option<Right>,
     pub(crate) timeout: Duration,
     pub(crate) handler: Box<dyn Fn(Cx) -> LocalBoxFuture<'static, Reply> + Send + Sync>,
     menu: Option<(Menu, &'static str, Icon)>,
@@ -26,7 +28,15 @@ impl Page {
         handler: impl Fn(Cx) -> F + Send + Sync + 'static,
     ) -> Self {
         let handler = Box::new(move |cx| Box::pin(handler(cx)) as LocalBoxFuture<'static, Reply>);
-        Self { is_post: false, path, access: Access::Staff(Scope::Read), timeout: TIMEOUT, handler, menu: None }
+        Self {
+            is_post: false,
+            path,
+            access: Access::Staff(Scope::Read),
+            right: None,
+            timeout: TIMEOUT,
+            handler,
+            menu: None,
+        }
     }
 
     /// The target of a form, for staff with the scope `tables`. If the handler fails, the page with the same path is
@@ -52,6 +62,11 @@ impl Page {
         self.access(Access::Customers)
     }
 
+    /// Customers without this right get neither the page nor its menu entry.
+    pub(crate) fn right(self, right: Right) -> Self {
+        Self { right: Some(right), ..self }
+    }
+
     pub(crate) fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
@@ -61,6 +76,13 @@ impl Page {
     }
 
     pub(crate) fn menu_entry(&self) -> Option<MenuEntry> {
-        self.menu.map(|(menu, label, icon)| MenuEntry { menu, label, icon, path: self.path, access: self.access })
+        self.menu.map(|(menu, label, icon)| MenuEntry {
+            menu,
+            label,
+            icon,
+            path: self.path,
+            access: self.access,
+            right: self.right,
+        })
     }
 }

@@ -2,6 +2,7 @@
 
 mod credentials;
 mod profile;
+mod recovery;
 mod single_sign_on;
 
 use crate::access::Access;
@@ -21,6 +22,10 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get(single_sign_on::CALLBACK, single_sign_on::finish),
         Page::get("/welcome", welcome),
         Page::post("/welcome", accept),
+        Page::get("/forgot", recovery::request_form),
+        Page::post("/forgot", recovery::request),
+        Page::get("/reset", recovery::reset_form),
+        Page::post("/reset", recovery::reset),
     ];
     let private = profile::pages().into_iter().chain([Page::post("/logout", sign_out)]);
     public
@@ -63,6 +68,7 @@ async fn form(cx: Cx) -> Reply {
             p.muted { "Or use a password:" }
         }
         (ui::form(&cx, "", "Sign in", fields))
+        @if recovery::origin(&cx).is_ok() { a href="/forgot" { "Forgot your password?" } }
     };
     cx.page("Sign in", body)
 }

@@ -13,6 +13,8 @@ const SEARCH_TIME: Duration = Duration::from_secs(5);
 /// How far a store may lag before a response says so, in milliseconds.
 const USUAL_LAG_MS: u64 = 15_000;
 
+const CALL_LOGS: [&str; 5] = ["all", "incoming", "missed", "outgoing", "recorded"];
+
 /// The HTTP error for a store's error.
 #[must_use]
 pub fn problem(error: cdr::Error) -> Problem {
@@ -136,6 +138,9 @@ pub(crate) fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
     if asked.attestation.as_deref().is_some_and(|level| schema::Attestation::of_word(level).is_none()) {
         return Err(Problem::parameter("attestation", "choose one of `A`, `B` and `C`"));
     }
+    if asked.call_log.as_deref().is_some_and(|kind| !CALL_LOGS.contains(&kind) || asked.account.is_none()) {
+        return Err(Problem::parameter("call_log", format!("name an account, and one of {}", CALL_LOGS.join(", "))));
+    }
     let (since, until) = (time("since", &asked.since)?, time("until", &asked.until)?);
     if since.zip(until).is_some_and(|(since, until)| since > until) {
         return Err(Problem::parameter("since", "`since` must be before `until`"));
@@ -173,8 +178,25 @@ pub(crate) fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
     })
 }
 
+/// Whether a row is in one of the [`CALL_LOGS`] of an account.
+fn is_logged(kind: &str, account: &str, row: &Cdr) -> bool {
+    let incoming = row.incoming(account);
+    // The answered legs of a transfer are each charged.
+    let is_outgoing = row.incoming_did(account).is_none() && (row.is_final() || row.is_answered());
+    match kind {
+        "incoming" => incoming.is_some(),
+        "missed" => incoming.is_some_and(|call| call.is_missed),
+        "outgoing" => is_outgoing,
+        "recorded" => (incoming.is_some() || is_outgoing) && !row.get(Column::Recording).is_empty(),
+        _ => incoming.is_some() || is_outgoing || row.charges().iter().any(|it| it.account == account && it.pays()),
+    }
+}
+
 /// A row as the client may see it; `None` if the client must not find it.
 fn view(asked: &CdrSearch, wanted: &Filter, customer: Option<&str>, row: &Cdr) -> Option<api::Cdr> {
+    if asked.call_log.as_ref().zip(asked.account.as_ref()).is_some_and(|(kind, name)| !is_logged(kind, name, row)) {
+        return None;
+    }
     let Some(customer) = customer else {
         let CdrSearch { trunk, account, payer, carrier, .. } = asked.clone();
         return export::row(&read::Filter { trunk, account, payer, carrier, ..read::Filter::default() }, row.to_map());
@@ -236,6 +258,69 @@ mod tests {
         }
         let own = search(&serde_json::json!({ "account": "acme", "prefix": "+4420" }), 9, Some("acme")).unwrap();
         assert!(own.cdrs.len() == 3 && !format!("{own:?}").contains("alpha"), "{own:?}");
+    }
+
+    /// A missed call, and a withheld one that is forwarded through the second carrier.
+    fn call_log(mut parameters: serde_json::Value) -> Vec<api::Cdr> {
+        let missed = Cdr::default().with(&[
+            (Column::Id, "a"),
+            (Column::Ended, "2026-01-01T00:00:00.000Z"),
+            (Column::Final, "true"),
+            (Column::IngressTrunk, "alpha"),
+            (Column::CallerIn, "07700900111"),
+            (Column::CallerShown, "+447700900111"),
+            (Column::CalledIn, "9900442079460000"),
+            (Column::Did, "+442079460000"),
+            (Column::DidAccount, "acme"),
+        ]);
+        let failed = missed.with(&[
+            (Column::Id, "b"),
+            (Column::Final, "false"),
+            (Column::CallerIn, "+447700900666"),
+            (Column::CallerOut, "+447700900666"),
+            (Column::CallerShown, "anonymous"),
+            (Column::EgressTrunk, "alpha"),
+            (Column::CalledOut, "9900447700900123"),
+            (Column::CalledE164, "+447700900123"),
+        ]);
+        let forwarded = failed.with(&[
+            (Column::Id, "c"),
+            (Column::Final, "true"),
+            (Column::Answered, "2026-01-01T00:00:00.000Z"),
+            (Column::Payer, "acme"),
+            (Column::PayerRole, "forwarder"),
+            (Column::SellAmount, "0.02"),
+        ]);
+        let mut store = MemoryStore::default();
+        store.write(&[missed, failed, forwarded]).unwrap();
+        parameters["account"] = "acme".into();
+        page(&store, &serde_json::from_value(parameters).unwrap(), 9, Some("acme")).unwrap().cdrs
+    }
+
+    #[test]
+    fn call_log_names_callers_unless_they_are_withheld() {
+        let all = call_log(serde_json::json!({}));
+        let summary = |row: &api::Cdr| {
+            ["direction", "caller_in", "did", "called_e164", "missed"]
+                .map(|it| row.get(it).cloned().unwrap_or_default())
+        };
+        let expected = [
+            ["forwarded", "anonymous", "+442079460000", "+447700900123", "false"],
+            ["inbound", "+447700900111", "+442079460000", "", "true"],
+        ];
+        assert_eq!(all.iter().map(summary).collect::<Vec<_>>(), expected);
+        assert!(!["900666", "alpha", "9900447"].iter().any(|hidden| format!("{all:?}").contains(hidden)), "{all:?}");
+        for (name, value, ids) in [
+            ("call_log", "missed", "a"),
+            ("call_log", "incoming", "ca"),
+            ("call_log", "outgoing", ""),
+            ("number", "+447700900111", "a"),
+            ("number", "+442079460000", "ca"),
+            ("number", "+447700900666", ""),
+        ] {
+            let found: String = call_log(serde_json::json!({ name: value })).iter().map(|row| &*row["id"]).collect();
+            assert_eq!(found, ids, "{name} {value}");
+        }
     }
 
     #[test]

@@ -55,11 +55,20 @@ pub fn policy(tables: &Handle) -> LoginPolicy {
     LoginPolicy { second_factor: roles.collect() }
 }
 
+/// The address that customers open, without a final slash. `configured` is the node's `[http.portal] url`. A request's
+/// Host header is no substitute, because the sender of the request chooses it.
+#[must_use]
+pub fn portal_url(tables: &Handle, configured: Option<&str>) -> Option<String> {
+    let view = tables.view();
+    let branded = view.tables().brands().values().next().and_then(|brand| brand.portal_url.as_deref());
+    configured.or(branded).map(|url| url.trim_end_matches('/').to_owned())
+}
+
 /// Completes a customer's invitation with the portal's URL, since customers may be unable to reach the console's.
 #[must_use]
 pub fn with_portal_url(invitation: Invitation, tables: &Handle, portal: Option<&str>) -> Invitation {
     let is_customer = tables.logins().logins.get(&invitation.name).is_some_and(|login| login.account.is_some());
-    let url = portal.filter(|_| is_customer).map(|url| format!("{}{}", url.trim_end_matches('/'), invitation.path));
+    let url = portal_url(tables, portal).filter(|_| is_customer).map(|url| url + &invitation.path);
     Invitation { url, ..invitation }
 }
 

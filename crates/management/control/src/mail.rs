@@ -118,6 +118,17 @@ pub(crate) async fn warn_of_low_balance(
     Ok(())
 }
 
+/// Queues a short message to one address of an account's customer.
+pub(crate) async fn send_text(
+    tables: &Handle,
+    key: String,
+    (account, to): (&str, &str),
+    (subject, body): (String, String),
+) -> Result<(), Problem> {
+    let (account, content) = (Some(account.to_owned()), Content::Text { subject, body });
+    change(tables, Change::Enqueue(vec![Message { key, to: address(to)?, account, content }])).await.map(drop)
+}
+
 /// Sends a test message from this node, and waits for the server's answer.
 ///
 /// # Errors

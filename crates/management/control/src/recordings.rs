@@ -8,6 +8,8 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use parking_lot::Mutex;
+use routing::View;
+use schema::Right;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -27,8 +29,10 @@ static AUDITED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 /// Finds the recording of a call. The caller checks the scope.
 ///
 /// # Errors
-/// 404 if there is none or it is not the principal's account's, and 503 if its storage cannot be reached.
-pub async fn find(plane: &dyn ControlPlane, by: &Principal, call: &str) -> Result<Recording, Problem> {
+/// 403 if the principal's account may not listen, 404 if there is no recording or it is not that account's, and 503 if
+/// its storage cannot be reached.
+pub async fn find(plane: &dyn ControlPlane, view: &View, by: &Principal, call: &str) -> Result<Recording, Problem> {
+    crate::visible::require(view, by, Right::Recordings)?;
     let visible = |found: Recording| match &by.account {
         Some(own) => Some(Recording { timeline: found.timeline.of_account(own)?, ..found }),
         None => Some(found),

@@ -4,10 +4,22 @@
 mod own_legs;
 
 use crate::ControlPlane;
-use api::{Call, CallFilter, CallQuery, Calls, CdrSearch, Listing, Principal, Problem, Registrations};
+use api::{Call, CallFilter, CallQuery, Calls, CdrPage, CdrSearch, Listing, Principal, Problem, Registrations};
 use ledger::Ledger;
 use routing::View;
-use schema::Tables;
+use schema::{Right, Tables};
+
+/// Checks that the provider has given the principal's account a right. Staff have all.
+///
+/// # Errors
+/// 403.
+pub fn require(view: &View, principal: &Principal, right: Right) -> Result<(), Problem> {
+    let grants = |name: &str| view.account(name).is_some_and(|account| account.rights().grants(right));
+    match principal.account.as_deref().is_none_or(grants) {
+        true => Ok(()),
+        false => Err(Problem::new(403, "this is not enabled for your account").hint("ask your provider")),
+    }
+}
 
 /// The live calls that match. `filter.limit` must be set.
 ///
@@ -65,7 +77,7 @@ pub fn check_trunk(view: &View, principal: &Principal, trunk: Option<&str>) -> R
 ///
 /// # Errors
 /// 403 if a condition would probe a carrier or another account.
-pub fn cdr_search(view: &View, principal: &Principal, mut search: CdrSearch) -> Result<CdrSearch, Problem> {
+fn cdr_search(view: &View, principal: &Principal, mut search: CdrSearch) -> Result<CdrSearch, Problem> {
     check_trunk(view, principal, search.trunk.as_deref())?;
     check_trunk(view, principal, search.ingress_trunk.as_deref())?;
     if search.vendor.is_some() || search.egress_trunk.is_some() {
@@ -82,6 +94,39 @@ pub fn cdr_search(view: &View, principal: &Principal, mut search: CdrSearch) -> 
     search.account = principal.account_filter(search.account.take())?;
     principal.account_filter(search.payer.clone())?;
     Ok(search)
+}
+
+/// A page of up to `limit` CDRs from the history.
+///
+/// # Errors
+/// 403 if a condition would probe a carrier or another account, and as [`crate::cdr_search::page`].
+pub async fn cdrs(
+    control: &dyn ControlPlane,
+    view: &View,
+    principal: &Principal,
+    search: CdrSearch,
+    limit: usize,
+) -> Result<CdrPage, Problem> {
+    /// Each recording is looked up on all nodes.
+    const RECORDINGS: usize = 25;
+    let (search, customer) = (cdr_search(view, principal, search)?, principal.account.clone());
+    let listener = principal.account.as_deref().filter(|_| search.call_log.as_deref() == Some("recorded"));
+    listener.map_or(Ok(()), |_| require(view, principal, Right::Recordings))?;
+    let limit = listener.map_or(limit, |_| limit.min(RECORDINGS));
+    let store = control.cdr_store().ok_or_else(crate::cdr_search::switched_off)?;
+    let mut page = supervise::blocking(move || {
+        let _low = customer.is_some().then(raft_store::LowPriority::begin);
+        crate::cdr_search::page(&*store, &search, limit, customer.as_deref())
+    })
+    .await?;
+    if let Some(account) = listener {
+        // A CDR does not say whose recording it is, nor whether that is still stored.
+        for cdr in std::mem::take(&mut page.cdrs) {
+            let found = control.recording(cdr.get("call_id").cloned().unwrap_or_default()).await?;
+            page.cdrs.extend(found.and_then(|it| it.timeline.of_account(account)).map(|_| cdr));
+        }
+    }
+    Ok(page)
 }
 
 /// A page of registrations, only those of `listing.account` if that is set. `listing.limit` must be set.

@@ -221,6 +221,13 @@ pub struct PendingServer {
 }
 
 impl PendingServer {
+    /// Recognises the names of the tokens in node.toml, also after a reload.
+    #[must_use]
+    pub fn reserved_names(&self) -> Box<dyn Fn(&str) -> bool + Send + Sync> {
+        let guard = Arc::clone(&self.guard);
+        Box::new(move |name| guard.has_name(name))
+    }
+
     /// Starts serving all routes. `pages` gets the requests outside the API, each with a [`Peer`] as an extension, and
     /// authenticates them itself.
     pub fn open(

@@ -173,8 +173,8 @@ fn customer_sees_only_its_own_side_of_a_call_that_is_not_charged_to_it() {
         let values = export::customer_row(account, row(is_final))?.into_values().filter(|value| !value.is_empty());
         Some(values.collect::<Vec<_>>().join(" "))
     };
-    assert_eq!(seen("acme", "true").as_deref(), Some("dialled withheld acme"));
-    assert_eq!(seen("callee", "false").as_deref(), Some("+sent"));
+    assert_eq!(seen("acme", "true").as_deref(), Some("dialled withheld outbound acme"));
+    assert_eq!(seen("callee", "false").as_deref(), Some("+sent inbound"));
     assert!(seen("forwarder", "true").is_some_and(|values| !values.contains("signature")));
     let [payer, carrier] = ["forwarder", "callee"].map(|account| Some(account.into()));
     for filter in [read::Filter { payer, ..Default::default() }, read::Filter { carrier, ..Default::default() }] {

@@ -123,3 +123,21 @@ fn policy_applies_to_password_logins_of_its_roles() {
     let logins = [anna(), Login { role: "viewer".into(), ..anna() }, Login { subject: Some("s".into()), ..anna() }];
     assert_eq!(logins.map(|login| store.policy.requires_second_factor(&login)), [true, false, false]);
 }
+
+#[test]
+fn recovery_code_is_rationed_changes_nothing_else_and_ends_with_the_credentials() {
+    let offer = |at: u64| Operation::OfferRecovery { recovery: Ticket { hash: "code".into(), expires: Wall(at) } };
+    let promote = || Operation::SetRole { role: "admin".into(), account: None };
+    let reset = || Operation::Reset { invitation: ticket("again") };
+    for (ending, next) in [(set_password(2), Outcome::Done), (reset(), Outcome::Stale), (promote(), Outcome::Stale)] {
+        let mut store = store();
+        let before = store.logins["anna"].clone();
+        assert_eq!(apply(&mut store, 3, offer(100)), Outcome::Done);
+        assert_eq!(apply(&mut store, 4, offer(99 + RECOVERY_INTERVAL_MS)), Outcome::Stale);
+        assert_eq!(apply(&mut store, 5, offer(100 + RECOVERY_INTERVAL_MS)), Outcome::Done);
+        assert_eq!(Login { recovery: None, ..store.logins["anna"].clone() }, before);
+        assert_eq!(apply(&mut store, 6, ending), Outcome::Done);
+        assert_eq!(store.logins["anna"].recovery, None);
+        assert_eq!(apply(&mut store, 7, offer(100)), next);
+    }
+}

@@ -1,24 +1,29 @@
 //! The player on the page of a recorded call.
 
-use super::words::call_url;
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use api::Scope;
 use control::recordings::{self, WAV};
 use maud::{Markup, html};
 
-/// The card of an ended call's recording.
-pub(super) async fn card(cx: &Cx, id: &str) -> Markup {
+/// The card of an ended call's recording, for the call's page.
+pub(crate) async fn card(cx: &Cx, id: &str) -> Markup {
     if !cx.may(Scope::Recordings) {
         return ui::card("Recording", html! { p.muted { "Your role may not listen to recordings." } });
     }
-    let recording = match recordings::find(cx.control(), cx.principal(), id).await {
+    let is_customer = cx.principal().account.is_some();
+    let recording = match recordings::find(cx.control(), &cx.view(), cx.principal(), id).await {
         Ok(found) => found.describe(),
+        Err(problem) if is_customer && problem.status < 500 => return html! {},
+        // The details may name the provider's nodes and settings.
+        Err(_) if is_customer => {
+            return ui::card("Recording", html! { p.muted { "Recordings are not available at the moment." } });
+        }
         Err(problem) => return ui::card("Recording", ui::problem(&problem)),
     };
-    let url = format!("{}/recording", call_url(id));
+    let url = format!("{}/recording", cx.path());
     let body = html! {
-        (ui::missing(&recording.missing))
+        @if !is_customer { (ui::missing(&recording.missing)) }
         // Without preloading, the audit log shows who has listened and not who has opened the page.
         audio.recording controls preload="none" src=(url) aria-label="Recording of the call" {}
         @for gap in &recording.gaps {
@@ -37,7 +42,7 @@ pub(super) async fn card(cx: &Cx, id: &str) -> Markup {
     ui::card_with("Recording", ui::link_button(&url, "Download"), body)
 }
 
-pub(super) async fn audio(cx: Cx) -> Reply {
-    let recording = recordings::find(cx.control(), cx.principal(), cx.param("id")).await?;
+pub(crate) async fn audio(cx: Cx) -> Reply {
+    let recording = recordings::find(cx.control(), &cx.view(), cx.principal(), cx.param("id")).await?;
     Ok(recording.download(cx.auditor(), &cx.headers, WAV).await)
 }

@@ -3,12 +3,12 @@
 use crate::chart::ladder;
 use crate::commercial::{amount, page_url};
 use crate::list::{Cell, Column, List, batch};
+use crate::operations::recording;
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
 use api::{CallFilter, Cdr, CdrPage, CdrSearch, Problem};
-use control::{cdr_search, visible};
+use control::visible;
 use maud::{Markup, html};
-use std::collections::HashSet;
 
 /// The calls that a page loads.
 const BATCH: usize = 500;
@@ -31,7 +31,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
         };
         vec![
             time(call.started.as_deref().unwrap_or_default()).link(page_url(&cx, "calls", &call.id)),
-            Cell::text(if is_outbound { "Outbound" } else { "Inbound" }),
+            Cell::text(if is_outbound { "Outgoing" } else { "Incoming" }),
             Cell::mono(&call.caller),
             Cell::mono(&call.called),
             Cell::text(user.as_ref().unwrap_or(trunk)),
@@ -62,15 +62,8 @@ pub(super) async fn live(cx: Cx) -> Reply {
     cx.page("Live calls", body)
 }
 
-fn search(cx: &Cx, search: CdrSearch, limit: usize) -> Result<CdrPage, Problem> {
-    let (search, account) = (visible::cdr_search(&cx.view(), cx.principal(), search)?, cx.account()?);
-    let store = cx.control().cdr_store().ok_or_else(|| Problem::new(503, "the call history is not available"))?;
-    let mut page = cx.blocking(|| cdr_search::page(&*store, &search, limit, Some(account)))?;
-    // Failed attempts before a call's last one would repeat the call. The answered legs of a transfer are each charged.
-    let mut listed = HashSet::new();
-    page.cdrs
-        .retain(|cdr| listed.insert(column(cdr, &["call_id"]).to_owned()) || !column(cdr, &["answered"]).is_empty());
-    Ok(page)
+async fn search(cx: &Cx, search: CdrSearch, limit: usize) -> Result<CdrPage, Problem> {
+    visible::cdrs(cx.control(), &cx.view(), cx.principal(), search, limit).await
 }
 
 fn time(text: &str) -> Cell {
@@ -98,21 +91,59 @@ fn result(is_answered: bool, sip_code: &str) -> (Tone, String) {
     (tone, text.to_owned())
 }
 
+fn is_incoming(cdr: &Cdr) -> bool {
+    !column(cdr, &["did"]).is_empty()
+}
+
+fn outcome(cdr: &Cdr) -> (Tone, String) {
+    match column(cdr, &["missed"]) {
+        "true" => (Tone::Bad, "Missed".to_owned()),
+        // Such as the time in a menu, which is listed for its charge.
+        "" if is_incoming(cdr) => (Tone::Neutral, "Part of a call".to_owned()),
+        _ => result(!column(cdr, &["answered"]).is_empty(), column(cdr, &["sip_code"])),
+    }
+}
+
+fn direction(cdr: &Cdr) -> &'static str {
+    match column(cdr, &["direction"]) {
+        "inbound" => "Incoming",
+        "forwarded" => "Forwarded",
+        "internal" => "Internal",
+        _ => "Outgoing",
+    }
+}
+
+fn caller(cdr: &Cdr) -> &str {
+    match column(cdr, &["caller_in"]) {
+        "" => "Unknown",
+        "anonymous" => "Withheld",
+        number => number,
+    }
+}
+
+fn called(cdr: &Cdr) -> &str {
+    column(cdr, &["did", "called_in", "called_out"])
+}
+
 fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Markup, Halt> {
     let rows = cdrs.iter().map(|cdr| {
-        let (tone, result) = result(!column(cdr, &["answered"]).is_empty(), column(cdr, &["sip_code"]));
+        let (tone, result) = outcome(cdr);
         let charge = match column(cdr, &["sell_amount"]) {
             "" => Cell::none(),
             charge => Cell::number(charge).unit(column(cdr, &["currency"])),
         };
+        let party = if is_incoming(cdr) { format!("From {}", caller(cdr)) } else { format!("To {}", called(cdr)) };
         vec![
             time(column(cdr, &["ended"])).link(page_url(cx, "calls", column(cdr, &["call_id"]))),
-            Cell::mono(column(cdr, &["caller_in"])),
-            Cell::mono(column(cdr, &["called_in", "called_out"])),
+            Cell::mono(caller(cdr)),
+            // A phone has room for one number, which must be the other party's.
+            Cell::markup(called(cdr), html! { span.mono.wide-only { (called(cdr)) } span.narrow-only { (party) } }),
             Cell::text(column(cdr, &["destination"])),
             Cell::badge(tone, result),
             Cell::duration(column(cdr, &["duration_ms"]).parse().unwrap_or(0)),
             charge,
+            Cell::text(direction(cdr)),
+            Cell::text(column(cdr, &["called_e164", "egress_user"])),
         ]
     });
     let columns = [
@@ -122,14 +153,16 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
         Column::text("Destination").wide_only(),
         Column::text("Result"),
         Column::number("Duration").wide_only(),
-        Column::number("Charge"),
+        Column::number("Charge").wide_only(),
+        Column::text("Direction").wide_only(),
+        Column::text("Passed to").wide_only(),
     ];
     List::new("calls", columns).more(more).empty("No calls", hint).render(cx, rows)
 }
 
 /// The last few calls. A failure of the CDR store is shown in their place.
-pub(super) fn latest(cx: &Cx) -> Result<Markup, Halt> {
-    match search(cx, CdrSearch::default(), LATEST) {
+pub(super) async fn latest(cx: &Cx) -> Result<Markup, Halt> {
+    match search(cx, CdrSearch { call_log: Some("all".to_owned()), ..CdrSearch::default() }, LATEST).await {
         Ok(page) => Ok(
             html! { div.searched { (list(cx, &page.cdrs, None, "Calls appear here a few seconds after they end.")?) } },
         ),
@@ -138,6 +171,22 @@ pub(super) fn latest(cx: &Cx) -> Result<Markup, Halt> {
 }
 
 pub(super) async fn history(cx: Cx) -> Reply {
+    let kinds = [("", "All"), ("incoming", "Incoming"), ("missed", "Missed"), ("outgoing", "Outgoing")];
+    let outcomes = [("", "All"), ("answered", "Answered"), ("failed", "Not answered")];
+    let fields =
+        html! { (Field::select(&cx, "show", "Calls", kinds)) (Field::select(&cx, "outcome", "Result", outcomes)) };
+    let hint = "None matches. Calls appear here a few seconds after they end.";
+    cx.page("Call history", searched(&cx, cx.value("show").unwrap_or("all"), fields, hint).await?)
+}
+
+pub(super) async fn recorded(cx: Cx) -> Reply {
+    let hint = "No recorded call matches. Your provider can turn recording on for your numbers and phones.";
+    let calls = searched(&cx, "recorded", html! {}, hint).await?;
+    cx.page("Recordings", html! { p.muted { "Open a call to listen to it or download it." } (calls) })
+}
+
+/// The search form with further `fields`, and the matching calls of one kind.
+async fn searched(cx: &Cx, kind: &str, fields: Markup, hint: &str) -> Result<Markup, Halt> {
     let text = |name: &str| cx.value(name).map(str::to_owned);
     let asked = CdrSearch {
         number: text("number"),
@@ -145,26 +194,27 @@ pub(super) async fn history(cx: Cx) -> Reply {
         until: cx.time("until")?.map(api::show_time),
         outcome: text("outcome"),
         after: text("after"),
+        call_log: Some(kind.to_owned()),
         ..CdrSearch::default()
     };
-    let page = search(&cx, asked, batch(&cx, "calls", BATCH))?;
-    let more = page.next.clone();
-    let body = html! {
-        (ui::filters(&cx, "Search", html! {
-            (Field::text(&cx, "number", "Number").placeholder("Or its last six digits"))
-            (Field::datetime(&cx, "since", "From"))
-            (Field::datetime(&cx, "until", "Until"))
-            (Field::select(
-                &cx,
-                "outcome",
-                "Result",
-                [("", "All"), ("answered", "Answered"), ("failed", "Not answered")],
-            ))
-        }))
-        @if page.incomplete_after.is_some() { (ui::notice(Tone::Warn, "The latest calls may still be missing.")) }
-        (list(&cx, &page.cdrs, more, "None matches. Calls appear here a few seconds after they end.")?)
+    // The form must stay, because a search that takes too long is narrowed there.
+    let found = match search(cx, asked, batch(cx, "calls", BATCH)).await {
+        Err(problem) if problem.status != 400 || cx.value("export").is_some() => return Err(problem.into()),
+        Err(problem) => ui::problem(&problem),
+        Ok(page) => html! {
+            @if page.incomplete_after.is_some() { (ui::notice(Tone::Warn, "The latest calls may still be missing.")) }
+            (list(cx, &page.cdrs, page.next.clone(), hint)?)
+        },
     };
-    cx.page("Call history", body)
+    Ok(html! {
+        (ui::filters(cx, "Search", html! {
+            (Field::text(cx, "number", "Number").placeholder("Or its last six digits"))
+            (Field::datetime(cx, "since", "From"))
+            (Field::datetime(cx, "until", "Until"))
+            (fields)
+        }))
+        (found)
+    })
 }
 
 pub(super) async fn show(cx: Cx) -> Reply {
@@ -172,10 +222,13 @@ pub(super) async fn show(cx: Cx) -> Reply {
     // A trace expires long before its CDR, and a live call has no CDR yet.
     let call = visible::call(cx.control(), &cx.view(), cx.principal(), id, true).await.ok();
     let asked = CdrSearch { call_id: Some(id.to_owned()), ..CdrSearch::default() };
-    let cdr = search(&cx, asked, 1).ok().and_then(|mut page| page.cdrs.pop());
-    let (called, facts) = match (&cdr, &call) {
-        (Some(cdr), _) => (column(cdr, &["called_in", "called_out"]), cdr_facts(&cx, cdr)),
-        (None, Some(call)) => (&*call.called, call_facts(&cx, call)),
+    let rows = search(&cx, asked, BATCH).await.map(|page| page.cdrs).unwrap_or_default();
+    let with = |name: &str| rows.iter().find(|cdr| !column(cdr, &[name]).is_empty());
+    let (title, facts) = match (with("missed").or(with("answered")).or(rows.first()), &call) {
+        (Some(cdr), _) if is_incoming(cdr) => (format!("Call from {}", caller(cdr)), cdr_facts(&cx, cdr)),
+        (Some(cdr), _) => (format!("Call to {}", called(cdr)), cdr_facts(&cx, cdr)),
+        (None, Some(call)) if call.called.is_empty() => ("Incoming call".to_owned(), call_facts(&cx, call)),
+        (None, Some(call)) => (format!("Call to {}", call.called), call_facts(&cx, call)),
         (None, None) => return Err(Problem::new(404, "there is no such call").into()),
     };
     let traced = call.as_ref().filter(|call| !call.ladder.is_empty());
@@ -185,9 +238,10 @@ pub(super) async fn show(cx: Cx) -> Reply {
     let trace = traced.map_or_else(|| ui::empty("No SIP trace", "Traces are kept for a limited time."), ladder::draw);
     let body = html! {
         (ui::card("Summary", facts))
+        @if with("answered").is_some() { (recording::card(&cx, id).await) }
         (ui::card_with("SIP messages of your equipment", pcap, trace))
     };
-    cx.page(format!("Call to {called}"), body)
+    cx.page(title, body)
 }
 
 /// A definition list without the facts that are unknown.
@@ -201,7 +255,7 @@ fn shown_time(cx: &Cx, text: &str) -> Markup {
 
 fn cdr_facts(cx: &Cx, cdr: &Cdr) -> Markup {
     let text = |name: &str| html! { (column(cdr, &[name])) };
-    let (tone, result) = result(!column(cdr, &["answered"]).is_empty(), column(cdr, &["sip_code"]));
+    let (tone, result) = outcome(cdr);
     let price = |name: &str, unit: &str| match column(cdr, &[name]) {
         "" => html! {},
         price => html! { (amount::decimal(price).normalize()) " " (column(cdr, &["currency"])) (unit) },
@@ -209,11 +263,15 @@ fn cdr_facts(cx: &Cx, cdr: &Cdr) -> Markup {
     known([
         ("Result", ui::badge(tone, result)),
         ("Started", shown_time(cx, column(cdr, &["started"]))),
-        ("From", text("caller_in")),
-        ("To", html! { (column(cdr, &["called_in", "called_out"])) }),
+        ("Direction", html! { (direction(cdr)) }),
+        ("From", html! { (caller(cdr)) }),
+        ("To", html! { (called(cdr)) }),
+        ("Forwarded to", text("called_e164")),
+        ("Phone", html! { (column(cdr, &["egress_user", "ingress_user"])) }),
         ("Destination", text("destination")),
         ("Duration", html! { (ui::duration(column(cdr, &["duration_ms"]).parse().unwrap_or(0))) }),
         ("Ended by", text("ended_by")),
+        ("Audio", text("audio_diagnosis")),
         ("Rate", price("sell_rate", " per minute")),
         ("Billing increment", text("sell_increments")),
         ("Charge", price("sell_amount", "")),

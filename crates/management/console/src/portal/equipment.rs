@@ -1,4 +1,4 @@
-//! A customer's trunks and phones: their registrations, source addresses and passwords.
+//! A customer's trunks with their addresses and passwords, and its registered devices.
 
 use super::own_row;
 use crate::change::Change;
@@ -8,8 +8,8 @@ use crate::ui::{self, Field, Tone};
 use crate::{Cx, Halt, Reply};
 use api::{Listing, Registration};
 use maud::{Markup, html};
-use schema::Kind;
 use schema::tables::Term;
+use schema::{Kind, Right};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
@@ -25,9 +25,14 @@ pub(super) async fn list(cx: Cx) -> Reply {
         false if page.more || !page.missing.is_empty() => Cell::badge(Tone::Neutral, "unknown"),
         false => Cell::badge(Tone::Warn, "not registered"),
     };
-    let change = |collection: &str, name: &str, label: &str| {
-        let url = page_url(&cx, collection, name);
-        Cell::markup("", html! { a href=(url) aria-label={ (label) " of " (name) } { (label) } })
+    let change = |name: &str| {
+        let url = page_url(&cx, "equipment/trunks", name);
+        match cx.has(Right::Addresses) || cx.has(Right::Passwords) {
+            true => {
+                Cell::markup("", html! { a href=(url) aria-label={ "Change access of " (name) } { "Change access" } })
+            }
+            false => Cell::none(),
+        }
     };
     let trunks = view.tables().trunks().find(Term::Account(name)).filter_map(|trunk| {
         let ingress = trunk.ingress.as_ref()?;
@@ -37,33 +42,32 @@ pub(super) async fn list(cx: Cx) -> Reply {
         });
         let sources: Vec<_> =
             listed.chain(ingress.requested.iter().map(|block| format!("{block} (awaits approval)"))).collect();
+        let gateways: Vec<&str> = trunk.egress.iter().flat_map(|it| &it.gateways).map(|it| &*it.address).collect();
         Some(vec![
             Cell::text(format!("Trunk {}", trunk.name)),
             if sources.is_empty() { Cell::text("Any") } else { Cell::mono(sources.join(", ")) },
+            Cell::mono(gateways.join(", ")),
             if ingress.registers { state(&trunk.name) } else { Cell::none() },
-            change("equipment/trunks", &trunk.name, "Change access"),
+            change(&trunk.name),
         ])
-    });
-    let users = view.users_of_account(name).iter().map(|user| {
-        let change = change("equipment/users", &user.name, "Change password");
-        vec![Cell::text(format!("Phone {}", user.name)), Cell::text("Any"), state(&user.name), change]
     });
     let columns = [
         Column::text("Name"),
         Column::text("Source addresses").wide_only(),
+        Column::text("Calls go to").wide_only(),
         Column::text("Registration"),
         Column::actions(),
     ];
-    let list = List::new("equipment", columns).empty("No trunks or phones", "Ask your provider to add one.");
+    let list = List::new("equipment", columns).empty("No trunks", "Ask your provider for one to connect a PBX.");
     let body = html! {
-        (list.render(&cx, trunks.chain(users))?)
+        (list.render(&cx, trunks)?)
         (ui::card("Registered devices", devices(&cx, &page.registrations)?))
         @if let Some(account) = view.account(name) {
             @let servers = cx.control().sip_addresses().addresses;
             (ui::card("Connection settings", ui::code(settings::text(view.tables(), account, &servers, None))))
         }
     };
-    cx.page("Trunks and phones", body)
+    cx.page("Trunks and devices", body)
 }
 
 fn devices(cx: &Cx, registrations: &[Registration]) -> Result<Markup, Halt> {
@@ -99,10 +103,15 @@ pub(super) async fn trunk_form(cx: Cx) -> Reply {
     let hint = "One address or block per line, such as 192.0.2.10 or 192.0.2.0/28. Calls from elsewhere are refused.";
     let fields = html! {
         (ui::etag(&cx, &shown.key))
-        (Field::area(&cx, "ingress.from", "Source addresses").value(sources.join("\n")).hint(hint))
-        p.muted { (note) }
-        @if ingress["username"].is_string() {
-            (Field::password(&cx, "ingress.password", "New password")
+        @if cx.has(Right::Addresses) {
+            (Field::area(&cx, "ingress.from", "Source addresses").value(sources.join("\n")).hint(hint))
+            p.muted { (note) }
+            @if shown.row["egress"]["gateways"].is_array() {
+                p.muted { "If you replace the address that receives your calls by one other, they go there instead." }
+            }
+        }
+        @if ingress["username"].is_string() && cx.has(Right::Passwords) {
+            (Field::secret(&cx, "ingress.password", "New password")
                 .hint("At least 12 characters. Leave it empty to keep the password."))
         }
     };
@@ -111,9 +120,11 @@ pub(super) async fn trunk_form(cx: Cx) -> Reply {
 
 pub(super) async fn change_trunk(cx: Cx) -> Reply {
     let name = cx.param("name");
-    let sources =
-        cx.value("ingress.from").unwrap_or_default().split([',', ' ', '\r', '\n']).filter(|it| !it.is_empty());
-    let mut patch = json!({ "ingress": { "from": sources.collect::<Vec<_>>(), "requested": [] } });
+    let mut patch = json!({});
+    if let Some(sources) = cx.raw("ingress.from") {
+        let sources: Vec<&str> = sources.split(',').flat_map(str::split_whitespace).collect();
+        patch["ingress"] = json!({ "from": sources, "requested": [] });
+    }
     if let Some(password) = cx.value("ingress.password") {
         patch["ingress"]["password"] = json!(password);
     }
@@ -122,16 +133,7 @@ pub(super) async fn change_trunk(cx: Cx) -> Reply {
     cx.redirect(HERE, &format!("Trunk {name} is changed."))
 }
 
-pub(super) async fn user_form(cx: Cx) -> Reply {
-    let name = own_row(&cx, Kind::User, cx.param("name"))?.key.id();
-    let hint = "At least 12 characters. The phone cannot register or call until you enter it there too.";
-    let field = Field::password(&cx, "password", "New password").required().hint(hint);
-    cx.page(format!("Password of phone {name}"), form_card(&cx, "Preview", field))
-}
-
-pub(super) async fn change_user(cx: Cx) -> Reply {
-    let (name, patch) = (cx.param("name"), json!({ "password": cx.required("password")? }));
-    let change = Change::new(format!("Change password of phone {name}"));
-    change.patch(own_row(&cx, Kind::User, name)?.key, patch, None).commit(&cx).await?;
-    cx.redirect(HERE, &format!("The password of {name} is changed."))
+/// For bookmarks of a phone's former page.
+pub(super) async fn moved_user(cx: Cx) -> Reply {
+    cx.redirect(page_url(&cx, "phones", cx.param("name")), "")
 }

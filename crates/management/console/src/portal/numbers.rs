@@ -4,12 +4,12 @@ use super::own_row;
 use crate::change::Change;
 use crate::commercial::{form_card, page_url};
 use crate::list::{Cell, Column, List, batch};
-use crate::ui::{self, Field};
-use crate::{Cx, Reply};
+use crate::ui::{self, Field, Tone};
+use crate::{Cx, Reply, service_state};
 use maud::html;
 use schema::resource::MASKED;
 use schema::tables::Term;
-use schema::{Destination, Kind, RowKey};
+use schema::{Destination, Kind, Right, RowKey};
 use serde_json::{Map, Value, json};
 
 /// The DIDs that a page loads.
@@ -26,14 +26,7 @@ const DESTINATIONS: [(&str, &str); 5] = [
 
 /// A destination in words. `other` is what the tables show of one that is not the customer's.
 fn describe(destination: &str) -> String {
-    match destination.split_once(':') {
-        Some(("trunk", name)) => format!("Trunk {name}"),
-        Some(("user", name)) => format!("Phone {name}"),
-        Some(("group", name)) => format!("Ring group {name}"),
-        Some(("menu", name)) => format!("Menu {name}"),
-        Some(("number", number)) => number.to_owned(),
-        _ => "Set by your provider".to_owned(),
-    }
+    if destination == MASKED { "Set by your provider".to_owned() } else { ui::destination(destination) }
 }
 
 pub(super) async fn list(cx: Cx) -> Reply {
@@ -43,18 +36,26 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let most = batch(&cx, "numbers", BATCH);
     let numbers: Vec<Value> = own.take(most).map(|row| view.tables().to_json(&row, &audience)).collect();
     let more = numbers.get(most - 1).and_then(|last| last["number"].as_str()).map(str::to_owned);
+    let diversion = view.account(cx.account()?).and_then(|account| service_state::diversion(&cx, account));
+    let may_change = cx.has(Right::Forwarding);
     let rows = numbers.iter().map(|row| {
         let number = row["number"].as_str().unwrap_or_default();
         let (url, to) = (page_url(&cx, "numbers", number), |field: &str| row[field].as_str());
         let cell = |field: &str| to(field).or(to("on_failure")).map_or_else(Cell::none, |to| Cell::text(describe(to)));
         let change = html! { a href=(url) aria-label={ "Change forwarding of " (number) } { "Change forwarding" } };
+        let target = match (to("to"), &diversion) {
+            (None, _) => Cell::badge(Tone::Neutral, "not in service"),
+            (_, Some(diversion)) => Cell::text(format!("Diverted to {diversion}")).tone(Tone::Warn),
+            (_, None) => cell("to"),
+        };
         vec![
             Cell::mono(number),
-            cell("to"),
+            target,
             cell("on_busy"),
             cell("on_no_answer"),
             cell("on_unreachable"),
-            Cell::markup("", change),
+            Cell::text(to("label").unwrap_or_default()),
+            if may_change && to("to").is_some() { Cell::markup("", change) } else { Cell::none() },
         ]
     });
     let columns = [
@@ -63,6 +64,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
         Column::text("If busy").wide_only(),
         Column::text("If not answered").wide_only(),
         Column::text("If unreachable").wide_only(),
+        Column::text("Label").wide_only(),
         Column::actions(),
     ];
     let list = List::new("numbers", columns).more(more).empty("No numbers", "Ask your provider for one.");
@@ -95,6 +97,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
         div.pair {
             (Field::number(&cx, "ring_seconds", "Seconds to ring").value(ring_seconds)
                 .hint("Before a call counts as not answered; 30 by default."))
+            (Field::text(&cx, "label", "Label").value(shown.row["label"].as_str().unwrap_or_default()).placeholder("Sales"))
         }
     };
     let body = html! {
@@ -110,6 +113,7 @@ fn own_destinations(tables: &schema::Tables, account: &str) -> Vec<String> {
     all.extend(tables.users().find(Term::Account(account)).map(|user| Destination::User(user.name.clone())));
     all.extend(tables.groups().keys().cloned().map(Destination::Group));
     all.extend(tables.menus().keys().cloned().map(Destination::Menu));
+    all.extend(tables.announcements().keys().cloned().map(Destination::Announcement));
     all.retain(|to| tables.owner_of(to).is_some_and(|owner| **owner == *account) && !tables.pays_vendor(to, account));
     all.iter().map(ToString::to_string).collect()
 }
@@ -134,6 +138,7 @@ pub(super) async fn forward(cx: Cx) -> Reply {
         }
     }
     patch.insert("ring_seconds".to_owned(), json!(cx.parsed::<u32>("ring_seconds")?));
+    patch.insert("label".to_owned(), json!(cx.value("label")));
     let number = shown.key.id();
     Change::new(format!("Change forwarding of {number}"))
         .patch(shown.key, patch.into(), cx.value("etag"))

@@ -4,7 +4,7 @@ use schema::column::Column;
 use schema::{Kind, Right, SelfService};
 
 /// The keys that forms leave alone: hashes follow the password, and Tandem or imports write the others.
-const OMITTED: [&str; 6] = ["ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
+const OMITTED: [&str; 7] = ["logo", "ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
 
 /// The columns that most rows of a table need. Any other table shows its required and its first few columns.
 const USUAL: &[(Kind, &str)] = &[

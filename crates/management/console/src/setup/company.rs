@@ -77,6 +77,10 @@ pub(super) async fn save(cx: Cx) -> Reply {
             "customer_tax": tax,
         },
     });
-    Change::new("Add your company").create(Kind::Account, None, row).apply(&cx).await?;
+    let mut change = Change::new("Add your company").create(Kind::Account, None, row);
+    if view.tables().brands().is_empty() {
+        change = change.create(Kind::Brand, None, json!({ "name": "portal", "title": cx.required("invoice.name")? }));
+    }
+    change.apply(&cx).await?;
     proceed(&cx, "Your company is saved.")
 }

@@ -2,7 +2,7 @@
 
 use super::{credentials, new_password_fields, renew};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Page, Reply, segment, url};
+use crate::{Cx, Page, Reply, segment};
 use access::logins::{Login, Operation, Totp};
 use api::Problem;
 use maud::{Markup, html};
@@ -81,8 +81,11 @@ async fn totp_form(cx: Cx) -> Reply {
     // Never from the query: a link must not be able to choose the secret.
     let posted = cx.form.iter().find(|(name, _)| name == "secret");
     let secret = posted.map_or_else(credentials::new_totp_secret, |(_, secret)| secret.clone());
-    let uri =
-        url(&format!("otpauth://totp/Tandem:{}", segment(&login.name)), &[("secret", &secret), ("issuer", "Tandem")]);
+    let view = cx.view();
+    let issuer = if login.account.is_some() { control::self_service::provider_name(view.tables()) } else { "Tandem" };
+    // Authenticator apps do not read `+` as a space.
+    let [issuer, name, key] = [issuer, &login.name, &secret].map(segment);
+    let uri = format!("otpauth://totp/{issuer}:{name}?secret={key}&issuer={issuer}");
     let scan = html! { (qr_code(&uri)) p { "Or enter this key:" } (ui::code(&secret)) };
     let form = ui::form(&cx, "", "Turn on", html! { (ui::hidden("secret", &secret)) (code) (current_password(&cx)) });
     if cx.user.lacks_second_factor {

@@ -1,6 +1,6 @@
 //! Routes for live calls, their traces, and CDRs.
 
-use super::{AppState, Route, blocking, paging};
+use super::{AppState, Route, paging};
 use crate::request::{Body, Parameters, negotiate};
 use crate::route::{Content, FILE};
 use api::{Call, CallFilter, CallQuery, Calls, Cdr, CdrFilter, Cdrs, Principal, Problem, Scope, parse_time, show_time};
@@ -10,7 +10,7 @@ use axum::extract::{Path, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
-use control::{cdr_search, visible};
+use control::visible;
 use std::time::Duration;
 
 type Answered<T> = Result<Json<T>, Problem>;
@@ -148,9 +148,7 @@ async fn search_cdrs(
     Parameters(search): Parameters<CdrSearch>,
 ) -> Answered<CdrPage> {
     let limit = paging::limit(search.limit)?;
-    let search = visible::cdr_search(&state.tables.view(), &principal, search)?;
-    let store = state.control.cdr_store().ok_or_else(cdr_search::switched_off)?;
-    blocking(move || cdr_search::page(&*store, &search, limit, principal.account.as_deref())).await.map(Json)
+    visible::cdrs(&*state.control, &state.tables.view(), &principal, search, limit).await.map(Json)
 }
 
 async fn replay_sink(
@@ -180,5 +178,8 @@ fn shows_number(cdr: &Cdr, number: &str) -> bool {
     let matches = |value: &String| {
         value == number || !wanted.is_empty() && digits(value).ends_with(wanted.trim_start_matches('0'))
     };
-    ["caller_in", "called_in", "called_out"].into_iter().filter_map(|column| cdr.get(column)).any(matches)
+    ["caller_in", "called_in", "called_out", "called_e164", "did"]
+        .into_iter()
+        .filter_map(|column| cdr.get(column))
+        .any(matches)
 }

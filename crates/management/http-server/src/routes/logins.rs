@@ -11,19 +11,26 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use control::logins::{Auditor, listed, policy, with_portal_url};
+use control::{self_service, visible};
+use schema::Right;
 
 pub(super) fn routes() -> Vec<Route> {
     let create = Route::new(Method::POST, "/api/v1/logins", "Creates a login and returns its invitation, once", create);
     let summary = "Removes a login's password, second factor and sessions, and returns a new invitation";
     let routes = [
         Route::new(Method::GET, "/api/v1/logins", "The logins of the console and the portal", list)
+            .for_customers()
             .query::<Listing>()
             .response::<Logins>(),
-        Route { statuses: vec![StatusCode::CREATED], ..create }.body::<NewLogin>().response::<Invitation>(),
+        Route { statuses: vec![StatusCode::CREATED], ..create }
+            .for_customers()
+            .body::<NewLogin>()
+            .response::<Invitation>(),
         Route::new(Method::POST, "/api/v1/logins/{name}/reset", summary, reset)
             .body::<Reset>()
             .response::<Invitation>(),
-        Route::new(Method::DELETE, "/api/v1/logins/{name}", "Deletes a login and ends its sessions", delete),
+        Route::new(Method::DELETE, "/api/v1/logins/{name}", "Deletes a login and ends its sessions", delete)
+            .for_customers(),
         Route::new(Method::GET, "/api/v1/login-policy", "The roles that need a second factor", get_policy)
             .response::<LoginPolicy>(),
         Route::new(Method::PUT, "/api/v1/login-policy", "Sets the roles that need a second factor", set_policy)
@@ -49,12 +56,15 @@ impl FromRequestParts<AppState> for Auditor {
 
 async fn list(
     State(state): State<AppState>,
+    principal: Principal,
     Parameters(listing): Parameters<Listing>,
 ) -> Result<Json<Logins>, Problem> {
+    visible::require(&state.tables.view(), &principal, Right::Colleagues)?;
+    let account = principal.account_filter(listing.account)?;
     let (limit, store) = (paging::limit(listing.limit)?, state.tables.logins());
     let matching = (store.logins.values())
         .filter(|login| listing.after.as_ref().is_none_or(|after| login.name > *after))
-        .filter(|login| listing.account.is_none() || login.account == listing.account);
+        .filter(|login| account.is_none() || login.account == account);
     let (logins, next) = paging::page(matching.map(listed), limit, |login| login.name.clone());
     Ok(Json(Logins { logins, more: next.is_some(), next }))
 }
@@ -62,9 +72,11 @@ async fn list(
 async fn create(
     State(state): State<AppState>,
     auditor: Auditor,
+    principal: Principal,
     Body(request): Body<NewLogin>,
 ) -> Result<impl IntoResponse, Problem> {
-    Ok((StatusCode::CREATED, invited(&state, auditor.create(request).await?)))
+    let invitation = self_service::invite(&auditor, &principal, request, state.portal_url.as_deref()).await?;
+    Ok((StatusCode::CREATED, invited(invitation)))
 }
 
 async fn reset(
@@ -73,11 +85,10 @@ async fn reset(
     Path(name): Path<String>,
     _: Body<Reset>,
 ) -> Result<Response, Problem> {
-    Ok(invited(&state, auditor.reset(&name).await?))
+    Ok(invited(with_portal_url(auditor.reset(&name).await?, &state.tables, state.portal_url.as_deref())))
 }
 
-fn invited(state: &AppState, invitation: Invitation) -> Response {
-    let invitation = with_portal_url(invitation, &state.tables, state.portal_url.as_deref());
+fn invited(invitation: Invitation) -> Response {
     ([(CACHE_CONTROL, "no-store")], Json(invitation)).into_response()
 }
 
@@ -90,6 +101,6 @@ async fn set_policy(auditor: Auditor, Body(request): Body<LoginPolicy>) -> Resul
     Ok(Json(policy(&auditor.tables)))
 }
 
-async fn delete(auditor: Auditor, Path(name): Path<String>) -> Result<StatusCode, Problem> {
-    auditor.delete(&name).await.map(|()| StatusCode::NO_CONTENT)
+async fn delete(auditor: Auditor, principal: Principal, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    self_service::remove(&auditor, &principal, &name).await.map(|()| StatusCode::NO_CONTENT)
 }

@@ -40,7 +40,7 @@ async fn describe(
     principal: Principal,
     Path(id): Path<String>,
 ) -> Result<Json<Recording>, Problem> {
-    Ok(Json(recordings::find(&*state.control, &principal, &id).await?.describe()))
+    Ok(Json(recordings::find(&*state.control, &state.tables.view(), &principal, &id).await?.describe()))
 }
 
 async fn audio(
@@ -50,7 +50,7 @@ async fn audio(
     headers: HeaderMap,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
-    let recording = recordings::find(&*state.control, &principal, &id).await?;
+    let recording = recordings::find(&*state.control, &state.tables.view(), &principal, &id).await?;
     Ok(recording.download(auditor, &headers, negotiate(&headers, WAV, FILE)).await)
 }
 

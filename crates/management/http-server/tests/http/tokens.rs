@@ -99,3 +99,43 @@ fn invalid_token_requests_name_the_field_and_create_nothing() {
     }
     assert_eq!(server.tables.tokens().len(), 1);
 }
+
+#[test]
+fn customer_manages_only_its_own_tokens_and_logins_and_only_with_the_right() {
+    let mut server = server();
+    token(&server, "staff", Role::Admin, Some("acme"));
+    token(&server, "rivals", Role::Customer, Some("rival"));
+    for login in [
+        json!({ "name": "staff", "role": "admin" }),
+        json!({ "name": "rivals", "role": "customer", "account": "rival" }),
+    ] {
+        assert_eq!(server.ask("POST", "/api/v1/logins", Some(login)).0, 201);
+    }
+    let [without, with] = ["carrier", "acme"].map(|account| token(&server, account, Role::Customer, Some(account)));
+    for (list, name, stored) in [("tokens", "staff", "acme.staff"), ("logins", "bob@acme.test", "bob@acme.test")] {
+        let path = format!("/api/v1/{list}");
+        let create = |server: &TestServer, role: &str, account: Option<&str>| {
+            server.ask("POST", &path, Some(json!({ "name": name, "role": role, "account": account }))).0
+        };
+        let delete = |server: &TestServer, name: &str| server.ask("DELETE", &format!("{path}/{name}"), None).0;
+        server.token = Some(without);
+        assert_eq!([server.get(&path).0, create(&server, "customer", None), delete(&server, "carrier")], [403; 3]);
+        server.token = Some(with);
+        let asked = [("admin", None), ("customer", Some("rival")), ("customer", None)];
+        assert_eq!(asked.map(|(role, account)| create(&server, role, account)), [403, 403, 201], "{list}");
+        let listed = server.json(&path)[list].take();
+        assert!(listed.as_array().unwrap().iter().all(|it| it["account"] == "acme" && it["role"] == "customer"));
+        assert_eq!(["staff", "rivals", stored].map(|name| delete(&server, name)), [404, 404, 204], "{list}");
+    }
+}
+
+#[test]
+fn recordings_can_be_withheld_from_a_customer() {
+    let mut server = server();
+    let patch = json!({ "self_service": { "recordings": false } });
+    assert_eq!(server.ask("PATCH", "/api/v1/accounts/acme", Some(patch)).0, 200);
+    server.account = Some("acme");
+    for path in ["calls/x/recording", "calls/x/recording/audio", "cdrs/search?call_log=recorded"] {
+        assert_eq!(server.get(&format!("/api/v1/{path}")).0, 403, "{path}");
+    }
+}

@@ -1,0 +1,151 @@
+//! The staff's settings for the portal: the provider's brand, and what each customer may do.
+
+use crate::access::Access;
+use crate::change::Change;
+use crate::commercial::form_card;
+use crate::ui::{self, Field, Tone};
+use crate::{Cx, Menu, Page, Reply, assets, icon, segment};
+use api::{Problem, Scope};
+use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use axum::response::IntoResponse as _;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use control::self_service::{mail_origin, provider_name};
+use maud::html;
+use schema::column::{Column, Type};
+use schema::{Brand, Kind, RowKey};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+pub(crate) fn pages() -> Vec<Page> {
+    vec![
+        Page::get("/brand", form).scope(Scope::Tables).menu(Menu::Administration, "Portal brand", icon::TAG),
+        Page::post("/brand", save),
+        Page::get("/logo", logo).access(Access::Public),
+        Page::get("/customers/{name}/self-service", rights_form).scope(Scope::Tables),
+        Page::post("/customers/{name}/self-service", save_rights),
+    ]
+}
+
+/// The keys of the text fields, with their labels and hints.
+const TEXTS: [(&str, &str, &str); 4] = [
+    ("title", "Name", "Shown in the portal, on its sign-in page and in its mail."),
+    ("support", "Support contact", "A phone number or mail address."),
+    ("portal_url", "Portal address", "Such as https://portal.example.com. Links in mail begin with it."),
+    ("top_up_url", "Payment page", "Where customers top up their balance."),
+];
+
+fn current(cx: &Cx) -> Option<Arc<Brand>> {
+    cx.view().tables().brands().values().next().cloned()
+}
+
+async fn form(cx: Cx) -> Reply {
+    let (view, brand) = (cx.view(), current(&cx));
+    let shown = brand.as_ref().and_then(|it| view.tables().show(&RowKey::Brand(it.name.clone()), &cx.audience()));
+    let fields = html! {
+        @if let Some(shown) = &shown { (ui::etag(&cx, &shown.key)) }
+        div.fields {
+            @for (key, label, hint) in TEXTS {
+                @let value = shown.as_ref().and_then(|shown| shown.row[key].as_str()).unwrap_or_default();
+                @let default = if key == "title" { provider_name(view.tables()) } else { "" };
+                (Field::text(&cx, key, label).value(value).placeholder(default).hint(hint))
+            }
+        }
+        (Field::file(&cx, "logo", "Logo").hint("PNG, JPEG, WebP or SVG, up to 128 KiB."))
+        // A browser does not fill a file field again. A newly chosen file comes first in the form.
+        @if let Some(ticket) = cx.value("logo").filter(|_| cx.problem.as_ref().is_none_or(is_elsewhere)) {
+            (ui::hidden("logo", ticket))
+            p.muted { "The file that you chose is kept." }
+        }
+        @if let Some(logo) = brand.as_ref().and_then(|brand| brand.logo.as_deref()) {
+            div { img.logo src=(assets::logo_url(logo)) alt="The current logo" height="56"; }
+            (Field::checkbox(&cx, "remove_logo", "Remove the logo"))
+        }
+    };
+    let body = html! {
+        @if mail_origin(cx.tables(), cx.app.options.portal_url.as_deref()).is_none() {
+            (ui::notice(Tone::Info, html! {
+                p {
+                    "Customers can reset a forgotten password once you have set the portal's address and a "
+                    a href="/config/mailer" { "mail server" } "."
+                }
+            }))
+        }
+        (form_card(&cx, "Save", fields))
+    };
+    cx.page("Portal brand", body)
+}
+
+fn is_elsewhere(problem: &Problem) -> bool {
+    problem.field.as_deref() != Some("logo")
+}
+
+async fn save(cx: Cx) -> Reply {
+    let mut row: Value = TEXTS.into_iter().map(|(key, ..)| (key, json!(cx.value(key)))).collect();
+    if cx.value("logo").is_some() {
+        let file = cx.file("logo")?;
+        if file.bytes.len() > Brand::LOGO_MAX {
+            return Err(Problem::new(422, "the logo is larger than 128 KiB")
+                .field("logo")
+                .hint("scale it down")
+                .into());
+        }
+        row["logo"] = BASE64_STANDARD.encode(&file.bytes).into();
+    } else if cx.value("remove_logo").is_some() {
+        row["logo"] = Value::Null;
+    }
+    let change = Change::new("Change the portal's brand");
+    let change = match current(&cx) {
+        Some(brand) => change.patch(RowKey::Brand(brand.name.clone()), row, cx.value("etag")),
+        None => {
+            row["name"] = "portal".into();
+            change.create(Kind::Brand, None, row)
+        }
+    };
+    change.apply(&cx).await?;
+    cx.redirect("/brand", "The brand is saved.")
+}
+
+async fn logo(cx: Cx) -> Reply {
+    let file = current(&cx).and_then(|brand| brand.logo_file());
+    let (media_type, bytes) = file.ok_or_else(|| Problem::new(404, "there is no logo"))?;
+    // An SVG file that is opened directly could otherwise run scripts and show forms with our origin.
+    let policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; sandbox";
+    let headers = [(CONTENT_TYPE, media_type), (CACHE_CONTROL, "max-age=3600"), (CONTENT_SECURITY_POLICY, policy)];
+    Ok((headers, bytes).into_response())
+}
+
+/// The columns of `[account.self_service]`, each with its path.
+fn rights() -> impl Iterator<Item = (String, &'static Column)> {
+    let section = Kind::Account.section().column("self_service").and_then(Column::nested);
+    section.into_iter().flat_map(|it| &it.columns).map(|column| (format!("self_service.{}", column.key), column))
+}
+
+async fn rights_form(cx: Cx) -> Reply {
+    let (view, name) = (cx.view(), cx.param("name"));
+    let account = view.account(name).ok_or_else(|| Problem::new(404, format!("there is no account {name}")))?;
+    let granted = json!(account.rights());
+    let fields = html! {
+        (ui::etag(&cx, &RowKey::Account(name.into())))
+        p.muted { "In the portal and with the API, this customer may:" }
+        @for (path, column) in rights().filter(|(_, column)| matches!(column.kind(), Type::Boolean)) {
+            (Field::checkbox(&cx, &path, column.meaning).value(&granted[column.key]))
+        }
+        div.fields {
+            (Field::number(&cx, "self_service.phones", "Manage its phones, up to").value(account.rights().phones)
+                .hint("With 0, it cannot add, change or delete phones."))
+        }
+    };
+    cx.page(format!("Self-service of {name}"), form_card(&cx, "Preview", fields))
+}
+
+async fn save_rights(cx: Cx) -> Reply {
+    let name = cx.param("name");
+    let mut granted: Value = rights().map(|(path, column)| (column.key, cx.value(&path).is_some())).collect();
+    granted["phones"] = json!(cx.parsed::<u32>("self_service.phones")?);
+    Change::new(format!("Change the self-service of {name}"))
+        .patch(RowKey::Account(name.into()), json!({ "self_service": granted }), cx.value("etag"))
+        .commit(&cx)
+        .await?;
+    cx.redirect(format!("/customers/{}", segment(name)), &format!("The self-service of {name} is changed."))
+}

@@ -1,0 +1,125 @@
+//! The logins that customers manage themselves: invitations of colleagues, and forgotten passwords.
+//!
+//! `portal` is the node's `[http.portal] url` throughout. The callers check the scopes of staff.
+
+use crate::logins::{Auditor, portal_url, ticket, with_portal_url};
+use crate::{mail, visible};
+use access::logins::Operation;
+use api::{Code, Invitation, NewLogin, Principal, Problem, Role};
+use raft_store::Handle;
+use schema::{Right, Tables};
+use std::time::Duration;
+
+/// The number of an account's logins from which its customer may add no more.
+const COLLEAGUES_MAX: usize = 50;
+/// The most invitations that are mailed for an account per UTC day, so that the portal is no tool for spam.
+const INVITATIONS_PER_DAY: usize = 50;
+/// How long the link for a forgotten password works.
+const RECOVERY: Duration = Duration::from_secs(3600);
+
+/// The name under which customers know the provider.
+#[must_use]
+pub fn provider_name(tables: &Tables) -> &str {
+    tables.brands().values().find_map(|brand| brand.title.as_deref()).unwrap_or("Tandem")
+}
+
+/// The start of the links in mail to customers; `None` if no such mail can be sent.
+#[must_use]
+pub fn mail_origin(tables: &Handle, portal: Option<&str>) -> Option<String> {
+    portal_url(tables, portal).filter(|_| !tables.view().tables().mailers().is_empty())
+}
+
+/// Creates a login. A customer can only invite a colleague, whose link is mailed instead of returned if possible.
+///
+/// # Errors
+/// As [`Auditor::create`]. For a customer also 403 without the right or beyond its limits.
+pub async fn invite(
+    auditor: &Auditor,
+    by: &Principal,
+    login: NewLogin,
+    portal: Option<&str>,
+) -> Result<Invitation, Problem> {
+    let tables = &auditor.tables;
+    let Some(account) = by.account.as_deref() else {
+        return Ok(with_portal_url(auditor.create(login).await?, tables, portal));
+    };
+    let (name, today) = (login.name.clone(), format!("invitation {account} {} ", api::now().0 / 86_400_000));
+    check_colleague(tables, by, &login, &today)?;
+    let invitation = match auditor.create(NewLogin { account: by.account.clone(), ..login }).await {
+        Err(problem) if problem.code == Code::AlreadyExists => {
+            let hint = "if it is in your list, remove it first; otherwise ask your provider";
+            return Err(Problem::new(409, "this address cannot be invited").field("name").hint(hint));
+        }
+        created => created?,
+    };
+    let Some(origin) = mail_origin(tables, portal) else { return Ok(with_portal_url(invitation, tables, portal)) };
+    let provider = provider_name(tables.view().tables()).to_owned();
+    let body = format!(
+        "You are invited to manage the account {account} at {provider}. Choose your password within three days:\n\n\
+         {origin}{}\n\nIf you did not expect this invitation, ignore it.\n",
+        invitation.path
+    );
+    let (key, subject) = (format!("{today}{}", api::now().0), format!("Your login at {provider}"));
+    if let Err(problem) = mail::send_text(tables, key, (account, &name), (subject, body)).await {
+        // Nobody has the link, and the login would block the next attempt.
+        auditor.delete(&name).await?;
+        return Err(problem);
+    }
+    Ok(Invitation { path: String::new(), ..invitation })
+}
+
+/// `today` is the start of the keys of the invitations that were mailed today.
+fn check_colleague(tables: &Handle, by: &Principal, login: &NewLogin, today: &str) -> Result<(), Problem> {
+    visible::require(&tables.view(), by, Right::Colleagues)?;
+    by.account_filter(login.account.clone())?;
+    if login.role != Role::Customer {
+        return Err(Problem::new(403, "a colleague must have the role `customer`").field("role"));
+    }
+    if !schema::is_mail_address(&login.name) {
+        return Err(Problem::new(422, "this is not a mail address").field("name").hint("write it as anna@example.com"));
+    }
+    if tables.logins().logins.values().filter(|other| other.account == by.account).count() >= COLLEAGUES_MAX {
+        return Err(Problem::new(403, format!("your account has {COLLEAGUES_MAX} logins")).hint("remove one first"));
+    }
+    if tables.mail().mails.values().filter(|mail| mail.message.key.starts_with(today)).count() >= INVITATIONS_PER_DAY {
+        return Err(Problem::new(403, "your account has sent too many invitations").hint("try again tomorrow"));
+    }
+    Ok(())
+}
+
+/// Deletes a login, which for a customer must be one of its account.
+///
+/// # Errors
+/// As [`Auditor::delete`], and 403 for a customer without the right.
+pub async fn remove(auditor: &Auditor, by: &Principal, name: &str) -> Result<(), Problem> {
+    visible::require(&auditor.tables.view(), by, Right::Colleagues)?;
+    auditor.tables.read_index().await?;
+    let owner = auditor.tables.logins().logins.get(name).and_then(|login| login.account.clone());
+    if !by.sees(owner.as_deref()) {
+        return Err(Problem::new(404, format!("there is no login `{name}`")).hint("check the name"));
+    }
+    auditor.delete(name).await
+}
+
+/// Mails a link for a new password, if `name` is a customer's login and has not had one recently. The result and its
+/// delay show whether the login exists, so the client must learn neither.
+///
+/// # Errors
+/// The cluster has no quorum, a member runs an older release, or the mail queue is full.
+pub async fn offer_recovery(auditor: &Auditor, name: &str, origin: &str) -> Result<(), Problem> {
+    let (tables, (code, recovery)) = (&auditor.tables, ticket(RECOVERY));
+    let login = tables.logins().logins.get(name).filter(|login| login.may_recover_with(&recovery)).cloned();
+    let Some(account) = login.and_then(|login| login.account).filter(|_| schema::is_mail_address(name)) else {
+        return Ok(());
+    };
+    let key = format!("recovery {}", recovery.expires.0);
+    auditor
+        .change(name, Operation::OfferRecovery { recovery }, &format!("Asked for a new password for {name}"))
+        .await?;
+    let provider = provider_name(tables.view().tables()).to_owned();
+    let body = format!(
+        "To choose a new password for your login at {provider}, open this link within an hour:\n\n\
+         {origin}/reset?code={name}:{code}\n\nIf you did not ask for it, ignore this message. Your password still works.\n"
+    );
+    mail::send_text(tables, key, (&account, name), (format!("Reset your password at {provider}"), body)).await
+}
