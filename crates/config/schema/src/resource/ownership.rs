@@ -222,7 +222,7 @@ impl Tables {
         self.get(key)?.account().cloned()
     }
 
-    /// The rows that refer to a DID, user, trunk, group or menu.
+    /// The rows that refer to a DID, user, trunk, group, menu or announcement.
     pub(super) fn referring_to(&self, key: &RowKey) -> Vec<Row> {
         let mut rows = Vec::new();
         let mut find = |term: Term<'_>| {
@@ -242,6 +242,11 @@ impl Tables {
             let (groups, menus) = (self.groups().values(), self.menus().values());
             rows.extend(groups.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Group));
             rows.extend(menus.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Menu));
+        }
+        if let RowKey::Announcement(name) = key {
+            let menus = self.menus().values();
+            let playing = menus.filter(|row| row.prompt == *name || row.invalid_prompt.as_ref() == Some(name));
+            rows.extend(playing.cloned().map(Row::Menu));
         }
         rows
     }
