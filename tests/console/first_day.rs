@@ -28,6 +28,7 @@ fn empty_node_gets_a_paid_call_and_its_invoice() {
     browser.check("setup");
     set_up(&browser, &lab);
     submit(&browser, "setup-test-call", &[("Number to call", MOBILE)], "Place test call");
+    browser.expect_no("failed the test");
     wait_until("the test call has ended", LIMIT, || carrier.count_events("CALL_CLOSED", "") == 1);
     report(&format!("console: the first day took {} clicks", browser.clicks()));
     assert!(browser.clicks() <= MOST_CLICKS);

@@ -10,10 +10,9 @@ use crate::{Cx, Menu, Page, Reply, icon, ui, url};
 use api::Scope;
 use control::setup;
 use maud::{Markup, html};
-use primitives::clock::Wall;
+use primitives::clock::{DAY_MS, Wall};
 use schema::Tables;
 
-const DAY_MS: u64 = 86_400_000;
 /// For how many days an answered call counts as a test.
 const TESTED_DAYS: u64 = 7;
 
@@ -65,7 +64,7 @@ fn steps(tables: &Tables, has_call: bool) -> [Step; 5] {
             .done(carrier.map(|(trunk, _)| format!("You buy calls from {}.", trunk.name)), "Add another carrier"),
     };
     let prices = setup::standard_prices(tables).or_else(|| setup::price_lists(tables).first().copied());
-    let test = url("/test-call", &[("trunk", carrier.map_or("", |(trunk, _)| &*trunk.name))]);
+    let test = crate::test_call::link(carrier.map_or("", |(trunk, _)| &*trunk.name));
     [
         Step::new(
             "Your company",

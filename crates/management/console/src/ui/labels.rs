@@ -41,6 +41,7 @@ const LABELS: &[(&str, &str)] = &[
     ("caller_policy", "Caller ID policy"),
     ("location", "Emergency location"),
     ("number.to", "Calls go to"),
+    ("port.to", "Calls go to"),
     ("options.to", "Calls go to"),
     ("original_to", "Original destination"),
     ("lookup.on_failure", "On failure"),
