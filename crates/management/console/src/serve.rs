@@ -165,8 +165,10 @@ async fn admit(
     if !is_same_origin(&cx.headers) {
         return Err(forged().into());
     }
-    let may_upload =
-        if cx.principal().account.is_some() { cx.has(schema::Right::CallFlows) } else { cx.may(Scope::Tables) };
+    let may_upload = match cx.principal().account {
+        Some(_) => page.right == Some(schema::Right::CallFlows),
+        None => cx.may(Scope::Tables),
+    };
     let uploader = may_upload.then_some((cx.uploads(), cx.user.principal.token.as_str()));
     let limit = if uploader.is_some() { UPLOAD_TIMEOUT } else { FORM_TIMEOUT };
     let read = timeout(limit, form::read(&cx.headers, body, uploader)).await;

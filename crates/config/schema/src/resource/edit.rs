@@ -23,6 +23,8 @@ pub const MIN_PASSWORD: usize = 12;
 
 /// The longest list of a customer that is parsed. A column may allow less.
 const CUSTOMER_LIST: usize = 256;
+/// The most bytes of a customer's opening hours, whose periods are compared for each call.
+const CUSTOMER_HOURS: usize = 1000;
 
 /// The fields that store a password.
 const HASHES: [&str; 4] = ["ha1", "ha1_sha256", "ingress.ha1", "ingress.ha1_sha256"];
@@ -348,6 +350,9 @@ impl Edits {
         // A new password has removed these. The parsed row is checked again.
         fields.retain(|field| !follows_password(kind, field));
         self.audience.may_change(tables, kind, &fields)?;
+        if new["hours"] != old["hours"] && new["hours"].as_str().is_some_and(|text| text.len() > CUSTOMER_HOURS) {
+            return Err(vec![forbidden("`hours` has more periods than a customer may list").field("hours")]);
+        }
         let length = |row: &Value, path: &str| {
             path.split('.').fold(row, |table, key| &table[key]).as_array().map_or(0, Vec::len)
         };

@@ -109,7 +109,11 @@ fn posted_holidays(cx: &Cx) -> Result<Vec<String>, Problem> {
         if last < first {
             return Err(Problem::new(422, "a holiday ends before it begins").field(last_field).hint("check its year"));
         }
-        all.push(Holiday { first, last, is_yearly: cx.value(&repeats).is_some() }.to_string());
+        let is_yearly = cx.value(&repeats).is_some();
+        if is_yearly && (last - first).get_days() >= 365 {
+            return Err(Problem::new(422, "a yearly holiday must be shorter than a year").field(last_field));
+        }
+        all.push(Holiday { first, last, is_yearly }.to_string());
     }
     Ok(all)
 }
