@@ -226,7 +226,9 @@ fn call_log_fields(account: &str, row: &Cdr) -> Vec<(&'static str, String)> {
         ("ingress_user", own(Column::IngressAccount, Column::IngressUser)),
         ("egress_user", own(Column::EgressAccount, Column::EgressUser)),
     ];
-    fields.into_iter().map(|(name, value)| (name, value.to_owned())).collect()
+    let audio = [Column::SilentSide, Column::SilentMs, Column::AudioFault, Column::AudioDiagnosis];
+    let audio = audio.map(|column| (column.name(), row.get(column)));
+    fields.into_iter().chain(audio).map(|(name, value)| (name, value.to_owned())).collect()
 }
 
 fn own_side(account: &str, mut columns: Columns, is_incoming: bool) -> Option<Columns> {

@@ -46,10 +46,15 @@ impl Tables {
             if *value == MASKED && shown[source] == MASKED {
                 *value = old[source].clone();
             }
-            // The items of a list may have moved, so each is recognised by how it was shown.
+            // The items of a list may have moved, so each is recognised by how it was shown. If only some of several
+            // equal ones come back, they stay masked and are refused.
+            let sent = value.clone();
+            let count =
+                |list: &Value, item: &Value| list.as_array().into_iter().flatten().filter(|it| *it == item).count();
+            let is_complete = |item: &Value| count(&sent, item) == count(&shown[source], item);
             let lists = shown[source].as_array().zip(old[source].as_array());
             let pairs = lists.into_iter().flat_map(|(shown, old)| shown.iter().zip(old));
-            for (masked, real) in pairs.filter(|(masked, real)| masked != real) {
+            for (masked, real) in pairs.filter(|(masked, real)| masked != real && is_complete(masked)) {
                 if let Some(item) = value.as_array_mut().into_iter().flatten().find(|item| **item == *masked) {
                     item.clone_from(real);
                 }
@@ -87,6 +92,14 @@ impl Tables {
                 Some(path) => Err(vec![forbidden(format!("a customer may not change `{path}`")).field(path)]),
                 None => Ok(Row::Trunk(self.with_sources(was, now, nodes)?.into())),
             },
+            (_, Row::User(user)) if !matches!(was, Some(Row::User(was)) if was.extension == user.extension) => {
+                let country = user.account.as_ref().and_then(|name| self.accounts().get(name)?.country());
+                let Some(number) = user.extension.as_ref().and_then(|it| it.emergency_number(country)) else {
+                    return Ok(now.clone());
+                };
+                let what = format!("{number} is an emergency number");
+                Err(vec![Refusal::new(Code::Invalid, what, "choose another extension").field("extension")])
+            }
             _ => Ok(now.clone()),
         }
     }
@@ -109,6 +122,9 @@ impl Tables {
     fn forwarded(&self, was: &Number, now: &Number, nodes: &Nodes) -> Number {
         let is_restored = was.original_to.as_deref() == Some(&now.to);
         let is_providers = !matches!(was.to, Destination::Number(_)) && self.owner_of(&was.to).is_none();
+        // The customer may have chosen a built-in announcement in between.
+        let is_providers =
+            is_providers && (was.original_to.is_none() || !matches!(was.to, Destination::Announcement(_)));
         let original_to = match is_providers && was.to != now.to && !nodes.withheld.has("original_to") {
             true => Some(Box::new(was.to.clone())),
             false => was.original_to.clone().filter(|_| !is_restored),
