@@ -64,6 +64,10 @@ fn report(row: &Cdr) -> EchoTest {
         let loss = [leg.downstream_loss_percent, Some(leg.loss_percent())];
         checks.extend(checks::network(loss, [leg.downstream_jitter_ms, Some(leg.jitter_ms)], leg.round_trip_ms));
     }
+    if row.get(Column::AudioFault) == "tandem" {
+        checks.iter_mut().for_each(|check| check.verdict = check.verdict.min(TestVerdict::Unconfirmed));
+        checks.push(check("provider", TestVerdict::Unconfirmed, "our server disturbed this call; please repeat it"));
+    }
     EchoTest {
         call_id: row.get(Column::CallId).to_owned(),
         ended: show_time(row.ended()),

@@ -49,7 +49,7 @@ pub struct Measurements {
     pub jitter_ms: [Option<f64>; 2],
     /// The mean round-trip time by RTCP.
     pub round_trip_ms: Option<f64>,
-    /// The longest time without RTP, or without the echo once that had begun.
+    /// The longest time without RTP in either direction, or without the echo once that had begun.
     pub gap_ms: u32,
     /// The longest time without RTP that silence suppression may explain.
     pub pause_ms: u32,
@@ -99,6 +99,10 @@ pub(crate) struct Audio {
     peak_dbov: Option<f64>,
     /// The far end's reports, at most one per packet sent.
     reports: Vec<Reported>,
+    /// The highest sequence number that the far end has reported, and the value of `sent` when it first did.
+    progress: Option<(u32, u32)>,
+    /// The most packets that we sent between reports that show no progress.
+    outgoing_gap: u32,
     /// The far end sent a report that should have mentioned our stream, but did not.
     is_unreported: bool,
 }
@@ -251,7 +255,16 @@ impl Audio {
             self.reception.sender_report = Some((word(packet, 10), now));
         }
         let mut blocks = packet.get(start..).unwrap_or_default().chunks_exact(24).take(count.into());
-        match blocks.find(|block| block[..4] == SSRC.to_be_bytes()) {
+        let ours = blocks.find(|block| block[..4] == SSRC.to_be_bytes());
+        // Packets after the last one received do not count as lost. Some peers leave the field at 0.
+        let highest = ours.map(|block| word(block, 8)).filter(|highest| *highest != 0);
+        match self.progress {
+            Some((known, since)) if count == 0 || highest == Some(known) => {
+                self.outgoing_gap = self.outgoing_gap.max(self.sent - since);
+            }
+            known => self.progress = highest.map(|highest| (highest, self.sent)).or(known),
+        }
+        match ours {
             // The count has 24 bits, and duplicates can make it negative.
             Some(block) => {
                 let lost = i32::from_be_bytes([block[5], block[6], block[7], 0]) >> 8;
@@ -283,7 +296,7 @@ impl Audio {
             loss_percent: [self.reception.loss_percent(), lost],
             jitter_ms: [self.reception.jitter_ms(), mean(|report| Some(report.jitter_ms))],
             round_trip_ms: mean(|report| report.round_trip_ms),
-            gap_ms: self.gap * ms,
+            gap_ms: self.gap.max(self.outgoing_gap) * ms,
             pause_ms: self.pause * ms,
             echo_missing_ms: (period.saturating_sub(self.echoed_samples / SAMPLES) * ms, period * ms),
             is_cut_short: self.sent < self.length,

@@ -1,6 +1,7 @@
 //! The readiness test of a customer's site: concurrent calls to the echo test, the NAT timeout and the SIP ALG.
 
 use crate::agent::{Agent, Outcome, Script};
+use crate::audio::Measurements;
 use crate::checks::{self, check};
 use crate::message::random;
 use crate::nat;
@@ -45,9 +46,16 @@ pub async fn run(options: &Options) -> io::Result<Vec<TestCheck>> {
     let worse = |(one, other): (TestCheck, TestCheck)| {
         if (other.verdict, other.value) > (one.verdict, one.value) { other } else { one }
     };
-    let audio = outcomes.iter().filter_map(|outcome| outcome.audio.as_ref()).map(checks::audio);
+    let audio = outcomes.iter().filter_map(|outcome| outcome.audio.as_ref()).map(judge_echo);
     let audio = audio.reduce(|worst, next| worst.into_iter().zip(next).map(worse).collect());
     Ok([vec![channels(&outcomes, options.channels)], audio.unwrap_or_default(), vec![timeout, alg]].concat())
+}
+
+/// Unlike others, Tandem's echo test is known to return digits.
+fn judge_echo(measured: &Measurements) -> Vec<TestCheck> {
+    let is_lost = |one: &TestCheck| one.name == "DTMF" && measured.digits.as_deref() == Some("");
+    let judge = |one| if is_lost(&one) { check("DTMF", Failed, "no digit came back") } else { one };
+    checks::audio(measured).into_iter().map(judge).collect()
 }
 
 async fn place_calls(options: &Options) -> io::Result<Vec<Outcome>> {

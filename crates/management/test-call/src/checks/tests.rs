@@ -93,6 +93,20 @@ fn rtcp_gives_outgoing_loss_jitter_and_round_trip() {
 }
 
 #[test]
+fn outgoing_audio_that_stops_fails_although_rtcp_reports_no_loss() {
+    let [mut near, mut far] = [(); 2].map(|()| Audio::new(Duration::from_secs(8)));
+    for index in 0..400 {
+        let (now, packet) = (PACKET * index, near.next_packet());
+        if index < 50 {
+            far.receive(now, &packet);
+        }
+        near.receive(now, &far.next_packet());
+        far.next_report(now).into_iter().for_each(|report| near.receive(now, &report));
+    }
+    assert_eq!(named(&audio(&near.result(true)), Failed), ["continuity"]);
+}
+
+#[test]
 fn truncated_packets_are_harmless() {
     let mut stream = Audio::new(Duration::from_secs(1));
     for kind in [8, 101, 200, 201] {
