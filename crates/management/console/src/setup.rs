@@ -11,7 +11,8 @@ use api::Scope;
 use control::setup;
 use maud::{Markup, html};
 use primitives::clock::{DAY_MS, Wall};
-use schema::Tables;
+use schema::tables::Term;
+use schema::{NumberStatus, Tables};
 
 /// For how many days an answered call counts as a test.
 const TESTED_DAYS: u64 = 7;
@@ -114,7 +115,8 @@ fn checklist(cx: &Cx, has_call: bool) -> Markup {
 /// The checklist, while nobody can make or receive a call.
 pub(crate) fn while_unused(cx: &Cx) -> Markup {
     let view = cx.view();
-    html! { @if view.tables().numbers().is_empty() && !setup::has_customer(view.tables()) { (checklist(cx, false)) } }
+    let dids = view.tables().numbers().count(Term::Status(NumberStatus::Active));
+    html! { @if dids == 0 && !setup::has_customer(view.tables()) { (checklist(cx, false)) } }
 }
 
 async fn page(cx: Cx) -> Reply {

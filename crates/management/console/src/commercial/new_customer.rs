@@ -8,7 +8,8 @@ use api::Problem;
 use control::logins::random_secret;
 use control::setup;
 use maud::{Markup, html};
-use schema::{Invoicing, Kind, Tables, Tax, Withheld};
+use schema::tables::Term;
+use schema::{Invoicing, Kind, NumberStatus, Tables, Tax, Withheld};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -29,6 +30,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let lists = lists.map(|deck| (&*deck.name, format!("{} ({})", deck.name, deck.currency)));
     let prices = Field::select(&cx, "sell_deck", "Prices", [("", String::new())].into_iter().chain(lists));
     let billing = [("postpaid", "Postpaid, up to a credit limit"), ("prepaid", "Prepaid, from an opening balance")];
+    let stock = tables.numbers().find(Term::Status(NumberStatus::Free)).take(20).map(|did| did.number);
     let devices = [("pbx", "A PBX (SIP trunk)"), ("phone", "A phone or softphone")];
     let fields = html! {
         (ui::fieldset("Customer", html! {
@@ -60,7 +62,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 .hint("With a port if it is not 5060. Leave it empty to use the password."))
             (Field::text(&cx, "password", "SIP password").value(&random_secret()[..PASSWORD_LENGTH])
                 .hint("For a phone, or a PBX that registers."))
-            (Field::text(&cx, "number", "Phone number").placeholder("+442071230000")
+            (Field::text(&cx, "number", "Phone number").placeholder("+442071230000").suggest(stock)
                 .hint("The customer receives its calls, and presents it as caller ID."))
         }))
         @if !Withheld::from(&cx.tables().cluster()).has("self_service") {

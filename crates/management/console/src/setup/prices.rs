@@ -8,7 +8,7 @@ use crate::{Cx, Reply};
 use api::{DeriveDeck, Problem};
 use control::setup;
 use maud::html;
-use schema::{Currency, Kind, Tables};
+use schema::{Currency, Kind, RowKey, Tables};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,8 +63,11 @@ pub(super) async fn create(cx: Cx) -> Reply {
     let markup = cx.percent("markup")?.ok_or_else(|| Problem::parameter("markup", "`markup` is empty"))?;
     let basis = basis(view.tables()).ok_or_else(|| Problem::new(409, "no carrier has rates"))?;
     // A deck may be too large for one edit, so its rates are a second revision. If that fails, a retry finds it empty.
-    let is_left = view.deck(name).is_some_and(|deck| deck.is_empty() && deck.head.base.is_none())
-        && setup::carriers(view.tables()).all(|(_, deck)| *deck.head.name != *name);
+    let is_left = view.deck(name).is_some_and(|deck| {
+        let is_unused =
+            || Change::new("").delete(RowKey::Deck(name.into()), None).edits(&cx).apply(view.tables()).is_ok();
+        deck.is_empty() && deck.head.base.is_none() && deck.head.currency == basis.currency && is_unused()
+    });
     let title = format!("Add price list {name}");
     let mut change = Change::new(&title);
     if !is_left {

@@ -7,7 +7,7 @@ use crate::links::url;
 use crate::ui::labels::{DESTINATIONS, destination};
 use api::{Problem, Scope};
 use axum::response::IntoResponse as _;
-use schema::{Country, Destination, Kind, Row, RowKey};
+use schema::{Country, Destination, Kind, NumberFilter, NumberStatus, Prefix, Row, RowKey};
 use std::sync::{Arc, LazyLock};
 
 /// The most rows of one table in a select, and among the suggestions.
@@ -20,6 +20,11 @@ pub(super) const TYPED: &str = "number";
 fn ids(cx: &Cx, kind: Kind, account: Option<&str>, start: &str, most: usize) -> Vec<String> {
     let (view, audience) = (cx.view(), cx.audience());
     let account = cx.principal().account.as_deref().or(account);
+    if kind == Kind::Number {
+        let prefix = Prefix::leading(start.trim_start_matches('+'));
+        let filter = NumberFilter { prefix, account, status: Some(NumberStatus::Active), ..NumberFilter::default() };
+        return view.tables().find_numbers(&filter, None).take(most).map(|did| did.number.to_string()).collect();
+    }
     let (tables, first) = (view.tables(), RowKey::of_id(kind, None, start).filter(|_| !start.is_empty()));
     let start = first.as_ref().map(RowKey::id).unwrap_or_default();
     // These tables are small, and their rows without an account serve all accounts.
