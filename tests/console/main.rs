@@ -13,6 +13,7 @@ mod deployment;
 mod devtools;
 mod first_day;
 mod logins;
+mod numbers;
 mod operations;
 
 use demo::Demo;

@@ -53,6 +53,9 @@ impl Tables {
                 (PortDirection::In, true) => {
                     self.put(Row::Number(Number { status: NumberStatus::Active, ..Number::clone(&row) }.into()));
                 }
+                (PortDirection::In, false) if self.block_around(number).is_some_and(|block| block.in_service()) => {
+                    self.put(Row::Number(Number::bare(number, NumberStatus::PortedOut).into()));
+                }
                 (PortDirection::In, false) => self.delete(&RowKey::Number(number)),
                 (PortDirection::Out, true) => {
                     // One number may leave a block that stays.
@@ -74,7 +77,7 @@ impl Tables {
         let Some(to) = &order.to else { return };
         let former = was.and_then(|was| was.to.as_ref()).filter(|former| *former != to);
         for &number in &order.numbers {
-            let row = match self.numbers().get(&number).filter(|row| row.status != NumberStatus::PortedOut) {
+            let row = match self.did(number).filter(|row| row.status != NumberStatus::PortedOut) {
                 None => {
                     Number { account: Some(order.account.clone()), ..Number::bare(number, NumberStatus::PortingIn) }
                 }

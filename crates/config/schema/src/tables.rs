@@ -99,9 +99,15 @@ impl Tables {
     /// The DID of a number, in any status: its own row, or else the longest block that has it.
     #[must_use]
     pub fn did(&self, number: E164) -> Option<&Arc<Number>> {
+        self.numbers.get(&number).or_else(|| self.block_around(number))
+    }
+
+    /// The longest block that has a number, whether or not the number has its own row.
+    #[must_use]
+    pub fn block_around(&self, number: E164) -> Option<&Arc<Number>> {
         let digits = number.digits();
         let block = |len| self.numbers.get(&E164::of_word(digits.first(len).word())?).filter(|row| row.open_length);
-        self.numbers.get(&number).or_else(|| (Number::SHORTEST_BLOCK..digits.len()).rev().find_map(block))
+        (Number::SHORTEST_BLOCK..digits.len()).rev().find_map(block)
     }
 
     /// The do-not-originate list.

@@ -115,8 +115,9 @@ impl<'p> Table<'p> {
             let first = cells.next().filter(|_| fields[shown[0].key] != "").unwrap_or_else(|| Cell::text("default"));
             std::iter::once(first.link(row_url(&row.key()))).chain(cells).collect()
         };
-        List::new(self.kind.as_str(), columns)
-            .empty(format!("No {} yet", table_title(self.kind).to_lowercase()), ui::prose(&self.section.summary()))
+        let list = List::new(self.kind.as_str(), columns);
+        let list = if self.kind == Kind::Number { list.searched_briefly() } else { list };
+        list.empty(format!("No {} yet", table_title(self.kind).to_lowercase()), ui::prose(&self.section.summary()))
             .render(cx, self.rows(view.tables(), account).map(cells))
     }
 }
@@ -143,7 +144,11 @@ async fn index(cx: Cx) -> Reply {
 
 async fn list(cx: Cx, kind: Option<Kind>) -> Reply {
     let table = Table::requested(&cx, kind)?;
-    let body = html! { div.card { (table.list(&cx)?) } @if table.kind == Kind::Profile { (shipped_profiles(&cx)) } };
+    let body = html! {
+        @if table.kind == Kind::Number { p { "To search all of them, use " a href="/numbers" { "Numbers" } "." } }
+        div.card { (table.list(&cx)?) }
+        @if table.kind == Kind::Profile { (shipped_profiles(&cx)) }
+    };
     cx.page_with(table_title(table.kind), table.add_button(&cx), body)
 }
 

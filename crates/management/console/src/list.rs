@@ -76,6 +76,8 @@ pub(crate) struct List {
     page_size: usize,
     is_live: bool,
     more: Option<String>,
+    /// The most rows that are read to sort or filter.
+    searched: usize,
 }
 
 /// The rows that match the filter, in order.
@@ -90,7 +92,7 @@ struct Selection {
 impl List {
     pub(crate) fn new(id: impl Into<String>, columns: impl IntoIterator<Item = Column>) -> Self {
         let (id, columns, empty) = (id.into(), columns.into_iter().collect(), ui::empty("Nothing here yet", ""));
-        Self { id, columns, sort: None, empty, page_size: 50, is_live: false, more: None }
+        Self { id, columns, sort: None, empty, page_size: 50, is_live: false, more: None, searched: ROWS_MAX }
     }
 
     pub(crate) fn sorted_by(self, title: &str) -> Self {
@@ -107,6 +109,11 @@ impl List {
 
     pub(crate) fn page_size(self, page_size: usize) -> Self {
         Self { page_size: page_size.max(1), ..self }
+    }
+
+    /// Sorts and filters only the first rows, for a large table that has an indexed search elsewhere.
+    pub(crate) fn searched_briefly(self) -> Self {
+        Self { searched: SEARCHED, ..self }
     }
 
     /// Refreshes the rows every two seconds.
@@ -135,9 +142,9 @@ impl List {
         let page = cx.value(&self.parameter("page")).and_then(|page| page.parse().ok()).unwrap_or(1_usize).max(1);
         let is_export = cx.value("export") == Some(&self.id);
         let needs_all = is_export || filter.is_some() || sort.is_some();
+        let all = if is_export { ROWS_MAX } else { self.searched };
         // Reading ahead gives a short list its total.
-        let most =
-            if needs_all { ROWS_MAX } else { page.saturating_add(20).saturating_mul(self.page_size).min(ROWS_MAX) };
+        let most = if needs_all { all } else { page.saturating_add(20).saturating_mul(self.page_size).min(ROWS_MAX) };
         let selection = self.select(rows, most, filter, sort);
         if is_export {
             return Err(cx

@@ -78,6 +78,9 @@ pub fn edits(tables: &Tables, change: &NumberChange, now: Wall) -> Result<Vec<Ed
         let found = if change.action == NumberAction::Add { tables.did(number) } else { tables.numbers().get(&number) };
         let action = match found {
             Some(did) if !applies(change, did) => return Err(conflict(number, did, change.action)),
+            Some(_) if change.action == NumberAction::Delete && tables.block_around(number).is_some() => {
+                return Err(invalid(&format!("{number} lies in a block, which would take its calls again")));
+            }
             Some(_) if change.action == NumberAction::Delete => Action::Delete { key: key.clone(), cascade: false },
             Some(_) => Action::Patch(key.clone(), row),
             None if change.action == NumberAction::Add => {

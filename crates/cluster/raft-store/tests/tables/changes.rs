@@ -135,3 +135,19 @@ async fn a_proposal_for_another_revision_is_refused() {
     let error = fixture.handle.apply(document(""), late).await.unwrap_err();
     assert!(matches!(error, Error::Moved { expected: 7, found: 1 }));
 }
+
+#[tokio::test]
+async fn past_diffs_stay_the_same_after_their_deck_is_deleted() {
+    let fixture = Fixture::new().await;
+    let deck =
+        |rate: &str| format!("[[deck]]\nname = 'd'\ncurrency = 'EUR'\nrate = [{{ prefix = '4', rate = '{rate}' }}]");
+    let mut diffs = Vec::new();
+    for rate in ["0.1", "0.2"] {
+        diffs.push(fixture.apply(&deck(rate)).await.unwrap().lines);
+    }
+    assert_eq!(fixture.handle.show(2).await.unwrap(), diffs[1]);
+    diffs.push(fixture.handle.rollback(0, raft_store::Signature::default(), false).await.unwrap().lines);
+    for (revision, lines) in (1..).zip(diffs) {
+        assert_eq!(fixture.handle.show(revision).await.unwrap(), lines);
+    }
+}

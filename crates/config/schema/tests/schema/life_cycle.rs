@@ -134,6 +134,8 @@ fn one_number_is_ported_out_of_a_block_and_back() {
     assert_eq!(done.users().get("berlin").unwrap().caller, None);
     let back = edit(&done, [order("b", "in", &["+493012345"])]).unwrap();
     assert_eq!(status(&back, "+493012345"), Some(NumberStatus::PortingIn));
+    let cancelled = edit(&back, [advance("b", json!({ "status": "cancelled" }))]).unwrap();
+    assert_eq!(cancelled.numbers(), done.numbers());
 }
 
 #[test]

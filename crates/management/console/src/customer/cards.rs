@@ -153,8 +153,8 @@ pub(super) fn numbers(cx: &Cx, account: &Account) -> Result<Markup, Halt> {
         ]
     });
     let columns = [Column::text("Number"), Column::text("Label").wide_only(), Column::text("Calls go to")];
-    let list =
-        List::new("numbers", columns).page_size(10).empty("No numbers", "Add a new one, or assign one from stock.");
+    let list = List::new("numbers", columns).searched_briefly().page_size(10);
+    let list = list.empty("No numbers", "Add a new one, or assign one from stock.");
     let (own, count) = ([("account", name)], view.tables().numbers().count(Term::Account(name)));
     let divert = if account.divert.is_some() { "Change or end diversion" } else { "Divert all" };
     let actions = html! {

@@ -132,7 +132,12 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     let change = NumberChange { action: task.action, numbers: entries(&cx), matching: None, row };
     let edits = control::numbers::edits(cx.view().tables(), &change, api::now())?;
     let title = format!("{} {} number{}", task.button, edits.len(), if edits.len() == 1 { "" } else { "s" });
-    let revision = edits.into_iter().fold(Change::new(&title), Change::edit).schedulable().commit(&cx).await?;
+    let change = edits.into_iter().fold(Change::new(&title), Change::edit);
+    // A schedule does not check the status again, and a default `until` counts from today. The other actions could
+    // therefore take a number that has been assigned meanwhile, or skip its quarantine.
+    let may_wait = matches!(task.action, NumberAction::Assign | NumberAction::Edit);
+    let change = if may_wait { change.schedulable() } else { change };
+    let revision = change.commit(&cx).await?;
     let next = match posted("account") {
         Some(account) => url("/numbers", &[("account", account)]),
         None if task.action == NumberAction::Add => {

@@ -179,7 +179,7 @@ fn steps(cx: &Cx, order: &PortOrder) -> Markup {
     ui::columns(html! {
         (card(title, "confirm", Field::datetime(cx, "confirmed_at", "Agreed time").value(at).hint(zone)))
         (card("Record a rejection", "reject", Field::text(cx, "reason", "Reason").hint("The customer sees it.")))
-        @if order.numbers.len() > 1 { (card("Move numbers to a new order", "split", numbers_field(cx))) }
+        @if order.numbers.len() > 1 { (card("Move numbers to a new, unconfirmed order", "split", numbers_field(cx))) }
     })
 }
 

@@ -30,7 +30,8 @@ impl Edits {
                 "number" | "open_length" => true,
                 "until" => false,
                 "account" => status.in_service() || status == NumberStatus::Reserved,
-                _ => status.in_service() || !was.in_service(),
+                "label" | "external_id" => status.in_service() || !was.in_service(),
+                _ => status.in_service(),
             });
         }
         Ok(())
