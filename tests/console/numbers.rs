@@ -13,6 +13,13 @@ fn submit(browser: &Browser, fields: &[(&str, &str)], button: &str, previewed: &
     browser.click("Apply");
 }
 
+fn check(browser: &Browser, page: &str) {
+    browser.phone();
+    browser.check(&format!("{page}-phone"));
+    browser.wide();
+    browser.check(page);
+}
+
 #[test]
 fn numbers_are_stocked_assigned_and_ported_in_a_browser() {
     if !tests::has(Tool::Chromium) {
@@ -25,11 +32,11 @@ fn numbers_are_stocked_assigned_and_ported_in_a_browser() {
     let browser = &Browser::start(&lab, node.url());
     browser.wide();
     browser.open("/numbers");
-    browser.check("numbers-empty");
+    check(browser, "numbers-empty");
     browser.click("Import");
     browser.upload("File", "dids.csv", "Number;Last number;Label\n020 7946 0100;020 7946 0103;<b>London\n");
     browser.fill("Country", "GB");
-    browser.check("numbers-import");
+    check(browser, "numbers-import");
     browser.click("Preview");
     browser.click("Import");
     browser.expect("<b>London");
@@ -37,25 +44,25 @@ fn numbers_are_stocked_assigned_and_ported_in_a_browser() {
     let assignment = [("Customer", "acme"), ("Calls go to", "user:alice")];
     browser.fill("Numbers to change", "true");
     browser.click("Assign");
-    browser.check("numbers-assign");
+    check(browser, "numbers-assign");
     submit(browser, &assignment, "Preview", "Assign 4 numbers");
     browser.fill("Select +442079460101", "true");
     browser.click("Release");
     submit(browser, &[], "Preview", "taken out of service");
 
     browser.open("/ports");
-    browser.check("ports-empty");
+    check(browser, "ports-empty");
     browser.click("Port in");
     browser.fill("Numbers", "+44 113 496 0000..+44 113 496 0002");
-    browser.check("port-new");
+    check(browser, "port-new");
     submit(browser, &assignment, "Preview", "+ number +441134960002");
     submit(browser, &[("Agreed time", "2036-03-01T09:00")], "Confirm", "+ schedule port-acme-1");
     submit(browser, &[("Numbers", "+441134960002")], "Split", "+ port acme-2");
-    browser.check("port");
+    check(browser, "port");
     submit(browser, &[], "Cut over now", "~ number +441134960001");
     for page in ["ports", "numbers"] {
         browser.open(&format!("/{page}"));
-        browser.check(page);
+        check(browser, page);
     }
     let stock = node.json(&["numbers", "stock"]);
     assert_eq!(["active", "porting_in", "quarantined"].map(|it| stock["counts"][it].as_u64()), [5, 1, 1].map(Some));

@@ -89,8 +89,8 @@ impl NumberList {
         self.numbers.rows.insert(number.number, number);
     }
 
-    /// Leaves a DID as it is if the file would take it from its customer, or end its quarantine or port-out. A carrier's
-    /// list has the assigned numbers too, and an old export has those that have left since.
+    /// Leaves a DID as it is if the file would take it from its customer, or end its quarantine or port-out. A
+    /// carrier's list has the assigned numbers too, and an old export has those that have left since.
     fn keep_unavailable(&mut self, tables: &Tables) {
         let mut kept = BTreeMap::<NumberStatus, (usize, E164)>::new();
         self.numbers.rows.retain(|number, row| {

@@ -138,7 +138,8 @@ async fn a_proposal_for_another_revision_is_refused() {
 
 #[tokio::test]
 async fn past_diffs_stay_the_same_after_their_deck_is_deleted() {
-    let fixture = Fixture::new().await;
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::open(dir.path()).await.unwrap();
     let deck =
         |rate: &str| format!("[[deck]]\nname = 'd'\ncurrency = 'EUR'\nrate = [{{ prefix = '4', rate = '{rate}' }}]");
     let mut diffs = Vec::new();
@@ -146,7 +147,7 @@ async fn past_diffs_stay_the_same_after_their_deck_is_deleted() {
         diffs.push(fixture.apply(&deck(rate)).await.unwrap().lines);
     }
     assert_eq!(fixture.handle.show(2).await.unwrap(), diffs[1]);
-    diffs.push(fixture.handle.rollback(0, raft_store::Signature::default(), false).await.unwrap().lines);
+    diffs.push(fixture.handle.rollback(0, Signature::default(), false).await.unwrap().lines);
     for (revision, lines) in (1..).zip(diffs) {
         assert_eq!(fixture.handle.show(revision).await.unwrap(), lines);
     }

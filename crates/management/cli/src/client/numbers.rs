@@ -203,7 +203,8 @@ pub(super) fn given(mut row: Value) -> Value {
 pub(super) fn future(text: Option<String>) -> anyhow::Result<Option<String>> {
     let read = |text: String| {
         api::parse_future(&text, api::now()).map(api::show_time).with_context(|| {
-            format!("`{text}` is not a duration, or a time in the future with its zone; write it as 14d or 2027-01-31T07:00:00Z")
+            let hint = "write it as 14d or 2027-01-31T07:00:00Z";
+            format!("`{text}` is not a duration, or a time in the future with its zone; {hint}")
         })
     };
     text.map(read).transpose()

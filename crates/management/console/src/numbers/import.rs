@@ -19,7 +19,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
         (Field::destination(&cx, "to", "Calls go to", cx.value("account")))
     };
     let headers = html! {
-        (Field::text(&cx, "column", "Column with the numbers").hint("Its heading or position, if it is not recognised."))
+        (Field::text(&cx, "column", "Column with the numbers").hint("Its heading or position, if not recognised."))
         (Field::text(&cx, "skip", "Columns to skip").hint("Their headings, separated by commas."))
     };
     let fields = html! {

@@ -135,6 +135,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
     let text = |text: &schema::Name| html! { (&**text) };
     let time = |at: Wall| ui::time(&cx, at);
     let customer = html! { a href=(url("/numbers", &[("account", &*order.account)])) { (&*order.account) } };
+    let ranges = schema::phone::show_list(&order.numbers);
     let facts = [
         ("Status", Some(ui::badge(tone, status))),
         ("Reason", order.reason.as_ref().map(text)),
@@ -143,12 +144,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
         ("Requested time", order.requested_at.map(time)),
         ("Cut-over", order.confirmed_at.map(time)),
         ("Reference", order.external_id.as_ref().filter(|_| is_staff(&cx)).map(text)),
-        (
-            "Numbers",
-            Some(
-                html! { @for entry in schema::phone::show_list(&order.numbers) { div.mono { (entry.replace("..", " to ")) } } },
-            ),
-        ),
+        ("Numbers", Some(html! { @for entry in &ranges { div.mono { (entry.replace("..", " to ")) } } })),
     ];
     let facts: Vec<(&str, Markup)> = facts.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     let body = html! {
@@ -163,7 +159,10 @@ pub(super) async fn show(cx: Cx) -> Reply {
         @if may_change(&cx) {
             (ui::link_button(row_url(&RowKey::Port(order.name.clone())), "Edit"))
             @if order.status == PortStatus::Rejected { (step("resubmit", "Resubmit", Tone::Neutral)) }
-            @if order.is_open() { (step("complete", "Cut over now", Tone::Neutral)) (step("cancel", "Cancel order", Tone::Bad)) }
+            @if order.is_open() {
+                (step("complete", "Cut over now", Tone::Neutral))
+                (step("cancel", "Cancel order", Tone::Bad))
+            }
         }
     };
     cx.page_with(format!("{} {}", direction(&order), order.name), buttons, body)

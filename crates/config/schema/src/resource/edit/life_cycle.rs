@@ -1,4 +1,4 @@
-//! What edits imply for the life cycle of DIDs: the settings that a new status ends, and the caller IDs that go with it.
+//! What edits imply for the life cycle of DIDs: the settings and caller IDs that a new status ends.
 
 use super::{Edits, Refused};
 use crate::column::Refers;
