@@ -4,7 +4,8 @@ use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A node that misses its ticks for longer than this was frozen, and served no calls.
+/// A node that misses its ticks for longer than this was frozen, and served no calls. The wall clock measures
+/// it, because the monotonic one stands still while a machine is suspended.
 const STALL_MS: u64 = 10_000;
 
 /// What a span is about.

@@ -14,7 +14,9 @@ pub(super) fn fields(env: &Env<'_>, caller: &Caller, destination: Destination) -
     // An answered call keeps its numbers only as they were received.
     let called = numbers::called(env, &caller.source, &caller.called_in).ok()?;
     let did: E164 = called.split(';').next()?.parse().ok()?;
-    let did_account = env.view.number(did)?.account.as_deref().unwrap_or_default().to_owned();
+    let row = env.view.number(did)?;
+    let owner = row.account.as_ref().or_else(|| env.view.tables().owner_of(&row.to));
+    let did_account = owner.map(ToString::to_string).unwrap_or_default();
     let shown =
         || caller.identity.from.clone().or_else(|| numbers::shown_again(env, &caller.source, &caller.caller_in));
     let caller_shown = if caller.hidden { "anonymous".to_owned() } else { shown().unwrap_or_default() };
