@@ -51,7 +51,7 @@ fn undo(cluster: &mut Cluster<'_>) {
 
 /// Payments, a correction, and another name for an account.
 fn pay(cluster: &mut Cluster<'_>) {
-    let page = Page::read("operate/accounts.md");
+    let page = Page::read("billing/accounts.md");
     let before = balance(&cluster.member(FIRST).json(&["accounts"]), "acme");
     let output = types(cluster, OTHERS[1], &page.commands("Payments"), &[]);
     assert!(output.contains("SEPA 2026-12-23/71"), "{output}");

@@ -135,7 +135,7 @@ fn each_type_is_delivered_and_the_manual_verifies_the_signature() {
     wait_until("the webhook has all", WAIT, || stream.events().iter().all(|event| receiver.events().contains(event)));
     assert!(!format!("{}{}", node.cli(&["export"]).1, node.log()).contains(&SECRET[6..]));
 
-    let manual = Page::read("operate/events.md");
+    let manual = Page::read("integrate/events.md");
     let curl = format!("{} --noproxy '*' --max-time 1", manual.commands("Read the stream")[0]);
     let output = Command::new("sh").args(["-c", &curl]).env("TANDEM_NODE", node.url()).output().expect("sh runs");
     assert!(output.stdout.starts_with(b"retry: 1000\nid: 0"), "{output:?}");
@@ -143,7 +143,7 @@ fn each_type_is_delivered_and_the_manual_verifies_the_signature() {
     let (status, listed) = node.cli(&command.split(' ').skip(1).collect::<Vec<_>>());
     assert!(status == Some(0) && listed.contains("no matching webhook request"), "{listed}");
 
-    let page = include_str!("../../docs/operate/events.md");
+    let page = include_str!("../../docs/integrate/events.md");
     let check = page.split("```python\n").nth(1).and_then(|rest| rest.split("```").next()).expect("an example");
     let main = "import json, sys\nprint(is_genuine(sys.argv[1], json.loads(sys.argv[2]), sys.argv[3].encode()))";
     let (headers, body) = receiver.requests().remove(0);

@@ -189,7 +189,7 @@ fn balances_equal_entries_minus_cdrs_through_node_failures_and_an_outage_at_the_
 
 #[test]
 fn fees_of_the_manual_are_listed_and_a_restore_does_not_charge_them_again() {
-    let (lab, page) = (Lab::shared(), Page::read("operate/fees.md"));
+    let (lab, page) = (Lab::shared(), Page::read("billing/fees.md"));
     let path = lab.path("fees.backup");
     let (file, listing) = (path.to_string_lossy(), ["accounts", "entries", "acme"]);
     let first = Node::start(&lab, &Tables::default().with(&page.blocks("")[0]));

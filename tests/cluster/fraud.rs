@@ -139,7 +139,7 @@ fn existing_account_only_alerts_until_an_operator_stops_it() {
     cluster.kill("ams-1");
     cluster.start_all();
     cluster.wait_formed();
-    let page = Page::read("operate/fraud.md");
+    let page = Page::read("billing/fraud.md");
     for command in page.commands("Respond to an incident") {
         cluster.type_at("lon-1", &command, &[(" 7", " 1")]);
     }

@@ -78,7 +78,7 @@ fn text(value: &Value) -> &str {
 
 #[test]
 fn one_command_per_host_forms_a_cluster_that_outlives_its_founder() {
-    let (lab, page) = (Lab::shared(), Page::read("operate/install.md"));
+    let (lab, page) = (Lab::shared(), Page::read("deploy/install.md"));
     let [mut fra, mut lon, mut ams, mut witness] = [1, 2, 3, 4].map(|number| Host::new(&lab, number));
     let commands = page.commands("");
     let founded = fra.install(&commands[0]);

@@ -53,7 +53,7 @@ fn customer_token(member: &Member, account: &str) -> String {
 
 #[test]
 fn a_month_is_invoiced_once_on_any_node_then_rerated_and_restored() {
-    let (lab, page) = (Lab::shared(), Page::read("operate/invoices.md"));
+    let (lab, page) = (Lab::shared(), Page::read("billing/invoices.md"));
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let [clock, ..] = NODES.map(|name| WallClock::of(&mut cluster, &lab, name));
     let ahead = EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
@@ -161,7 +161,7 @@ fn documents(node: &Node<'_>) -> Vec<String> {
 
 #[test]
 fn one_off_charges_are_invoiced_corrected_paid_and_closed_automatically() {
-    let (lab, page, taxes) = (Lab::shared(), Page::read("operate/invoices.md"), Page::read("operate/taxes.md"));
+    let (lab, page, taxes) = (Lab::shared(), Page::read("billing/invoices.md"), Page::read("billing/taxes.md"));
     let node = Node::start(&lab, &Tables::default());
     let run = |command: &str| node.json(&command.split(' ').collect::<Vec<_>>());
     let type_twice = |heading| [(); 2].map(|()| typed_for("2020-12", |words| node.cli(words), &page, heading));

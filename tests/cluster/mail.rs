@@ -189,8 +189,8 @@ fn invoice_has_arrived_once(lab: &Lab, member: &Member, server: &Server) {
     let report = Command::new(need::python()).arg(validator).arg(lab.path("INV-000001.xml")).output().expect("it runs");
     assert!(report.status.success() && report.stdout.is_empty(), "{report:?}");
     run(member, "accounts pay acme 11.90 --ref bank-1");
-    let journal = typed(member, "operate/invoice-formats.md", "Journal");
-    assert!(typed(member, "operate/invoice-formats.md", "").starts_with("%PDF-"));
+    let journal = typed(member, "billing/invoice-formats.md", "Journal");
+    assert!(typed(member, "billing/invoice-formats.md", "").starts_with("%PDF-"));
     for posting in [
         ",%3DAcme,,receivable,,11.90,,",
         ",revenue,fees,,10.00,",
@@ -207,14 +207,14 @@ fn notice_and_warning_arrive(lab: &Lab, cluster: &Cluster<'_>, server: &Server) 
     let member = cluster.member(NODES[0]);
     assert!(run(member, "mail notice retail --dry-run").contains("quiet gets no notice"));
     assert_eq!(statuses(member).split(' ').count(), 2);
-    typed(member, "operate/mail.md", "");
-    typed(member, "operate/mail.md", "What is sent");
+    typed(member, "billing/mail.md", "");
+    typed(member, "billing/mail.md", "What is sent");
     run(member, "mail notice retail");
     wait_until("each is sent once", WAIT, || statuses(member) == ["sent"; 5].join(" "));
     lab.write("gone@acme.example", "550 5.1.1 No such user");
     cluster.apply(NODES[0], &ACCOUNTS.replace("email =", "warn_below = '5'\nemail ="));
     wait_until("one warning fails", WAIT, || statuses(member).starts_with("failed sent"));
-    typed(member, "operate/mail.md", "Failed mail");
+    typed(member, "billing/mail.md", "Failed mail");
     assert!(statuses(member).starts_with("cancelled sent"));
     let (notices, warnings) =
         (server.received("Rate notice for account acme"), server.received("Low balance on account acme"));

@@ -1,4 +1,4 @@
-//! The commands of `docs/operate/number-stock.md`, with calls before, during and after each cut-over.
+//! The commands of `docs/routing/number-stock.md`, with calls before, during and after each cut-over.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,7 +36,7 @@ fn run(node: &Node<'_>, command: &str) -> String {
 }
 
 fn follow(node: &Node<'_>, heading: &str) {
-    for command in Page::read("operate/number-stock.md").commands(heading) {
+    for command in Page::read("routing/number-stock.md").commands(heading) {
         run(node, &command);
     }
 }

@@ -37,7 +37,7 @@ impl Recording {
 
     /// Runs the manual's commands below `heading` on this recording, in the lab's directory.
     fn type_section(&self, lab: &Lab, heading: &str) {
-        for command in Page::read("operate/recording.md").commands(heading) {
+        for command in Page::read("media/recording.md").commands(heading) {
             let command = command.replace(DOCUMENTED_URL, &self.0) + " --silent --fail";
             let status = Command::new("sh").args(["-c", &command]).current_dir(lab.dir()).status();
             assert!(status.expect("sh starts").success(), "{command}");

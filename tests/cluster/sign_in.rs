@@ -77,7 +77,7 @@ fn portal_listener_serves_nothing_to_staff() {
 fn clients_of_a_trusted_proxy_are_distinct_and_the_login_policy_survives_a_crash() {
     let lab = Lab::shared();
     let mut node = Node::start_empty(&lab, "");
-    let commands = Page::read("operate/console.md").commands("Second factor");
+    let commands = Page::read("console/console.md").commands("Second factor");
     assert_eq!(node.cli(&commands[0].split_whitespace().skip(1).collect::<Vec<_>>()).0, Some(0));
     let config = std::fs::read_to_string(lab.path("node.toml")).expect("it was written");
     lab.write("node.toml", &config.replace("[http]\n", "[http]\ntrusted_proxies = ['127.0.0.0/8']\n"));

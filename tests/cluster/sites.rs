@@ -182,7 +182,7 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
     if !tests::has(Tool::World) {
         return;
     }
-    let blocks = Page::read("operate/install-manually.md").blocks("");
+    let blocks = Page::read("deploy/install-manually.md").blocks("");
     let by_hand = blocks.iter().find(|block| block.contains("deploy/systemd")).expect("the page has them");
     let mut shell = page::world(&format!("{ROOT}{by_hand}id tandem"));
     let output = shell.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).output().expect("it starts");
@@ -198,7 +198,7 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
 #[test]
 fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     let lab = Lab::shared();
-    let [installing, sites] = ["operate/install-manually.md", "operate/sites.md"].map(Page::read);
+    let [installing, sites] = ["deploy/install-manually.md", "operate/sites.md"].map(Page::read);
     let mut cluster = prepared(&lab, &installing);
     let [goes, comes] = OTHERS;
     certify(&mut cluster, &[FIRST, goes]);
@@ -275,7 +275,7 @@ fn renew(lab: &Lab, cluster: &mut Cluster<'_>, name: &str, files: &[(&str, &str)
 #[test]
 fn certificates_and_then_their_authority_are_renewed() {
     let lab = Lab::shared();
-    let [installing, page] = ["operate/install-manually.md", "operate/certificates.md"].map(Page::read);
+    let [installing, page] = ["deploy/install-manually.md", "operate/certificates.md"].map(Page::read);
     let mut cluster = prepared(&lab, &installing);
     let names = NODES.map(|[name, ..]| name);
     certify(&mut cluster, &names);
@@ -322,7 +322,7 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
         return;
     }
     let lab = Lab::shared();
-    let [installing, page] = ["operate/install-manually.md", "operate/certificates.md"].map(Page::read);
+    let [installing, page] = ["deploy/install-manually.md", "operate/certificates.md"].map(Page::read);
     let mut cluster = prepared(&lab, &installing);
     let names = NODES.map(|[name, ..]| name);
     let [clock, ..] = names.map(|name| WallClock::of(&mut cluster, &lab, name));

@@ -314,7 +314,7 @@ fn correct_an_invoice(demo: &Demo<'_>) {
 }
 
 fn decide_addresses_as_documented(demo: &Demo<'_>) {
-    for command in tests::Page::read("operate/customer-addresses.md").commands("Approve or reject an address") {
+    for command in tests::Page::read("console/customer-addresses.md").commands("Approve or reject an address") {
         demo.cli(&command.split_whitespace().skip(1).collect::<Vec<_>>());
     }
     let ingress = api(demo, "trunks/acme-pbx")["ingress"].take();

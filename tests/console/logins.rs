@@ -114,7 +114,7 @@ fn guessing_is_throttled(demo: &Demo<'_>) {
 }
 
 fn commands_of_the_manual_work(demo: &Demo<'_>) {
-    let commands = Page::read("operate/console.md").commands("Logins");
+    let commands = Page::read("console/console.md").commands("Logins");
     assert!(commands.len() >= 2, "{commands:?}");
     let links = commands.iter().map(|command| demo.cli(&command.split_whitespace().skip(1).collect::<Vec<_>>()));
     let links: Vec<String> =

@@ -44,7 +44,7 @@ fn nodes_and_a_witness_behind_cloud_nat() {
     if !tests::has(Tool::Namespaces) {
         return;
     }
-    let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("operate/cloud-nat.md"));
+    let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("deploy/cloud-nat.md"));
     let (lon, witness) = (page.blocks("Node").remove(0), page.blocks("Witness").remove(0));
     let fra = swap(&lon, &[("[\"192.0.2.11:7060\"]", "[]"), ("198.51.100.11", "192.0.2.11"), ("\"lon", "\"fra")]);
     // Every provider's network uses the same private range, so a leaked private address reaches the wrong machine.
@@ -75,7 +75,7 @@ fn two_data_centres_without_a_witness() {
     if !tests::has(Tool::Namespaces) {
         return;
     }
-    let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("operate/two-sites.md"));
+    let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("deploy/two-sites.md"));
     let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON)]);
     network.delay(&[FRA, LON], ONE_WAY);
     let carrier = sites::carrier(&lab, &network);
@@ -120,7 +120,7 @@ fn floating_address_with_keepalived() {
     if !tests::has(Tool::Namespaces) || !tests::has(Tool::Keepalived) {
         return;
     }
-    let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("operate/floating-address.md"));
+    let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("deploy/floating-address.md"));
     let (floating, second) = (Ipv4Addr::new(192, 0, 2, 10), Ipv4Addr::new(192, 0, 2, 12));
     let (lan, blocks) = (network.segment(Ipv4Addr::new(192, 0, 2, 1)), page.blocks("Configure the nodes"));
     let standby =
@@ -196,7 +196,7 @@ fn baresip_finds_the_next_site_by_dns_srv() {
     if !tests::has(Tool::Namespaces) || !tests::has(Tool::Nsd) {
         return;
     }
-    let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("operate/dns-srv.md"));
+    let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("deploy/dns-srv.md"));
     let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
     let (carrier, dns) = (sites::carrier(&lab, &network), Ipv4Addr::new(203, 0, 113, 53));
     let apex = "example.net. 60 SOA ns.example.net. root.example.net. 1 60 60 60 60\n";

@@ -64,7 +64,7 @@ impl Machine {
 
     /// Founds a cluster, or joins that of `member`. The test takes the place of the service manager.
     fn install(&mut self, lab: &Lab, member: Option<&Self>) {
-        let page = Page::read("operate/install.md");
+        let page = Page::read("deploy/install.md");
         let printed = page.commands("").remove(usize::from(member.is_some()));
         let token = member.map(|it| it.json(&page.commands("Add a host later")[0])).unwrap_or_default();
         let command = printed

@@ -17,7 +17,7 @@ use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Lab, Node};
 
-const MANUAL: &str = include_str!("../../docs/partners/stir-shaken.md");
+const MANUAL: &str = include_str!("../../docs/routing/stir-shaken.md");
 const SOON: Duration = Duration::from_secs(20);
 const BUSY: &str = "486 Busy Here\r\n";
 

@@ -17,7 +17,7 @@ fn partitioned_table_stores_each_row_once_and_a_missing_partition_is_an_outage()
     let run = |statement: &str| server.psql(statement).expect(statement);
     let (mut sink, mut batch) = (server.config().open().expect("valid"), rows(0..4));
     assert_eq!(sink.write(&batch[..2]), Ok(Vec::new()));
-    let manual = include_str!("../../docs/partners/cdr-sinks.md");
+    let manual = include_str!("../../docs/integrate/cdr-sinks.md");
     run(manual.split("```sql").nth(1).and_then(|rest| rest.split("```").next()).expect("the manual partitions it"));
     batch[0] = batch[0].with(&[(Column::Ended, "2026-03-28T00:00:09.000Z")]);
     batch[3] = batch[3].with(&[(Column::Ended, "2040-01-01T00:00:00.000Z")]);

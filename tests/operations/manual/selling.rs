@@ -1,4 +1,4 @@
-//! `docs/partners/selling.md`, from three vendors' sheets to the rate notice and the first profit: its commands are
+//! `docs/billing/selling.md`, from three vendors' sheets to the rate notice and the first profit: its commands are
 //! typed as written, and the output that it shows must appear.
 
 use super::{BEGIN, CTRL_C, FIRST_TERMINAL, root, typed};
@@ -15,9 +15,9 @@ fn minutes_are_sold_as_documented() {
     if !tests::has(Tool::World) {
         return;
     }
-    let page = Page::read("partners/selling.md");
+    let page = Page::read("billing/selling.md");
     let commands: String = page.headings().into_iter().flat_map(|heading| page.blocks(heading)).collect();
-    let text = std::fs::read_to_string(root().join("docs/partners/selling.md")).expect("the page is there");
+    let text = std::fs::read_to_string(root().join("docs/billing/selling.md")).expect("the page is there");
     let mut wanted: Vec<String> = text.split("```").skip(1).step_by(2).flat_map(str::lines).map(normalised).collect();
     let columns = page.table("Make the first profit").into_iter().skip(1);
     wanted.extend(columns.map(|row| format!("{}:{}", row[0], row[1]).replace('`', "\"")));

@@ -18,7 +18,7 @@ fn the_page_on_rates_has_every_column_of_a_price_list() {
     let mut file = Rates::new(Path::new("rates.csv"), options);
     file.feed(b"prefix,unheard_of\n");
     let refused = file.finish().expect_err("no price")[0].to_string();
-    let page = include_str!("../../../../../docs/partners/records-and-rates.md");
+    let page = include_str!("../../../../../docs/billing/records-and-rates.md");
     let section = page.split("\n## ").find(|section| section.starts_with("Rate sheets\n")).expect("the section");
     let keys = section.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once("` | ")?.0));
     let fields = refused.split_once("the fields are ").expect("the error lists the fields").1;

@@ -110,11 +110,11 @@ table! {
         /// Currency of the balance and spending limits. Changing it does not convert them; `tandem apply` warns about
         /// an existing balance.
         currency: Currency = CURRENCY.required(),
-        /// Billing mode. Calls of a prepaid account end when its [balance](../operate/accounts.md#credit-control) runs
+        /// Billing mode. Calls of a prepaid account end when its [balance](../billing/accounts.md#credit-control) runs
         /// out.
         billing: Billing = keyword().or(Billing::Postpaid).always_exported(),
         /// Opening balance of a prepaid account. It is posted once; applying the same or a different value later has no
-        /// effect. Use [payments](../operate/accounts.md#payments) to change the balance.
+        /// effect. Use [payments](../billing/accounts.md#payments) to change the balance.
         balance: Option<Decimal> = SIGNED_AMOUNT.optional(),
         /// Maximum spend per calendar day in the account's `timezone`.
         daily_spend_limit: Option<Decimal> = AMOUNT.optional(),
@@ -137,7 +137,7 @@ table! {
         /// The rate deck by which the account pays for [calls to its DIDs](#inbound-and-toll-free-calls).
         #[serde(default)]
         inbound_deck: Option<Name> = name_of("deck").optional().since(10),
-        /// How much you may owe the account as a [vendor](../operate/accounts.md#vendor-balances) before routes skip
+        /// How much you may owe the account as a [vendor](../billing/accounts.md#vendor-balances) before routes skip
         /// its trunks. Set `"0"` for a prepaid carrier.
         #[serde(default)]
         vendor_credit_limit: Option<Decimal> = AMOUNT.optional().since(10).provider_only(),
@@ -167,10 +167,10 @@ table! {
         #[serde(default)]
         timezone: Option<Name> = Syntax::text("IANA name", timezone).optional().since(5),
         /// Low-balance threshold. When the balance minus the cost so far of active calls falls below it, Tandem sends
-        /// the [event](../operate/events.md) `balance.low` and calls `warn_url`, if set.
+        /// the [event](../integrate/events.md) `balance.low` and calls `warn_url`, if set.
         #[serde(default)]
         warn_below: Option<Decimal> = SIGNED_AMOUNT.optional().since(6).customer_may_change(Right::Notifications),
-        /// URL of the [low-balance webhook](../operate/accounts.md#low-balance-webhook).
+        /// URL of the [low-balance webhook](../billing/accounts.md#low-balance-webhook).
         #[serde(default)]
         warn_url: Option<Name> = URL.optional().provider_only(),
         /// What a node does when it has lost quorum and used up its share of the account's credit. `refuse` rejects new
@@ -191,7 +191,7 @@ table! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         location: Option<Arc<Location>> = nested().optional().since(14),
         /// Up to 8 addresses that receive the account's invoices, rate notices and low-balance warnings by
-        /// [mail](../operate/mail.md).
+        /// [mail](../billing/mail.md).
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         email: Vec<Name> = MAIL_ADDRESS
             .called("mail addresses")
@@ -200,14 +200,14 @@ table! {
             .since(15)
             .customer_may_change(Right::Notifications),
         /// Source addresses that the customer adds to its trunks work only after your
-        /// [approval](../operate/customer-addresses.md).
+        /// [approval](../console/customer-addresses.md).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         approve_addresses: bool = FLAG.or(false).since(17),
         /// The [API and portal requests](tokens.md#shares-of-an-account) per second that each node accepts from the
         /// account.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         api_rate: Option<u32> = range(1..=100_000).optional().unset("50").since(17),
-        /// The [countries](../operate/fraud.md#allowed-countries-and-maximum-rate) that the account may call besides
+        /// The [countries](../billing/fraud.md#allowed-countries-and-maximum-rate) that the account may call besides
         /// its own.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         countries: Vec<Country> = COUNTRY.called("countries").set().unset("all").since(19),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::hash::BuildHasher as _;
 
 table! {
-    /// Audio for an [announcement](../partners/media-services.md#announcements). It needs either `file` or `audio`.
+    /// Audio for an [announcement](../media/media-services.md#announcements). It needs either `file` or `audio`.
     #[section(heading = "`[[announcement]]`", since = 10)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Announcement {
@@ -57,7 +57,7 @@ fn read_audio<'de, D: Deserializer<'de>>(from: D) -> Result<Sound, D::Error> {
 
 table! {
     /// Each key names an [announcement](#announcement), or a
-    /// [built-in one](../partners/media-services.md#announcements).
+    /// [built-in one](../media/media-services.md#announcements).
     #[section(heading = "`[account.announcements]`")]
     #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
     #[serde(default)]

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::hash::BuildHasher as _;
 
 table! {
-    /// Your name and logo in the [customer portal](../operate/self-service.md#your-brand). There can be only one.
+    /// Your name and logo in the [customer portal](../console/self-service.md#your-brand). There can be only one.
     #[section(heading = "`[[brand]]`", since = 19)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Brand {

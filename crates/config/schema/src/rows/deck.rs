@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 table! {
     /// A rate deck: a list of per-minute rates by prefix. Large decks are usually
-    /// [imported from a rate sheet](../partners/records-and-rates.md#rate-sheets).
+    /// [imported from a rate sheet](../billing/records-and-rates.md#rate-sheets).
     #[section(heading = "`[[deck]]`", child = rates())]
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct Deck {

@@ -51,7 +51,7 @@ impl Coverage {
 }
 
 table! {
-    /// A monthly fee, [charged in advance and pro rata](../operate/fees.md#monthly-fees). Each fee is counted on its
+    /// A monthly fee, [charged in advance and pro rata](../billing/fees.md#monthly-fees). Each fee is counted on its
     /// own, so a DID that two fees cover is charged by both.
     #[section(heading = "`[[account.fee]]`", order = &["name", "amount"])]
     #[check(check_fee)]
@@ -70,7 +70,7 @@ table! {
 }
 
 table! {
-    /// Outbound minutes that are [credited back](../operate/fees.md#bundles-of-minutes) each calendar month. A call
+    /// Outbound minutes that are [credited back](../billing/fees.md#bundles-of-minutes) each calendar month. A call
     /// belongs to the first bundle that covers its destination, even if that bundle is used up. To charge for a bundle,
     /// add a fee.
     #[section(heading = "`[[account.bundle]]`")]

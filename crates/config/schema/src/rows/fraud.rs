@@ -50,7 +50,7 @@ words! {
 }
 
 table! {
-    /// The account's settings for [fraud control](../operate/fraud.md).
+    /// The account's settings for [fraud control](../billing/fraud.md).
     #[section(heading = "`[account.fraud]`")]
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct Fraud {
@@ -59,7 +59,7 @@ table! {
         actions: Vec<FraudAction> = keyword().set(),
         /// Factor for all thresholds of the detectors, for accounts with many high-risk calls.
         tolerance: u32 = COUNT.read_by(|value| whole(value, 1..=100_000)).or(1),
-        /// [Detectors](../operate/fraud.md#detectors) that are switched off.
+        /// [Detectors](../billing/fraud.md#detectors) that are switched off.
         ignore: Vec<Detector> =
             one_of(&["new_account", "new_destination", "unusual_hours", "sequential", "short_calls"]).set(),
         /// Up to 32 limits per destination group.
@@ -86,7 +86,7 @@ table! {
     #[check(check_limit)]
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct FraudLimit {
-        /// The [destination group](../operate/fraud.md#limits): `all`, `international`, `premium` or a zone.
+        /// The [destination group](../billing/fraud.md#limits): `all`, `international`, `premium` or a zone.
         group: Name = NAME.required(),
         /// The sliding window of `calls`, `minutes` and `spend`.
         per: FraudPeriod = keyword().or(FraudPeriod::Hour).always_exported(),

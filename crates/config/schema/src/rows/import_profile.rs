@@ -9,7 +9,7 @@ use crate::import_options::{BadOption, ImportProfile, Profile};
 
 table! {
     /// The options of [`tandem import rates`](commands.md#tandem-import-rates) for sheets of one layout. See
-    /// [Import profiles](../partners/records-and-rates.md#import-profiles).
+    /// [Import profiles](../billing/records-and-rates.md#import-profiles).
     #[section(heading = "Import profiles")]
     impl ImportProfile {
         /// The headers of the layout, in order. Without them, the profile applies to every sheet that no other profile

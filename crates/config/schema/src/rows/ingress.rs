@@ -79,7 +79,7 @@ table! {
         /// Header, number and response rules for calls from this trunk.
         #[serde(default)]
         rules: Rules = trunk_rules().since(12).provider_only(),
-        /// The entries of `from` that [the customer has added](../operate/customer-addresses.md) and you have not
+        /// The entries of `from` that [the customer has added](../console/customer-addresses.md) and you have not
         /// approved. They do not identify a call that may be another account's.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         unverified: Vec<Cidr> = ADDRESSES.set().since(17),

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 const MAX_TAXES: usize = 200;
 
 table! {
-    /// The account's details on [invoices](../operate/invoices.md), as the customer or as the seller.
+    /// The account's details on [invoices](../billing/invoices.md), as the customer or as the seller.
     #[section(heading = "`[account.invoice]`")]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Invoicing {
@@ -76,14 +76,14 @@ table! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         first_day: Option<Wall> = DATE.optional().since(15),
         /// The day of the month on which this seller's invoices for the previous month are
-        /// [issued automatically](../operate/invoices.md#close-each-month-automatically).
+        /// [issued automatically](../billing/invoices.md#close-each-month-automatically).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         close_day: Option<u32> = range(1..=28).optional().since(15),
         /// Whether this seller refuses to issue an invoice that lacks a legal detail. Otherwise it warns.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         require_details: bool = FLAG.or(false).since(15),
         /// Whether the calls of this prepaid customer may also spend the part of its balance that is otherwise
-        /// [reserved for tax](../operate/taxes.md#prepaid-accounts).
+        /// [reserved for tax](../billing/taxes.md#prepaid-accounts).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         may_spend_tax: bool = FLAG.or(false).since(16),
     }

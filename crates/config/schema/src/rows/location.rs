@@ -73,7 +73,7 @@ impl CivicPart {
 }
 
 table! {
-    /// The civic address that is sent with [emergency calls](../partners/emergency.md), written as
+    /// The civic address that is sent with [emergency calls](../routing/emergency.md), written as
     /// `[number.location]`, `[user.location]`, `[trunk.location]` or `[account.location]`.
     #[section(heading = "Location")]
     #[check(check)]

@@ -49,7 +49,7 @@ words! {
 }
 
 table! {
-    /// An external server that is [queried before a call is routed](../partners/lookups.md). There can be up to 16.
+    /// An external server that is [queried before a call is routed](../routing/lookups.md). There can be up to 16.
     #[section(heading = "`[[lookup]]`", since = 12)]
     #[check(check)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ table! {
         on_failure: LookupFallback = keyword().or(LookupFallback::Continue).always_exported(),
         /// The JSON Pointers (RFC 6901) to the results in an HTTP answer that are not at their default place.
         fields: Vec<(LookupResult, Name)> = pointers(),
-        /// Further SIP or HTTP [status codes](../partners/lookups.md#status-codes) that mean that the server has no data
+        /// Further SIP or HTTP [status codes](../routing/lookups.md#status-codes) that mean that the server has no data
         /// for the call and does not block it.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         no_data_on: Vec<u16> = number(201..=699).called("status codes").set().since(18),

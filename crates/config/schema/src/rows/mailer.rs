@@ -20,7 +20,7 @@ words! {
 }
 
 table! {
-    /// The SMTP server through which the cluster [sends mail](../operate/mail.md). There can be only one.
+    /// The SMTP server through which the cluster [sends mail](../billing/mail.md). There can be only one.
     #[section(heading = "`[[mailer]]`", since = 15)]
     #[check(check)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -49,7 +49,7 @@ impl OpeningHours {
 }
 
 table! {
-    /// A [ring group](../partners/menus-and-groups.md#ring-groups), which is called as the destination `group:NAME`.
+    /// A [ring group](../routing/menus-and-groups.md#ring-groups), which is called as the destination `group:NAME`.
     #[section(heading = "`[[group]]`", since = 13)]
     #[check(check_group)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ impl Group {
 }
 
 table! {
-    /// A [voice menu](../partners/menus-and-groups.md#menus) (IVR), which is called as the destination `menu:NAME`.
+    /// A [voice menu](../routing/menus-and-groups.md#menus) (IVR), which is called as the destination `menu:NAME`.
     #[section(heading = "`[[menu]]`", since = 13)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Menu {

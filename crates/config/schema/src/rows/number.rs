@@ -169,19 +169,19 @@ table! {
         /// How calls to this DID are recorded.
         #[serde(default)]
         recording: Option<Box<Recording>> =
-            flattened().if_any_set().describe("record", "[Records](../operate/recording.md) calls to this DID"),
+            flattened().if_any_set().describe("record", "[Records](../media/recording.md) calls to this DID"),
         /// A `to` outside the account, such as a stream, that the customer has replaced and
         /// [may restore](resources.md#tokens-of-an-account). Tandem maintains it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         original_to: Option<Box<Destination>> = DESTINATION.field().boxed().optional().since(17),
-        /// Makes the DID a [block](../partners/numbers.md#did-blocks) that also has every longer number that begins
+        /// Makes the DID a [block](../routing/numbers.md#did-blocks) that also has every longer number that begins
         /// with it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         open_length: bool = FLAG.or(false).since(18),
         /// A name such as "Reception" or "London", which the customer sees. Listings can filter by it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         label: Option<Name> = TEXT.optional().since(19).customer_may_change(Right::Forwarding),
-        /// Its place in the [life cycle](../operate/number-stock.md). Only `active` and `porting_in` are in service.
+        /// Its place in the [life cycle](../routing/number-stock.md). Only `active` and `porting_in` are in service.
         #[serde(default, skip_serializing_if = "NumberStatus::is_active")]
         status: NumberStatus = keyword().or(NumberStatus::Active).since(19),
         /// When a reserved or quarantined DID becomes free.
@@ -308,14 +308,14 @@ table! {
     pub struct Ported {
         /// The ported number.
         number: E164 = PHONE_NUMBER.required(),
-        /// The [routing number](../partners/numbers.md#routing-numbers): a location routing number (LRN) such as
+        /// The [routing number](../routing/numbers.md#routing-numbers): a location routing number (LRN) such as
         /// `"+13035550100"`, or a network code such as `"D123"`.
         lrn: RoutingNumber = routing_number().required(),
     }
 }
 
 table! {
-    /// A number on the do-not-originate (DNO) list. Calls that present it are [blocked](../partners/call-blocking.md).
+    /// A number on the do-not-originate (DNO) list. Calls that present it are [blocked](../routing/call-blocking.md).
     /// These rows are usually [imported](commands.md#tandem-import-dno).
     #[section(heading = "`[[dno]]`", since = 12)]
     #[derive(Clone, PartialEq)]

@@ -134,11 +134,11 @@ table! {
             HOST.called("host").optional().unset("the registrar's domain, otherwise the node's address"),
         /// What a registered PBX receives in the Request-URI: its registered contact, or the called number.
         request_uri: Option<RequestUri> = keyword().optional().unset("the contact"),
-        /// How the peer receives the [routing number](../partners/numbers.md#sending-routing-numbers) of a ported
+        /// How the peer receives the [routing number](../routing/numbers.md#sending-routing-numbers) of a ported
         /// number.
         #[serde(skip_serializing_if = "Option::is_none")]
         routing_number: Option<Porting> = keyword().optional().unset(r#"`"rn"` if unset"#).since(18),
-        /// The [network codes](../partners/numbers.md#receiving-porting-prefixes) that the peer puts before ported
+        /// The [network codes](../routing/numbers.md#receiving-porting-prefixes) that the peer puts before ported
         /// numbers, such as `["10xxx"]`.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         porting_prefixes: Vec<PortingPrefix> = Syntax::text("patterns", parsed).set().since(18),

@@ -72,7 +72,7 @@ table! {
         /// The plan that the route belongs to.
         plan: Name = implied(),
         /// Destination prefix. `""` is the default route. It may be a
-        /// [network code](../partners/numbers.md#routing-numbers) such as `"49D123"`.
+        /// [network code](../routing/numbers.md#routing-numbers) such as `"49D123"`.
         prefix: Prefix = route_prefix().required(),
         /// The trunks to try, in order.
         trunks: Arc<[RouteTrunk]> = tables::<RouteTrunk>("tables")

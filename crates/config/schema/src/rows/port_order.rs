@@ -37,7 +37,7 @@ words! {
 }
 
 table! {
-    /// An order that [ports numbers](../operate/number-stock.md#port-orders) from or to another carrier. There can be
+    /// An order that [ports numbers](../routing/number-stock.md#port-orders) from or to another carrier. There can be
     /// up to 10,000.
     #[section(heading = "`[[port]]`", since = 19)]
     #[check(check)]

@@ -13,9 +13,9 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
     #[serde(default)]
     pub struct Recording {
-        /// [Records](../operate/recording.md) the trunk's calls, in both directions.
+        /// [Records](../media/recording.md) the trunk's calls, in both directions.
         record: bool = FLAG.or(false).since(13),
-        /// The trunk of an external recorder that receives these calls by [SIPREC](../operate/siprec.md).
+        /// The trunk of an external recorder that receives these calls by [SIPREC](../media/siprec.md).
         siprec: Option<Name> = NAME.refers(Refers::Table("trunk")).optional().since(13),
         /// Ends a call that cannot be recorded, except an emergency call.
         record_required: bool = FLAG.or(false),

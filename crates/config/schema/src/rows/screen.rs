@@ -26,7 +26,7 @@ table! {
         block_called: Vec<Prefix> = PREFIXES.set(),
         /// Calls from numbers with these prefixes are rejected with 403, or with 603 if a screen has `redress`.
         block_caller: Vec<Prefix> = PREFIXES.set(),
-        /// Also rejects calls from [numbers that cannot exist](../partners/call-blocking.md#invalid-caller-ids).
+        /// Also rejects calls from [numbers that cannot exist](../routing/call-blocking.md#invalid-caller-ids).
         #[serde(default)]
         block_invalid_callers: bool = FLAG.or(false).since(12),
         /// Where a blocked caller can object.
@@ -38,7 +38,7 @@ table! {
 }
 
 table! {
-    /// The contacts in the Reason header of [`603 Network Blocked`](../partners/call-blocking.md#the-response). At
+    /// The contacts in the Reason header of [`603 Network Blocked`](../routing/call-blocking.md#the-response). At
     /// least one is required. If several screens have `redress`, the first by name applies.
     #[section(heading = "`[screen.redress]`")]
     #[check(check_redress)]
@@ -73,7 +73,7 @@ table! {
         /// Marks a test number such as 933. It is routed like an emergency number, but no callback is expected.
         #[serde(default)]
         test: bool = FLAG.or(false).since(12),
-        /// For how long after an emergency call the [calls to its caller](../partners/emergency.md#callbacks) pass
+        /// For how long after an emergency call the [calls to its caller](../routing/emergency.md#callbacks) pass
         /// blocks and limits.
         #[serde(default = "callback_minutes")]
         callback_minutes: u32 = number(0..=1440).or(Emergency::CALLBACK_MINUTES).since(12),

@@ -6,7 +6,7 @@ use crate::column::table::table;
 use serde::{Deserialize, Serialize};
 
 table! {
-    /// What the account's customer may [do itself](../operate/self-service.md), in the portal and with the API.
+    /// What the account's customer may [do itself](../console/self-service.md), in the portal and with the API.
     #[section(heading = "`[account.self_service]`")]
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
     #[serde(default)]

@@ -42,7 +42,7 @@ words! {
 }
 
 table! {
-    /// The trunk's [STIR/SHAKEN](../partners/stir-shaken.md) policy.
+    /// The trunk's [STIR/SHAKEN](../routing/stir-shaken.md) policy.
     #[section(heading = "`[trunk.stir]`")]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Stir {
@@ -52,9 +52,9 @@ table! {
         /// Whether calls to the trunk carry the verification result, as `verstat` in P-Asserted-Identity.
         verstat: bool = FLAG.or(Stir::DEFAULT.verstat),
         /// The attestation of calls from the trunk whose caller ID is not its account's. If unset,
-        /// [B or C](../partners/stir-shaken.md#attestation).
+        /// [B or C](../routing/stir-shaken.md#attestation).
         attestation: Option<Attestation> = keyword().optional(),
-        /// [Verifies](../partners/stir-shaken.md#verification) calls from the trunk. `mark` rejects none,
+        /// [Verifies](../routing/stir-shaken.md#verification) calls from the trunk. `mark` rejects none,
         /// `reject_invalid` those that fail, and `require` also unsigned ones.
         verify: Verification = keyword().or(Stir::DEFAULT.verify),
         /// How far the Date header and the time in a signature may be from the node's clock.

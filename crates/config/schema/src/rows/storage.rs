@@ -113,7 +113,7 @@ words! {
 }
 
 table! {
-    /// A [destination](../partners/cdr-sinks.md) to which every node delivers its CDRs. There can be up to 16.
+    /// A [destination](../integrate/cdr-sinks.md) to which every node delivers its CDRs. There can be up to 16.
     #[section(heading = "`[[sink]]`", since = 15)]
     #[check(check_sink)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

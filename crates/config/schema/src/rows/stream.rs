@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 table! {
-    /// A WebSocket service, such as a voice agent, that [takes calls](../partners/audio-streams.md) as the destination
+    /// A WebSocket service, such as a voice agent, that [takes calls](../media/audio-streams.md) as the destination
     /// `stream:NAME`.
     #[section(heading = "`[[stream]]`", since = 13)]
     #[check(check)]

@@ -57,7 +57,7 @@ impl Supply {
 }
 
 table! {
-    /// A [tax](../operate/taxes.md) on invoices. Taxes with different names add up. Of those with one name, the one that
+    /// A [tax](../billing/taxes.md) on invoices. Taxes with different names add up. Of those with one name, the one that
     /// began last applies.
     #[section(heading = "`[[account.invoice.tax]]`")]
     #[check(check)]

@@ -127,16 +127,16 @@ table! {
         /// Allowed codecs in order of preference, such as `["PCMA", "PCMU"]`. An empty list allows all. See
         /// [Codec filtering](#codec-filtering).
         codecs: Vec<String> = Syntax::text("codecs", codec).list().convert(distinct_codecs, Vec::clone).or(Vec::new()),
-        /// [Transcodes](../partners/media-services.md#transcoding) the trunk's calls between PCMA, PCMU, G722 and opus
+        /// [Transcodes](../media/media-services.md#transcoding) the trunk's calls between PCMA, PCMU, G722 and opus
         /// if their legs share no codec. Each leg is offered its own codecs, whatever the other leg offers.
         #[serde(default)]
         transcode: bool = FLAG.or(false).since(10),
         /// Which of `G729`, `AMR` and `AMR-WB` Tandem may decode and encode on this trunk. They need
-        /// [system libraries and possibly a licence](../partners/media-services.md#g729-and-amr). Any other is only
+        /// [system libraries and possibly a licence](../media/media-services.md#g729-and-amr). Any other is only
         /// relayed.
         #[serde(default)]
         licensed_codecs: Vec<String> = Syntax::text("codecs", licensed_codec).list().since(13),
-        /// The peer's DTMF method. Digits are [converted](../partners/media-services.md#dtmf-conversion) to and from
+        /// The peer's DTMF method. Digits are [converted](../media/media-services.md#dtmf-conversion) to and from
         /// the other leg's method. Without it on either trunk, digits pass unchanged.
         #[serde(default)]
         dtmf: Option<Dtmf> = keyword().optional().since(10),
@@ -175,7 +175,7 @@ table! {
         /// all.
         #[serde(default)]
         local_address: Vec<Cidr> = ADDRESSES.set().since(12),
-        /// Whether the peer's [routing numbers](../partners/lookups.md#routing-numbers-from-peers) (`rn`) decide routes
+        /// Whether the peer's [routing numbers](../routing/lookups.md#routing-numbers-from-peers) (`rn`) decide routes
         /// and rates. If unset, those in its INVITEs do unless it has a sell deck, and those in its 3xx responses do
         /// unless it has a buy deck.
         #[serde(default)]

@@ -79,8 +79,8 @@ table! {
         #[serde(default)]
         recording: Option<Box<Recording>> = flattened()
             .if_any_set()
-            .describe("record", "[Records](../operate/recording.md) the user's calls, in both directions"),
-        /// Narrows the [countries](../operate/fraud.md#allowed-countries-and-maximum-rate) of its account.
+            .describe("record", "[Records](../media/recording.md) the user's calls, in both directions"),
+        /// Narrows the [countries](../billing/fraud.md#allowed-countries-and-maximum-rate) of its account.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         countries: Vec<Country> =
             COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(Right::Countries),

@@ -42,7 +42,7 @@ words! {
 }
 
 table! {
-    /// An HTTP endpoint that receives [events](../operate/events.md). There can be up to 100.
+    /// An HTTP endpoint that receives [events](../integrate/events.md). There can be up to 100.
     #[section(heading = "`[[webhook]]`", since = 9)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Webhook {
@@ -59,7 +59,7 @@ table! {
             .never_exported()
             .unset("the stored one"),
         /// The types to deliver; all if empty.
-        events: Vec<EventType> = linked_keyword("[event types](../operate/events.md#event-types)")
+        events: Vec<EventType> = linked_keyword("[event types](../integrate/events.md#event-types)")
             .set()
             .value_since("fraud.", 10)
             .value_since("port.", 19)

@@ -22,8 +22,8 @@ fn assert_rejected(text: &str, because: &str) {
 #[test]
 fn examples_of_the_manual_are_valid_and_survive_an_export() {
     for page in [
-        include_str!("../../../../../docs/partners/lookups.md"),
-        include_str!("../../../../../docs/partners/emergency.md"),
+        include_str!("../../../../../docs/routing/lookups.md"),
+        include_str!("../../../../../docs/routing/emergency.md"),
     ] {
         let examples: String = page.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
         let text = format!("{WORLD}{examples}");

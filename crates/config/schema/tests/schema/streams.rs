@@ -11,7 +11,7 @@ fn tables(text: &str) -> Tables {
 
 #[test]
 fn example_of_the_manual_is_valid_and_survives_an_export() {
-    let page = include_str!("../../../../../docs/partners/audio-streams.md");
+    let page = include_str!("../../../../../docs/media/audio-streams.md");
     let example: String = page.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert_eq!(complaints(&example), [""; 0]);
     let applied = tables(&example);

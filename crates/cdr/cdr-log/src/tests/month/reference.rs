@@ -1,4 +1,4 @@
-//! The reference model: the rules of `docs/reference/tables.md` and `docs/operate/fees.md` in integer arithmetic. It
+//! The reference model: the rules of `docs/reference/tables.md` and `docs/billing/fees.md` in integer arithmetic. It
 //! uses no code of the product and no library, not even for time zones. Amounts are in units of 10^-6.
 
 use super::business::{Business, Call, Customer, Deck, Fee, MID_MARCH, PORTED, Rate, STATES, VENDORS, ZONES};
