@@ -1,4 +1,4 @@
-//! The page on call records has the columns, causes and reasons that the code writes.
+//! The page on call records has the causes and reasons that the code writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -85,14 +85,6 @@ fn arms<'s>(source: &'s str, function: &str) -> Vec<(&'s str, &'s str)> {
     let (_, body) = source.split_once(&format!("fn {function}(")).unwrap_or_else(|| panic!("no function `{function}`"));
     let lines = body.split("\n\n").next().unwrap_or_default().lines();
     lines.filter_map(|line| line.trim().strip_suffix(',')?.split_once(" => ")).collect()
-}
-
-#[test]
-fn the_page_has_the_columns_in_their_order() {
-    let source = read("crates/cdr/cdr/src/column.rs");
-    let list = source.split_once("\ncolumns! {").and_then(|(_, rest)| rest.split_once('}'));
-    let columns: Vec<&str> = list.expect("the columns").0.split('"').skip(1).step_by(2).collect();
-    assert_eq!(names(&read(PAGE), "## Columns"), columns);
 }
 
 #[test]

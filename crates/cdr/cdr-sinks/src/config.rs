@@ -62,15 +62,20 @@ impl TryFrom<String> for Kind {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SinkConfig {
-    /// The protocol.
+    /// Protocol of the destination.
+    /// Type: `postgres`, `clickhouse`, `kafka` or `http`. Default: required.
     pub kind: Kind,
-    /// The destination, with any credentials.
+    /// Address and credentials of the destination.
+    /// Type: URL. Default: required.
     pub url: String,
-    /// The name in metrics and logs, which also identifies the sink's cursor. The default is the kind.
+    /// Identifies the sink's backlog, metrics and log lines.
+    /// Type: up to 32 letters, digits, `-` and `_`. Default: the `kind`.
     pub name: Option<String>,
-    /// The key that signs HTTP batches.
+    /// Key that signs each batch.
+    /// Type: `whsec_` and 24 to 64 bytes in Base64. Default: required for `http`.
     pub secret: Option<String>,
-    /// A PEM file with the CAs of the server's certificate, instead of the system's.
+    /// PEM file with the CAs of the server's certificate.
+    /// Type: path. Default: the system's CAs.
     pub ca: Option<PathBuf>,
 }
 

@@ -1,10 +1,9 @@
-//! The schema of a CDR. Its columns are described once, in the manual, which `tests/layering` compares with the files.
+//! The schema of a CDR.
 
+use ::cdr::Column;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
-
-const MANUAL: &str = include_str!("../../../../docs/reference/records.md");
 
 /// Stands for [`Cdr`](crate::Cdr) in schemas.
 pub(crate) struct CdrSchema;
@@ -27,16 +26,15 @@ impl JsonSchema for CdrSchema {
 }
 
 fn columns() -> Map<String, Value> {
-    let section = MANUAL.split("\n## Columns\n").nth(1).and_then(|rest| rest.split("\n#").next()).unwrap_or_default();
-    let rows = section.lines().filter_map(|line| line.strip_prefix("| `")?.strip_suffix(" |")?.split_once("` | "));
-    let column = |(name, description): (&str, &str)| {
+    let column = |column: Column| {
+        let (name, description) = (column.name(), column.meaning());
         let mut schema = json!({ "type": "string", "description": without_links(description) });
         if let Some(pattern) = pattern(name) {
             schema["pattern"] = format!("^({pattern})?$").into();
         }
         (name.to_owned(), schema)
     };
-    rows.map(column).collect()
+    Column::ALL.into_iter().map(column).collect()
 }
 
 /// The notation of a column that is not free text. A `format` would not allow the empty value.
@@ -67,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_read_from_the_manual_without_links() {
+    fn columns_are_described_without_links() {
         let columns = columns();
         assert!(columns.len() >= 50 && columns.contains_key("id") && columns.contains_key("payer"));
         assert_eq!(columns["reason"]["description"], "Why the call ended; see Reasons");

@@ -9,13 +9,17 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// The directory, unless there is a bucket.
+    /// The destination, as an absolute path.
+    /// Type: path. Default: none.
     pub directory: Option<PathBuf>,
-    /// The bucket.
+    /// A [bucket](#backups3), instead of `directory`.
+    /// Type: table. Default: none.
     pub s3: Option<S3Config>,
-    /// The hours between two backups; 0 for backups on request only.
+    /// Whole hours between two backups; `0` for backups on request only.
+    /// Type: number. Default: `24`.
     pub every_hours: u32,
-    /// How many backups are kept.
+    /// How many backups are kept, from 1 to 1,000.
+    /// Type: number. Default: `30`.
     pub keep: u32,
 }
 

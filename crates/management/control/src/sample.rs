@@ -13,110 +13,180 @@ pub(crate) fn units(money: Money) -> f64 {
     money.0 as f64 / 1_000_000.0
 }
 
-/// Name, type and description of each sampled metric.
-pub const MEANINGS: &[(&str, &str, &str)] = &[
+/// Name, type, labels and description of each sampled metric.
+pub const MEANINGS: &[(&str, &str, &str, &str)] = &[
     (
         "tandem_call_attempts_total",
         "counter",
+        "trunk direction",
         "Calls received from a trunk (ingress) and routing attempts sent to it (egress)",
     ),
-    ("tandem_calls_answered_total", "counter", "Calls and attempts that were answered"),
-    ("tandem_call_failures_total", "counter", "Unanswered calls and attempts, by SIP status code"),
+    ("tandem_calls_answered_total", "counter", "trunk direction", "Calls and attempts that were answered"),
+    (
+        "tandem_call_failures_total",
+        "counter",
+        "trunk direction sip_code",
+        "Unanswered calls and attempts, by SIP status code",
+    ),
     (
         "tandem_customer_calls_total",
         "counter",
+        "account trunk result",
         "Authenticated calls from a trunk or from an account's SIP users, by result",
     ),
-    ("tandem_calls_rejected_total", "counter", "Calls that the switch itself rejected, by reason"),
-    ("tandem_media_one_way_total", "counter", "Answered calls in which this trunk's audio stopped or never started"),
-    ("tandem_media_silent_total", "counter", "Answered calls in which both parties' audio stopped or never started"),
+    (
+        "tandem_calls_rejected_total",
+        "counter",
+        "account trunk reason",
+        "Calls that the switch itself rejected, by reason",
+    ),
+    (
+        "tandem_media_one_way_total",
+        "counter",
+        "trunk direction",
+        "Answered calls in which this trunk's audio stopped or never started",
+    ),
+    (
+        "tandem_media_silent_total",
+        "counter",
+        "trunk direction",
+        "Answered calls in which both parties' audio stopped or never started",
+    ),
     (
         "tandem_takeover_failures_total",
         "counter",
+        "trunk direction outcome",
         "Calls that ended because this trunk did not accept the re-INVITE of a takeover",
     ),
-    ("tandem_call_duration_seconds", "histogram", "Time from the answer to the end of a call"),
+    ("tandem_call_duration_seconds", "histogram", "trunk direction", "Time from the answer to the end of a call"),
     (
         "tandem_post_dial_delay_seconds",
         "histogram",
+        "trunk",
         "Time from the caller's INVITE to the first ringing, labelled with the egress trunk",
     ),
-    ("tandem_mos", "histogram", "Mean opinion score (MOS) per call leg, estimated with the E-model"),
-    ("tandem_channels_used", "gauge", "The trunk's channels in use on this node, including calls in setup"),
+    ("tandem_mos", "histogram", "trunk direction", "Mean opinion score (MOS) per call leg, estimated with the E-model"),
+    ("tandem_channels_used", "gauge", "trunk", "The trunk's channels in use on this node, including calls in setup"),
     (
         "tandem_account_channels_used",
         "gauge",
+        "account",
         "Channels in use on this node by an account that has a channel or CPS limit",
     ),
     (
         "tandem_account_channels_limit",
         "gauge",
+        "account",
         "The account's cluster-wide limit of concurrent calls; 0 means unlimited",
     ),
     (
         "tandem_account_registrations",
         "gauge",
+        "account",
         "The account's registered addresses of record on this node; absent if none",
     ),
-    ("tandem_node_drained", "gauge", "1 if this node is drained or draining"),
-    ("tandem_calls_active", "gauge", "Active answered calls"),
-    ("tandem_channels_limit", "gauge", "The trunk's cluster-wide limit of concurrent calls; 0 means unlimited"),
-    ("tandem_gateway_up", "gauge", "1 if the gateway responds or is not pinged; absent until its status is known"),
+    ("tandem_node_drained", "gauge", "", "1 if this node is drained or draining"),
+    ("tandem_calls_active", "gauge", "trunk direction", "Active answered calls"),
+    (
+        "tandem_channels_limit",
+        "gauge",
+        "trunk",
+        "The trunk's cluster-wide limit of concurrent calls; 0 means unlimited",
+    ),
+    (
+        "tandem_gateway_up",
+        "gauge",
+        "trunk gateway",
+        "1 if the gateway responds or is not pinged; absent until its status is known",
+    ),
     (
         "tandem_trunk_registered",
         "gauge",
+        "trunk",
         "1 if this node is registered with the carrier; one node registers per cluster, and only for trunks with `register`",
     ),
     (
         "tandem_webhook_lag_seconds",
         "gauge",
+        "webhook",
         "Age of the webhook's oldest undelivered event; exported by the node that delivers it",
     ),
-    ("tandem_account_balance", "gauge", "Account balance in the account's currency; exported by the Raft leader"),
+    (
+        "tandem_account_balance",
+        "gauge",
+        "account",
+        "Account balance in the account's currency; exported by the Raft leader",
+    ),
     (
         "tandem_account_left",
         "gauge",
+        "account",
         "Remaining credit from the balance and credit limit; absent if the account has no such limit",
     ),
     (
         "tandem_account_left_today",
         "gauge",
+        "account",
         "Remaining spend today under `daily_spend_limit`; absent if that is not set",
     ),
-    ("tandem_vendor_balance", "gauge", "Payments to the vendor minus the cost of its calls; negative while we owe"),
-    ("tandem_vendor_credit_left", "gauge", "Remaining credit under `vendor_credit_limit`; absent if that is not set"),
-    ("tandem_account_charged_total", "counter", "Total amount charged to the account for calls"),
+    (
+        "tandem_vendor_balance",
+        "gauge",
+        "account",
+        "Payments to the vendor minus the cost of its calls; negative while we owe",
+    ),
+    (
+        "tandem_vendor_credit_left",
+        "gauge",
+        "account",
+        "Remaining credit under `vendor_credit_limit`; absent if that is not set",
+    ),
+    ("tandem_account_charged_total", "counter", "account", "Total amount charged to the account for calls"),
     (
         "tandem_account_unbilled",
         "gauge",
+        "account",
         "Cost so far of the account's active calls on this node; absent if there are none",
     ),
     (
         "tandem_fraud_incidents",
         "gauge",
+        "account action",
         "Open fraud incidents in which the action is active; exported by the Raft leader",
     ),
-    ("tandem_mail_unsent", "gauge", "Mail that is queued, being retried or failed; exported by the Raft leader"),
-    ("tandem_schedules_failed", "gauge", "Scheduled changes that could not be made; exported by the Raft leader"),
-    ("tandem_node_up", "gauge", "1 if this node can reach the peer node"),
-    ("tandem_mesh_detour", "gauge", "Whether traffic to the peer node goes through a third node"),
-    ("tandem_mesh_round_trip_seconds", "gauge", "Round-trip time to the peer node"),
+    (
+        "tandem_mail_unsent",
+        "gauge",
+        "status",
+        "Mail that is queued, being retried or failed; exported by the Raft leader",
+    ),
+    ("tandem_schedules_failed", "gauge", "", "Scheduled changes that could not be made; exported by the Raft leader"),
+    ("tandem_node_up", "gauge", "peer", "1 if this node can reach the peer node"),
+    ("tandem_mesh_detour", "gauge", "peer", "Whether traffic to the peer node goes through a third node"),
+    ("tandem_mesh_round_trip_seconds", "gauge", "peer", "Round-trip time to the peer node"),
     (
         "tandem_backup_overdue",
         "gauge",
+        "",
         "1 if this node's scheduled backup is late by half an interval, or is incomplete",
     ),
-    ("tandem_sole_copies", "gauge", "Stored items of this node that no other running node has"),
-    ("tandem_storage_warnings", "gauge", "Problems with the time, retention, sinks, recording storage or backups"),
-    ("tandem_clock_ahead_seconds", "gauge", "How far the peer node's clock is ahead of this node's"),
-    ("tandem_relay_cpu_seconds_total", "counter", "CPU time of the media relay threads"),
-    ("tandem_stalled_seconds_total", "counter", "Total time in process stalls of 0.1 s or more"),
-    ("tandem_stalls_total", "counter", "Process stalls of 0.1 s or more"),
-    ("tandem_disk_free_bytes", "gauge", "Free space available to the node on the path's disk"),
-    ("tandem_disk_size_bytes", "gauge", "Size of the path's disk"),
+    ("tandem_sole_copies", "gauge", "kind", "Stored items of this node that no other running node has"),
+    (
+        "tandem_storage_warnings",
+        "gauge",
+        "check",
+        "Problems with the time, retention, sinks, recording storage or backups",
+    ),
+    ("tandem_clock_ahead_seconds", "gauge", "peer", "How far the peer node's clock is ahead of this node's"),
+    ("tandem_relay_cpu_seconds_total", "counter", "", "CPU time of the media relay threads"),
+    ("tandem_stalled_seconds_total", "counter", "", "Total time in process stalls of 0.1 s or more"),
+    ("tandem_stalls_total", "counter", "", "Process stalls of 0.1 s or more"),
+    ("tandem_disk_free_bytes", "gauge", "path", "Free space available to the node on the path's disk"),
+    ("tandem_disk_size_bytes", "gauge", "path", "Size of the path's disk"),
     (
         "tandem_certificate_expiry_timestamp_seconds",
         "gauge",
+        "file",
         "Expiry of the first certificate in the file as last loaded, in Unix time",
     ),
 ];
@@ -152,7 +222,7 @@ pub fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec
     }
     for (name, samples) in by_name {
         let known = MEANINGS.iter().find(|(known, ..)| *known == name);
-        let (_, kind, meaning) = known.unwrap_or(&("", "untyped", "A metric of a later version"));
+        let (_, kind, _, meaning) = known.unwrap_or(&("", "untyped", "", "A metric of a later version"));
         let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}");
         for Sample { suffix, labels, value, .. } in samples {
             let labels = common.iter().chain(&labels).map(|(key, label)| format!("{key}=\"{}\"", escaped(label)));

@@ -1,5 +1,4 @@
-//! Tests that the reference documentation lists every route with its scope and every metric with its type and
-//! description, and that the OpenAPI document describes every field.
+//! Generates the reference of routes, metrics and CDR columns, and tests that the OpenAPI document describes every field.
 
 use crate::recorder::{COUNTERS, GAUGES, HISTOGRAMS};
 use crate::route::Route;
@@ -7,37 +6,26 @@ use crate::routes::routes;
 use crate::{openapi, process};
 use control::sample::MEANINGS;
 use std::collections::BTreeSet;
-use std::path::Path;
+use testenv::reference::{codes, generate, table};
 
-/// The rows of a page whose cells begin with code.
-fn rows(page: &str, is_row: impl Fn(&str) -> bool) -> BTreeSet<String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference").join(page);
-    let text = std::fs::read_to_string(path).expect("the page is there");
-    text.lines().filter(|line| is_row(line)).map(str::to_owned).collect()
-}
-
-fn coded<'n>(names: impl Iterator<Item = &'n str>) -> String {
-    let all: Vec<String> = names.map(|name| format!("`{name}`")).collect();
-    if all.is_empty() { "—".to_owned() } else { all.join(", ") }
-}
-
-/// Asserts that the sets are equal, listing the lines to add and to remove.
-fn compare(page: &str, documented: &BTreeSet<String>, known: &BTreeSet<String>) {
-    let lines = |a: &BTreeSet<String>, b| a.difference(b).cloned().collect::<Vec<_>>().join("\n");
-    let (missing, stale) = (lines(known, documented), lines(documented, known));
-    assert!(documented == known, "docs/reference/{page} lacks:\n{missing}\nand should not have:\n{stale}");
+#[test]
+fn reference_page_has_every_route() {
+    let row = |route: &Route<_>| {
+        let scope = codes(route.scope.iter().map(|scope| scope.as_str()));
+        [route.method.to_string(), codes([&route.path]), scope, route.summary.clone()]
+    };
+    let mut routes = routes();
+    routes.sort_by_key(|route| (route.path.clone(), route.method.to_string()));
+    let text = table(["method", "path", "scope", "what"], routes.iter().map(row));
+    generate("http.md", &[("Requests".to_owned(), text)]);
 }
 
 #[test]
-fn every_route_is_in_the_reference() {
-    let row = |route: &Route<_>| {
-        let scope = coded(route.scope.iter().map(|scope| scope.as_str()));
-        format!("| {} | `{}` | {scope} | {} |", route.method, route.path, route.summary)
-    };
-    let is_row = |line: &str| {
-        ["| GET ", "| PUT ", "| POST ", "| PATCH ", "| DELETE "].iter().any(|start| line.starts_with(start))
-    };
-    compare("http.md", &rows("http.md", is_row), &routes().iter().map(row).collect());
+fn reference_page_has_every_cdr_column() {
+    let rows = cdr::Column::ALL.map(|column| {
+        [codes([column.name()]), format!("{:?}", column.kind()).to_lowercase(), column.meaning().to_owned()]
+    });
+    generate("records.md", &[("Columns".to_owned(), table(["column", "type", "contents"], rows))]);
 }
 
 #[test]
@@ -80,24 +68,21 @@ fn every_field_and_query_parameter_has_a_description() {
 }
 
 #[test]
-fn every_metric_is_in_the_reference() {
+fn reference_page_has_every_metric() {
     let mut text = String::new();
     process::render(&mut text);
     let of_process = text.split("# HELP ").skip(1).filter_map(|text| {
         let (name, rest) = text.split_once(' ')?;
         let (meaning, rest) = rest.split_once("\n# TYPE ")?;
-        Some((name, rest.lines().next()?.rsplit(' ').next()?, meaning))
+        Some((name, rest.lines().next()?.rsplit(' ').next()?, "", meaning))
     });
-    let counters = COUNTERS.iter().map(|(name, meaning)| (*name, "counter", *meaning));
-    let gauges = GAUGES.iter().map(|(name, meaning)| (*name, "gauge", *meaning));
-    let histograms = HISTOGRAMS.iter().map(|(name, meaning, _)| (*name, "histogram", *meaning));
-    let known = counters.chain(gauges).chain(histograms).chain(MEANINGS.iter().copied()).chain(of_process);
-    // The labels column, between type and description, is not compared.
-    let known = known.map(|(name, kind, meaning)| format!("| `{name}` | {kind} | {meaning} |")).collect();
-    let rows = rows("metrics.md", |line| line.starts_with("| `tandem_") || line.starts_with("| `process_"));
-    let without_labels = |row: &String| {
-        let cells: Vec<&str> = row.split(" | ").collect();
-        [&cells[..2], &cells[3..]].concat().join(" | ")
-    };
-    compare("metrics.md", &rows.iter().map(without_labels).collect(), &known);
+    let counters = COUNTERS.iter().map(|&(name, labels, meaning)| (name, "counter", labels, meaning));
+    let gauges = GAUGES.iter().map(|&(name, labels, meaning)| (name, "gauge", labels, meaning));
+    let histograms = HISTOGRAMS.iter().map(|&(name, labels, meaning, _)| (name, "histogram", labels, meaning));
+    let known: BTreeSet<_> =
+        counters.chain(gauges).chain(histograms).chain(MEANINGS.iter().copied()).chain(of_process).collect();
+    let rows = known.into_iter().map(|(name, kind, labels, meaning)| {
+        [codes([name]), kind.to_owned(), codes(labels.split_whitespace()), meaning.to_owned()]
+    });
+    generate("metrics.md", &[("All metrics".to_owned(), table(["metric", "type", "labels", "meaning"], rows))]);
 }

@@ -6,188 +6,231 @@ use metrics::{describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use std::sync::Arc;
 
-/// Name and meaning of every counter.
-pub(crate) const COUNTERS: &[(&str, &str)] = &[
-    ("tandem_rtp_packets_total", "RTP packets relayed"),
-    ("tandem_media_kernel_packets_total", "RTP packets relayed by the kernel fast path"),
-    ("tandem_rtp_lost_packets_total", "RTP packets lost, based on sequence numbers"),
-    ("tandem_rtp_dropped_total", "RTP and RTCP packets dropped, by reason"),
-    ("tandem_sip_messages_total", "SIP messages by method, status code (empty for requests) and direction"),
-    ("tandem_sip_rejected_total", "SIP messages dropped or rejected before call processing, by reason"),
+/// Name, labels and meaning of every counter.
+pub(crate) const COUNTERS: &[(&str, &str, &str)] = &[
+    ("tandem_rtp_packets_total", "", "RTP packets relayed"),
+    ("tandem_media_kernel_packets_total", "", "RTP packets relayed by the kernel fast path"),
+    ("tandem_rtp_lost_packets_total", "", "RTP packets lost, based on sequence numbers"),
+    ("tandem_rtp_dropped_total", "reason", "RTP and RTCP packets dropped, by reason"),
+    (
+        "tandem_sip_messages_total",
+        "method code way",
+        "SIP messages by method, status code (empty for requests) and direction",
+    ),
+    ("tandem_sip_rejected_total", "reason", "SIP messages dropped or rejected before call processing, by reason"),
     (
         "tandem_destinations_refused_total",
+        "kind",
         "SIP messages, media addresses and stream connections refused because their destination is closed",
     ),
-    ("tandem_takeover_calls_total", "Calls taken over from a failed node, by result"),
+    ("tandem_takeover_calls_total", "result", "Calls taken over from a failed node, by result"),
     (
         "tandem_calls_abandoned_total",
+        "",
         "Calls dropped locally without signalling because another node has or may have taken them over",
     ),
     (
         "tandem_calls_resumed_total",
+        "",
         "Calls that went on here after this node was fenced, because no other node had taken them over",
     ),
-    ("tandem_checkpoints_late_total", "Calls that proceeded before the standby node acknowledged their checkpoint"),
-    ("tandem_checkpoint_batches_lost_total", "Checkpoint batches that a standby node did not acknowledge"),
-    ("tandem_history_failures_total", "Failures to load, copy or expire CDRs in the embedded history"),
+    ("tandem_checkpoints_late_total", "", "Calls that proceeded before the standby node acknowledged their checkpoint"),
+    ("tandem_checkpoint_batches_lost_total", "", "Checkpoint batches that a standby node did not acknowledge"),
+    ("tandem_history_failures_total", "", "Failures to load, copy or expire CDRs in the embedded history"),
     (
         "tandem_recording_failures_total",
+        "storage",
         "Failures to store or expire recordings: `disk`, `bucket`, or `copy` on another node",
     ),
-    ("tandem_recording_lost_seconds_total", "Seconds of recorded audio that could not be stored anywhere"),
-    ("tandem_stream_connections_total", "Connections to the services of streams: opened, failed or lost"),
-    ("tandem_stream_dropped_total", "Dropped messages of streams: invalid, overflow or unsent"),
-    ("tandem_cdr_sink_rows_total", "CDR rows that a sink has accepted"),
-    ("tandem_cdr_sink_rejected_total", "CDR rows that a sink rejected and that were set aside"),
-    ("tandem_cdr_sink_failures_total", "Failed attempts to write a batch to a sink"),
-    ("tandem_cdr_written_total", "CDR rows written to completed CSV files"),
-    ("tandem_cdr_unreplicated_total", "CDR rows written to CSV files before they were replicated to another node"),
-    ("tandem_cdr_inherited_total", "CDR rows taken over from removed nodes"),
-    ("tandem_events_total", "Events that this node has added to the event log"),
-    ("tandem_events_lost_total", "Events that could not be stored or expired undelivered; a gap counts as one"),
+    ("tandem_recording_lost_seconds_total", "", "Seconds of recorded audio that could not be stored anywhere"),
+    (
+        "tandem_stream_connections_total",
+        "stream result",
+        "Connections to the services of streams: opened, failed or lost",
+    ),
+    ("tandem_stream_dropped_total", "stream reason", "Dropped messages of streams: invalid, overflow or unsent"),
+    ("tandem_cdr_sink_rows_total", "sink", "CDR rows that a sink has accepted"),
+    ("tandem_cdr_sink_rejected_total", "sink", "CDR rows that a sink rejected and that were set aside"),
+    ("tandem_cdr_sink_failures_total", "sink", "Failed attempts to write a batch to a sink"),
+    ("tandem_cdr_written_total", "", "CDR rows written to completed CSV files"),
+    ("tandem_cdr_unreplicated_total", "", "CDR rows written to CSV files before they were replicated to another node"),
+    ("tandem_cdr_inherited_total", "", "CDR rows taken over from removed nodes"),
+    ("tandem_events_total", "type", "Events that this node has added to the event log"),
+    ("tandem_events_lost_total", "", "Events that could not be stored or expired undelivered; a gap counts as one"),
     (
         "tandem_fraud_unrecorded_total",
+        "",
         "Fraud findings that could not be recorded as incidents, so that no action was taken",
     ),
-    ("tandem_webhook_attempts_total", "Webhook requests, by result"),
-    ("tandem_cdr_failed_total", "CDRs that could not be stored"),
-    ("tandem_cdr_sync_failed_total", "Failed attempts to sync the CDR log to disk"),
-    ("tandem_sources_banned_total", "Source addresses temporarily banned for password guessing or scanning"),
-    ("tandem_users_banned_total", "Users temporarily banned after too many wrong passwords"),
-    ("tandem_flow_searches_total", "Registrar searches for the party of an unanswered in-dialog request"),
-    ("tandem_calls_passed_total", "New calls that this node could not accept and forwarded to another node"),
+    ("tandem_webhook_attempts_total", "result", "Webhook requests, by result"),
+    ("tandem_cdr_failed_total", "", "CDRs that could not be stored"),
+    ("tandem_cdr_sync_failed_total", "", "Failed attempts to sync the CDR log to disk"),
+    ("tandem_sources_banned_total", "", "Source addresses temporarily banned for password guessing or scanning"),
+    ("tandem_users_banned_total", "", "Users temporarily banned after too many wrong passwords"),
+    ("tandem_flow_searches_total", "result", "Registrar searches for the party of an unanswered in-dialog request"),
+    ("tandem_calls_passed_total", "", "New calls that this node could not accept and forwarded to another node"),
     (
         "tandem_calls_redirected_total",
+        "stage",
         "Calls placed on another node than usual because that one reaches their trunks, by stage",
     ),
-    ("tandem_sip_carried_total", "SIP messages forwarded to the node that handles their call"),
-    ("tandem_keys_readable_total", "SIP messages containing SRTP keys that were sent without TLS"),
-    ("tandem_registrations_unprotected_total", "Registrations accepted without a replica on another node"),
+    ("tandem_sip_carried_total", "", "SIP messages forwarded to the node that handles their call"),
+    ("tandem_keys_readable_total", "", "SIP messages containing SRTP keys that were sent without TLS"),
+    ("tandem_registrations_unprotected_total", "", "Registrations accepted without a replica on another node"),
     (
         "tandem_credit_attempts_total",
+        "money",
         "Attempts under credit control, by whether the node had credit allocated or had to request it",
     ),
-    ("tandem_credit_refused_total", "Credit requests of calls that were denied, by reason"),
-    ("tandem_credit_ended_total", "Answered calls that were ended because the paying account ran out of credit"),
-    ("tandem_credit_unreachable_total", "Credit requests that failed because the ledger was unreachable"),
+    ("tandem_credit_refused_total", "reason", "Credit requests of calls that were denied, by reason"),
+    ("tandem_credit_ended_total", "", "Answered calls that were ended because the paying account ran out of credit"),
+    ("tandem_credit_unreachable_total", "", "Credit requests that failed because the ledger was unreachable"),
     (
         "tandem_trunk_leader_lost_total",
+        "",
         "Times that the coordinator of a trunk's channel and CPS limits was unreachable",
     ),
-    ("tandem_mesh_refused_total", "Rejected connections and requests from other nodes, by reason"),
-    ("tandem_uplink_checks_total", "Checks of the uplink after silence from all partners, by result"),
-    ("tandem_mesh_forwarded_total", "Messages forwarded between two nodes whose direct link is down"),
-    ("tandem_relay_refused_total", "Calls that could not be allocated media ports"),
-    ("tandem_lookups_total", "External lookups of calls, by outcome"),
-    ("tandem_siprec_sessions_total", "Sessions with external recorders that started or failed, by result"),
-    ("tandem_dns_timeouts_total", "Gateway DNS lookups that timed out"),
-    ("tandem_dns_failures_total", "DNS queries that no server answered; cached records are used meanwhile"),
-    ("tandem_dns_withdrawn_total", "Times that cached DNS records ceased to exist; they are used for one more hour"),
-    ("tandem_http_evicted_total", "Idle API connections closed to make room for new ones"),
-    ("tandem_http_throttled_total", "API and portal requests rejected because an account exceeded its share"),
-    ("tandem_queue_full_total", "Entries dropped because an internal queue or table was full"),
-    ("tandem_ladders_evicted_total", "SIP traces of ended calls that were evicted, by reason"),
-    ("tandem_ladders_saved_total", "SIP traces selected for the disk, by whether they were written or lost"),
-    ("tandem_audio_faults_total", "CDR rows with bad audio, by the location of the fault"),
-    ("tandem_hep_packets_total", "SIP messages and RTCP reports for the HEP collector, sent or failed"),
+    ("tandem_mesh_refused_total", "reason", "Rejected connections and requests from other nodes, by reason"),
+    ("tandem_uplink_checks_total", "result", "Checks of the uplink after silence from all partners, by result"),
+    ("tandem_mesh_forwarded_total", "", "Messages forwarded between two nodes whose direct link is down"),
+    ("tandem_relay_refused_total", "", "Calls that could not be allocated media ports"),
+    ("tandem_lookups_total", "lookup outcome", "External lookups of calls, by outcome"),
+    ("tandem_siprec_sessions_total", "result", "Sessions with external recorders that started or failed, by result"),
+    ("tandem_dns_timeouts_total", "", "Gateway DNS lookups that timed out"),
+    ("tandem_dns_failures_total", "", "DNS queries that no server answered; cached records are used meanwhile"),
+    (
+        "tandem_dns_withdrawn_total",
+        "",
+        "Times that cached DNS records ceased to exist; they are used for one more hour",
+    ),
+    ("tandem_http_evicted_total", "", "Idle API connections closed to make room for new ones"),
+    ("tandem_http_throttled_total", "limit", "API and portal requests rejected because an account exceeded its share"),
+    ("tandem_queue_full_total", "queue", "Entries dropped because an internal queue or table was full"),
+    ("tandem_ladders_evicted_total", "reason", "SIP traces of ended calls that were evicted, by reason"),
+    ("tandem_ladders_saved_total", "result", "SIP traces selected for the disk, by whether they were written or lost"),
+    ("tandem_audio_faults_total", "fault", "CDR rows with bad audio, by the location of the fault"),
+    ("tandem_hep_packets_total", "result", "SIP messages and RTCP reports for the HEP collector, sent or failed"),
     (
         "tandem_stir_signatures_total",
+        "result",
         "Outgoing INVITEs on trunks that sign, by attestation or by why they were not signed",
     ),
-    ("tandem_stir_verifications_total", "Incoming calls on trunks that verify STIR/SHAKEN signatures, by result"),
-    ("tandem_stir_list_downloads_total", "Downloads of lists of CAs and of revoked certificates, by result"),
-    ("tandem_stir_downloads_total", "Downloads of signers' certificates, by result"),
-    ("tandem_otlp_spans_total", "Spans of traced calls for the OTLP collector, sent or failed"),
-    ("tandem_parcels_refused_total", "Messages from other nodes that could not be decoded"),
-    ("tandem_actor_restarts_total", "Actors restarted after a failure"),
+    (
+        "tandem_stir_verifications_total",
+        "result",
+        "Incoming calls on trunks that verify STIR/SHAKEN signatures, by result",
+    ),
+    ("tandem_stir_list_downloads_total", "result", "Downloads of lists of CAs and of revoked certificates, by result"),
+    ("tandem_stir_downloads_total", "result", "Downloads of signers' certificates, by result"),
+    ("tandem_otlp_spans_total", "result", "Spans of traced calls for the OTLP collector, sent or failed"),
+    ("tandem_parcels_refused_total", "", "Messages from other nodes that could not be decoded"),
+    ("tandem_actor_restarts_total", "actor", "Actors restarted after a failure"),
 ];
 
-/// Name and meaning of every gauge.
-pub(crate) const GAUGES: &[(&str, &str)] = &[
+/// Name, labels and meaning of every gauge.
+pub(crate) const GAUGES: &[(&str, &str, &str)] = &[
     (
         "tandem_accounts_unclosed",
+        "",
         "Accounts whose month is due to be closed automatically, but is not; 0 except on the Raft leader",
     ),
     (
         "tandem_stir_list_due_timestamp_seconds",
+        "list",
         "When a list must be replaced, in Unix time; 0 before its first download",
     ),
-    ("tandem_media_engine_budget_ratio", "CPU use of the media engine, as a fraction of its budget"),
-    ("tandem_media_engine_sessions", "Media sessions on the media engine's threads"),
-    ("tandem_relay_free_port_pairs", "Free RTP/RTCP port pairs"),
-    ("tandem_relay_sessions", "Media sessions on the relay"),
-    ("tandem_registrations", "Registered addresses of record owned by this node"),
-    ("tandem_registrations_backed_up", "Addresses of record that this node holds as replicas for other nodes"),
+    ("tandem_media_engine_budget_ratio", "", "CPU use of the media engine, as a fraction of its budget"),
+    ("tandem_media_engine_sessions", "", "Media sessions on the media engine's threads"),
+    ("tandem_relay_free_port_pairs", "", "Free RTP/RTCP port pairs"),
+    ("tandem_relay_sessions", "", "Media sessions on the relay"),
+    ("tandem_registrations", "", "Registered addresses of record owned by this node"),
+    ("tandem_registrations_backed_up", "", "Addresses of record that this node holds as replicas for other nodes"),
     (
         "tandem_registrations_lacking",
+        "",
         "Addresses of record whose latest state has not reached the standby node or, after isolation, their owner",
     ),
-    ("tandem_overload_level", "Share of new calls rejected because of overload"),
-    ("tandem_queue_delay_seconds", "Longest time that new requests waited for processing in the last half second"),
-    ("tandem_calls_unprotected", "Calls that are not replicated to another site"),
-    ("tandem_checkpoints_kept", "Calls of other nodes that are replicated to this node"),
-    ("tandem_takeover_waiting", "Calls queued for takeover on this node"),
-    ("tandem_cdr_storing", "1 if CDRs can be stored; while it is 0, the node accepts no new calls"),
-    ("tandem_cdr_undecided", "Calls whose CDR is held until the cluster agrees on which node writes it"),
-    ("tandem_cdr_unreplicated", "CDR rows that are not replicated to another node"),
-    ("tandem_cdr_unreplicated_seconds", "Time for which CDRs have not been replicated to another node"),
-    ("tandem_cdr_kept", "CDR rows held as replicas for other nodes"),
-    ("tandem_cdr_legacies", "Removed nodes whose CDRs have not been taken over yet"),
-    ("tandem_backup_timestamp_seconds", "When this node's last backup was made"),
-    ("tandem_history_rows", "CDR rows in this node's copy of the history"),
-    ("tandem_history_bytes", "Size of this node's copy of the CDR history"),
-    ("tandem_history_erasures_pending", "Erased numbers that are still in this node's history files"),
-    ("tandem_history_gaps", "Days of which the CDR history has lost rows"),
-    ("tandem_history_holder", "1 if this node holds the whole CDR history and answers searches"),
-    ("tandem_cdr_sink_lag_rows", "CDR rows that a sink does not have yet"),
-    ("tandem_cdr_sink_lag_seconds", "Time since a sink last had all CDR rows; 0 if none is waiting"),
+    ("tandem_overload_level", "", "Share of new calls rejected because of overload"),
+    ("tandem_queue_delay_seconds", "", "Longest time that new requests waited for processing in the last half second"),
+    ("tandem_calls_unprotected", "", "Calls that are not replicated to another site"),
+    ("tandem_checkpoints_kept", "", "Calls of other nodes that are replicated to this node"),
+    ("tandem_takeover_waiting", "", "Calls queued for takeover on this node"),
+    ("tandem_cdr_storing", "", "1 if CDRs can be stored; while it is 0, the node accepts no new calls"),
+    ("tandem_cdr_undecided", "", "Calls whose CDR is held until the cluster agrees on which node writes it"),
+    ("tandem_cdr_unreplicated", "", "CDR rows that are not replicated to another node"),
+    ("tandem_cdr_unreplicated_seconds", "", "Time for which CDRs have not been replicated to another node"),
+    ("tandem_cdr_kept", "", "CDR rows held as replicas for other nodes"),
+    ("tandem_cdr_legacies", "", "Removed nodes whose CDRs have not been taken over yet"),
+    ("tandem_backup_timestamp_seconds", "", "When this node's last backup was made"),
+    ("tandem_history_rows", "", "CDR rows in this node's copy of the history"),
+    ("tandem_history_bytes", "", "Size of this node's copy of the CDR history"),
+    ("tandem_history_erasures_pending", "", "Erased numbers that are still in this node's history files"),
+    ("tandem_history_gaps", "", "Days of which the CDR history has lost rows"),
+    ("tandem_history_holder", "", "1 if this node holds the whole CDR history and answers searches"),
+    ("tandem_cdr_sink_lag_rows", "sink", "CDR rows that a sink does not have yet"),
+    ("tandem_cdr_sink_lag_seconds", "sink", "Time since a sink last had all CDR rows; 0 if none is waiting"),
     (
         "tandem_cdr_sink_unreplicated_rows",
+        "sink",
         "CDR rows waiting for a sink that no longer fit in the replica on another node",
     ),
-    ("tandem_cdr_pending", "CDR rows not yet written to a completed CSV file"),
-    ("tandem_event_log_bytes", "Size of the events that this node holds"),
-    ("tandem_event_streams", "Open event streams"),
-    ("tandem_ladders_kept", "Ended calls whose SIP trace is retained"),
-    ("tandem_ladders_kept_bytes", "Memory used by the retained SIP traces"),
-    ("tandem_table_revision", "The configuration revision in use on this node"),
-    ("tandem_tables_astray", "1 if this node's tables have diverged from the cluster's and are being resynchronised"),
-    ("tandem_uplink_lost", "Whether the node is out of service because partners answer other nodes but not this one"),
-    ("tandem_raft_term", "The term of the Raft group"),
-    ("tandem_raft_leader", "1 if this node is the Raft leader"),
-    ("tandem_raft_log_lag", "Committed Raft entries that this node has not applied yet"),
-    ("tandem_raft_log_last", "Index of the last entry in this node's Raft log"),
+    ("tandem_cdr_pending", "", "CDR rows not yet written to a completed CSV file"),
+    ("tandem_event_log_bytes", "", "Size of the events that this node holds"),
+    ("tandem_event_streams", "", "Open event streams"),
+    ("tandem_ladders_kept", "", "Ended calls whose SIP trace is retained"),
+    ("tandem_ladders_kept_bytes", "", "Memory used by the retained SIP traces"),
+    ("tandem_table_revision", "", "The configuration revision in use on this node"),
+    (
+        "tandem_tables_astray",
+        "",
+        "1 if this node's tables have diverged from the cluster's and are being resynchronised",
+    ),
+    (
+        "tandem_uplink_lost",
+        "",
+        "Whether the node is out of service because partners answer other nodes but not this one",
+    ),
+    ("tandem_raft_term", "", "The term of the Raft group"),
+    ("tandem_raft_leader", "", "1 if this node is the Raft leader"),
+    ("tandem_raft_log_lag", "", "Committed Raft entries that this node has not applied yet"),
+    ("tandem_raft_log_last", "", "Index of the last entry in this node's Raft log"),
     (
         "tandem_raft_waiting_seconds",
+        "",
         "Time for which pending Raft entries have not been committed; 0 while the log advances",
     ),
-    ("tandem_lease_remaining_seconds", "Time until the node's cluster lease expires"),
+    ("tandem_lease_remaining_seconds", "", "Time until the node's cluster lease expires"),
 ];
 
-/// Name, meaning and upper bounds of every histogram.
-pub(crate) const HISTOGRAMS: &[(&str, &str, &[f64])] = &[
+/// Name, labels, meaning and upper bounds of every histogram.
+pub(crate) const HISTOGRAMS: &[(&str, &str, &str, &[f64])] = &[
     (
         "tandem_takeover_seconds",
+        "",
         "Time from a node failure until one of its calls was taken over",
         &[0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 5.0, 10.0, 30.0],
     ),
     (
         "tandem_media_gap_seconds",
+        "",
         "Audio gap per call leg caused by a takeover",
         &[0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 5.0, 10.0],
     ),
     (
         "tandem_lookup_seconds",
+        "lookup",
         "Time until a lookup server answered or the query failed",
         &[0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0],
     ),
     (
         "tandem_checkpoint_lag_seconds",
+        "",
         "Time until the standby node acknowledged a checkpoint",
         &[0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0],
     ),
     (
         "tandem_checkpoint_wait_seconds",
+        "",
         "Time until the standby node acknowledged a checkpoint that was blocking a SIP message",
         &[0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0],
     ),
@@ -256,7 +299,7 @@ fn build(node: &str, site: &str) -> Result<PrometheusRecorder, Error> {
     let failed = |error: metrics_exporter_prometheus::BuildError| Error::Recorder(error.to_string());
     let mut builder = PrometheusBuilder::new().add_global_label("node", node).add_global_label("site", site);
     builder = builder.set_buckets(OTHER_BOUNDS).map_err(failed)?;
-    for (name, _, bounds) in HISTOGRAMS {
+    for (name, .., bounds) in HISTOGRAMS {
         builder = builder.set_buckets_for_metric(Matcher::Full((*name).to_owned()), bounds).map_err(failed)?;
     }
     Ok(builder.build_recorder())
@@ -362,13 +405,13 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
 ];
 
 fn describe() {
-    for (name, meaning) in COUNTERS {
+    for (name, _, meaning) in COUNTERS {
         describe_counter!(*name, *meaning);
     }
-    for (name, meaning) in GAUGES {
+    for (name, _, meaning) in GAUGES {
         describe_gauge!(*name, *meaning);
     }
-    for (name, meaning, _) in HISTOGRAMS {
+    for (name, _, meaning, _) in HISTOGRAMS {
         describe_histogram!(*name, *meaning);
     }
 }
@@ -397,11 +440,11 @@ mod tests {
 
     #[test]
     fn bounds_rise_and_names_follow_the_rules() {
-        for (name, meaning, bounds) in HISTOGRAMS {
+        for (name, _, meaning, bounds) in HISTOGRAMS {
             assert!(bounds.is_sorted(), "{name}");
             assert!(!meaning.is_empty());
         }
-        assert!(COUNTERS.iter().all(|(name, _)| name.ends_with("_total")));
-        assert!(GAUGES.iter().all(|(name, _)| !name.ends_with("_total")));
+        assert!(COUNTERS.iter().all(|(name, ..)| name.ends_with("_total")));
+        assert!(GAUGES.iter().all(|(name, ..)| !name.ends_with("_total")));
     }
 }

@@ -8,13 +8,17 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
-    /// The directory; `recordings` in the data directory by default.
+    /// Directory for recordings, instead of `data_dir/recordings`.
+    /// Type: path. Default: none.
     pub directory: Option<PathBuf>,
-    /// Days after which a recording is deleted; 0 for never. Unset, the cluster's setting applies.
+    /// Days after which a recording is deleted; `0` for never.
+    /// Type: number. Default: [the cluster's](../operate/retention.md), or 90.
     pub keep_days: Option<u32>,
-    /// The megabytes of the directory's file system that recordings leave free.
+    /// Megabytes of the directory's file system that recordings leave free.
+    /// Type: number. Default: `1024`.
     pub reserve_mb: u32,
-    /// The bucket. With one, the directory holds only what has not been uploaded yet.
+    /// The [bucket](#recordings3).
+    /// Type: table. Default: none.
     pub s3: Option<S3Config>,
 }
 
@@ -29,19 +33,26 @@ impl Default for Config {
 #[serde(deny_unknown_fields)]
 pub struct S3Config {
     /// `https://HOST/BUCKET` or `https://BUCKET.HOST`, optionally followed by a key prefix.
+    /// Type: URL. Default: required.
     pub url: String,
-    /// The region for which requests are signed.
+    /// The bucket's region.
+    /// Type: text. Default: `"us-east-1"`.
     #[serde(default = "default_region")]
     pub region: String,
-    /// The access key ID.
+    /// Access key ID.
+    /// Type: text. Default: none.
     pub access_key: Option<String>,
-    /// The secret access key.
+    /// Secret access key.
+    /// Type: text. Default: none.
     pub secret_key: Option<String>,
-    /// The session token of temporary keys.
+    /// Session token, if the keys are temporary.
+    /// Type: text. Default: none.
     pub session_token: Option<String>,
-    /// A JSON file with those three, instead. It is read for every request, so that they can be renewed.
+    /// JSON file with [renewable keys](../deploy/s3.md#keys), instead of the three settings above.
+    /// Type: path. Default: none.
     pub credentials_file: Option<PathBuf>,
-    /// A PEM file with the CAs of the server's certificate, instead of the system's.
+    /// PEM file with the CAs of the server's certificate, instead of the system's.
+    /// Type: path. Default: none.
     pub ca: Option<PathBuf>,
 }
 

@@ -6,6 +6,7 @@ mod examples;
 mod groups;
 mod manual;
 mod usage_error;
+mod version;
 
 pub(crate) use usage_error::report;
 
@@ -16,7 +17,7 @@ use std::process::ExitCode;
 
 /// Tandem, a clustered class-4 softswitch.
 #[derive(Parser)]
-#[command(name = "tandem", version, about, propagate_version = true)]
+#[command(name = "tandem", version, long_version = version::LONG.as_str(), about, propagate_version = true)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -1,7 +1,9 @@
-//! What a test may expect of its machine: the means to run at all, and spare CPU for performance targets.
+//! What a test may expect of its machine: the means to run at all, and spare CPU for performance targets. Tests
+//! also generate the reference pages with it.
 //!
 //! It has no dependencies, so the tests of any crate can use it without being rebuilt after unrelated changes.
 
+pub mod reference;
 pub mod timing;
 
 use std::fs::File;

@@ -12,16 +12,31 @@ use std::net::IpAddr;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OidcOptions {
+    /// The provider's `issuer`, exactly as in its discovery document. HTTPS, except on loopback.
+    /// Type: URL. Default: required.
     pub(super) issuer: String,
+    /// The console's client ID.
+    /// Type: text. Default: required.
     pub(super) client_id: String,
+    /// Its secret. Omit it for a public client.
+    /// Type: text. Default: none.
     pub(super) client_secret: Option<Secret>,
+    /// The scopes to request besides `openid`. Some providers need `groups`.
+    /// Type: list of text. Default: `["email", "profile"]`.
     #[serde(default = "default_scopes")]
     pub(super) scopes: Vec<String>,
+    /// The claim that names a new login.
+    /// Type: text. Default: `"email"`.
     #[serde(default = "default_name_claim")]
     name_claim: String,
+    /// A claim with a string or a list of strings, which users must be unable to edit. Dots select a nested claim, as
+    /// in `realm_access.roles`. `email` needs `email_verified`.
+    /// Type: text. Default: `"groups"`.
     #[serde(default = "default_role_claim")]
     role_claim: String,
-    /// For each role, the values of the role claim that grant it. A struct would also accept a list, by position.
+    /// For `admin`, `operator`, `commercial` and `viewer`, the values of that claim that grant the role.
+    /// Type: table of lists. Default: required.
+    // A struct would also accept a list, by position.
     roles: BTreeMap<String, Vec<String>>,
 }
 

@@ -1,62 +1,49 @@
-//! Checks that the reference lists every command with its options, defaults and help, and that no page mentions a
-//! nonexistent one.
+//! Generates `docs/reference/commands.md`, and checks that no page mentions a nonexistent command.
 
 use super::Cli;
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use std::path::{Path, PathBuf};
+use testenv::reference::{codes, generate, table};
 
-/// Options common to all client commands, which the page lists once.
-const REACH: [&str; 4] = ["node", "token", "ca", "json"];
+const HEADER: [&str; 3] = ["option", "default", "meaning"];
 
-/// Formats an argument as a table row of the reference page.
-fn row(arg: &Arg) -> String {
-    let value = arg.get_value_names().and_then(|names| names.first()).map_or_else(String::new, ToString::to_string);
-    let takes_value = matches!(arg.get_action(), ArgAction::Set | ArgAction::Append);
-    let long =
-        arg.get_long().map(|long| if takes_value { format!("`--{long} {value}`") } else { format!("`--{long}`") });
-    let name = long.unwrap_or_else(|| format!("`{value}`"));
-    let short = arg.get_short().map_or_else(String::new, |short| format!("`-{short}`, "));
-    let default = arg.get_default_values().first().map(|default| default.to_string_lossy()).unwrap_or_default();
-    let default = match &*default {
-        _ if arg.is_required_set() => "required".to_owned(),
-        "" => "—".to_owned(),
-        _ if !takes_value => "—".to_owned(),
-        default => format!("`{default}`"),
-    };
-    format!("| {short}{name} | {default} | {} |", arg.get_help().map(ToString::to_string).unwrap_or_default())
+/// Whether all client commands have the option, so that the page lists it once.
+fn is_common(arg: &Arg) -> bool {
+    arg.is_global_set() && ["node", "token", "ca", "json"].contains(&arg.get_id().as_str())
 }
 
-/// Collects each runnable command with its table rows.
-fn commands(path: &str, command: &Command, found: &mut Vec<(String, Vec<String>)>) {
-    for inner in command.get_subcommands() {
-        commands(&format!("{path} {}", inner.get_name()), inner, found);
-    }
+/// Formats an argument as a table row of the reference page.
+fn row(arg: &Arg) -> [String; 3] {
+    let value = arg.get_value_names().unwrap_or_default().iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    let takes_value = matches!(arg.get_action(), ArgAction::Set | ArgAction::Append);
+    let long = arg.get_long().map(|long| if takes_value { format!("--{long} {value}") } else { format!("--{long}") });
+    let names = arg.get_short().map(|short| format!("-{short}")).into_iter().chain([long.unwrap_or(value)]);
+    let defaults = arg.get_default_values().iter().filter(|default| takes_value && !default.is_empty());
+    let default = codes(defaults.map(|default| default.to_string_lossy()));
+    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let scope = if arg.is_global_set() && !is_common(arg) { ". Also in subcommands" } else { "" };
+    [codes(names), if arg.is_required_set() { "required".to_owned() } else { default }, help + scope]
+}
+
+/// Collects the section of each runnable command.
+fn collect(path: &str, command: &Command, sections: &mut Vec<(String, String)>) {
     if !command.is_subcommand_required_set() {
-        let own = |arg: &&Arg| !arg.is_global_set() && !["help", "version"].contains(&arg.get_id().as_str());
-        found.push((path.to_owned(), command.get_arguments().filter(own).map(row).collect()));
+        let about = command.get_about().expect("a command has a doc comment");
+        let options = table(HEADER, command.get_arguments().filter(|arg| !is_common(arg)).map(row));
+        sections.push((format!("`{path}`"), format!("{about}.\n\n{options}")));
+    }
+    for inner in command.get_subcommands() {
+        collect(&format!("{path} {}", inner.get_name()), inner, sections);
     }
 }
 
 #[test]
-fn every_command_is_in_the_reference() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/commands.md");
-    let page = std::fs::read_to_string(page).expect("the page is there");
-    let rows = |heading: &str| -> Option<Vec<&str>> {
-        let (_, below) = page.split_once(&format!("\n## {heading}\n"))?;
-        let section = below.split("\n## ").next().unwrap_or_default();
-        Some(section.lines().filter(|line| line.starts_with("| `")).collect())
-    };
-    let mut known = Vec::new();
-    commands("tandem", &Cli::command(), &mut known);
-    for (command, wanted) in &known {
-        let found = rows(&format!("`{command}`")).unwrap_or_else(|| panic!("no heading `{command}`"));
-        assert_eq!(found, *wanted, "below `{command}` stand:\n{}", wanted.join("\n"));
-    }
-    assert_eq!(page.matches("\n## `tandem ").count(), known.len(), "a heading for each of {known:?}");
-    let export = Cli::command().find_subcommand("export").cloned().expect("it asks a node");
-    let reach: Vec<String> =
-        REACH.iter().filter_map(|id| export.get_arguments().find(|arg| arg.get_id() == *id)).map(row).collect();
-    assert_eq!(rows("Options of commands that ask a node").expect("the heading"), reach);
+fn reference_page_has_every_command() {
+    let root = Cli::command();
+    let common = root.find_subcommand("export").unwrap().get_arguments().filter(|arg| is_common(arg));
+    let mut sections = vec![("Options of commands that ask a node".to_owned(), table(HEADER, common.map(row)))];
+    collect("tandem", &root, &mut sections);
+    generate("commands.md", &sections);
 }
 
 /// All Markdown pages under a directory, skipping hidden and build directories.

@@ -9,13 +9,18 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Cluster {
-    /// The local address that accepts connections from other nodes.
+    /// Address on which this node accepts gRPC connections from other nodes.
+    /// Type: address. Default: none.
     pub listen: Option<SocketAddr>,
-    /// The address that other nodes connect to, if that is not `listen`: behind 1:1 NAT, or with a wildcard `listen`.
+    /// Where other nodes connect, for example when this node is behind 1:1 NAT. They resolve a name for each
+    /// connection. The port defaults to that of `listen`. Required if `listen` is `0.0.0.0` or `[::]`.
+    /// Type: host name or IP address, with optional port. Default: none.
     pub advertise: Option<Endpoint>,
-    /// Addresses of any existing members; empty starts a new cluster.
+    /// Existing cluster members. If empty, the node creates a new cluster.
+    /// Type: list of host names or IP addresses, with optional ports. Default: `[]`.
     pub join: Vec<Endpoint>,
-    /// Mutual TLS; required unless `listen` is loopback.
+    /// Certificates for connections between nodes.
+    /// Type: [table](#clustertls). Default: none.
     pub tls: Option<Tls>,
 }
 
@@ -102,13 +107,18 @@ impl TryFrom<String> for Endpoint {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {
-    /// The trusted CA, PEM.
+    /// The cluster's CA certificate. The file may contain several.
+    /// Type: path, PEM. Default: required.
     pub ca: PathBuf,
-    /// Our certificate, PEM.
+    /// This node's certificate, issued for its `name`.
+    /// Type: path, PEM. Default: required.
     pub cert: PathBuf,
-    /// Our key, PEM.
+    /// The certificate's private key.
+    /// Type: path, PEM. Default: required.
     pub key: PathBuf,
-    /// The CA's key, PEM. With it, the node writes and renews `cert` itself.
+    /// The CA's private key. With it, the node [writes and renews](../operate/certificates.md#automatic-renewal)
+    /// `cert`, which must then be in a writable directory. With `[http.tls]` too, it issues join tokens.
+    /// Type: path, PEM. Default: none.
     #[serde(default)]
     pub ca_key: Option<PathBuf>,
 }

@@ -6,15 +6,19 @@ use serde::Deserialize;
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Hep {
-    /// The collector's address, as `host:port`.
+    /// Address of the HEP collector.
+    /// Type: `host:port`. Default: required.
     pub collector: String,
-    /// The id of this capture agent.
+    /// Capture agent ID.
+    /// Type: number. Default: `1`.
     #[serde(default = "first")]
     pub id: u32,
-    /// The collector's password.
+    /// Collector password, if the collector requires one.
+    /// Type: text. Default: none.
     #[serde(default)]
     pub password: Option<String>,
-    /// Percentage of calls that are captured, each in full.
+    /// Percentage of calls to capture. A call is captured either completely or not at all.
+    /// Type: 1 to 100. Default: `100`.
     #[serde(default = "all")]
     pub percent: u8,
 }

@@ -8,17 +8,25 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Http {
-    /// The address to listen on for HTTP.
+    /// Listen address for the API, metrics and health checks.
+    /// Type: address. Default: `"127.0.0.1:8060"`.
     pub listen: SocketAddr,
-    /// API tokens. Empty allows everyone, which is permitted only on loopback.
+    /// API bearer tokens, each at least 16 characters long, with their [scopes](tokens.md#roles-and-scopes) and an
+    /// optional `name` for the audit trail. Required unless `listen` is a loopback address.
+    /// Type: list of `{ name = "…", token = "…", scopes = ["…"] }`. Default: `[]`.
     pub tokens: Vec<Token>,
-    /// HTTPS in place of HTTP.
+    /// Serve HTTPS instead of HTTP.
+    /// Type: [table](#httptls). Default: none.
     pub tls: Option<Tls>,
-    /// The reverse proxies whose `X-Forwarded-For` names the client.
+    /// [Reverse proxies](../deploy/reverse-proxy.md#other-proxies) whose `X-Forwarded-For` names the client, on both
+    /// listeners.
+    /// Type: list of networks. Default: `[]`.
     pub trusted_proxies: Vec<super::networks::Block>,
     /// A second listener, for customers only.
+    /// Type: [table](#httpportal). Default: none.
     pub portal: Option<Portal>,
     /// Single sign-on for staff.
+    /// Type: [table](#httpoidc). Default: none.
     pub oidc: Option<console::OidcOptions>,
 }
 
@@ -26,11 +34,14 @@ pub(crate) struct Http {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Portal {
-    /// The address to listen on.
+    /// Listen address.
+    /// Type: address. Default: required.
     pub listen: SocketAddr,
-    /// The address that customers open, for their invitations.
+    /// The address that customers open. Their invitations from this node link to it.
+    /// Type: URL without a path. Default: none.
     pub url: Option<String>,
-    /// HTTPS in place of HTTP.
+    /// Serve HTTPS instead of HTTP. `[http.tls]` does not apply here.
+    /// Type: [table](#httpportaltls). Default: none.
     pub tls: Option<Tls>,
 }
 
@@ -38,9 +49,11 @@ pub(crate) struct Portal {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {
-    /// The certificate, PEM.
+    /// The certificate followed by any intermediate certificates.
+    /// Type: path, PEM. Default: required.
     pub cert: PathBuf,
-    /// The certificate's private key, PEM.
+    /// The certificate's private key.
+    /// Type: path, PEM. Default: required.
     pub key: PathBuf,
 }
 

@@ -8,17 +8,23 @@ use std::time::Duration;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Ladder {
-    /// Messages and decisions kept per call; 0 disables traces.
+    /// Maximum number of SIP messages and routing decisions traced per call. 0 disables tracing.
+    /// Type: number, 16 to 256, or 0. Default: `96`.
     pub messages: usize,
-    /// The memory for the traces of all ended calls, in megabytes.
+    /// Memory for the traces of ended calls and for the last few seconds of active calls.
+    /// Type: MB. Default: `64`.
     pub megabytes: usize,
-    /// How long traces of ended calls are kept.
+    /// How long a trace is kept in memory after its call ends.
+    /// Type: minutes, up to a week. Default: `60`.
     pub minutes: u64,
-    /// The disk limit for the traces that survive a restart, in megabytes; 0 keeps none.
+    /// Disk limit for traces; the oldest are deleted first. 0 writes none and deletes the existing ones.
+    /// Type: MB. Default: `1024`.
     pub disk_megabytes: usize,
-    /// How long traces are kept on disk.
+    /// How long a trace is kept on disk.
+    /// Type: days. Default: `7`.
     pub disk_days: u16,
-    /// The share of successful calls whose trace is kept on disk.
+    /// Share of the successful calls whose trace is written to disk.
+    /// Type: 0 to 100. Default: `1`.
     pub disk_percent: u8,
 }
 

@@ -9,34 +9,48 @@ use std::net::IpAddr;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Media {
-    /// The relay's local address, or a list of them. Each address has the whole port range.
+    /// Local addresses for relaying RTP. Each address provides the full port range. With both IPv4 and IPv6 configured,
+    /// each party is offered an address of its own family.
+    /// Type: IP address, or a list of them. Default: required.
     pub address: Addresses,
-    /// The address that peers see when the node is behind NAT. May be a list, with one per IP family or one per
-    /// `address`.
+    /// Public address to put in SDP when the node is behind NAT. Required with `0.0.0.0`. If one public address covers
+    /// several local addresses of a family, only one of them is used.
+    /// Type: IP address, or a list: one per address family, or one per `address`. Default: none.
     #[serde(default)]
     pub advertise: Option<Addresses>,
-    /// First and last UDP port.
+    /// RTP port range: 1024 or higher, at least four ports. A call with one audio stream uses four.
+    /// Type: first and last UDP port. Default: `[20000, 29999]`.
     #[serde(default = "default_ports")]
     pub ports: [u16; 2],
-    /// The number of threads that relay packets; one per core by default.
+    /// Number of media relay threads.
+    /// Type: number. Default: one per core.
     #[serde(default)]
     pub workers: Option<usize>,
-    /// Whether plain RTP is forwarded in the kernel.
+    /// Whether plain RTP is [forwarded in the kernel](../operate/kernel-forwarding.md). `"auto"` falls back to
+    /// userspace if capabilities or kernel support are missing; with `"required"` the node then does not start.
+    /// Type: `"auto"`, `"off"` or `"required"`. Default: `"auto"`.
     #[serde(default)]
     pub kernel: Kernel,
-    /// The CPU cores that transcoding and other media services may use; half of all by default.
+    /// CPU budget of the [media engine](../media/media-services.md#cpu-budget), in cores, such as `1.5`. While it is
+    /// used up, new calls are not transcoded.
+    /// Type: number. Default: half of the cores.
     #[serde(default)]
     pub engine_cores: Option<f64>,
-    /// Whether SRTP keys may be sent in SIP without TLS.
+    /// Whether [SRTP keys in SDP](../partners/encryption.md) may be exchanged over SIP without TLS.
+    /// Type: true or false. Default: `true`.
     #[serde(default = "yes")]
     pub clear_keys: bool,
-    /// Networks from which a party may send media although neither its SDP nor its SIP is from there.
+    /// Networks from which a party may send media although neither its SDP nor its SIP comes from that host, such as
+    /// the address pool of a carrier-grade NAT. Any host in them can take a stream before its real party sends.
+    /// Type: list of networks. Default: `[]`.
     #[serde(default)]
     pub latch_from: Vec<Block>,
-    /// The DSCP of audio and fax.
+    /// DiffServ code point of audio and fax. 46 is EF.
+    /// Type: 0 to 63. Default: `46`.
     #[serde(default)]
     pub dscp: Dscp<{ relay::AUDIO_DSCP }>,
-    /// The DSCP of video.
+    /// DiffServ code point of video. 34 is AF41.
+    /// Type: 0 to 63. Default: `34`.
     #[serde(default)]
     pub video_dscp: Dscp<{ relay::VIDEO_DSCP }>,
 }

@@ -9,31 +9,49 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Node {
-    /// The node name, unique in the cluster.
+    /// Node name, unique in the cluster: 1 to 63 letters, digits, `-`, `_` or `.`.
+    /// Type: text. Default: required.
     pub name: String,
-    /// The failure domain.
+    /// The node's failure domain, such as a data centre. Calls are replicated to a different site. Same syntax as
+    /// `name`.
+    /// Type: text. Default: required.
     pub site: String,
-    /// Directory for the tables, the outbox and CDR files.
+    /// Directory for the tables, the CDR log and CDR files. Created if missing.
+    /// Type: path. Default: required.
     pub data_dir: PathBuf,
-    /// The file with the keys that encrypt secrets on disk and in backups.
+    /// File with the keys that [encrypt secrets](../operate/secrets.md) in `data_dir` and in backups. It must be
+    /// outside `data_dir`, and is read at startup.
+    /// Type: path. Default: none.
     #[serde(default)]
     pub key_file: Option<PathBuf>,
-    /// CAs that are trusted in addition to the system's, for servers other than SIP peers and nodes.
+    /// Private CAs for webhooks, mail, single sign-on, lookups, audio streams and certificate downloads, and for CDR
+    /// sinks and S3 without a `ca` of their own. It is read at startup. The system's CAs are trusted too: the
+    /// distribution's bundle or the file that the environment variable `SSL_CERT_FILE` names, and the directories in
+    /// `SSL_CERT_DIR`.
+    /// Type: path, PEM. Default: none.
     #[serde(default)]
     pub ca: Option<PathBuf>,
-    /// A witness votes in Raft but carries no calls.
+    /// If true, the node votes in Raft elections but carries no calls. It then needs no `[sip]` or `[media]` section.
+    /// Type: true or false. Default: `false`.
     #[serde(default)]
     pub witness: bool,
-    /// Networks whose peers reach this node at its local addresses instead of through NAT.
+    /// Peers in these networks are given the node's listen addresses instead of its `advertise` addresses. See [Nodes
+    /// on several networks](#nodes-on-several-networks).
+    /// Type: list of networks, such as `["10.0.0.0/8"]`. Default: none.
     #[serde(default)]
     pub local_networks: Option<Vec<Block>>,
-    /// Loopback, link-local or management networks to which peers may direct SIP and media.
+    /// Loopback, link-local or management addresses to which peers may direct SIP and media. See [Where Tandem
+    /// sends](../../SECURITY.md#where-tandem-sends).
+    /// Type: list of networks. Default: `[]`.
     #[serde(default)]
     pub allow_destinations: Vec<Block>,
-    /// How long a stopping node may wait for its calls to move or end; 0 ends them immediately.
+    /// At shutdown, the maximum time to wait for calls to move to other nodes or end. 0 hangs up all calls immediately.
+    /// Type: seconds, 0 to 7200. Default: `60`.
     #[serde(default = "default_drain_seconds")]
     pub drain_seconds: u32,
-    /// The memory for the caches and write buffers of all stores.
+    /// [Memory](../internals/processes.md#memory) for the cache and write buffers of the tables, CDR history, events
+    /// and registrations together.
+    /// Type: number, 16 to 65536. Default: `160`.
     #[serde(default = "default_store_megabytes")]
     pub store_megabytes: usize,
 }

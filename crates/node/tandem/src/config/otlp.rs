@@ -7,9 +7,11 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Otlp {
-    /// The collector's URL, as `http://host:port`.
+    /// URL of the collector, such as `http://127.0.0.1:4317`.
+    /// Type: `http://host:port`. Default: required.
     pub endpoint: String,
-    /// Percentage of calls that are traced.
+    /// Percentage of calls to trace.
+    /// Type: 1 to 100. Default: `1`.
     #[serde(default = "few")]
     pub percent: u8,
 }

@@ -8,17 +8,24 @@ use std::time::Duration;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Records {
-    /// Maximum seconds before an ended call's CDR is in a file.
+    /// Interval at which completed [CDRs](records.md) are written to a new CSV file.
+    /// Type: seconds, 0.1 to 60. Default: `5`.
     pub file_seconds: f64,
-    /// `[[records.sink]]`
+    /// Up to 16 external destinations for CDRs, each written as `[[records.sink]]`.
+    /// Type: list of tables. Default: none.
     pub sink: Vec<cdr_sinks::SinkConfig>,
-    /// The sink that answers searches and reports, instead of the embedded store.
+    /// The PostgreSQL or ClickHouse sink that answers searches and reports, instead of the embedded store.
+    /// Type: name of a sink. Default: none.
     pub search_sink: Option<String>,
-    /// Whether the node takes part in the embedded CDR history.
+    /// Whether the node takes part in the embedded [CDR history](../operate/cdr-history.md), which serves searches and
+    /// reports.
+    /// Type: boolean. Default: `true`.
     pub history: bool,
-    /// Days after which the history deletes a CDR; 0 for never.
+    /// The history deletes CDRs after this many full UTC days. `0` keeps them forever.
+    /// Type: days. Default: [the cluster's](../operate/retention.md), or 400.
     pub keep_days: Option<u32>,
-    /// Days after which the history masks a CDR's numbers; 0 for never.
+    /// The history masks the numbers in CDRs after this many full UTC days. `0` never masks them.
+    /// Type: days. Default: [the cluster's](../operate/retention.md), or 0.
     pub mask_days: Option<u32>,
 }
 

@@ -12,21 +12,31 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Sip {
-    /// UDP addresses.
+    /// Listen addresses for SIP over UDP.
+    /// Type: list of addresses. Default: `[]`.
     pub udp: Vec<SocketAddr>,
-    /// TCP addresses.
+    /// Listen addresses for SIP over TCP.
+    /// Type: list of addresses. Default: `[]`.
     pub tcp: Vec<SocketAddr>,
-    /// TLS addresses.
+    /// SIP over TLS. A plain list of addresses is accepted here, but opens no listener because it has no certificate.
+    /// Type: [table](#siptls). Default: none.
     pub tls: ListOf,
-    /// WebSocket addresses.
+    /// Listen addresses for SIP over WebSocket (RFC 7118). Clients must request the subprotocol `sip`.
+    /// Type: list of addresses. Default: `[]`.
     pub ws: Vec<SocketAddr>,
-    /// Secure WebSocket addresses.
+    /// Listen addresses for SIP over secure WebSocket, using the certificate in `[sip.tls]`.
+    /// Type: list of addresses. Default: `[]`.
     pub wss: Vec<SocketAddr>,
-    /// The address that peers see when the node is behind NAT, or one such address per IP family.
+    /// Public address to use in SIP messages when the node is behind NAT. Required when listening on `0.0.0.0`.
+    /// Listeners of the other address family use their own address.
+    /// Type: IP address, or a list with one per address family. Default: none.
     pub advertise: Advertise,
-    /// The load balancers, whose connections start with a PROXY protocol header.
+    /// [Load balancers](../partners/trunk-options.md#behind-a-load-balancer) whose TCP, TLS and WebSocket connections
+    /// start with a PROXY protocol header, version 1 or 2. The client in that header counts as the source.
+    /// Type: list of networks. Default: `[]`.
     pub proxy_protocol_from: Vec<super::networks::Block>,
-    /// The DSCP of SIP.
+    /// DiffServ code point of SIP packets. 40 is CS5.
+    /// Type: 0 to 63. Default: `40`.
     pub dscp: super::dscp::Dscp<{ switch::transport::SIP_DSCP }>,
 }
 
@@ -58,23 +68,35 @@ pub(crate) enum ListOf {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {
-    /// The addresses to listen on for SIP over TLS.
+    /// Listen addresses for SIP over TLS, usually on port 5061.
+    /// Type: list of addresses. Default: `[]`.
     #[serde(default)]
     pub listen: Vec<SocketAddr>,
-    /// Certificate chain, PEM.
+    /// The certificate followed by any intermediate certificates. Also used as the client certificate when a gateway
+    /// requests one.
+    /// Type: path, PEM. Default: required.
     pub cert: PathBuf,
-    /// Private key, PEM.
+    /// The certificate's private key.
+    /// Type: path, PEM. Default: required.
     pub key: PathBuf,
-    /// CAs for peers that authenticate by certificate, PEM.
+    /// CAs of partners that are identified by a client certificate. Also trusted for gateways.
+    /// Type: path, PEM. Default: none.
     pub client_ca: Option<PathBuf>,
-    /// CAs that are trusted only for gateways that this node connects to, PEM.
+    /// CAs or self-signed certificates that are trusted for gateways only, in addition to the system's CAs.
+    /// Type: path, PEM. Default: none.
     pub gateway_ca: Option<PathBuf>,
-    /// For a host name or address, the only certificates that it may present, PEM.
+    /// For a host name or address, the only certificates that it may present:
+    /// `{ "203.0.113.5" = "/etc/tandem/pbx.pem" }`. Issuer, names and dates are not checked.
+    /// Type: table of host to path, PEM. Default: empty.
     #[serde(default)]
     pub pinned: BTreeMap<String, PathBuf>,
-    /// The listeners that request a client certificate.
+    /// The listeners, from `listen` and `[sip] wss`, that request a client certificate. Chromium drops a WebSocket that
+    /// requests one.
+    /// Type: list of addresses. Default: all of `listen` if `client_ca` or `pinned` is set.
     pub request_certificate: Option<Vec<SocketAddr>>,
-    /// The host name advertised over TLS instead of an address.
+    /// Host name to use instead of an IP address in Via and Contact over TLS. It must appear in the certificate.
+    /// Microsoft Teams requires it.
+    /// Type: host name. Default: none.
     pub name: Option<String>,
 }
 

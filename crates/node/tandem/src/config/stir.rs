@@ -14,19 +14,29 @@ use ureq::http::Uri;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Stir {
-    /// The signing keys, which trunks refer to by name.
+    /// Signing keys. Each has a `name` for the trunks' `sign`, the PEM files `cert` and `key` (ECDSA P-256), and the
+    /// `url` at which the certificate is published.
+    /// Type: list of tables. Default: `[]`.
     pub keys: Vec<SigningKey>,
-    /// The list of trusted STI-CAs.
+    /// The [list of trusted STI-CAs](../routing/stir-shaken.md#lists-of-cas-and-revocations), in PEM or as a signed
+    /// JWT. Without it, no signature passes verification.
+    /// Type: path or URL. Default: none.
     pub ca: Option<Location>,
-    /// Certificate revocation lists.
+    /// Certificate revocation lists (CRLs), in PEM or DER.
+    /// Type: list of paths or URLs. Default: `[]`.
     pub crl: Vec<Location>,
-    /// The file of certificates that may sign lists, or may issue those that do.
+    /// PEM file with the certificates that sign those lists, or with their root.
+    /// Type: path. Default: none.
     pub list_signers: Option<PathBuf>,
     /// The longest time between two downloads of a list.
+    /// Type: seconds, 1 to 86400. Default: `3600`.
     pub refresh_seconds: u32,
-    /// How long signatures still pass while a CRL is overdue; `None` for no limit.
+    /// How long signatures still pass after a CRL has expired.
+    /// Type: seconds. Default: unlimited.
     pub crl_grace_seconds: Option<u32>,
-    /// Networks from which certificates are fetched although they are not public.
+    /// Networks from which signers' certificates are fetched on any port, also by plain HTTP. Otherwise only public
+    /// addresses are used, by HTTPS on port 443 or 8443.
+    /// Type: list of address blocks. Default: `[]`.
     pub private_networks: Vec<Block>,
 }
 
