@@ -4,7 +4,7 @@ SHELL := /bin/sh
 ENV := . scripts/build-env
 ARGS ?=
 
-.PHONY: help soak console fuzz run test test-long variations timing kernel qemu api network sinks siprec stir incidents sim check deny oldest fix bench pages speech load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help docs soak console fuzz run test test-long variations timing kernel qemu api network sinks siprec stir incidents sim check deny oldest fix bench pages speech load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
@@ -20,6 +20,7 @@ help:
 	@echo 'make sim           run SEEDS=1000 simulated clusters, each with different faults'
 	@echo 'make fuzz          run each fuzz target RUNS=10000000 times under libFuzzer'
 	@echo 'make check         check formatting, crate layering and lints; changes no files'
+	@echo 'make docs          build the manual as a searchable site, and check its links'
 	@echo 'make deny          check the licences and sources of dependencies'
 	@echo 'make oldest        check the build with the minimum supported Rust version'
 	@echo 'make fix           format the code and apply automatic lint fixes'
@@ -63,7 +64,7 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = variations timing deploy-check kernel qemu api console network sinks siprec stir incidents cluster week soak load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = variations timing deploy-check docs kernel qemu api console network sinks siprec stir incidents cluster week soak load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
@@ -120,6 +121,10 @@ check:
 deny:
 	@scripts/install build deny
 	@$(ENV); scripts/timed 'licences and sources' cargo deny --locked check --hide-inclusion-graph bans licenses sources
+
+docs:
+	@scripts/install docs
+	@$(ENV); PATH="$${CARGO_HOME:-$$HOME/.cargo}/bin:$$PATH" scripts/build-manual "$$CARGO_TARGET_DIR"
 
 oldest:
 	@scripts/timed 'oldest Rust' scripts/oldest-rust

@@ -101,26 +101,26 @@ fn every_link_leads_somewhere() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// A page without links to it goes stale.
+/// The site has only the pages of the table of contents.
 #[test]
-fn every_page_is_found_from_the_readme() {
-    let root = root();
-    let mut found = BTreeSet::new();
-    let mut next = vec![root.join("README.md")];
-    while let Some(page) = next.pop() {
-        if !found.insert(page.clone()) {
-            continue;
-        }
-        let text = fs::read_to_string(&page).expect("a page is UTF-8");
-        let files = prose(&text).flat_map(|(_, line)| targets(line)).filter(|target| !target.contains("://"));
-        let linked = files.filter_map(|target| {
-            let path = page.parent()?.join(target.split('#').next()?).canonicalize().ok()?;
-            Some(if path.is_dir() { path.join("README.md") } else { path })
-        });
-        next.extend(linked.filter(|path| path.extension().is_some_and(|extension| extension == "md") && path.exists()));
+fn every_page_is_in_the_table_of_contents() {
+    let docs = root().join("docs");
+    let contents = fs::read_to_string(docs.join("SUMMARY.md")).expect("a page is UTF-8");
+    let files = contents.lines().flat_map(targets).chain(["SUMMARY.md".to_owned()]);
+    let listed: BTreeSet<PathBuf> = files.filter_map(|file| docs.join(file).canonicalize().ok()).collect();
+    let is_lost = |page: &PathBuf| !listed.contains(page) && !page.ends_with("samples/README.md");
+    let lost: Vec<PathBuf> = pages(&root()).into_iter().filter(is_lost).collect();
+    assert!(lost.is_empty(), "add these to docs/SUMMARY.md: {lost:#?}");
+}
+
+/// Operators keep alert rules and logs after an upgrade. `scripts/check-deb` and `scripts/build-manual` check the same
+/// list in the package and the site.
+#[test]
+fn links_in_released_alerts_and_messages_still_work() {
+    let readme = root().join("README.md");
+    for link in include_str!("released-links.txt").lines() {
+        assert_eq!(broken(&readme, link), None, "{link}");
     }
-    let lost: Vec<PathBuf> = pages(&root).into_iter().filter(|page| !found.contains(page)).collect();
-    assert!(lost.is_empty(), "no link leads there from README.md: {lost:#?}");
 }
 
 #[test]

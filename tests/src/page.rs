@@ -145,6 +145,16 @@ pub fn world(script: &str) -> Command {
 mod tests {
     use super::*;
 
+    /// The folders of `docs/` that have runbooks.
+    const RUNBOOKS: [&str; 7] = ["billing", "console", "deploy", "integrate", "media", "operate", "routing"];
+    /// Their pages whose commands are not checked here.
+    const EXAMPLES: &[&str] = &[];
+
+    fn pages(folder: &str) -> Vec<Page> {
+        let page = |(file, text): (String, String)| Page { name: format!("{folder}/{file}"), text };
+        files(&format!("../docs/{folder}")).into_iter().map(page).collect()
+    }
+
     /// The text of the files of a folder.
     fn files(folder: &str) -> Vec<(String, String)> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
@@ -163,8 +173,7 @@ mod tests {
         let tests: String =
             ["cluster", "chaos", "network", "console"].into_iter().flat_map(files).map(|(_, text)| text).collect();
         let (mut typed, mut untyped) = (0, Vec::new());
-        for (file, text) in files("../docs/operate") {
-            let page = Page { name: format!("operate/{file}"), text };
+        for page in RUNBOOKS.into_iter().flat_map(pages).filter(|page| !EXAMPLES.contains(&page.name.as_str())) {
             let read = format!("\"{}\"", page.name);
             if tests.contains(&format!("Page::read({read}).mentions()")) {
                 typed += 1;
