@@ -675,8 +675,8 @@ groups:
         annotations:
           summary: "{{ $value }} CDRs are waiting for export on {{ $labels.node }} in {{ $labels.site }}"
           description: >-
-            The CDRs are safely stored but have not been written to CSV files. Look for `call records cannot be
-            exported` in the node's log, and check its disk.
+            The CDRs are safely stored but have not been written to CSV files. Look for `failed to export
+            CDRs` in the node's log, and check its disk.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdroutboxgrows"
       # A single occurrence means only that the disk was slow to confirm; the CDRs were stored.
       - alert: CdrNotStoring
