@@ -9,11 +9,11 @@ use crate::source::all_crates;
 
 /// The crates of each layer, from the bottom. A crate may depend on its own layer and on lower ones.
 const LAYERS: [&str; 7] = [
-    "primitives dtls transcoder prompts audio-file srtp stir placement proto sheets rules sip isup",
+    "primitives dtls transcoder prompts srtp stir placement proto sheets rules sip isup",
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
      registrar call mail-queue availability",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
-     events documents smtp backups enrolment store-memory transport trace load local-cluster test-call",
+     events documents smtp backups enrolment store-memory transport trace load local-cluster test-call audio-file",
     "switch",
     "control",
     "cli http-server console",

@@ -33,7 +33,6 @@ pub mod mail;
 mod memory;
 pub mod numbers;
 pub mod operations;
-mod parser_process;
 pub mod payments;
 mod plane;
 mod policy;

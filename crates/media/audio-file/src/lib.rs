@@ -1,25 +1,11 @@
-//! Decodes the audio files that users upload: WAV, MP3, M4A (AAC-LC, ALAC), Ogg (Vorbis, Opus) and FLAC.
+//! Decodes the audio files that users upload: WAV, MP3, M4A (AAC, ALAC), Ogg (Vorbis, Opus) and FLAC.
 //!
-//! The format is recognised by the content. The size and duration are limited here, but a crafted header can still make
-//! a decoder allocate gigabytes, so a node calls this crate only in a child process.
+//! The format is recognised by the content. All formats but WAV need the system's `ffmpeg`.
 
+mod ffmpeg;
+
+pub use ffmpeg::has_ffmpeg;
 use prompts::{MAX_DURATION, Sound};
-use std::io::Cursor;
-use symphonia::core::codecs::audio::well_known::CODEC_ID_OPUS;
-use symphonia::core::codecs::audio::{AudioCodecParameters, AudioDecoder, AudioDecoderOptions};
-use symphonia::core::errors::Error as Failure;
-use symphonia::core::formats::probe::Hint;
-use symphonia::core::formats::{FormatOptions, TrackType};
-use symphonia::core::io::{MediaSourceStream, MediaSourceStreamOptions};
-use symphonia::core::meta::MetadataOptions;
-use symphonia::core::packet::Packet;
-use transcoder::OpusDecoder;
-
-/// The rate at which Opus is decoded, in hertz, and the samples of its longest packet (120 ms, RFC 6716 §3.2.5).
-const OPUS_RATE: u32 = 16_000;
-const OPUS_SAMPLES: usize = 1920;
-/// The packets that may fail to decode. The first frames of an MP3 file that was cut refer to data before the cut.
-const MAX_SKIPPED: usize = 3;
 
 /// Why a file cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,16 +14,16 @@ pub enum Error {
     #[error(transparent)]
     Sound(#[from] prompts::Error),
     /// The container is not recognised.
-    #[error("it is not a complete WAV, MP3, M4A, Ogg or FLAC file")]
+    #[error("it is not a WAV, MP3, M4A, Ogg or FLAC file")]
     Format,
-    /// The container has no audio that can be decoded.
-    #[error("its audio is not one stream of MP3, AAC-LC, ALAC, Vorbis, Opus or FLAC in mono or stereo")]
-    Codec,
-    /// The system lacks libopus.
-    #[error("it contains Opus audio, but libopus is not installed")]
-    NoOpus,
+    /// The system lacks `ffmpeg`.
+    #[error("formats other than WAV need `ffmpeg`, which is not installed")]
+    NoFfmpeg,
+    /// The child process could not be started.
+    #[error("`ffmpeg` failed to start ({0})")]
+    Start(std::io::ErrorKind),
     /// A part of the audio cannot be decoded.
-    #[error("it is damaged or incomplete")]
+    #[error("it is damaged or incomplete, or its codec is not supported")]
     Damaged,
     /// Decoding was stopped at [`MAX_DURATION`].
     #[error("it lasts more than {} s", MAX_DURATION.as_secs())]
@@ -51,86 +37,52 @@ impl Error {
         match self {
             Self::Sound(prompts::Error::Empty) => "record it again",
             Self::Sound(prompts::Error::TooLong(_)) | Self::TooLong => "shorten it",
-            Self::Sound(_) | Self::Format | Self::Codec | Self::NoOpus | Self::Damaged => {
-                "export the recording again as MP3 or 16-bit WAV"
-            }
+            Self::NoFfmpeg | Self::Start(_) => "use a WAV file, or have the package `ffmpeg` installed",
+            Self::Sound(_) | Self::Format | Self::Damaged => "export the recording again as MP3 or 16-bit WAV",
         }
     }
 }
 
-/// Decodes a file, mixes its channels and resamples it for telephony.
+/// Decodes a file, mixes its channels and resamples it for telephony. Blocks for up to two minutes.
 ///
 /// # Errors
 /// Fails if the file has another format, is damaged, or exceeds a limit.
 pub fn decode(file: &[u8]) -> Result<Sound, Error> {
     match Sound::from_wav(file) {
+        Err(prompts::Error::NotWav(prompts::Error::UNKNOWN_FORMAT)) => Err(Error::Format),
         Err(prompts::Error::NotWav(_)) => decode_compressed(file),
         read => Ok(read?),
     }
 }
 
 fn decode_compressed(file: &[u8]) -> Result<Sound, Error> {
-    let source = MediaSourceStream::new(Box::new(Cursor::new(file)), MediaSourceStreamOptions::default());
-    let mut container = symphonia::default::get_probe()
-        .probe(&Hint::new(), source, FormatOptions::default(), MetadataOptions::default())
-        .map_err(|_| Error::Format)?;
-    let track = container.default_track(TrackType::Audio).ok_or(Error::Codec)?;
-    let parameters = track.codec_params.as_ref().and_then(|it| it.audio()).ok_or(Error::Codec)?;
-    let (id, mut decoder) = (track.id, Decoder::new(parameters)?);
-    let (mut mono, mut rate, mut skipped) = (Vec::new(), None, 0);
-    let unreadable = |error| if matches!(error, Failure::ResetRequired) { Error::Codec } else { Error::Damaged };
-    while let Some(packet) = container.next_packet().map_err(unreadable)? {
-        if packet.track_id != id {
-            continue;
-        }
-        match decoder.append(&packet, &mut mono) {
-            None if skipped < MAX_SKIPPED => skipped += 1,
-            None => return Err(Error::Damaged),
-            Some(own) if rate.is_some_and(|rate| rate != own) => return Err(Error::Codec),
-            Some(own) if mono.len() as u64 > u64::from(own) * MAX_DURATION.as_secs() => return Err(Error::TooLong),
-            Some(own) => rate = Some(own),
-        }
+    let samples = ffmpeg::decode(file, MAX_DURATION.as_secs() + 1)?;
+    let millis = samples.len() as u64 * 1000 / u64::from(ffmpeg::RATE);
+    if u128::from(millis) > MAX_DURATION.as_millis() {
+        return Err(Error::TooLong);
     }
-    Ok(Sound::from_samples(mono, rate.ok_or(Error::Damaged)?)?)
+    // `ffmpeg` does not report that these formats end early.
+    if after_ogg_pages(file).is_none() || flac_millis(file).is_some_and(|declared| declared > millis + 10) {
+        return Err(Error::Damaged);
+    }
+    Ok(Sound::from_samples(samples, ffmpeg::RATE)?)
 }
 
-/// Symphonia reads Opus packets from their container, but cannot decode them.
-enum Decoder {
-    Opus(OpusDecoder),
-    Other(Box<dyn AudioDecoder>),
+/// Skips any Ogg pages (RFC 3533 §6); `None` if the last one is incomplete.
+fn after_ogg_pages(mut file: &[u8]) -> Option<&[u8]> {
+    while file.starts_with(b"OggS") {
+        let (count, rest) = file.get(26..)?.split_first()?;
+        let (lengths, segments) = rest.split_at_checked(usize::from(*count))?;
+        file = segments.get(lengths.iter().copied().map(usize::from).sum::<usize>()..)?;
+    }
+    Some(file)
 }
 
-impl Decoder {
-    fn new(parameters: &AudioCodecParameters) -> Result<Self, Error> {
-        if parameters.codec != CODEC_ID_OPUS {
-            let made = symphonia::default::get_codecs().make_audio_decoder(parameters, &AudioDecoderOptions::default());
-            return made.map(Self::Other).map_err(|_| Error::Codec);
-        }
-        // More channels are several Opus streams in each packet (RFC 7845 §5.1.1).
-        if parameters.channels.as_ref().is_some_and(|channels| channels.count() > 2) {
-            return Err(Error::Codec);
-        }
-        OpusDecoder::new(OPUS_RATE).map(Self::Opus).ok_or(Error::NoOpus)
-    }
-
-    /// Appends a packet's samples and returns their rate in hertz; `None` if the packet is damaged.
-    fn append(&mut self, packet: &Packet, mono: &mut Vec<f32>) -> Option<u32> {
-        match self {
-            Self::Opus(decoder) => {
-                let mut samples = [0; OPUS_SAMPLES];
-                let count = decoder.decode(&packet.data, &mut samples)?;
-                mono.extend(samples[..count].iter().map(|sample| f32::from(*sample) / 32_768.0));
-                Some(OPUS_RATE)
-            }
-            Self::Other(decoder) => {
-                let (audio, mut samples) = (decoder.decode(packet).ok()?, Vec::<f32>::new());
-                audio.copy_to_vec_interleaved(&mut samples);
-                let channels = audio.spec().channels().count().max(1);
-                mono.extend(samples.chunks_exact(channels).map(|frame| frame.iter().sum::<f32>() / channels as f32));
-                Some(audio.spec().rate())
-            }
-        }
-    }
+/// The duration that a FLAC file declares (RFC 9639 §8.2), which is 0 if the encoder did not know it.
+fn flac_millis(file: &[u8]) -> Option<u64> {
+    let fields = u64::from_be_bytes(*file.strip_prefix(b"fLaC")?.get(14..)?.first_chunk()?);
+    let (rate, samples) = (fields >> 44, fields & 0xf_ffff_ffff);
+    (samples * 1000).checked_div(rate)
 }
 
 #[cfg(test)]
@@ -150,8 +102,8 @@ mod tests {
     #[test]
     fn every_format_keeps_pitch_level_and_length() {
         for (name, file) in TONES {
-            if name == "Opus" && OpusDecoder::new(OPUS_RATE).is_none() {
-                assert_eq!(decode(file), Err(Error::NoOpus));
+            if !has_ffmpeg() {
+                assert_eq!(decode(file), Err(Error::NoFfmpeg));
                 continue;
             }
             let sound = decode(file).expect(name);
@@ -170,9 +122,19 @@ mod tests {
         assert_eq!(decode(b""), Err(prompts::Error::Empty.into()));
         assert_eq!(decode(b"<html>Please sign in to download this file</html>"), Err(Error::Format));
         assert_eq!(decode(&vec![0; prompts::MAX_FILE_BYTES + 1]), Err(prompts::Error::TooLarge.into()));
-        assert_eq!(decode(include_bytes!("../samples/long.flac")), Err(Error::TooLong));
-        for (name, file) in TONES {
-            assert!(decode(&file[..100]).is_err(), "{name}");
+        let refusal = |error| Some(if has_ffmpeg() { error } else { Error::NoFfmpeg });
+        let long = include_bytes!("../samples/long.flac");
+        assert_eq!(decode(long).err(), refusal(Error::TooLong));
+        for (name, file) in TONES.into_iter().chain([("FLAC, cut between frames", &long[..])]) {
+            assert_eq!(decode(&file[..file.len() * 9 / 10]).err(), refusal(Error::Damaged), "{name}");
         }
+    }
+
+    #[test]
+    fn a_playlist_does_not_read_other_files() {
+        let other = concat!(env!("CARGO_MANIFEST_DIR"), "/samples/tone.mp3");
+        let playlist = format!("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXTINF:1,\n{other}\n#EXT-X-ENDLIST\n");
+        assert_eq!(decode(playlist.as_bytes()), Err(Error::Format));
+        assert!(ffmpeg::decode(playlist.as_bytes(), 1).is_err());
     }
 }

@@ -46,6 +46,9 @@ pub enum Error {
 }
 
 impl Error {
+    /// What [`Self::NotWav`] says of a format that is not recognised.
+    pub const UNKNOWN_FORMAT: &'static str = "in an unknown format";
+
     /// How to fix the file.
     #[must_use]
     pub const fn hint(&self) -> &'static str {
@@ -127,7 +130,7 @@ fn chunks(file: &[u8]) -> Result<(Format, &[u8]), Error> {
             [b'O', b'g', b'g', b'S', ..] => "an Ogg file",
             [b'f', b'L', b'a', b'C', ..] => "a FLAC file",
             [_, _, _, _, b'f', b't', b'y', b'p', ..] => "an MP4 file",
-            _ => "in an unknown format",
+            _ => Error::UNKNOWN_FORMAT,
         }));
     };
     let (mut rest, mut format) = (chunks, None);

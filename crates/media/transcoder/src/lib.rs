@@ -34,7 +34,6 @@ pub use codec::{Codec, Encoding};
 pub use digits::Digit;
 pub use fork::Fork;
 pub use mixer::LinkFrame;
-pub use opus::Decoder as OpusDecoder;
 pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Link, Plan, Unpaused};
 pub use playout::Playout;
 pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};

@@ -98,15 +98,14 @@ impl Encoder {
     }
 }
 
-/// An Opus decoder that mixes stereo down to mono.
-pub struct Decoder {
+/// A decoder that mixes stereo down to mono.
+pub(crate) struct Decoder {
     api: &'static Api,
     state: State,
 }
 
 impl Decoder {
-    /// A decoder with an output of `rate` hertz; `None` without libopus, or if Opus does not have that rate.
-    pub fn new(rate: u32) -> Option<Self> {
+    pub(crate) fn new(rate: u32) -> Option<Self> {
         let api = API.as_ref()?;
         // SAFETY: the error pointer may be null, and invalid arguments return null.
         let state =
@@ -114,8 +113,7 @@ impl Decoder {
         Some(Self { api, state })
     }
 
-    /// Decodes a packet and returns the number of samples; `None` if it is damaged or does not fit.
-    pub fn decode(&mut self, payload: &[u8], samples: &mut [i16]) -> Option<usize> {
+    pub(crate) fn decode(&mut self, payload: &[u8], samples: &mut [i16]) -> Option<usize> {
         // The library takes an empty payload for a request to conceal.
         if payload.is_empty() { Some(0) } else { self.run(payload, samples, false) }
     }

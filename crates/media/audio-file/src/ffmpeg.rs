@@ -1,0 +1,62 @@
+//! Runs the system's `ffmpeg` on an untrusted file.
+
+use crate::Error;
+use rustix::fs::{MemfdFlags, memfd_create};
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, Write as _};
+use std::process::{Command, Output};
+
+/// The rate of the decoded samples, in hertz.
+pub(crate) const RATE: u32 = 16_000;
+
+/// A crafted header can make a decoder allocate gigabytes or loop. The shell sets the limits before `ffmpeg` starts:
+/// 512 MB of memory, 16 MB of messages, 60 s of CPU time and 120 s in all. Calls have priority for the CPU.
+const LIMITED: &str = "ulimit -c 0; ulimit -d 524288; ulimit -f 32768; ulimit -t 60; \
+    exec timeout -s KILL 120 nice -n 19 ffmpeg \"$@\"";
+/// The exit status for a command that is not installed.
+const NOT_FOUND: i32 = 127;
+
+/// None of these formats opens other files or URLs, as a playlist would. Cover pictures are not decoded.
+const INPUT: &str = "-nostdin -v warning -xerror -threads 1 -filter_threads 1 -err_detect crccheck+explode \
+    -protocol_whitelist file -format_whitelist mp3,mov,ogg,flac \
+    -codec_whitelist mp3,mp3float,aac,alac,vorbis,opus,flac -i /dev/stdin";
+/// What `ffmpeg` only warns of: an MP3 file that is shorter than its header says, and a corrupt Ogg page.
+const DAMAGE: [&str; 2] = ["filesize and duration do not match", "CRC mismatch"];
+
+/// Decodes at most `seconds` of the first audio stream to mono samples from -1 to 1 at [`RATE`].
+pub(crate) fn decode(file: &[u8], seconds: u64) -> Result<Vec<f32>, Error> {
+    let Output { status, stdout, stderr } = run(file, seconds).map_err(|error| Error::Start(error.kind()))?;
+    let messages = String::from_utf8_lossy(&stderr);
+    let sample = |bytes: &[u8; 2]| f32::from(i16::from_le_bytes(*bytes)) / 32_768.0;
+    match status.code() {
+        Some(NOT_FOUND) => Err(Error::NoFfmpeg),
+        Some(0) if !DAMAGE.iter().any(|warning| messages.contains(warning)) => {
+            Ok(stdout.as_chunks().0.iter().map(sample).collect())
+        }
+        _ => Err(Error::Damaged),
+    }
+}
+
+fn run(file: &[u8], seconds: u64) -> io::Result<Output> {
+    let in_memory = || memfd_create("audio", MemfdFlags::CLOEXEC).map(File::from);
+    // A pipe would not do, because most M4A files have their index at the end.
+    let (mut input, mut messages) = (in_memory()?, in_memory()?);
+    input.write_all(file)?;
+    // The limit is on the size, because the timestamps that `-t` compares come from the file.
+    let conversion = format!("-map 0:a:0 -ac 1 -ar {RATE} -fs {} -f s16le -", seconds * 2 * u64::from(RATE));
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", LIMITED, "sh"]).args(INPUT.split(' ')).args(conversion.split(' '));
+    // The environment may hold secrets.
+    command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    let mut output = command.stdin(input).stderr(messages.try_clone()?).output()?;
+    messages.rewind()?;
+    messages.read_to_end(&mut output.stderr)?;
+    Ok(output)
+}
+
+/// Whether `ffmpeg` is on the search path. Without it, only WAV files can be decoded.
+#[must_use]
+pub fn has_ffmpeg() -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin".into());
+    std::env::split_paths(&path).any(|directory| directory.join("ffmpeg").is_file())
+}
