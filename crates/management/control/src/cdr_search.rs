@@ -188,7 +188,7 @@ fn is_logged(kind: &str, account: &str, row: &Cdr) -> bool {
         "missed" => incoming.is_some_and(|call| call.is_missed),
         "outgoing" => is_outgoing,
         "recorded" => (incoming.is_some() || is_outgoing) && !row.get(Column::Recording).is_empty(),
-        _ => incoming.is_some() || is_outgoing || row.charges().iter().any(|it| it.account == account && it.pays()),
+        _ => incoming.is_some() || is_outgoing || row.charges().any(|it| it.account == account && it.pays()),
     }
 }
 
