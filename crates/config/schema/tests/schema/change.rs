@@ -275,6 +275,33 @@ fn plan() -> impl Strategy<Value = Row> {
     })
 }
 
+fn user() -> impl Strategy<Value = Row> {
+    (name(), maybe(e164())).prop_map(|(name, caller)| {
+        let ha1 = Ha1::of_password(&name, schema::REALM, "p");
+        let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
+        let (digest, channels, srtp) = (Default::default(), 3, schema::Srtp::Optional);
+        let row = User {
+            countries: schema::country::Country::all().take(usize::from(caller.is_some())).collect(),
+            max_rate: caller.map(|_| rust_decimal::Decimal::new(50, 2)),
+            location: None,
+            recording: None,
+            name,
+            external_id: None,
+            realm: None,
+            account: None,
+            ha1,
+            digest,
+            caller,
+            plan: None,
+            channels,
+            srtp,
+            extension,
+            numbering,
+        };
+        Row::User(row.into())
+    })
+}
+
 fn row() -> impl Strategy<Value = Row> {
     let deck = name().prop_map(|name| {
         Row::Deck(
@@ -315,30 +342,6 @@ fn row() -> impl Strategy<Value = Row> {
             .into(),
         )
     });
-    let user = (name(), maybe(e164())).prop_map(|(name, caller)| {
-        let ha1 = Ha1::of_password(&name, schema::REALM, "p");
-        let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
-        let (digest, channels, srtp) = (Default::default(), 3, schema::Srtp::Optional);
-        let row = User {
-            countries: schema::country::Country::all().take(usize::from(caller.is_some())).collect(),
-            max_rate: caller.map(|_| rust_decimal::Decimal::new(50, 2)),
-            location: None,
-            recording: None,
-            name,
-            external_id: None,
-            realm: None,
-            account: None,
-            ha1,
-            digest,
-            caller,
-            plan: None,
-            channels,
-            srtp,
-            extension,
-            numbering,
-        };
-        Row::User(row.into())
-    });
     let ported = (e164(), e164()).prop_map(|(number, lrn)| Row::Ported(Ported { number, lrn: lrn.into() }));
     let pair = prop::sample::select(vec![["EUR", "USD"], ["USD", "EUR"], ["GBP", "EUR"]]);
     let exchange = (pair, 1..3i64, maybe(0..2u64)).prop_map(|(pair, rate, since)| {
@@ -349,7 +352,7 @@ fn row() -> impl Strategy<Value = Row> {
     prop_oneof![
         1 => exchange,
         1 => account(), 1 => trunk(), 2 => plan(), 4 => route(), 1 => deck,
-        2 => rate(), 1 => number, 1 => user, 1 => ported,
+        2 => rate(), 1 => number, 1 => user(), 1 => ported,
     ]
 }
 
