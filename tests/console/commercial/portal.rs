@@ -122,7 +122,8 @@ pub(super) fn self_service(demo: &Demo<'_>) {
     let browser = &demo.browser;
     apply(demo, "[[account]]\nname = 'diy'\ncurrency = 'EUR'\ncountries = ['FR', 'IE']\ndivert = 'trunk:alpha'\n");
     demo.sign_in_as("customer", Some("diy"));
-    assert_eq!(["tokens", "colleagues", "countries"].map(|page| browser.fetch(&format!("/portal/{page}")).0), [403; 3]);
+    let closed = ["tokens", "colleagues", "countries", "recordings", "calls/any/recording"];
+    assert_eq!(closed.map(|page| browser.fetch(&format!("/portal/{page}")).0), [403; 5]);
     browser.expect("are diverted");
     browser.expect_no("alpha");
     browser.expect_no("API keys");

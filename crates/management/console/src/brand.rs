@@ -115,25 +115,33 @@ async fn logo(cx: Cx) -> Reply {
     Ok((headers, bytes).into_response())
 }
 
-/// The columns of `[account.self_service]`, each with its path.
+/// The columns of `[account.self_service]` that are either on or off, each with its path.
 fn rights() -> impl Iterator<Item = (String, &'static Column)> {
     let section = Kind::Account.section().column("self_service").and_then(Column::nested);
-    section.into_iter().flat_map(|it| &it.columns).map(|column| (format!("self_service.{}", column.key), column))
+    let is_flag = |column: &&Column| matches!(column.kind(), Type::Boolean) && column.key != "recordings";
+    section
+        .into_iter()
+        .flat_map(|it| &it.columns)
+        .filter(is_flag)
+        .map(|column| (format!("self_service.{}", column.key), column))
 }
 
 async fn rights_form(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.param("name"));
     let account = view.account(name).ok_or_else(|| Problem::new(404, format!("there is no account {name}")))?;
     let granted = json!(account.rights());
+    let listening = [("false", "No"), ("", "Only with an API key"), ("true", "Yes, also in the portal")];
+    let recordings = account.rights().recordings.map(|it| it.to_string()).unwrap_or_default();
     let fields = html! {
         (ui::etag(&cx, &RowKey::Account(name.into())))
         p.muted { "In the portal and with the API, this customer may:" }
-        @for (path, column) in rights().filter(|(_, column)| matches!(column.kind(), Type::Boolean)) {
+        @for (path, column) in rights() {
             (Field::checkbox(&cx, &path, column.meaning).value(&granted[column.key]))
         }
         div.fields {
             (Field::number(&cx, "self_service.phones", "Manage its phones, up to").value(account.rights().phones)
                 .hint("With 0, it cannot add, change or delete phones."))
+            (Field::select(&cx, "self_service.recordings", "Listen to its recordings", listening).value(recordings))
         }
     };
     cx.page(format!("Self-service of {name}"), form_card(&cx, "Preview", fields))
@@ -142,6 +150,7 @@ async fn rights_form(cx: Cx) -> Reply {
 async fn save_rights(cx: Cx) -> Reply {
     let name = cx.param("name");
     let mut granted: Value = rights().map(|(path, column)| (column.key, cx.value(&path).is_some())).collect();
+    granted["recordings"] = json!(cx.value("self_service.recordings").map(|it| it == "true"));
     granted["phones"] = json!(cx.parsed::<u32>("self_service.phones")?);
     Change::new(format!("Change the self-service of {name}"))
         .patch(RowKey::Account(name.into()), json!({ "self_service": granted }), cx.value("etag"))

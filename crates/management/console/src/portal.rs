@@ -30,7 +30,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/portal/reports", crate::reports::page).menu(Menu::Calls, "Reports", icon::CHART),
         Page::get("/portal/calls/{id}", calls::show),
         Page::get("/portal/calls/{id}/pcap", calls::pcap),
-        Page::get("/portal/calls/{id}/recording", recording::audio),
+        Page::get("/portal/calls/{id}/recording", recording::audio).right(Right::Recordings),
         Page::get("/portal/recordings", calls::recorded).right(Right::Recordings).menu(
             Menu::Calls,
             "Recordings",

@@ -9,7 +9,6 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use parking_lot::Mutex;
 use routing::View;
-use schema::Right;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -32,7 +31,7 @@ static AUDITED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 /// 403 if the principal's account may not listen, 404 if there is no recording or it is not that account's, and 503 if
 /// its storage cannot be reached.
 pub async fn find(plane: &dyn ControlPlane, view: &View, by: &Principal, call: &str) -> Result<Recording, Problem> {
-    crate::visible::require(view, by, Right::Recordings)?;
+    crate::visible::require_recordings(view, by)?;
     let visible = |found: Recording| match &by.account {
         Some(own) => Some(Recording { timeline: found.timeline.of_account(own)?, ..found }),
         None => Some(found),

@@ -7,14 +7,24 @@ use crate::ControlPlane;
 use api::{Call, CallFilter, CallQuery, Calls, CdrPage, CdrSearch, Listing, Principal, Problem, Registrations};
 use ledger::Ledger;
 use routing::View;
-use schema::{Right, Tables};
+use schema::{Right, SelfService, Tables};
 
 /// Checks that the provider has given the principal's account a right. Staff have all.
 ///
 /// # Errors
 /// 403.
 pub fn require(view: &View, principal: &Principal, right: Right) -> Result<(), Problem> {
-    let grants = |name: &str| view.account(name).is_some_and(|account| account.rights().grants(right));
+    require_that(view, principal, |rights| rights.grants(right))
+}
+
+/// Checks that the provider has not withheld the account's recordings. An account's tokens have the scope
+/// `recordings`, so only the portal needs [`Right::Recordings`] as well.
+pub(crate) fn require_recordings(view: &View, principal: &Principal) -> Result<(), Problem> {
+    require_that(view, principal, |rights| rights.recordings != Some(false))
+}
+
+fn require_that(view: &View, principal: &Principal, allows: impl Fn(SelfService) -> bool) -> Result<(), Problem> {
+    let grants = |name: &str| view.account(name).is_some_and(|account| allows(account.rights()));
     match principal.account.as_deref().is_none_or(grants) {
         true => Ok(()),
         false => Err(Problem::new(403, "this is not enabled for your account").hint("ask your provider")),
@@ -111,7 +121,7 @@ pub async fn cdrs(
     const RECORDINGS: usize = 25;
     let (search, customer) = (cdr_search(view, principal, search)?, principal.account.clone());
     let listener = principal.account.as_deref().filter(|_| search.call_log.as_deref() == Some("recorded"));
-    listener.map_or(Ok(()), |_| require(view, principal, Right::Recordings))?;
+    listener.map_or(Ok(()), |_| require_recordings(view, principal))?;
     let limit = listener.map_or(limit, |_| limit.min(RECORDINGS));
     let store = control.cdr_store().ok_or_else(crate::cdr_search::switched_off)?;
     let mut page = supervise::blocking(move || {

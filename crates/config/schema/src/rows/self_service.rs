@@ -18,7 +18,7 @@ table! {
         /// Change the passwords of its trunks and SIP users.
         passwords: bool = FLAG.or(true),
         /// Listen to its recordings.
-        recordings: bool = FLAG.or(true),
+        recordings: Option<bool> = FLAG.optional().unset("only with API tokens"),
         /// Change and delete its SIP users, and add some until it has this many. 0 allows none of that.
         phones: u32 = number(0..=10_000).or(0),
         /// Manage its ring groups, menus, opening hours and announcements.
@@ -40,7 +40,7 @@ impl Default for SelfService {
             forwarding: true,
             addresses: true,
             passwords: true,
-            recordings: true,
+            recordings: None,
             phones: 0,
             call_flows: false,
             allowed_countries: false,
@@ -59,7 +59,7 @@ impl SelfService {
             Right::Forwarding => self.forwarding,
             Right::Addresses => self.addresses,
             Right::Passwords => self.passwords,
-            Right::Recordings => self.recordings,
+            Right::Recordings => matches!(self.recordings, Some(true)),
             Right::Phones => self.phones > 0,
             Right::CallFlows => self.call_flows,
             Right::Countries => self.allowed_countries,

@@ -67,7 +67,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
         }))
         @if !Withheld::from(&cx.tables().cluster()).has("self_service") {
             (Field::checkbox(&cx, "self_service", "The customer manages its own service").value("true")
-                .hint("In the portal: phones, groups, menus, allowed countries, API keys and colleagues."))
+                .hint("In the portal: phones, groups, menus, recordings, allowed countries, API keys and colleagues."))
         }
         (ui::more(&cx, "More settings", unusual_fields(&cx, tables)))
     };
@@ -151,7 +151,7 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
     })?;
     let limit = amount(cx, "limit", "limit or balance", currency)?;
     let rights = json!({
-        "phones": PHONES, "call_flows": true, "allowed_countries": true,
+        "phones": PHONES, "recordings": true, "call_flows": true, "allowed_countries": true,
         "notifications": true, "api_keys": true, "colleagues": true,
     });
     let invoice = json!({

@@ -9,6 +9,7 @@ use crate::{Cx, Halt, Reply};
 use api::{CallFilter, Cdr, CdrPage, CdrSearch, Problem};
 use control::visible;
 use maud::{Markup, html};
+use schema::Right;
 
 /// The calls that a page loads.
 const BATCH: usize = 500;
@@ -176,7 +177,8 @@ pub(super) async fn history(cx: Cx) -> Reply {
     let fields =
         html! { (Field::select(&cx, "show", "Calls", kinds)) (Field::select(&cx, "outcome", "Result", outcomes)) };
     let hint = "None matches. Calls appear here a few seconds after they end.";
-    cx.page("Call history", searched(&cx, cx.value("show").unwrap_or("all"), fields, hint).await?)
+    let kind = cx.value("show").filter(|kind| kinds.iter().any(|(offered, _)| offered == kind));
+    cx.page("Call history", searched(&cx, kind.unwrap_or("all"), fields, hint).await?)
 }
 
 pub(super) async fn recorded(cx: Cx) -> Reply {
@@ -238,7 +240,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
     let trace = traced.map_or_else(|| ui::empty("No SIP trace", "Traces are kept for a limited time."), ladder::draw);
     let body = html! {
         (ui::card("Summary", facts))
-        @if with("answered").is_some() { (recording::card(&cx, id).await) }
+        @if with("answered").is_some() && cx.has(Right::Recordings) { (recording::card(&cx, id).await) }
         (ui::card_with("SIP messages of your equipment", pcap, trace))
     };
     cx.page(title, body)
