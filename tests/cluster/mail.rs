@@ -235,18 +235,24 @@ fn colleague_is_invited_and_resets_a_forgotten_password_by_mail() {
     let file = lab.write("portal.toml", &(tables.to_owned() + &server.mailer(2525, "tls = 'off'")));
     assert_eq!(node.cli(&["apply", "-y", "-f", &file.to_string_lossy()]).0, Some(0));
     let at = |path: &str| format!("{}{path}", node.url());
-    let mailed_link = |subject: &str| {
-        wait_until(subject, WAIT, || !server.received(subject).is_empty());
-        let mail = server.received(subject).remove(0);
-        assert_eq!(mail["to"], "bob@acme.test");
+    let mailed_link = |to: &str, subject: &str| {
+        let find = || server.received(subject).into_iter().find(|mail| mail["to"] == to);
+        wait_until(subject, WAIT, || find().is_some());
+        let mail = find().expect("it has arrived");
         let mut words = mail["body"].as_str().expect("text").split_whitespace();
         at(words.find_map(|word| word.strip_prefix("https://portal.test")).expect("the configured address"))
     };
     let headers = [("tandem-account", "acme"), ("content-type", "application/json")];
-    let invited = send(&at("/api/v1/logins"), &headers, r#"{"name": "bob@acme.test", "role": "customer"}"#);
-    assert!(invited.status() == 201 && !invited.body().contains("code="), "{invited:?}");
-    let cookie = accept(&mailed_link("Your login at Tele & Co"));
     accept(node.cli(&["logins", "create", "root@tele.test", "--role", "admin"]).1.lines().next().expect("a link"));
+    // Only the owner of an address learns that it has a login.
+    let [free, taken] = ["bob@acme.test", "root@tele.test"].map(|name| {
+        let invited = send(&at("/api/v1/logins"), &headers, &format!(r#"{{"name": "{name}", "role": "customer"}}"#));
+        assert!(invited.status() == 201 && !invited.body().contains("code="), "{invited:?}");
+        mailed_link(name, "Your login at Tele & Co")
+    });
+    let cookie = accept(&free);
+    let reset = |link: &str| send(link, &[], "new_password=another-password&repeated=another-password");
+    assert_eq!([free, taken].map(|link| reset(&link).status().as_u16()), [404, 409]);
 
     let forget = |name: &str| {
         let response = send(&at("/forgot"), &[], &format!("name={name}"));
@@ -255,15 +261,14 @@ fn colleague_is_invited_and_resets_a_forgotten_password_by_mail() {
     let answers = ["root@tele.test", "nobody@acme.test", "bob@acme.test", "bob@acme.test"].map(forget);
     assert!(answers.iter().all(|answer| answer.0 == 303 && *answer == answers[0]), "{answers:?}");
     assert!((0..20).any(|_| forget("nobody@acme.test").0 == 429));
-    let link = mailed_link("Reset your password at Tele & Co");
+    let link = mailed_link("bob@acme.test", "Reset your password at Tele & Co");
     let open = || send(&at("/portal/numbers"), &[("cookie", &cookie)], "");
     assert!(["Tele &amp; Co", "is suspended"].iter().all(|text| open().body().contains(text)));
 
-    let reset = |link: &str| send(link, &[], "new_password=another-password&repeated=another-password");
     let responses = [format!("{link}0"), link.replace("/reset", "/welcome"), link.clone(), link].map(|it| reset(&it));
     assert!(!format!("{responses:?}").contains("tandem_session"), "a session would bypass the second factor");
     assert_eq!(responses.map(|it| it.status().as_u16()), [404, 404, 303, 404]);
     assert_eq!(open().status(), 303, "the old session has ended");
     assert_eq!(send(&at("/login"), &[], "name=bob@acme.test&password=another-password").status(), 303);
-    assert_eq!(node.json(&["mail"])["mail"].as_array().map(Vec::len), Some(2));
+    assert_eq!(node.json(&["mail"])["mail"].as_array().map(Vec::len), Some(3));
 }

@@ -130,6 +130,8 @@ pub struct Principal {
     pub scopes: Vec<Scope>,
     /// The only account that it may access. Handlers must also hide costs, carriers and the other leg of a call.
     pub account: Option<String>,
+    /// When its token expires, if that is an account's. It may create no credentials that last longer.
+    pub expires: Option<primitives::clock::Wall>,
 }
 
 impl Principal {

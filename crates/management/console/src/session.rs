@@ -37,7 +37,7 @@ impl User {
     fn new(name: &str, role: Option<Role>, account: Option<String>, csrf: String) -> Self {
         let scopes = role.map_or(&[][..], Role::scopes).to_vec();
         Self {
-            principal: Principal { token: name.to_owned(), role, scopes, account },
+            principal: Principal { token: name.to_owned(), role, scopes, account, expires: None },
             csrf,
             session: None,
             lacks_second_factor: false,

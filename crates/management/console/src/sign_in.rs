@@ -12,6 +12,7 @@ use crate::{Cx, Page, Reply, url};
 use access::logins::{Change, Entry, Login, Operation, Ticket};
 use api::{Code, Problem};
 use control::logins::ticket;
+use control::self_service::{claim, sign_in_name};
 use maud::{Markup, html};
 
 pub(crate) fn pages() -> Vec<Page> {
@@ -166,17 +167,19 @@ fn new_password_fields(cx: &Cx) -> Markup {
 async fn welcome(cx: Cx) -> Reply {
     let login = invited(&cx)?;
     let fields = html! {
-        p { "You will sign in as " strong { (login.name) } "." }
+        p { "You will sign in as " strong { (sign_in_name(&login.name)) } "." }
         // For password managers.
-        input hidden autocomplete="username" value=(login.name);
+        input hidden autocomplete="username" value=(sign_in_name(&login.name));
         (new_password_fields(&cx))
     };
     cx.page("Choose a password", ui::form(&cx, "", "Save and sign in", fields))
 }
 
 async fn accept(cx: Cx) -> Reply {
-    let Login { name, version, .. } = invited(&cx)?;
+    let login = invited(&cx)?;
     let password = credentials::new_password(&cx).await?;
+    let auditor = cx.auditor_as(sign_in_name(&login.name));
+    let Login { name, version, .. } = claim(&auditor, login).await?;
     renew(&cx, &name, |session| Operation::SetPassword { version, password, session }, ("/", "Password set.")).await
 }
 

@@ -89,10 +89,7 @@ impl Auditor {
     /// # Errors
     /// The name, role or account is invalid, the name is taken, or the cluster has no quorum.
     pub async fn create(&self, NewLogin { name, role, account }: NewLogin) -> Result<Invitation, Problem> {
-        if !access::tokens::is_valid_name(&name) || name != name.to_ascii_lowercase() {
-            let hint = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::NAME_MAX);
-            return Err(Problem::new(422, "this is not a valid login name").field("name").hint(hint));
-        }
+        check_name(&name)?;
         let action = format!("Created the login {name} as {}", described(role, account.as_deref())?);
         let role = role.as_str().to_owned();
         self.invite(name, &action, |invitation| Operation::Create { role, account, invitation }).await
@@ -149,7 +146,7 @@ impl Auditor {
         Ok(())
     }
 
-    async fn invite(
+    pub(crate) async fn invite(
         &self,
         name: String,
         action: &str,
@@ -158,7 +155,7 @@ impl Auditor {
         let (code, invitation) = ticket(INVITATION);
         let expires = show_time(invitation.expires);
         self.change(&name, operation(invitation), action).await?;
-        Ok(Invitation { path: format!("/welcome?code={name}:{code}"), url: None, name, expires })
+        Ok(Invitation { path: format!("/welcome?code={}:{code}", name.replace('+', "%2B")), url: None, name, expires })
     }
 
     /// Applies an operation to a login.
@@ -208,6 +205,14 @@ impl Auditor {
         }
         result
     }
+}
+
+pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
+    if access::tokens::is_valid_name(name) && name == name.to_ascii_lowercase() {
+        return Ok(());
+    }
+    let hint = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::NAME_MAX);
+    Err(Problem::new(422, "this is not a valid login name").field("name").hint(hint))
 }
 
 /// The role with its account, as text. Fails unless exactly the role `customer` has an account.

@@ -1,10 +1,14 @@
 //! The logins that customers manage themselves: invitations of colleagues, and forgotten passwords.
 //!
+//! Login names are global, so a customer who chose them could probe or take those of others. An address therefore
+//! becomes a login's name only when its owner accepts a mailed invitation, which until then is the login
+//! `ADDRESS~ACCOUNT`. Without mail, the name is `ACCOUNT.NAME`.
+//!
 //! `portal` is the node's `[http.portal] url` throughout. The callers check the scopes of staff.
 
-use crate::logins::{Auditor, portal_url, ticket, with_portal_url};
+use crate::logins::{Auditor, check_name, portal_url, ticket, with_portal_url};
 use crate::{mail, visible};
-use access::logins::Operation;
+use access::logins::{Login, Operation};
 use api::{Code, Invitation, NewLogin, Principal, Problem, Role};
 use raft_store::Handle;
 use schema::{Right, Tables};
@@ -14,6 +18,8 @@ use std::time::Duration;
 const COLLEAGUES_MAX: usize = 50;
 /// The most invitations that are mailed for an account per UTC day, so that the portal is no tool for spam.
 const INVITATIONS_PER_DAY: usize = 50;
+/// Separates the address from the account in the name of a mailed invitation. No other login's name has it.
+const PENDING: char = '~';
 /// How long the link for a forgotten password works.
 const RECOVERY: Duration = Duration::from_secs(3600);
 
@@ -45,14 +51,20 @@ pub async fn invite(
     };
     let (name, today) = (login.name.clone(), format!("invitation {account} {} ", api::now().0 / 86_400_000));
     check_colleague(tables, by, &login, &today)?;
-    let invitation = match auditor.create(NewLogin { account: by.account.clone(), ..login }).await {
-        Err(problem) if problem.code == Code::AlreadyExists => {
-            let hint = "if it is in your list, remove it first; otherwise ask your provider";
-            return Err(Problem::new(409, "this address cannot be invited").field("name").hint(hint));
-        }
-        created => created?,
+    let Some(origin) = mail_origin(tables, portal) else {
+        let own = tables.view().account(account).map(|row| row.prefixed(name.split('@').next().unwrap_or_default()));
+        let name = own.unwrap_or_default().to_ascii_lowercase().replace('+', "_");
+        check_name(&name)?;
+        return Ok(with_portal_url(add_colleague(auditor, account, name).await?, tables, portal));
     };
-    let Some(origin) = mail_origin(tables, portal) else { return Ok(with_portal_url(invitation, tables, portal)) };
+    if !schema::is_mail_address(&name) {
+        return Err(Problem::new(422, "this is not a mail address").field("name").hint("write it as anna@example.com"));
+    }
+    check_name(&name)?;
+    if tables.logins().logins.get(&name).is_some_and(|known| known.account == by.account) {
+        return Err(already_listed());
+    }
+    let invitation = add_colleague(auditor, account, format!("{name}{PENDING}{account}")).await?;
     let provider = provider_name(tables.view().tables()).to_owned();
     let body = format!(
         "You are invited to manage the account {account} at {provider}. Choose your password within three days:\n\n\
@@ -62,10 +74,49 @@ pub async fn invite(
     let (key, subject) = (format!("{today}{}", api::now().0), format!("Your login at {provider}"));
     if let Err(problem) = mail::send_text(tables, key, (account, &name), (subject, body)).await {
         // Nobody has the link, and the login would block the next attempt.
-        auditor.delete(&name).await?;
+        auditor.delete(&invitation.name).await?;
         return Err(problem);
     }
     Ok(Invitation { path: String::new(), ..invitation })
+}
+
+async fn add_colleague(auditor: &Auditor, account: &str, name: String) -> Result<Invitation, Problem> {
+    let (action, role) = (format!("Invited {} to {account}", sign_in_name(&name)), Role::Customer.as_str().to_owned());
+    let operation = |invitation| Operation::Create { role, account: Some(account.to_owned()), invitation };
+    let created = auditor.invite(name, &action, operation).await;
+    created.map_err(|problem| if problem.code == Code::AlreadyExists { already_listed() } else { problem })
+}
+
+fn already_listed() -> Problem {
+    let problem = Problem::new(409, "this colleague is already in your list").code(Code::AlreadyExists);
+    problem.field("name").hint("remove the entry to send a new invitation")
+}
+
+/// The name with which the user of a login signs in, once it has accepted its invitation.
+#[must_use]
+pub fn sign_in_name(login: &str) -> &str {
+    login.split_once(PENDING).map_or(login, |(address, _)| address)
+}
+
+/// The login for which the holder of an invitation sets a password. A mailed invitation now takes its address as name.
+///
+/// # Errors
+/// 409 if the address has another login, or the cluster has no quorum.
+pub async fn claim(auditor: &Auditor, invited: Login) -> Result<Login, Problem> {
+    let address = sign_in_name(&invited.name);
+    let Some(invitation) = invited.invitation.clone().filter(|_| address != invited.name) else { return Ok(invited) };
+    let operation = Operation::Create { role: invited.role.clone(), account: invited.account.clone(), invitation };
+    match auditor.change(address, operation, "Accepted an invitation").await {
+        // An interrupted attempt may have created it.
+        Err(problem) if problem.code == Code::AlreadyExists => {}
+        created => created?,
+    }
+    auditor.tables.read_index().await?;
+    let login = auditor.tables.logins().logins.get(address).filter(|it| it.invitation == invited.invitation).cloned();
+    let taken = || Problem::new(409, "your address already has a login").hint("ask for an invitation to another one");
+    let login = login.ok_or_else(taken)?;
+    auditor.delete(&invited.name).await?;
+    Ok(login)
 }
 
 /// `today` is the start of the keys of the invitations that were mailed today.
@@ -75,8 +126,8 @@ fn check_colleague(tables: &Handle, by: &Principal, login: &NewLogin, today: &st
     if login.role != Role::Customer {
         return Err(Problem::new(403, "a colleague must have the role `customer`").field("role"));
     }
-    if !schema::is_mail_address(&login.name) {
-        return Err(Problem::new(422, "this is not a mail address").field("name").hint("write it as anna@example.com"));
+    if by.expires.is_some() {
+        return Err(Problem::new(403, "the login would outlast your token").hint("invite the colleague in the portal"));
     }
     if tables.logins().logins.values().filter(|other| other.account == by.account).count() >= COLLEAGUES_MAX {
         return Err(Problem::new(403, format!("your account has {COLLEAGUES_MAX} logins")).hint("remove one first"));

@@ -53,7 +53,11 @@ pub async fn create(
         return Err(invalid("account", "a token with the role `customer` needs an account").hint("name the account"));
     }
     let now = now();
-    let expires = expires.map(|text| expiry(&text, now)).transpose()?;
+    let expires = expires.map(|text| expiry(&text, now)).transpose()?.or(by.expires);
+    if let Some(own) = by.expires.filter(|own| expires > Some(*own)) {
+        let what = format!("the token would outlast yours, which expires at {}", show_time(own));
+        return Err(Problem::new(403, what).field("expires").hint("leave `expires` out, or create it in the portal"));
+    }
     let secret = access::tokens::secret(rand::rngs::StdRng::from_os_rng().random());
     let (hash, created) = (access::tokens::hash(secret.as_bytes()), Stamp { at: now, by: by.token.clone() });
     let token = Token { name, role: role.as_str().to_owned(), account, hash, created, expires, revoked: None };

@@ -86,7 +86,8 @@ impl Guard {
                 return Err(Error::TokenName(at));
             }
             let name = name.clone().unwrap_or_else(|| format!("{UNNAMED_TOKEN}{at}"));
-            let principal = Principal { token: name, role: None, scopes: scopes(at, words)?, account: None };
+            let principal =
+                Principal { token: name, role: None, scopes: scopes(at, words)?, account: None, expires: None };
             Ok((access::tokens::hash(token.as_bytes()), principal))
         };
         (1..).zip(tokens).map(read).collect()
@@ -145,7 +146,7 @@ pub(crate) fn is_proxied(headers: &HeaderMap) -> bool {
 }
 
 fn local_client() -> Principal {
-    Principal { token: String::new(), role: None, scopes: Scope::ALL.to_vec(), account: None }
+    Principal { token: String::new(), role: None, scopes: Scope::ALL.to_vec(), account: None, expires: None }
 }
 
 /// The bearer token of a request. The scheme is case-insensitive (RFC 9110 §11.1).
@@ -168,7 +169,8 @@ fn principal_of(token: &access::tokens::Token, now: Wall) -> Result<Principal, P
     }
     let role = Role::named(&token.role);
     let scopes = role.map_or(&[][..], Role::scopes).to_vec();
-    Ok(Principal { token: token.name.clone(), role, scopes, account: token.account.clone() })
+    let expires = token.expires.filter(|_| token.account.is_some());
+    Ok(Principal { token: token.name.clone(), role, scopes, account: token.account.clone(), expires })
 }
 
 fn unauthorized(what: &str) -> Problem {

@@ -6,7 +6,7 @@ use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply, admin};
 use api::{NewLogin, Problem, Role};
 use control::logins::listed;
-use control::self_service;
+use control::self_service::{self, mail_origin, sign_in_name};
 use maud::html;
 
 pub(super) async fn list(cx: Cx) -> Reply {
@@ -16,7 +16,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let rows = logins.iter().map(|login| {
         let remove = ui::action(&cx, cx.url_with(&[("remove", &login.name)]), "Remove", Tone::Bad);
         vec![
-            Cell::text(&login.name),
+            Cell::text(sign_in_name(&login.name)),
             Cell::badge(admin::state(login), &login.state),
             Cell::text(if login.totp { "on" } else { "off" }),
             login.last_login.as_deref().and_then(api::parse_time).map_or_else(Cell::none, Cell::time),
@@ -25,8 +25,11 @@ pub(super) async fn list(cx: Cx) -> Reply {
     });
     let [second_factor, last] = ["Second factor", "Last sign-in"].map(|title| Column::text(title).wide_only());
     let columns = [Column::text("Name"), Column::text("State"), second_factor, last, Column::actions()];
-    let address = Field::text(&cx, "name", "Mail address").placeholder("anna@example.com").required();
-    let fields = html! { div.fields { (address.hint("A colleague can do everything that you can.")) } };
+    let name = match mail_origin(cx.tables(), cx.app.options.portal_url.as_deref()) {
+        Some(_) => Field::text(&cx, "name", "Mail address").placeholder("anna@example.com"),
+        None => Field::text(&cx, "name", "Name").placeholder("anna"),
+    };
+    let fields = html! { div.fields { (name.required().hint("A colleague can do everything that you can.")) } };
     let body = html! {
         div.card { (List::new("colleagues", columns).render(&cx, rows)?) }
         (ui::card("Invite a colleague", ui::form(&cx, cx.path(), "Invite", fields)))
@@ -41,13 +44,13 @@ pub(super) async fn change(cx: Cx) -> Reply {
             return Err(Problem::new(409, "you cannot remove your own login").hint("ask a colleague").into());
         }
         let warning = "the login stops working at once, but API keys and SIP passwords stay valid".to_owned();
-        Review::new(format!("Remove {name}"))
+        Review::new(format!("Remove {}", sign_in_name(name)))
             .warnings(vec![warning])
             .button("Remove")
             .without_comment()
             .confirm(&cx)?;
         self_service::remove(&cx.auditor(), cx.principal(), name).await?;
-        format!("Removed {name}.")
+        format!("Removed {}.", sign_in_name(name))
     } else {
         let login = NewLogin { name: cx.required("name")?.to_lowercase(), role: Role::Customer, account: None };
         let portal = cx.app.options.portal_url.as_deref();
@@ -55,7 +58,7 @@ pub(super) async fn change(cx: Cx) -> Reply {
         if !invitation.path.is_empty() {
             return admin::invitation(&cx, invitation, cx.path());
         }
-        format!("An invitation is on its way to {}.", invitation.name)
+        format!("An invitation is on its way to {}.", sign_in_name(&invitation.name))
     };
     cx.skip_audit();
     cx.redirect(cx.path(), &notice)

@@ -46,7 +46,8 @@ pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane, clock: &Clo
         let mut unclosed = 0;
         let now = clock.now(Purpose::Schedules).filter(|_| leads && tables.is_whole());
         if let Some(now) = now {
-            let principal = Principal { token: AUTHOR.to_owned(), role: None, scopes: Vec::new(), account: None };
+            let principal =
+                Principal { token: AUTHOR.to_owned(), role: None, scopes: Vec::new(), account: None, expires: None };
             unclosed = progress.close_due(&Invoicing::new(tables, control, principal), now).await;
         }
         metrics::gauge!("tandem_accounts_unclosed").set(unclosed as f64);

@@ -48,7 +48,8 @@ pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane) {
         drop(view);
         let due = outdated(tables, &mut customers, control.time());
         tokio::time::sleep(PAUSE).await;
-        let principal = Principal { token: String::new(), role: None, scopes: Vec::new(), account: None };
+        let principal =
+            Principal { token: String::new(), role: None, scopes: Vec::new(), account: None, expires: None };
         let (invoicing, mut has_failed) = (Invoicing::new(tables, control, principal), false);
         // Without a CDR store there are no invoices, and so no tax.
         for (name, customer, inputs) in if invoicing.store.is_some() { due } else { Vec::new() } {

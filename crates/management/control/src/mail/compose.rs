@@ -46,8 +46,13 @@ fn invoice(record: Option<&BillingRecord>) -> Result<Email, Box<dyn std::error::
 
 async fn rate_notice(tables: &Handle, account: &str, deck: &str, since: &str) -> Result<Email, Problem> {
     // Read as the customer, who may have moved to another deck while the mail was queued.
-    let customer =
-        Principal { token: String::new(), role: None, scopes: Vec::new(), account: Some(account.to_owned()) };
+    let customer = Principal {
+        token: String::new(),
+        role: None,
+        scopes: Vec::new(),
+        account: Some(account.to_owned()),
+        expires: None,
+    };
     let view = tables.view();
     let RateNotice { currency, new, increased, decreased, closed, removed, .. } =
         decks::notice_counts(Arc::clone(&view), &customer, deck, Some(since)).await?;

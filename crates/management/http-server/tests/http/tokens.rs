@@ -112,7 +112,7 @@ fn customer_manages_only_its_own_tokens_and_logins_and_only_with_the_right() {
         assert_eq!(server.ask("POST", "/api/v1/logins", Some(login)).0, 201);
     }
     let [without, with] = ["carrier", "acme"].map(|account| token(&server, account, Role::Customer, Some(account)));
-    for (list, name, stored) in [("tokens", "staff", "acme.staff"), ("logins", "bob@acme.test", "bob@acme.test")] {
+    for (list, name, stored) in [("tokens", "staff", "acme.staff"), ("logins", "staff", "acme.staff")] {
         let path = format!("/api/v1/{list}");
         let create = |server: &TestServer, role: &str, account: Option<&str>| {
             server.ask("POST", &path, Some(json!({ "name": name, "role": role, "account": account }))).0
@@ -127,6 +127,22 @@ fn customer_manages_only_its_own_tokens_and_logins_and_only_with_the_right() {
         assert!(listed.as_array().unwrap().iter().all(|it| it["account"] == "acme" && it["role"] == "customer"));
         assert_eq!(["staff", "rivals", stored].map(|name| delete(&server, name)), [404, 404, 204], "{list}");
     }
+}
+
+#[test]
+fn customers_token_creates_nothing_that_outlasts_it() {
+    let mut server = server();
+    let create = |server: &TestServer, name: &str, expires: Option<&str>| {
+        let request = json!({ "name": name, "role": "customer", "account": "acme", "expires": expires });
+        server.ask("POST", "/api/v1/tokens", Some(request))
+    };
+    let own: api::CreatedToken = serde_json::from_str(&create(&server, "own", Some("30d")).1).unwrap();
+    server.token = Some(own.token.leak());
+    assert_eq!(["31d", "29d"].map(|expires| create(&server, expires, Some(expires)).0), [403, 201]);
+    assert_eq!(create(&server, "heir", None).0, 201);
+    let expiry = |name: &str| server.tables.tokens().get(name).unwrap().expires;
+    assert_eq!(expiry("acme.heir"), expiry("own"));
+    assert_eq!(server.ask("POST", "/api/v1/logins", Some(json!({ "name": "bob", "role": "customer" }))).0, 403);
 }
 
 #[test]
