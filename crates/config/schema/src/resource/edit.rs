@@ -368,6 +368,14 @@ impl Edits {
         if !self.audience.manages(tables, key.kind()) {
             return Err(vec![forbidden(format!("your account may not delete {}", key.kind().plural()))]);
         }
+        if let Some(row @ Row::User(_)) = tables.get(key).filter(|_| self.audience.is_customer()) {
+            // Otherwise the customer could shed the provider's limits by adding the phone again.
+            let fields = row.to_public_json();
+            let harmless = ["name", "account", "external_id", "location", "numbering"];
+            let bare = harmless.into_iter().filter_map(|key| Some((key, fields.get(key)?.clone()))).collect();
+            self.check_before_parsing(tables, Kind::User, bare, fields)
+                .map_err(|_| vec![forbidden("this phone has settings that only your provider may remove")])?;
+        }
         if let (RowKey::Account(account), true) = (key, cascade) {
             let kinds = Kind::WORDS.iter().filter_map(|word| Kind::of_word(word));
             let rows = kinds.flat_map(|kind| tables.list((kind, None), None, (Some(account), None)));

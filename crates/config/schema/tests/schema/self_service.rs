@@ -122,6 +122,18 @@ fn new_rows_are_named_within_the_account_and_counted() {
 }
 
 #[test]
+fn phone_with_the_providers_limits_cannot_be_deleted_to_shed_them() {
+    let refusal = |keys: &str| {
+        let desk = format!("user = [{{ name = 'desk@a.test', account = 'a', password = 'p', {keys} }}, ");
+        let tables = tables_of(&(TABLES.replace("user = [", &desk) + ALL));
+        act(&tables, "user:desk@a.test", &Value::Null).err().map(|it| it.code)
+    };
+    let limits = ["channels = 1", "max_rate = '0.1'", "record = true", "srtp = 'required'"];
+    assert_eq!(limits.map(refusal), [Some(Code::Forbidden); 4]);
+    assert_eq!(["extension = '201'", "countries = ['GB']", "external_id = '7'"].map(refusal), [None; 3]);
+}
+
+#[test]
 fn providers_destinations_in_lists_are_hidden_and_survive_an_edit() {
     let (tables, customer) = (tables(ALL), Audience::Customer("a".into()));
     for (row, list, kept) in [("group:all", "members", "trunk:carrier"), ("menu:main", "options", "trunk:carrier-2")] {
