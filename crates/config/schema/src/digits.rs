@@ -67,6 +67,20 @@ impl Prefix {
         self.len() <= number.len() && (self.0 ^ number.0) & mask(self.len()) == 0
     }
 
+    /// Whether `number` has these digits anywhere.
+    #[must_use]
+    #[inline]
+    pub const fn is_within(self, number: Self) -> bool {
+        let (mask, mut rest, mut left) = (mask(self.len()), number.0, number.len());
+        while left >= self.len() {
+            if (self.0 ^ rest) & mask == 0 {
+                return true;
+            }
+            (rest, left) = (rest << 4, left - 1);
+        }
+        false
+    }
+
     /// The prefix shortened to its first `len` digits.
     #[must_use]
     pub const fn first(self, len: usize) -> Self {

@@ -110,7 +110,7 @@ impl<'p> Table<'p> {
             if at > 2 { column.wide_only() } else { column }
         });
         let cells = |row: Row| {
-            let fields = json(&row);
+            let fields = row.public_fields(&|key| shown.iter().any(|column| column.key == key));
             let mut cells = shown.iter().map(|column| values::cell(column, &fields[column.key]));
             let first = cells.next().filter(|_| fields[shown[0].key] != "").unwrap_or_else(|| Cell::text("default"));
             std::iter::once(first.link(row_url(&row.key()))).chain(cells).collect()
@@ -118,7 +118,7 @@ impl<'p> Table<'p> {
         let list = List::new(self.kind.as_str(), columns);
         let list = if self.kind == Kind::Number { list.searched_briefly() } else { list };
         list.empty(format!("No {} yet", table_title(self.kind).to_lowercase()), ui::prose(&self.section.summary()))
-            .render(cx, self.rows(view.tables(), account).map(cells))
+            .render_items(cx, self.rows(view.tables(), account), cells)
     }
 }
 

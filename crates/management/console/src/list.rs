@@ -134,14 +134,32 @@ impl List {
         self.render_rows(cx, &mut rows.into_iter())
     }
 
+    /// Like [`Self::render`], for rows that are costly to make. The items after the page are only counted.
+    pub(crate) fn render_items<T>(
+        self,
+        cx: &Cx,
+        items: impl Iterator<Item = T>,
+        cells: impl Fn(T) -> Row,
+    ) -> Result<Markup, Halt> {
+        let needed = if self.needs_all(cx) { usize::MAX } else { self.page(cx).saturating_mul(self.page_size) };
+        self.render(cx, items.enumerate().map(|(at, item)| if at < needed { cells(item) } else { Row::new() }))
+    }
+
+    fn page(&self, cx: &Cx) -> usize {
+        cx.value(&self.parameter("page")).and_then(|page| page.parse().ok()).unwrap_or(1_usize).max(1)
+    }
+
+    fn needs_all(&self, cx: &Cx) -> bool {
+        self.sort.is_some() || is_rearranged(cx, &self.id) || cx.value("export") == Some(&self.id)
+    }
+
     fn render_rows(self, cx: &Cx, rows: &mut dyn Iterator<Item = Row>) -> Result<Markup, Halt> {
         // Not for the whole handler, because a thread that it starts would inherit the low priority.
         let _low = raft_store::LowPriority::begin();
         let (filter, sort) =
             (cx.value(&self.parameter("q")), cx.value(&self.parameter("sort")).or(self.sort.as_deref()));
-        let page = cx.value(&self.parameter("page")).and_then(|page| page.parse().ok()).unwrap_or(1_usize).max(1);
+        let (page, needs_all) = (self.page(cx), self.needs_all(cx));
         let is_export = cx.value("export") == Some(&self.id);
-        let needs_all = is_export || filter.is_some() || sort.is_some();
         let all = if is_export { ROWS_MAX } else { self.searched };
         // Reading ahead gives a short list its total.
         let most = if needs_all { all } else { page.saturating_add(20).saturating_mul(self.page_size).min(ROWS_MAX) };

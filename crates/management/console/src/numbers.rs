@@ -5,6 +5,8 @@ mod import;
 mod list;
 mod ports;
 
+pub(crate) use bulk::search;
+
 use crate::{Cx, Menu, Page, icon, ui};
 use api::Scope;
 use maud::{Markup, html};

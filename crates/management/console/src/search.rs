@@ -9,7 +9,7 @@ use maud::html;
 use schema::{Account, Cidr, Kind, NumberFilter, Row, RowKey, Tables, Trunk};
 use std::net::{IpAddr, SocketAddr};
 
-/// The most rows of one table that are compared with the text. A complete key is always found.
+/// The most rows of one table that are compared with the text. A complete key is always found, and so is a DID.
 const SCANNED: usize = 100_000;
 /// The most results per table.
 const SHOWN: usize = 12;
@@ -62,10 +62,11 @@ fn candidates<'t>(tables: &'t Tables, kind: Kind, text: &str, is_number: bool) -
     let prefix = text.trim_start_matches('+').parse().ok().filter(|_| kind == Kind::Number && is_number);
     let filter = prefix.map(|prefix| NumberFilter { prefix, ..NumberFilter::default() });
     let beginning = filter.into_iter().flat_map(move |filter| tables.find_numbers(&filter, None));
-    let is_skipped =
-        matches!(kind, Kind::Ported | Kind::Dno) || (kind == Kind::Number && (!is_number || text.starts_with('+')));
+    let part = prefix.filter(|_| !text.starts_with('+'));
+    let containing = part.into_iter().flat_map(move |digits| tables.numbers_containing(digits, SHOWN));
+    let is_skipped = matches!(kind, Kind::Ported | Kind::Dno | Kind::Number);
     let scanned = tables.list((kind, None), None, (None, None)).take(if is_skipped { 0 } else { SCANNED });
-    exact.into_iter().chain(beginning.cloned().map(Row::Number)).chain(scanned)
+    exact.into_iter().chain(beginning.chain(containing).cloned().map(Row::Number)).chain(scanned)
 }
 
 /// `with_details` also searches the details of companies, which need the scope `records`.
@@ -202,6 +203,7 @@ mod tests {
             (Kind::Account, ["MÜLLER", "mill road, leeds", "C7"], "mill york"),
             (Kind::Trunk, ["192.0.2.20:5060", "198.51.100.10", "example.NET"], "198.51.100.1"),
             (Kind::Number, ["020 7946 0123", "+44 20 7946", "0044 20 7946 0123"], "+20 7946"),
+            (Kind::Number, ["123", "7946", "442079460123"], "1230"),
         ] {
             let count = |text| rows(&tables, kind, text, true).len();
             assert_eq!((found.map(count), count(missed)), ([1; 3], 0), "{kind}");

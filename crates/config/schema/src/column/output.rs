@@ -95,7 +95,10 @@ pub(crate) fn masked_url(url: &str) -> String {
 pub(crate) fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
-    for sign in text.chars() {
+    let is_plain = |byte: &&u8| matches!(**byte, b' ' | b'!' | b'#'..=b'[' | b']'..=b'~');
+    let (plain, rest) = text.split_at(text.as_bytes().iter().take_while(is_plain).count());
+    quoted.push_str(plain);
+    for sign in rest.chars() {
         match sign {
             '"' | '\\' => quoted.extend(['\\', sign]),
             sign if sign.is_control() => {

@@ -28,7 +28,13 @@ pub struct Shown {
 impl Row {
     /// The fields without secrets.
     pub(super) fn to_public_json(&self) -> Value {
-        object(self, |entry| {
+        self.public_fields(&|_| true)
+    }
+
+    /// The columns that `is_wanted` accepts, without secrets, as the provider sees them. Others may be incomplete.
+    #[must_use]
+    pub fn public_fields(&self, is_wanted: &dyn Fn(&str) -> bool) -> Value {
+        object(self, is_wanted, |entry| {
             let value = parsed(&entry.masked)?;
             if entry.masked == entry.value { Some(value) } else { without_secrets(value) }
         })
@@ -36,7 +42,7 @@ impl Row {
 
     /// All fields, including secrets.
     pub(crate) fn to_full_json(&self) -> Value {
-        object(self, |entry| parsed(&entry.value))
+        object(self, &|_| true, |entry| parsed(&entry.value))
     }
 }
 
@@ -58,10 +64,12 @@ impl Tables {
     }
 }
 
-fn object(row: &Row, value: impl Fn(&Entry) -> Option<Value>) -> Value {
+fn object(row: &Row, is_wanted: &dyn Fn(&str) -> bool, value: impl Fn(&Entry) -> Option<Value>) -> Value {
     let mut object = Value::Object(Map::new());
     for section in sections(row) {
-        let fields = section.keys.iter().filter_map(|entry| Some((entry.key.to_owned(), value(entry)?))).collect();
+        let table = section.name.split('.').next().filter(|name| !name.is_empty());
+        let wanted = section.keys.iter().filter(|entry| is_wanted(table.unwrap_or(entry.key)));
+        let fields = wanted.filter_map(|entry| Some((entry.key.to_owned(), value(entry)?))).collect();
         *section.name.split('.').filter(|name| !name.is_empty()).fold(&mut object, |table, name| &mut table[name]) =
             Value::Object(fields);
     }
@@ -81,5 +89,11 @@ fn without_secrets(value: Value) -> Option<Value> {
 }
 
 fn parsed(toml: &str) -> Option<Value> {
+    // Most values are plain strings, and a sorted list converts thousands of rows.
+    if let Some(text) = toml.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
+        && !text.as_bytes().contains(&b'\\')
+    {
+        return Some(text.into());
+    }
     to_json(DeValue::parse(toml).ok()?.get_ref())
 }

@@ -24,6 +24,8 @@ pub enum Term<'r> {
     Callback(E164),
     /// The row's calls are sent to this trunk by SIPREC.
     Recorder(&'r str),
+    /// The row's recorded calls begin with this announcement.
+    Notice(&'r str),
     /// The account has this SIP domain.
     Domain(&'r str),
     /// The account is suspended.
@@ -139,7 +141,11 @@ fn services<'r>(
     recording: Option<&'r Recording>,
 ) -> impl Iterator<Item = Term<'r>> + use<'r> {
     let callback = location.and_then(|location| location.callback).map(Term::Callback);
-    callback.into_iter().chain(recording.and_then(|recording| recording.siprec.as_deref()).map(Term::Recorder))
+    let notice = recording.and_then(|recording| recording.record_notice.as_deref()).map(Term::Notice);
+    callback
+        .into_iter()
+        .chain(notice)
+        .chain(recording.and_then(|recording| recording.siprec.as_deref()).map(Term::Recorder))
 }
 
 impl Indexed for Account {

@@ -1,4 +1,4 @@
-//! Finds DIDs by prefix, account, status and label without a scan.
+//! Finds DIDs by their digits, account, status and label without reading other rows.
 
 use super::Tables;
 use super::indexed::{Indexed as _, Term};
@@ -22,6 +22,13 @@ pub struct NumberFilter<'f> {
 }
 
 impl Tables {
+    /// The first `most` DIDs that have these digits anywhere. It compares all keys, but reads only the matching rows.
+    #[must_use]
+    pub fn numbers_containing(&self, digits: Prefix, most: usize) -> Vec<&Arc<Number>> {
+        let matching = self.numbers().iter().filter(|(number, _)| digits.is_within(number.digits()));
+        matching.take(most).map(|(_, row)| row).collect()
+    }
+
     /// The matching DIDs in order, from the number `from` on. Only those that meet the rarest condition are read.
     pub fn find_numbers<'t>(
         &'t self,

@@ -73,6 +73,12 @@ impl Focus {
                 // The caller IDs within a block are not indexed under its number.
                 return !row.open_length;
             }
+        } else if let (RowKey::Group(name), None) = (key, now) {
+            self.leading_to(after, &Destination::Group(name.clone()));
+        } else if let (RowKey::Menu(name), None) = (key, now) {
+            self.leading_to(after, &Destination::Menu(name.clone()));
+        } else if let (RowKey::Announcement(name), None) = (key, now) {
+            self.playing(after, name);
         } else if let RowKey::Route { plan, .. } = key {
             self.plans.insert(plan.clone());
         } else {
@@ -98,6 +104,16 @@ impl Focus {
             let customers = after.accounts().values().filter(|row| row.invoice.as_deref().is_some_and(is_customer));
             self.accounts.extend(customers.map(|row| row.name.clone()));
         }
+    }
+
+    /// Adds the rows that may play an announcement.
+    fn playing(&mut self, after: &Tables, name: &Name) {
+        self.leading_to(after, &Destination::Announcement(name.clone()));
+        self.numbers.extend(after.numbers().find(Term::Notice(name)).map(|row| row.number));
+        self.users.extend(after.users().find(Term::Notice(name)).map(|row| row.name.clone()));
+        self.trunks |= after.trunks().find(Term::Notice(name)).next().is_some();
+        let accounts = after.accounts().values().filter(|row| row.announcements.is_some());
+        self.accounts.extend(accounts.map(|row| row.name.clone()));
     }
 
     fn leading_to(&mut self, after: &Tables, to: &Destination) {

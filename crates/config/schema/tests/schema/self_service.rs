@@ -134,6 +134,14 @@ fn phone_with_the_providers_limits_cannot_be_deleted_to_shed_them() {
 }
 
 #[test]
+fn group_or_menu_that_a_number_leads_to_cannot_be_deleted() {
+    for row in ["group:all", "menu:main"] {
+        let used = act(&tables(ALL), "number:+442071230001", &json!({ "on_busy": row })).unwrap();
+        assert_eq!(act(&used, row, &Value::Null).err().map(|it| it.code), Some(Code::InUse), "{row}");
+    }
+}
+
+#[test]
 fn providers_destinations_in_lists_are_hidden_and_survive_an_edit() {
     let (tables, customer) = (tables(ALL), Audience::Customer("a".into()));
     for (row, list, kept) in [("group:all", "members", "trunk:carrier"), ("menu:main", "options", "trunk:carrier-2")] {

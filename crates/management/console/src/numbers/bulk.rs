@@ -40,7 +40,7 @@ pub(super) static TASKS: [Task; 7] = [
 const DESTINATIONS: [&str; 5] = ["to", "on_busy", "on_no_answer", "on_unreachable", "on_failure"];
 
 /// The search of the list. Its text is a label if it has a letter, and otherwise the start of a number.
-pub(super) fn search(cx: &Cx) -> NumberSearch {
+pub(crate) fn search(cx: &Cx) -> NumberSearch {
     let text = cx.value("q").map(str::to_owned);
     let is_label = text.as_ref().is_some_and(|text| text.contains(char::is_alphabetic));
     let (label, prefix) = if is_label { (text, None) } else { (None, text) };

@@ -9,8 +9,9 @@ use crate::{Cx, Reply, service_state};
 use maud::html;
 use schema::resource::MASKED;
 use schema::tables::Term;
-use schema::{Destination, Kind, Right, RowKey};
-use serde_json::{Map, Value, json};
+use schema::{Destination, E164, Kind, Number, Right, Row};
+use serde_json::{Map, json};
+use std::sync::Arc;
 
 /// The DIDs that a page loads.
 const BATCH: usize = 2_000;
@@ -31,14 +32,14 @@ fn describe(destination: &str) -> String {
 
 pub(super) async fn list(cx: Cx) -> Reply {
     let (view, audience) = (cx.view(), cx.audience());
-    let after = cx.value("after").and_then(|number| RowKey::of_id(Kind::Number, None, number));
-    let own = view.tables().list((Kind::Number, None), after.as_ref(), (Some(cx.account()?), None));
-    let most = batch(&cx, "numbers", BATCH);
-    let numbers: Vec<Value> = own.take(most).map(|row| view.tables().to_json(&row, &audience)).collect();
-    let more = numbers.get(most - 1).and_then(|last| last["number"].as_str()).map(str::to_owned);
+    let (tables, search, most) = (view.tables(), crate::numbers::search(&cx), batch(&cx, "numbers", BATCH));
+    let (filter, from) = (control::numbers::filter(&search, Some(cx.account()?)), cx.parsed::<E164>("after")?);
+    let numbers: Vec<_> = filter.iter().flat_map(|filter| tables.find_numbers(filter, from)).take(most + 1).collect();
+    let more = numbers.get(most).map(|row| row.number.to_string());
     let diversion = view.account(cx.account()?).and_then(|account| service_state::diversion(&cx, account));
     let may_change = cx.has(Right::Forwarding);
-    let rows = numbers.iter().map(|row| {
+    let cells = |did: &Arc<Number>| {
+        let row = tables.to_json(&Row::Number(Arc::clone(did)), &audience);
         let number = row["number"].as_str().unwrap_or_default();
         let (url, to) = (page_url(&cx, "numbers", number), |field: &str| row[field].as_str());
         let cell = |field: &str| to(field).or(to("on_failure")).map_or_else(Cell::none, |to| Cell::text(describe(to)));
@@ -57,7 +58,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
             Cell::text(to("label").unwrap_or_default()),
             if may_change && to("to").is_some() { Cell::markup("", change) } else { Cell::none() },
         ]
-    });
+    };
     let columns = [
         Column::text("Number"),
         Column::text("Calls go to"),
@@ -68,7 +69,15 @@ pub(super) async fn list(cx: Cx) -> Reply {
         Column::actions(),
     ];
     let list = List::new("numbers", columns).more(more).empty("No numbers", "Ask your provider for one.");
-    cx.page("Numbers", list.render(&cx, rows)?)
+    let body = html! {
+        // The list's own filter covers one batch.
+        @if tables.numbers().count(Term::Account(cx.account()?)) > BATCH {
+            (ui::filters(&cx, "Search", html! { (Field::text(&cx, "q", "Number or label").placeholder("+4420")) }))
+        }
+        @if let Err(problem) = &filter { (ui::problem(problem)) }
+        (list.render_items(&cx, numbers.into_iter().take(most), cells)?)
+    };
+    cx.page("Numbers", body)
 }
 
 pub(super) async fn form(cx: Cx) -> Reply {
