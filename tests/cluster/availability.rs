@@ -71,7 +71,43 @@ fn a_dead_carrier_and_a_crash_are_outages_of_the_trunk_and_the_customer() {
         outages(&node, "switch_down").iter().any(is_crash)
     });
     assert!(total(&node, ["--account", "acme"])["downtime_seconds"].as_f64() > dead["downtime_seconds"].as_f64());
+    assert_eq!(outages(&node, "gateways_down"), std::slice::from_ref(&dead));
+
+    let file = lab.path("backup").display().to_string();
+    assert_eq!(node.cli(&["backup", &file]).0, Some(0));
+    node.stop();
+    let lost = now_ms();
+    std::fs::remove_dir_all(lab.path("data")).expect("its disk is lost");
+    let node = Node::start(&lab, &tables(&lab, 0));
+    assert_eq!(node.cli(&["restore", &file]).0, Some(0));
+    wait_until("the time since the backup, which is no downtime", WAIT, || {
+        outages(&node, "not_measured").iter().any(|it| is_within(&it["ended"], lost..=now_ms()))
+    });
     assert_eq!(outages(&node, "gateways_down"), [dead]);
+}
+
+#[test]
+fn a_failed_registration_and_a_lack_of_media_ports_are_outages() {
+    let lab = Lab::shared();
+    // The node is its own registrar, and has no such user.
+    let node = Node::start_with_ports(&lab, &tables(&lab, 0), 8);
+    let beta = format!(
+        "[[trunk]]\nname = 'beta'\n[trunk.egress]\ngateways = ['{0}']\n\
+         register = {{ registrar = '{0}', username = 'nobody', password = 'wrong-secret' }}",
+        node.sip()
+    );
+    let began = now_ms();
+    node.apply(&tables(&lab, 0).with(&beta));
+    let [carrier, alice] = [GATEWAY, 67].map(|host| Agent::bind(&lab, host, PORT));
+    assert_eq!(alice.register(&node.sip(), "alice", "alice-secret"), 200);
+    carrier.dial(&node.sip(), ALICE, WAIT).expect("answered");
+    (0..10).for_each(|_| assert_eq!(carrier.dial(&node.sip(), ALICE, WAIT), Err(503)));
+    for (cause, column, name) in [("not_registered", "trunk", "beta"), ("incoming_failed", "account", "acme")] {
+        wait_until(cause, WAIT, || {
+            let found = with_cause(&node.json(&OUTAGES), cause);
+            matches!(&found[..], [it] if it[column] == name && is_within(&it["started"], began..=now_ms()))
+        });
+    }
 }
 
 #[test]

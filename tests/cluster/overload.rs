@@ -205,6 +205,9 @@ fn a_flooding_trunk_is_rejected_but_other_trunks_and_emergency_calls_are_not() {
             assert_eq!(trial.rejections(emergency, ";rport"), [""; 0]);
         }
     });
+    let outages = trial.node.json(&["report", "outages", "--since", "1h"]);
+    let mut rows = outages["rows"].as_array().expect("rows").iter();
+    assert!(rows.any(|it| it["cause"] == "overloaded" && it["downtime_seconds"].as_f64() >= Some(1.0)), "{outages}");
     // Far below the target, because other processes may take the core at any time.
     timing::target(answered > 0.4 * peak, &format!("{answered:.0}/s answered, with a peak of {peak:.0}/s"));
     assert_unharmed(bystander);

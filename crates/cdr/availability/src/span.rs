@@ -1,12 +1,13 @@
 //! A span of time in which something was in or out of service. The names are part of the stored format.
 
-use primitives::clock::Wall;
+use primitives::clock::{Instant, Now, Wall};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A node that misses its ticks for longer than this was frozen, and served no calls. The wall clock measures
-/// it, because the monotonic one stands still while a machine is suspended.
+/// A node that misses its ticks for longer than this was frozen, and served no calls.
 const STALL_MS: u64 = 10_000;
+/// The wall clock was set if it departs from the monotonic one by more than this between two ticks.
+const STEP_MS: u64 = 10_000;
 
 /// What a span is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -17,6 +18,8 @@ pub enum Subject {
     Trunk(Arc<str>),
     /// The service that a customer gets. Its own equipment is not part of it.
     Account(Arc<str>),
+    /// The service of all SIP users, whom overload control cannot tell apart.
+    Users,
 }
 
 /// The state of a subject. Where outages overlap, the one listed first explains the others.
@@ -24,8 +27,12 @@ pub enum Subject {
 pub enum Condition {
     /// A node accepted new calls.
     InService,
-    /// No node did.
+    /// The same, after a time of which nothing is known: the cluster is new or upgraded, or the clock was set.
+    Resumed,
+    /// No node accepted new calls.
     SwitchDown,
+    /// The gap before [`Self::Resumed`]. It counts neither as downtime nor as time in service.
+    NotMeasured,
     /// No gateway of the trunk answered the pings of any node.
     GatewaysDown,
     /// The registration with the carrier failed.
@@ -34,6 +41,8 @@ pub enum Condition {
     Disabled,
     /// The trunks of the account's plan were out of service.
     NoCarrier,
+    /// Overload control rejected calls that came from the subject.
+    Overloaded,
     /// Consecutive attempts to the trunk, or outgoing calls of the account, failed.
     CallsFailed,
     /// Tandem failed to deliver consecutive calls to the account's DIDs.
@@ -45,12 +54,14 @@ impl Condition {
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
-            Self::InService => "in_service",
+            Self::InService | Self::Resumed => "in_service",
+            Self::NotMeasured => "not_measured",
             Self::SwitchDown => "switch_down",
             Self::GatewaysDown => "gateways_down",
             Self::NotRegistered => "not_registered",
             Self::Disabled => "disabled",
             Self::NoCarrier => "no_carrier",
+            Self::Overloaded => "overloaded",
             Self::CallsFailed => "calls_failed",
             Self::IncomingFailed => "incoming_failed",
         }
@@ -72,16 +83,28 @@ pub struct Span {
 
 /// One node's current time in service. Its span always has an end, because the node may fail at any moment.
 #[derive(Debug, Default)]
-pub struct Uptime(Option<Span>);
+pub struct Uptime {
+    span: Option<Span>,
+    ticked: Instant,
+    /// Whether the time before the next span is unknown, and not an outage.
+    resumes: bool,
+}
 
 impl Uptime {
-    /// Extends the span; call it about once per second. Returns the previous span if that is over.
-    pub fn tick(&mut self, now: Wall, is_serving: bool) -> Option<Span> {
-        let is_recent = |last: Wall| (last.0..=last.0 + STALL_MS).contains(&now.0);
-        let ended = self.0.take_if(|span| !is_serving || !span.until.is_some_and(is_recent));
+    /// Extends the span; call it about once per second. Returns the previous span if that is over. `is_recorded` is
+    /// whether the cluster has recorded its time in service so far.
+    pub fn tick(&mut self, now: Now, is_serving: bool, is_recorded: bool) -> Option<Span> {
+        let elapsed_ms = now.mono.as_micros().saturating_sub(self.ticked.as_micros()) / 1_000;
+        let last = self.span.as_ref().and_then(|span| span.until);
+        let is_stepped = last.is_some_and(|last| now.wall.0.abs_diff(last.0 + elapsed_ms) > STEP_MS);
+        let ended = self.span.take_if(|_| !is_serving || is_stepped || elapsed_ms > STALL_MS);
+        self.ticked = now.mono;
+        self.resumes |= is_stepped || !is_recorded;
         if is_serving {
-            let new = Span { subject: Subject::Cluster, condition: Condition::InService, since: now, until: None };
-            self.0.get_or_insert(new).until = Some(now);
+            let condition = if std::mem::take(&mut self.resumes) { Condition::Resumed } else { Condition::InService };
+            let span =
+                self.span.get_or_insert(Span { subject: Subject::Cluster, condition, since: now.wall, until: None });
+            span.until = span.until.max(Some(now.wall));
         }
         ended
     }
@@ -89,6 +112,6 @@ impl Uptime {
     /// The span up to the last tick; `None` if the node is out of service.
     #[must_use]
     pub fn current(&self) -> Option<Span> {
-        self.0.clone()
+        self.span.clone()
     }
 }

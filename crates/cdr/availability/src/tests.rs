@@ -1,11 +1,15 @@
 //! Known outages, in seconds of virtual time, and the figures that come back.
 
 use super::*;
-use Condition::{CallsFailed, GatewaysDown, InService, SwitchDown};
-use primitives::clock::Wall;
+use Condition::{CallsFailed, GatewaysDown, InService, NotMeasured, SwitchDown};
+use primitives::clock::{Instant, Now, Wall};
 
 fn at(second: u64) -> Wall {
     Wall(second * 1_000)
+}
+
+fn clocks(mono: u64, wall: u64) -> Now {
+    Now { mono: Instant::from_micros(mono * 1_000_000), wall: at(wall) }
 }
 
 fn alpha() -> Subject {
@@ -24,15 +28,15 @@ fn served(since: u64, until: u64) -> Span {
 fn the_cluster_is_down_only_while_no_node_serves() {
     let (mut drained, mut frozen, mut spans) = (Uptime::default(), Uptime::default(), Vec::new());
     for second in 1_000..=2_000 {
-        spans.extend(drained.tick(at(second), !(1_101..1_500).contains(&second)));
+        spans.extend(drained.tick(clocks(second, second), !(1_101..1_500).contains(&second), true));
         if !(1_401..1_700).contains(&second) {
-            spans.extend(frozen.tick(at(second), true));
+            spans.extend(frozen.tick(clocks(second, second), true, true));
         }
     }
     let timeline = Timeline::new(spans.into_iter().chain(drained.current()).chain(frozen.current()), at(2_000));
     let outages: Vec<_> = timeline.outages(at(0)..at(9_000)).cloned().collect();
     assert_eq!(outages, [span(Subject::Cluster, SwitchDown, 1_400, 1_500)]);
-    let percent = |since, until| timeline.service_time(&alpha(), at(since)..at(until)).percent();
+    let percent = |since, until| timeline.service_time(&[alpha()], at(since)..at(until)).percent();
     assert_eq!([percent(0, 9_000), percent(1_450, 1_650), percent(0, 1_000)], [Some(90.0), Some(75.0), None]);
 }
 
@@ -46,7 +50,7 @@ fn overlapping_outages_count_once_and_an_open_one_lasts_until_now() {
     // A late copy of the first report must not open the outage again.
     log.insert(&Span { until: None, ..span(alpha(), GatewaysDown, 200, 0) });
     let timeline = Timeline::new(log.spans(), at(1_000));
-    let time = timeline.service_time(&alpha(), at(0)..at(5_000));
+    let time = timeline.service_time(&[alpha()], at(0)..at(5_000));
     assert_eq!(time, ServiceTime { measured_ms: 1_000_000, down_ms: 310_000, outages: 2 });
     assert_eq!(timeline.outages(at(0)..at(200)).collect::<Vec<_>>(), [&span(alpha(), GatewaysDown, 190, 300)]);
     assert_eq!(ServiceTime { down_ms: 1, ..time }.percent(), Some(99.999));
@@ -86,4 +90,20 @@ fn a_flapping_trunk_keeps_its_longest_outages_until_they_expire() {
     assert_eq!((log.of(&alpha()).count(), log.get(&long)), (1_000, Some(long)));
     assert_eq!(log.apply(&Change { spans: Vec::new(), expire: Some(at(5_000)) }).len(), 1_000);
     assert_eq!(log.spans().collect::<Vec<_>>(), [served(0, 9_000)]);
+}
+
+#[test]
+fn a_restore_and_a_clock_step_are_not_measured_but_a_later_outage_is() {
+    let (mut node, mut spans) = (Uptime::default(), vec![served(0, 100), span(alpha(), GatewaysDown, 90, 1_020)]);
+    // The backup arrives in second 10. The clock is set forward in second 101, and a little back in second 150.
+    for second in 0..=316 {
+        let wall = second + 1_000 + 3_600 * u64::from(second > 100) - 5 * u64::from(second >= 150);
+        spans.extend(node.tick(clocks(second, wall), second >= 10 && !(201..240).contains(&second), second >= 10));
+    }
+    let timeline = Timeline::new(spans.into_iter().chain(node.current()), at(4_911));
+    let gaps = [(NotMeasured, 100, 1_010), (NotMeasured, 1_100, 4_701), (SwitchDown, 4_795, 4_835)];
+    let listed: Vec<_> = timeline.outages(at(0)..at(9_000)).filter(|it| it.subject != alpha()).cloned().collect();
+    assert_eq!(listed, gaps.map(|(condition, since, until)| span(Subject::Cluster, condition, since, until)));
+    let time = timeline.service_time(&[alpha()], at(0)..at(9_000));
+    assert_eq!((time.measured_ms, time.down_ms), (400_000, 60_000));
 }

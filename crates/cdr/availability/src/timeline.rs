@@ -3,14 +3,14 @@
 use crate::log::KEPT_MS;
 use crate::span::{Condition, Span, Subject};
 use primitives::clock::Wall;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{AddAssign, Range};
 
 /// The outages up to a moment.
 #[derive(Debug)]
 pub struct Timeline {
-    /// From the first recorded time in service until now. Nothing is known about other times.
-    measured: Range<Wall>,
+    /// From the first recorded time in service until now, without the gaps that were not measured.
+    measured: Vec<Range<Wall>>,
     /// Sorted by start, and without overlaps.
     outages: BTreeMap<Subject, Vec<Span>>,
 }
@@ -52,14 +52,24 @@ impl Timeline {
         for span in spans.into_iter().filter(|span| overlaps(span, &kept)) {
             outages.entry(span.subject.clone()).or_default().push(span);
         }
+        let resumed =
+            outages.get(&Subject::Cluster).into_iter().flatten().filter(|it| it.condition == Condition::Resumed);
+        let resumed: BTreeSet<Wall> = resumed.map(|span| span.since).collect();
         outages.values_mut().for_each(join);
         let served = outages.remove(&Subject::Cluster).unwrap_or_default();
         let gaps = served.iter().zip(served.iter().skip(1)).filter_map(|(before, after)| {
-            let (since, until) = (before.until?, Some(after.since));
-            Some(Span { subject: Subject::Cluster, condition: Condition::SwitchDown, since, until })
+            let condition = if resumed.contains(&after.since) { Condition::NotMeasured } else { Condition::SwitchDown };
+            Some(Span { subject: Subject::Cluster, condition, since: before.until?, until: Some(after.since) })
         });
-        outages.insert(Subject::Cluster, gaps.collect());
-        Self { measured: served.first().map_or(now, |first| first.since.max(kept.start))..now, outages }
+        let gaps: Vec<Span> = gaps.collect();
+        let (mut measured, mut start) = (Vec::new(), served.first().map_or(now, |first| first.since.max(kept.start)));
+        for gap in gaps.iter().filter(|gap| gap.condition == Condition::NotMeasured) {
+            measured.push(start..gap.since);
+            start = gap.until.unwrap_or(now);
+        }
+        measured.push(start..now);
+        outages.insert(Subject::Cluster, gaps);
+        Self { measured, outages }
     }
 
     /// The outages that reach into `range`, by subject and start. Those of the cluster are listed once.
@@ -67,15 +77,20 @@ impl Timeline {
         self.outages.values().flatten().filter(move |span| overlaps(span, &range))
     }
 
-    /// The time of `subject` within `range`. The cluster's outages count for every subject.
+    /// The time within `range` of a service that needs all `subjects` and the cluster.
     #[must_use]
-    pub fn service_time(&self, subject: &Subject, range: Range<Wall>) -> ServiceTime {
-        let range = range.start.max(self.measured.start)..range.end.min(self.measured.end);
-        if range.is_empty() {
-            return ServiceTime::default();
+    pub fn service_time(&self, subjects: &[Subject], range: Range<Wall>) -> ServiceTime {
+        let mut time = ServiceTime::default();
+        let parts = self.measured.iter().map(|part| range.start.max(part.start)..range.end.min(part.end));
+        for part in parts.filter(|part| !part.is_empty()) {
+            time += self.measured_time(subjects, part);
         }
-        let both = self.outages.get(subject).into_iter().chain(self.outages.get(&Subject::Cluster)).flatten();
-        let mut spans: Vec<Span> = both.filter(|span| overlaps(span, &range)).cloned().collect();
+        time
+    }
+
+    fn measured_time(&self, subjects: &[Subject], range: Range<Wall>) -> ServiceTime {
+        let all = subjects.iter().chain([&Subject::Cluster]).filter_map(|subject| self.outages.get(subject)).flatten();
+        let mut spans: Vec<Span> = all.filter(|span| overlaps(span, &range)).cloned().collect();
         join(&mut spans);
         let within = |span: &Span| {
             span.until.unwrap_or(range.end).min(range.end).0.saturating_sub(span.since.max(range.start).0)

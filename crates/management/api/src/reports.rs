@@ -128,7 +128,8 @@ row! {
     started: String,
     /// When it ended; absent while it lasts.
     ended: String,
-    /// `switch_down`, `gateways_down`, `not_registered`, `disabled`, `no_carrier`, `calls_failed` or `incoming_failed`.
+    /// `switch_down`, `gateways_down`, `not_registered`, `disabled`, `no_carrier`, `overloaded`, `calls_failed` or
+    /// `incoming_failed`; or `not_measured`, which is no downtime.
     cause: String,
     /// The DID that was called.
     did: String,

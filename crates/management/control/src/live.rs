@@ -66,6 +66,8 @@ pub struct Control {
     external_store: OnceLock<Arc<dyn cdr::Store>>,
     backup_jobs: OnceLock<Arc<crate::BackupJobs>>,
     uptime: parking_lot::Mutex<availability::Uptime>,
+    /// Notified once per second with the update of the gauges, which spares an idle node a timer.
+    second: tokio::sync::Notify,
 }
 
 impl Control {
@@ -95,6 +97,7 @@ impl Control {
             external_store: OnceLock::new(),
             backup_jobs: OnceLock::new(),
             uptime: parking_lot::Mutex::default(),
+            second: tokio::sync::Notify::new(),
         })
     }
 
@@ -468,10 +471,11 @@ impl ControlPlane for Control {
 }
 
 /// Updates, once per second, the gauges that are not updated on change.
-async fn publish(parts: &Parts) {
+async fn publish(Control { parts, second, .. }: &Control) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {
         ticks.tick().await;
+        second.notify_one();
         parts.messages.publish();
         #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
         metrics::gauge!("tandem_table_revision").set(parts.tables.revision() as f64);

@@ -76,13 +76,14 @@ pub async fn report(
         request.always_listed = outages::subjects(tables.view().tables(), &request);
         outages::timeline(control, tables, now)
     });
+    let view = tables.view();
     with_store(control, SLOTS.acquire(principal.account.as_deref()), move |store| {
         let report = request.run(store, now).map_err(problem)?;
         let total = |(currency, sums): (String, Figures)| ReportRow {
             currency: Some(currency).filter(|currency| !currency.is_empty()),
             ..figures(kind, &sums)
         };
-        let times = timeline.map(|timeline| outages::service_times(&timeline, &report.rows));
+        let times = timeline.map(|timeline| outages::service_times(view.tables(), &timeline, &report.rows));
         let mut shown = api::Report {
             since: show_time(report.range.since),
             until: show_time(report.range.until),

@@ -142,6 +142,11 @@ impl Calls {
         if self.effects.records.stores() { Ok(()) } else { Err("no_records") }
     }
 
+    /// Who is losing calls to overload control on this node.
+    pub fn overloaded(&self) -> Vec<availability::Subject> {
+        self.overload.affected(&self.contexts.tables.load())
+    }
+
     /// Like [`Self::takes_new`], for an emergency call, which a node accepts while it stops or cannot store CDRs.
     pub(crate) fn takes_emergency(&self) -> Result<(), &'static str> {
         if !self.cluster.names_calls() {

@@ -1,9 +1,11 @@
 //! Connects the overload controller to the node: measures the scheduler's delay, remembers rejected requests, and
 //! publishes the metrics.
 
+use availability::Subject;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use protection::overload::{Controller, Decision, Request, Source, TARGET};
+use routing::View;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -70,6 +72,19 @@ impl Overload {
             rejected[slot].store(key, Relaxed);
         }
         decision
+    }
+
+    /// The trunks, their accounts and the SIP users that are losing calls.
+    pub(crate) fn affected(&self, view: &View) -> Vec<Subject> {
+        let subjects = |source: &Source| match source {
+            Source::Trunk(name) => {
+                let account = view.trunk(name).and_then(|trunk| trunk.account.clone());
+                [Some(Subject::Trunk(name.clone())), account.map(Subject::Account)]
+            }
+            Source::Unidentified => [Some(Subject::Users), None],
+            Source::Registrations => [None, None],
+        };
+        self.controller.lock().losing().flat_map(subjects).flatten().collect()
     }
 
     /// Sets when [`Self::tick`] should run next.

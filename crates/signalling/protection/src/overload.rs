@@ -45,6 +45,8 @@ const UNCHALLENGED: Duration = Duration::from_millis(10);
 /// averaged over a second.
 const STEP: Duration = Duration::from_millis(100);
 const DECAY: f64 = 0.9;
+/// The share of a source's requests above which their rejection is an outage.
+const OUTAGE_LOSS: f64 = 0.1;
 
 /// A group of requests that gets one fair share.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -159,6 +161,12 @@ impl Controller {
     #[must_use]
     pub fn level(&self) -> f64 {
         self.calls.loss()
+    }
+
+    /// The sources that are losing more than a tenth of their requests, and at least one per second.
+    pub fn losing(&self) -> impl Iterator<Item = &Source> {
+        let is_losing = |rates: &Rates| self.is_overloaded() && rates.rejected >= 1.0 && rates.loss() > OUTAGE_LOSS;
+        self.sources.iter().filter(move |(_, rates)| is_losing(rates)).map(|(source, _)| source)
     }
 
     /// The source that offers the most load.

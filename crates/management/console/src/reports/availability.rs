@@ -71,14 +71,17 @@ fn outages(cx: &Cx, id: &str, rows: &[ReportRow]) -> Result<Markup, Halt> {
             "not_registered" => "Registration failed",
             "disabled" => "Disabled by an operator",
             "no_carrier" => "No route for outgoing calls",
+            "overloaded" => "The switch was overloaded",
+            "not_measured" => "Not measured",
             "incoming_failed" => "Incoming calls failed",
             _ => "Calls failed",
         };
+        let all = if row.cause.as_deref() == Some("overloaded") { "All phones" } else { "All calls" };
         vec![
             time(&row.started).unwrap_or_else(Cell::none),
             time(&row.ended).unwrap_or_else(|| Cell::badge(Tone::Bad, "Ongoing")),
             downtime_ms(row).map_or_else(Cell::none, Cell::duration),
-            Cell::text(row.trunk.as_deref().or(row.account.as_deref()).unwrap_or("All calls")),
+            Cell::text(row.trunk.as_deref().or(row.account.as_deref()).unwrap_or(all)),
             Cell::text(cause),
         ]
     };

@@ -5,17 +5,17 @@ mod states;
 
 use super::Control;
 use crate::{ControlPlane as _, state_file};
-use availability::{Change, KEPT_MS, Span, Subject};
-use primitives::clock::Wall;
+use availability::{Change, Condition, KEPT_MS, Span, Subject};
+use primitives::clock::{Now, Wall};
 use states::States;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-use supervise::{Service, blocking, until_tick};
+use supervise::{Service, blocking};
 use tokio::sync::Notify;
 
-const TICK: Duration = Duration::from_secs(1);
-/// The ticks between writes to the node's disk. An outage after a crash seems up to this much longer.
+/// The seconds between writes to the node's disk. Nothing else shows when the last node crashed, so that outage seems
+/// up to this much longer.
 const SAVE_TICKS: u64 = 5;
 /// The interval at which a node replicates its time in service. It matters only if the node's disk is lost.
 const REPLICATE_MS: u64 = 600_000;
@@ -40,13 +40,16 @@ impl Control {
 
     async fn track_uptime(&self, save: &Notify, replicate: &Notify) {
         let (tables, outages) = (&self.parts.tables, &self.parts.trunks.outages);
+        let mut overloaded = BTreeMap::new();
         for tick in 0..u64::MAX {
+            self.second.notified().await;
             // Until the first upgrade is complete, older nodes serve calls without recording it.
             let has_begun = tables.availability().spans().next().is_some();
-            let is_serving =
-                (has_begun || tables.records_availability()) && tables.revision() > 0 && self.ready().is_ok();
-            let now = self.corrected_now();
-            let ended = self.uptime.lock().tick(now, is_serving);
+            let all_record = tables.records_availability();
+            let is_serving = (has_begun || all_record) && tables.revision() > 0 && self.ready().is_ok();
+            let now = Now { wall: self.corrected_now(), ..supervise::now() };
+            let ended = self.uptime.lock().tick(now, is_serving, has_begun && all_record);
+            overloaded = self.record_overload(&overloaded, now.wall);
             let current = self.uptime.lock().current();
             let due = current.filter(|span| tables.availability().lacks(span, REPLICATE_MS));
             for span in ended.iter().chain(&due) {
@@ -57,8 +60,19 @@ impl Control {
                 save.notify_one();
             }
             replicate.notify_one();
-            tokio::time::sleep(until_tick(TICK)).await;
         }
+    }
+
+    /// Records the last second as an outage of those who are losing calls to overload, and returns since when they have.
+    fn record_overload(&self, earlier: &BTreeMap<Subject, Wall>, now: Wall) -> BTreeMap<Subject, Wall> {
+        let mut current = BTreeMap::new();
+        for subject in self.parts.calls.overloaded() {
+            let since = earlier.get(&subject).copied().unwrap_or_else(|| Wall(now.0.saturating_sub(1_000)));
+            let span = Span { subject, condition: Condition::Overloaded, since, until: Some(now) };
+            self.parts.trunks.outages.pending.lock().insert(&span);
+            current.insert(span.subject, since);
+        }
+        current
     }
 
     async fn save_spans(&self, file: &Path, due: &Notify) {

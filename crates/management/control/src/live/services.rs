@@ -75,7 +75,7 @@ impl Services {
         let parts = || Arc::clone(&control.parts);
         let mut local = vec![
             recordings,
-            Service::new("gauges", parts(), |parts| async move { publish(&parts).await }),
+            Service::new("gauges", Arc::clone(control), |control| async move { publish(&control).await }),
             Service::new("schedules", Arc::clone(&control.local), |local| async move {
                 schedules::run(&local.parts.tables, &local.policy.clock).await;
             }),

@@ -4,12 +4,12 @@ use super::{check_parameters, frame};
 use crate::ControlPlane;
 use crate::visible::check_trunk;
 use api::{Principal, Problem, Report, ReportQuery, ReportRow, show_time};
-use availability::{ServiceTime, Span, Subject, Timeline};
+use availability::{Condition, ServiceTime, Span, Subject, Timeline};
 use cdr::{Dimension, Key};
 use cdr_reports::{MAX_ROWS, Request, Row, Side};
 use primitives::clock::Wall;
 use raft_store::Handle;
-use schema::Tables;
+use schema::{Tables, Term};
 use std::collections::BTreeSet;
 
 pub(super) fn timeline(control: &dyn ControlPlane, tables: &Handle, now: Wall) -> Timeline {
@@ -42,14 +42,16 @@ pub(super) fn subjects(tables: &Tables, request: &Request) -> Vec<Key> {
 }
 
 /// The time of each row's trunk or account, followed by the total.
-pub(super) fn service_times(timeline: &Timeline, rows: &[Row]) -> Vec<ServiceTime> {
+pub(super) fn service_times(tables: &Tables, timeline: &Timeline, rows: &[Row]) -> Vec<ServiceTime> {
     let (mut times, mut total, mut counted) = (Vec::new(), ServiceTime::default(), BTreeSet::new());
     for Row { key, figures, search, .. } in rows {
         let subject = match figures.side {
             Side::Vendor => Subject::Trunk(key.egress_trunk.as_str().into()),
             Side::Customer => Subject::Account(key.payer.as_str().into()),
         };
-        let time = timeline.service_time(&subject, search.since.unwrap_or_default()..search.until.unwrap_or_default());
+        let mut needed = vec![subject.clone()];
+        needed.extend((figures.side == Side::Customer && has_users(tables, &key.payer)).then_some(Subject::Users));
+        let time = timeline.service_time(&needed, search.since.unwrap_or_default()..search.until.unwrap_or_default());
         // Grouping by destination repeats a trunk's time in several rows.
         if counted.insert((subject, search.since)) {
             total += time;
@@ -58,6 +60,10 @@ pub(super) fn service_times(timeline: &Timeline, rows: &[Row]) -> Vec<ServiceTim
     }
     times.push(total);
     times
+}
+
+fn has_users(tables: &Tables, account: &str) -> bool {
+    tables.users().count(Term::Account(account)) > 0
 }
 
 pub(super) fn show(row: &mut ReportRow, time: ServiceTime) {
@@ -84,6 +90,7 @@ pub(super) fn list(
     let row = |span: &Span| {
         let (account, trunk) = match &span.subject {
             Subject::Cluster => (None, None),
+            Subject::Users => (query.account.as_deref().filter(|name| has_users(view.tables(), name)), None),
             Subject::Trunk(name) => (view.trunk(name).and_then(|trunk| trunk.account.as_deref()), Some(&**name)),
             Subject::Account(name) => (Some(&**name), None),
         };
@@ -92,7 +99,8 @@ pub(super) fn list(
         (is_selected || span.subject == Subject::Cluster).then(|| ReportRow {
             started: Some(show_time(span.since)),
             ended: span.until.map(show_time),
-            downtime_seconds: Some(span.until.unwrap_or(now).0.saturating_sub(span.since.0) as f64 / 1_000.0),
+            downtime_seconds: (span.condition != Condition::NotMeasured)
+                .then(|| span.until.unwrap_or(now).0.saturating_sub(span.since.0) as f64 / 1_000.0),
             account: account.map(str::to_owned),
             trunk: trunk.map(str::to_owned),
             cause: Some(span.condition.label().to_owned()),

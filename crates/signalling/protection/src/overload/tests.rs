@@ -214,3 +214,11 @@ fn a_starved_node_with_few_calls_rejects_none() {
     assert!(outcome.longest_delay(0..10) > T1);
     assert_eq!((outcome.rejected(0, 0..10), outcome.deferred.len()), (0, 0));
 }
+
+#[test]
+fn only_a_source_that_is_being_rejected_has_an_outage() {
+    for (end, losing) in [(10, vec![trunk("flood")]), (15, vec![])] {
+        let outcome = run(&[Load(trunk("flood"), 3 * PEAK, 0..10), Load(trunk("office"), 20, 0..end)], &[]);
+        assert_eq!(outcome.controller.losing().cloned().collect::<Vec<_>>(), losing);
+    }
+}
