@@ -7,6 +7,6 @@ pub(crate) mod charging;
 pub(crate) mod credit_control;
 mod diagnosis;
 mod extra_rows;
-mod incoming;
+pub(crate) mod incoming;
 pub(crate) mod linked_calls;
 pub(crate) mod meter;

@@ -6,7 +6,7 @@ use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::record::{EmergencyRole, Findings, StirRecord};
 use primitives::clock::Wall;
-use schema::{E164, Ported};
+use schema::{Account, E164, Ported};
 use sip::session_timer::Policy;
 use sip::{Flow, Message, Name};
 use smallvec::SmallVec;
@@ -29,6 +29,8 @@ pub(crate) struct Caller {
     pub(crate) called_in: Arc<str>,
     /// The called number in the switch's normalised form.
     pub(crate) called: Box<str>,
+    /// The owner of the called DID when the call was routed. A later owner must not see the call.
+    pub(crate) did_owner: Option<Arc<Account>>,
     /// The caller ID presented to the callee.
     pub(crate) identity: Identity,
     /// The claims of the caller's STIR/SHAKEN signature, and the result of its verification.
@@ -99,6 +101,7 @@ impl Caller {
             identity,
             lrn: Arc::default(),
             findings: None,
+            did_owner: None,
             call_id: invite.call_id().into(),
             tag,
             options: supported,

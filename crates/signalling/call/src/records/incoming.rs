@@ -4,7 +4,18 @@ use crate::context::Env;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
 use crate::record::{CallDirection, Destination, Extension};
-use schema::E164;
+use schema::{Account, E164};
+use std::sync::Arc;
+
+fn number(called: &str) -> Option<E164> {
+    called.split(';').next()?.parse().ok()
+}
+
+/// The current owner of the normalised number `called`, if that is a DID.
+pub(crate) fn owner<'e>(env: &'e Env<'_>, called: &str) -> Option<&'e Arc<Account>> {
+    let row = env.view.number(number(called)?)?;
+    env.view.account(row.account.as_ref().or_else(|| env.view.tables().owner_of(&row.to))?)
+}
 
 /// An extension block with only these fields; `None` unless the caller dialled a DID.
 pub(super) fn fields(env: &Env<'_>, caller: &Caller, destination: Destination) -> Option<Extension> {
@@ -13,10 +24,10 @@ pub(super) fn fields(env: &Env<'_>, caller: &Caller, destination: Destination) -
     }
     // An answered call keeps its numbers only as they were received.
     let called = numbers::called(env, &caller.source, &caller.called_in).ok()?;
-    let did: E164 = called.split(';').next()?.parse().ok()?;
-    let row = env.view.number(did)?;
-    let owner = row.account.as_ref().or_else(|| env.view.tables().owner_of(&row.to));
-    let did_account = owner.map(ToString::to_string).unwrap_or_default();
+    // A call that was rejected before any attempt has not noted the owner.
+    let owner = caller.did_owner.as_ref().or_else(|| owner(env, &caller.called));
+    let did = number(&called).filter(|did| owner.is_some() || env.view.number(*did).is_some())?;
+    let did_account = owner.map(|owner| owner.name.to_string()).unwrap_or_default();
     let shown =
         || caller.identity.from.clone().or_else(|| numbers::shown_again(env, &caller.source, &caller.caller_in));
     let caller_shown = if caller.hidden { "anonymous".to_owned() } else { shown().unwrap_or_default() };

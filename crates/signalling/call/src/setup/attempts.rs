@@ -6,6 +6,7 @@ use crate::core::attempt::Try;
 use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
+use crate::records::incoming;
 use crate::setup::emergency;
 use routing::Attempt;
 use sip::Message;
@@ -26,6 +27,10 @@ impl Core {
             // A deferred attempt may have had this number.
             findings.transfer_attempts.retain(|earlier| *earlier != number);
             findings.transfer_attempts.extend(is_emergency_transfer.then_some(number));
+        }
+        let is_outbound = plan.forwarded_by.is_none() && plan.plan.is_some();
+        if let Some(caller) = self.caller.as_mut().filter(|caller| !is_outbound && caller.did_owner.is_none()) {
+            caller.did_owner = incoming::owner(env, &caller.called).cloned();
         }
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));

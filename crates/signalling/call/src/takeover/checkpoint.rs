@@ -168,6 +168,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             waiting_phone: WaitingCall::of(core, true),
             guests: SIDES.iter().filter_map(|side| StoredGuest::of(core, *side, core.leg(*side)?)).collect(),
             findings: caller.findings.clone(),
+            did_account: caller.did_owner.as_ref().map(|owner| owner.name.to_string()).unwrap_or_default(),
             siprec: StoredSiprec::of_call(core),
             confirmed_ms: moving.and_then(|moving| Some(millis(moving.heard.mono.since(state.answered()?.answered)))),
         },

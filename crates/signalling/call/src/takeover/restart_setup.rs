@@ -86,6 +86,7 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     let caller = core.caller.insert(Box::new(Caller {
         started: former.started,
         findings: former.findings,
+        did_owner: former.did_owner,
         lrn: former.lrn,
         stir: former.stir,
         emergency: former.emergency,

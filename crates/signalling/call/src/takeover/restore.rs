@@ -46,6 +46,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     let mut caller = restore_caller(snapshot.caller, env);
     caller.stir = snapshot.extension.received_stir.take();
     caller.findings = snapshot.extension.findings.take();
+    caller.did_owner = env.view.account(&snapshot.extension.did_account).cloned();
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
     let (targets, anchored) = match &snapshot.progress {
         Progress::Setup(setup) => (&setup.targets, setup.anchored),
@@ -186,6 +187,7 @@ fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
         stir: None,
         lrn: part.lrn,
         findings: None,
+        did_owner: None,
         call_id: part.call_id,
         tag: part.tag,
         options: SmallVec::new(),

@@ -15,6 +15,7 @@ mod checkpoints;
 mod credentials;
 mod credit;
 mod dialog;
+mod did_owner;
 mod dtls_legs;
 mod echo;
 mod emergency;
