@@ -66,8 +66,10 @@ fn wait_refused_everywhere(cluster: &Cluster<'_>, thief: &Agent, number: &str) {
 /// The stolen account keeps `calls` premium calls up, none of which has a CDR yet when the limit is crossed.
 fn stolen_account(lab: &Lab, calls: usize, seconds: u64) -> (Cluster<'_>, Agent, Agent) {
     let limit = calls as u64 * seconds;
+    // At this price the detector would end the calls before the limit, which is what is timed.
     let fraud = format!(
-        "fraud = {{ actions = ['block', 'hangup'], tolerance = 999, limits = [{{ group = 'premium', spend = '{limit}' }}] }}"
+        "fraud = {{ actions = ['block', 'hangup'], tolerance = 100, ignore = ['new_account'], \
+         limits = [{{ group = 'premium', spend = '{limit}' }}] }}"
     );
     let (cluster, thief, carrier) = serving(lab, &fraud);
     let stream = Stream::open(&cluster.members()[0].node().url(), "", &[]).expect("opens");

@@ -269,3 +269,24 @@ fn a_banned_guesser_gets_one_attempt_at_each_of_twenty_users_and_is_dropped_if_i
     assert_eq!((checked, world.is_blocked(GUESSER)), (20, false));
     assert!(!world.logs_in(GUESSER, "alice") && world.is_blocked(GUESSER));
 }
+
+#[test]
+fn a_banned_guesser_tests_fewer_passwords_than_one_that_stays_below_the_allowance() {
+    let tested_in_an_hour = |users: u64, every_seconds: u64| {
+        let mut world = World::new();
+        let guess = |nth: &u64| {
+            let user = (nth % users).to_string();
+            let is_open =
+                |node: &Monitor| !node.lock().bans.applies(world.now.mono, peer(GUESSER).address, Some(&user));
+            let is_tested = world.nodes.iter().any(is_open);
+            world.guess(GUESSER, &user, 1);
+            world.wait(every_seconds);
+            is_tested
+        };
+        (0..3_600 / every_seconds).filter(guess).count()
+    };
+    assert_eq!(tested_in_an_hour(1, 5), 720);
+    for users in [1, 19, 20, 21, 3_600] {
+        assert!(tested_in_an_hour(users, 1) < 40, "{users} users");
+    }
+}
