@@ -78,7 +78,7 @@ impl Continuity {
         self.is_cut_off |= self.is_heard && missing >= OUTAGE_PACKETS;
         let is_talkspurt = has_marker && self.is_heard && !self.is_cut_off && self.expected != Expected::No;
         self.suppresses |= is_talkspurt && !self.has_announced_silence();
-        if let Some(gap) = self.gap(now).filter(|_| !is_talkspurt && !self.is_moving) {
+        if let Some(gap) = self.gap(now).filter(|_| !is_talkspurt && !self.is_moving && !self.may_be_muted(now)) {
             self.add(gap);
             self.lost_in_gaps = self.lost_in_gaps.saturating_add(missing.into());
         }
@@ -140,12 +140,22 @@ impl Continuity {
         Some(now.since(self.last)).filter(|gap| is_expected && *gap >= SHORTEST_GAP && !self.is_deliberate(now))
     }
 
+    /// Whether the party has gone over to sending only RTCP. A muted phone may do that, but so does a gateway that has
+    /// lost its own source of audio. The pause is therefore excused only if the audio resumes.
+    pub(super) fn may_be_muted(&self, now: Instant) -> bool {
+        self.is_heard && self.has_paused(self.reported) && !self.has_failed(now)
+    }
+
     /// Whether the party is silent by choice, as far as its packets show.
     fn is_deliberate(&self, now: Instant) -> bool {
-        let is_gone = self.reported != Instant::ORIGIN && now.since(self.reported) > REPORT_TIMEOUT;
-        // A muted phone may send only RTCP. So does a party whose audio never started, which is a fault.
-        let is_muted = (self.is_heard || self.is_moving) && self.has_paused(self.reported);
-        !self.is_cut_off && !is_gone && (is_muted || self.suppresses || self.has_announced_silence())
+        // Its silence descriptor may have gone to the former node.
+        let has_moved_in_pause = self.is_moving && self.has_paused(self.reported);
+        !self.has_failed(now) && (has_moved_in_pause || self.suppresses || self.has_announced_silence())
+    }
+
+    /// Whether the party's packets are known to be missing, or its RTCP has stopped too.
+    fn has_failed(&self, now: Instant) -> bool {
+        self.is_cut_off || (self.reported != Instant::ORIGIN && now.since(self.reported) > REPORT_TIMEOUT)
     }
 
     /// Whether the last packet was comfort noise (RFC 3389), or ended in a codec's own silence descriptor.

@@ -9,6 +9,10 @@ const MAX_ROUND_TRIP_S: f32 = 30.0;
 /// The most packets between two comparable reports. A larger step is a restart of the sequence (RFC 3550 A.1).
 const MAX_INTERVAL: u32 = 3000;
 
+/// A side that reports none of so many packets has stopped receiving. They last longer than the longest usual report
+/// interval (RFC 3550 §6.2), because some stacks put their blocks into only one kind of report.
+const UNHEARD_PACKETS: u32 = 400;
+
 /// The last sender reports for the other side, kept to time the matching receiver report (RFC 3550 §6.4.1). There are
 /// two, because the media engine may send its own instead of the party's.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,11 +51,26 @@ pub(super) struct Reported {
     /// Sums over the intervals between reports. A first report's own totals may date from before a takeover.
     expected: u32,
     lost: i32,
+    /// The packets that had been sent to the side at its last report that showed progress, and from then to its latest.
+    sent_at_progress: u32,
+    unheard: u32,
 }
 
 impl Reported {
     pub(super) const fn count(&mut self) {
         self.packets = self.packets.saturating_add(1);
+    }
+
+    /// Checks that a report, before it is [recorded](Self::record), shows progress in the stream `ssrc`, of which `sent`
+    /// packets have left. RTCP counts no loss after the last packet received, so audio that stops shows only here.
+    pub(super) fn check_progress(&mut self, heard: Option<Heard>, ssrc: Option<u32>, sent: u32) {
+        // Some peers leave the sequence number at 0.
+        let last = self.last.filter(|last| Some(last.ssrc) == ssrc && last.highest != 0);
+        if last.is_some_and(|last| heard.is_none_or(|heard| (heard.ssrc, heard.highest) == (last.ssrc, last.highest))) {
+            self.unheard = sent.saturating_sub(self.sent_at_progress);
+        } else {
+            (self.sent_at_progress, self.unheard) = (sent, 0);
+        }
     }
 
     /// Processes a report block. The round trip is the time since the relay forwarded the sender report, minus the
@@ -90,7 +109,9 @@ impl Reported {
 
     /// The loss between the relay and the side; `None` until it has sent two reports.
     pub(super) fn loss_percent(&self) -> Option<f32> {
-        (self.expected > 0).then(|| (self.lost as f32 * 100.0 / self.expected as f32).clamp(0.0, 100.0))
+        let unheard = if self.unheard >= UNHEARD_PACKETS { self.unheard as f32 } else { 0.0 };
+        let expected = self.expected as f32 + unheard;
+        (expected > 0.0).then(|| ((self.lost as f32 + unheard) * 100.0 / expected).clamp(0.0, 100.0))
     }
 
     /// The jitter in the last report.

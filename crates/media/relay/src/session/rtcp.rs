@@ -18,6 +18,8 @@ pub(super) struct Reports {
     pub(super) packets: Option<u32>,
     /// The report block that describes what the sender of this RTCP packet has received.
     pub(super) heard: Option<Heard>,
+    /// There is a sender or receiver report, with or without a block.
+    pub(super) has_report: bool,
     /// The sender is leaving (RFC 3550 §6.6).
     pub(super) has_bye: bool,
 }
@@ -60,6 +62,7 @@ pub(super) fn parse(mut packet: &[u8]) -> Option<Reports> {
         }
         let (one, rest) = packet.split_at_checked(4 + 4 * usize::from(words))?;
         let count = usize::from(first & 0x1f);
+        reports.has_report |= matches!(kind, SENDER_REPORT | RECEIVER_REPORT);
         match kind {
             SENDER_REPORT => {
                 reports.sent = Some(u32_at(one, 10)?);

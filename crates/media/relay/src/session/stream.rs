@@ -547,6 +547,9 @@ impl Party {
         if !reports.has_bye {
             self.continuity.record_report(now, reports.packets);
         }
+        if reports.has_report {
+            self.reported.check_progress(reports.heard, to.reception.ssrc(), to.forwarded());
+        }
         if let Some(heard) = reports.heard {
             self.reported.record(now, heard, &to.sent, to.unsent());
             // Discount duplicates that reached the relay, which the party receives twice wherever it listens.

@@ -72,6 +72,11 @@ impl Party {
         dropped.into_iter().fold(self.reception.lost() as u32, u32::wrapping_add)
     }
 
+    /// This party's packets that the relay has sent on.
+    pub(super) fn forwarded(&self) -> u32 {
+        ((self.reception.received() + self.reception.lost()) as u32).saturating_sub(self.unsent())
+    }
+
     fn stats(&self, one_way_ms: f32) -> SideStats {
         let (jitter_ms, payload) = (self.reception.jitter_ms(), self.payload.unwrap_or(0));
         let missed_percent = self.reception.missed_percent(self.continuity.lost_in_gaps().into());

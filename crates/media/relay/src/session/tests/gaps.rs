@@ -98,14 +98,38 @@ fn only_marked_audio_that_continues_the_stream_shows_silence_suppression() {
 }
 
 #[test]
-fn rtcp_distinguishes_a_muted_party_from_one_that_is_cut_off_or_gone() {
-    for (packets_per_second, until, expected) in [(0, 60, 0), (50, 60, 50), (0, 30, 50)] {
+fn rtcp_excuses_a_pause_only_if_nothing_was_sent_and_the_audio_resumes() {
+    for (packets_per_second, until, is_muted) in [(0, 60, true), (50, 60, false), (0, 30, false)] {
         let mut session = stopping();
         for second in (15..until).step_by(5) {
             rtcp_from_b(&mut session, u64::from(second), &sender_report(500 + packets_per_second * second));
         }
         rtcp_from_b(&mut session, 60, &[0x81, 203, 0, 1, 0, 0, 0, 7]);
-        assert_eq!(silent(&session, 60), [0, expected]);
+        assert_eq!(session.poll_gaps(at(60_000), TIMEOUT).is_none(), is_muted);
+        assert_eq!(silent(&session, 60), [0, 50], "if the call ends now");
+        to_b(&mut session, 60_000, B, &rtp(8, 501, 7));
+        assert_eq!(silent(&session, 60), [0, if is_muted { 0 } else { 50 }]);
+    }
+}
+
+#[test]
+fn audio_that_stops_on_its_way_to_a_party_is_lost() {
+    // B receives nothing after packet 500, and either repeats its block or leaves it out.
+    for (repeats, is_held, expected) in [(true, false, 75.0), (false, false, 75.0), (true, true, 0.0)] {
+        let mut session = answered();
+        talk(&mut session, Side::B, 1..=2);
+        for interval in 1..=5_u16 {
+            talk(&mut session, Side::A, interval * 250 - 249..=interval * 250);
+            let mut heard = block(0, 0, 0);
+            heard[3] = 7;
+            heard[10..12].copy_from_slice(&(interval.min(2) * 250).to_be_bytes());
+            let blocks = Vec::from_iter((repeats || interval <= 2).then_some(heard));
+            rtcp_from_b(&mut session, u64::from(interval) * 5, &report(201, 0, &blocks));
+            if is_held && interval == 2 {
+                session.handle_update(at(10_000), Update { receives: false, ..update(Side::B) });
+            }
+        }
+        assert_eq!(side(&session, Side::B).downstream_loss_percent, Some(expected));
     }
 }
 
