@@ -45,6 +45,7 @@ pub(crate) enum Command {
     Update(SessionId, Box<Update>),
     Locate(SessionId, Box<Found>),
     Watch(SessionId),
+    Measure(SessionId),
     /// Another party has answered on this side.
     Transfer(SessionId, Side),
     Engine(SessionId, Box<EngineCommand>),
@@ -60,7 +61,9 @@ impl Command {
         match self {
             Self::Open(_) | Self::Adopt(_) => None,
             Self::Change(id, _) | Self::Update(id, _) | Self::Locate(id, _) | Self::Engine(id, _) => Some(*id),
-            Self::Listen(id, _) | Self::Watch(id) | Self::Transfer(id, _) | Self::Release(id) => Some(*id),
+            Self::Listen(id, _) | Self::Watch(id) | Self::Measure(id) | Self::Transfer(id, _) | Self::Release(id) => {
+                Some(*id)
+            }
         }
     }
 
@@ -78,6 +81,7 @@ impl Command {
             | Self::Update(..)
             | Self::Locate(..)
             | Self::Watch(_)
+            | Self::Measure(_)
             | Self::Transfer(..) => false,
         }
     }

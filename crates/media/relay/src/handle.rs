@@ -247,6 +247,13 @@ impl Handle {
         }
     }
 
+    /// Requests [`crate::Event::Measured`]. Skipped if the worker is overloaded.
+    pub fn measure(&self, id: SessionId) {
+        if let Some(shard) = self.shared.shards.get(id.shard()) {
+            let _ = shard.queue.push(Command::Measure(id));
+        }
+    }
+
     /// Starts measuring anew, because another party has answered on `side`. Skipped if the worker is overloaded.
     pub fn transfer(&self, id: SessionId, side: Side) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {

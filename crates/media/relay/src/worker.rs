@@ -136,7 +136,7 @@ impl Worker {
                 }
                 Command::Adopt(slot) => end(slot.endpoints, slot.events, Stats { failed, ..slot.session.stats(now) }),
                 Command::Update(..) | Command::Locate(..) | Command::Engine(..) | Command::Listen(..) => {}
-                Command::Watch(_) | Command::Transfer(..) | Command::Release(_) => {}
+                Command::Watch(_) | Command::Measure(_) | Command::Transfer(..) | Command::Release(_) => {}
             }
         }
         self.report_load(0);
@@ -185,6 +185,7 @@ impl Worker {
                 Command::Update(id, update) => self.update(now, id, *update),
                 Command::Locate(id, found) => self.locate(now, id, &found),
                 Command::Watch(id) => self.listen(now, id),
+                Command::Measure(id) => self.report_stats(now, id),
                 Command::Transfer(id, side) => self.transfer(now, id, side),
                 Command::Engine(id, command) => self.command_engine(now, id, *command),
                 Command::Listen(id, listener) => self.set_listener(now, id, *listener),
@@ -336,6 +337,12 @@ impl Worker {
             slot.session.handle_answer(now);
             slot.answer(now);
             self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
+        }
+    }
+
+    fn report_stats(&mut self, now: Instant, id: SessionId) {
+        if let Some(slot) = self.slots.by_id(id) {
+            (slot.events)(Event::Measured(Box::new(slot.session.stats(now))));
         }
     }
 

@@ -217,10 +217,11 @@ impl CallEffects {
                 Performed::Done
             }
             Effect::Event(event) => {
-                if let Event::Answered { direction: Direction::Ingress, .. } = event {
-                    self.media.watch(slot);
-                } else if let Event::Transferred { side } = event {
-                    self.media.transfer(slot, side);
+                match event {
+                    Event::Answered { direction: Direction::Ingress, .. } => self.media.watch(slot),
+                    Event::Transferring => self.media.measure(slot),
+                    Event::Transferred { side } => self.media.transfer(slot, side),
+                    _ => {}
                 }
                 self.done(|| self.trunks.count(&event))
             }

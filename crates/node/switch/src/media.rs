@@ -160,6 +160,13 @@ impl Media {
         }
     }
 
+    /// Requests the statistics so far.
+    pub(crate) fn measure(&self, slot: &CallSlot) {
+        if let Some(session) = slot.media() {
+            self.relay.measure(session);
+        }
+    }
+
     /// Starts measuring anew, because another party has answered on that side.
     pub(crate) fn transfer(&self, slot: &CallSlot, replaced: MediaSide) {
         if let Some(session) = slot.media() {
@@ -197,6 +204,7 @@ fn events(call: CallRef) -> Events {
                 Input::MediaInsecure { side: media_side(side), reason: insecure(&reason) }
             }
             Event::Digit { to, digit } => Input::MediaDigit { to: media_side(to), digit },
+            Event::Measured(stats) => Input::MediaMeasured(Box::new(figures(&stats))),
             Event::Released(stats) => Input::MediaFreed(Box::new(figures(&stats))),
         };
         call.cast(CallMessage::Input(Box::new(input)));

@@ -317,7 +317,9 @@ impl Trunks {
     /// Updates the metrics for a call event.
     pub fn count(&self, event: &Event) {
         let name = match event {
-            Event::Moved { .. } | Event::Transferred { .. } | Event::TooManyTransactions => return,
+            Event::Moved { .. } | Event::Transferring | Event::Transferred { .. } | Event::TooManyTransactions => {
+                return;
+            }
             Event::AudioFault { fault } => {
                 return metrics::counter!("tandem_audio_faults_total", "fault" => *fault).increment(1);
             }

@@ -93,6 +93,9 @@ impl Call {
                 event = core.room_made(&env, ports);
             }
             Input::MediaGaps(gaps) => self.on_gaps(&env, gaps),
+            Input::MediaMeasured(stats) if matches!(self.state, State::Transferring(_)) && stats.has_packets() => {
+                core.audio.get_or_insert_default().measured = Some(stats);
+            }
             Input::MediaUnreadable(_) => event = self.on_undecryptable(),
             Input::MediaSilent { quiet } => event = Some(Event::MediaSilent { since: ago(env.now, quiet) }),
             Input::MediaFreed(stats) => {
@@ -117,7 +120,7 @@ impl Call {
             }
             Input::FraudBlock => event = self.enforce(FRAUD),
             Input::RecordingLost if core.media.is_recording_required() => event = self.enforce(NOT_RECORDED),
-            Input::RecordingLost | Input::MediaHeard(_) => {}
+            Input::RecordingLost | Input::MediaHeard(_) | Input::MediaMeasured(_) => {}
             Input::Siprec(reply) => siprec::on_reply(core, &env, *reply),
             Input::Stream { attempt, end } => steps::on_stream_end(core, &env, attempt, end),
             Input::Unreachable { mark, tls } => receive::unreachable(core, &env, mark, tls),

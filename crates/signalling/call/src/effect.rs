@@ -539,6 +539,9 @@ pub enum Event {
         /// Its location, as in the CDR column `audio_fault`.
         fault: &'static str,
     },
+    /// Another party is being dialled. Its answer closes a CDR row at once, so the relay must send
+    /// [`crate::Input::MediaMeasured`] now.
+    Transferring,
     /// Another party has answered, so the relay must start measuring anew.
     Transferred {
         /// The new party's side.

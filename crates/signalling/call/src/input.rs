@@ -65,6 +65,8 @@ pub enum Input {
     MediaHeard(MediaSide),
     /// A gap in the audio from side A or B has ended, or has become long.
     MediaGaps([Gaps; 2]),
+    /// Answers [`crate::effect::Event::Transferring`] with the statistics so far.
+    MediaMeasured(Box<MediaStats>),
     /// This side sends media that cannot be decrypted.
     MediaUnreadable(MediaSide),
     /// RTP timeout: no side that should send has done so within the relay's limit.

@@ -429,6 +429,7 @@ impl Node {
                 return Some(Input::MediaFreed(Box::new(self.policy.media_stats)));
             }
             Effect::Record(record) => self.record(record),
+            Effect::Event(Event::Transferring) => return Some(Input::MediaMeasured(self.policy.media_stats.into())),
             Effect::Event(event) => self.count(event),
             Effect::Delivered(delivery) => self.policy.deliveries.push(delivery),
             Effect::CheckDelivery(claim) => {

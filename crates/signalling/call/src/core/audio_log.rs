@@ -1,12 +1,12 @@
 //! What a call remembers of the gaps in its audio. The relay's own count is lost with its node, and arrives too late
 //! for a CDR row that a transfer closes.
 
-use crate::input::Gaps;
+use crate::input::{Gaps, MediaStats};
 use crate::stored::{AudioRecord, StoredGaps};
 use primitives::clock::Instant;
 use std::time::Duration;
 
-/// The gaps since the answer or the last transfer. Arrays are indexed by side. A call without gaps has no log.
+/// The gaps since the answer or the last transfer. Arrays are indexed by side. A plain call has no log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AudioLog {
     /// The last report of this node's relay, and its time.
@@ -20,19 +20,25 @@ pub(crate) struct AudioLog {
     pub(crate) interrupted_ms: u32,
     /// The time up to which the last takeover's interruption has been added.
     interrupted_until: Option<Instant>,
-    /// The attempt that was answered before the last transfer, and the judgement of its audio.
-    pub(crate) former: Option<(u32, Box<AudioRecord>)>,
+    /// The relay's statistics when the latest transfer began.
+    pub(crate) measured: Option<Box<MediaStats>>,
+    /// The attempts whose rows were open at the last transfer, and the judgement of their audio.
+    pub(crate) former: Vec<(u32, Judgement)>,
+}
+
+/// The audio fields of a CDR row.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Judgement {
+    pub(crate) mos: f32,
+    pub(crate) jitter_ms: f32,
+    pub(crate) loss_percent: f32,
+    pub(crate) record: Option<Box<AudioRecord>>,
 }
 
 impl AudioLog {
-    /// An empty log after a transfer.
-    pub(crate) fn after(former: (u32, Box<AudioRecord>)) -> Box<Self> {
-        Box::new(Self { former: Some(former), ..Self::default() })
-    }
-
     /// The judgement for the CDR row of an attempt that was answered before the last transfer.
-    pub(crate) fn record_of(&self, attempt: u32) -> Option<Box<AudioRecord>> {
-        self.former.as_ref().filter(|(former, _)| *former == attempt).map(|(_, record)| record.clone())
+    pub(crate) fn judgement_of(&self, attempt: u32) -> Option<Judgement> {
+        self.former.iter().find(|(former, _)| *former == attempt).map(|(_, judgement)| judgement.clone())
     }
 
     /// A side's gaps on this node, in milliseconds.

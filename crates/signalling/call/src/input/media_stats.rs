@@ -68,6 +68,10 @@ impl MediaStats {
         }
     }
 
+    pub(crate) const fn has_packets(&self) -> bool {
+        self.a.packets > 0 || self.b.packets > 0
+    }
+
     /// The MOS of a side's leg including its gaps; 0 if it is unknown, as in a call without any media.
     #[must_use]
     pub fn mos(&self, side: MediaSide) -> f32 {

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::audio_log::{AudioLog, is_serious, millis};
+use crate::core::audio_log::{Judgement, is_serious, millis};
 use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point, SIDES};
 use crate::input::{Gaps, MediaStats, SideStats};
 use crate::note::Note;
@@ -75,23 +75,35 @@ impl Parties {
             leg.silent_ms = here_ms.saturating_add(log.carried_ms[side.index()]);
         }
         stats.monitored_ms = stats.monitored_ms.max(u32::try_from(row.duration_ms).unwrap_or(u32::MAX));
-        let scores = SIDES.map(|side| stats.mos(side));
-        let lowest = scores.into_iter().filter(|mos| *mos > 0.0).reduce(f32::min).unwrap_or(0.0);
-        let loss = |leg: &SideStats| leg.lost as f32 * 100.0 / leg.packets.saturating_add(leg.lost).max(1) as f32;
-        row.mos = stats.lowered(lowest, log.interrupted_ms);
-        row.jitter_ms = stats.a.jitter_ms.max(stats.b.jitter_ms);
-        row.loss_percent = loss(&stats.a).max(loss(&stats.b));
         // A takeover interrupts nothing if the media bypasses the relay.
-        let interrupted_ms = if stats.a.packets + stats.b.packets > 0 { log.interrupted_ms } else { 0 };
-        row.extension.audio = self.judge(core, &stats, interrupted_ms);
-        for (label, mos) in self.labels.iter().zip(scores).filter(|(_, mos)| *mos > 0.0) {
-            let heard = label.clone().map(|(trunk, direction)| Count::Heard { trunk, direction, mos });
-            core.out.extend(heard.map(Effect::Event));
+        let interrupted_ms = if stats.has_packets() { log.interrupted_ms } else { 0 };
+        let Judgement { mos, jitter_ms, loss_percent, record } = self.judge(core, &stats, interrupted_ms);
+        (row.mos, row.jitter_ms, row.loss_percent, row.extension.audio) = (mos, jitter_ms, loss_percent, record);
+        SIDES.into_iter().for_each(|side| self.count_mos(core, &stats, side));
+    }
+
+    fn count_mos(&self, core: &mut Core, stats: &MediaStats, side: MediaSide) {
+        let mos = stats.mos(side);
+        if mos > 0.0
+            && let Some((trunk, direction)) = self.labels[side.index()].clone()
+        {
+            core.out.push_back(Effect::Event(Count::Heard { trunk, direction, mos }));
         }
     }
 
-    /// The audio fields of a CDR row. An ordinary good call has none, which keeps its row small.
-    fn judge(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> Option<Box<AudioRecord>> {
+    fn judge(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> Judgement {
+        let lowest = SIDES.into_iter().map(|side| stats.mos(side)).filter(|mos| *mos > 0.0).reduce(f32::min);
+        let loss = |leg: &SideStats| leg.lost as f32 * 100.0 / leg.packets.saturating_add(leg.lost).max(1) as f32;
+        Judgement {
+            mos: stats.lowered(lowest.unwrap_or(0.0), interrupted_ms),
+            jitter_ms: stats.a.jitter_ms.max(stats.b.jitter_ms),
+            loss_percent: loss(&stats.a).max(loss(&stats.b)),
+            record: self.diagnose(core, stats, interrupted_ms),
+        }
+    }
+
+    /// The fault and the figures of each leg. An ordinary good call has none, which keeps its row small.
+    fn diagnose(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> Option<Box<AudioRecord>> {
         let sides = [self.callee.other(), self.callee];
         let legs = sides.map(|side| (self.roles[side.index()], *stats.side(side)));
         let evidence = Evidence { legs, duration_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms, interrupted_ms };
@@ -111,13 +123,19 @@ pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &Connected, side:
     core.out.push_back(Effect::Event(Count::Transferred { side }));
     let Some(log) = core.audio.take() else { return };
     let gaps = log.stored(call.end_of(side, env).now.mono);
-    let [a, b] = [gaps.a_ms, gaps.b_ms].map(|silent_ms| SideStats { silent_ms, ..SideStats::default() });
-    let monitored_ms = millis(call.callee.duration(env.now.mono).unwrap_or_default());
+    let (mut stats, mut former) = (log.measured.map(|stats| *stats).unwrap_or_default(), log.former);
+    // Gaps may have grown while the new party rang.
+    (stats.a.silent_ms, stats.b.silent_ms) = (stats.a.silent_ms.max(gaps.a_ms), stats.b.silent_ms.max(gaps.b_ms));
+    stats.monitored_ms = millis(call.callee.duration(env.now.mono).unwrap_or_default());
     let parties = Parties::of(core, env, call);
-    let record = parties.judge(core, &MediaStats { a, b, monitored_ms, stalled_ms: 0 }, gaps.interrupted_ms);
-    let former =
-        record.filter(|record| !record.fault.is_empty()).map(|record| (call.callee.attempt, record)).or(log.former);
-    core.audio = former.map(AudioLog::after);
+    parties.count_mos(core, &stats, side);
+    let mut judgement = parties.judge(core, &stats, gaps.interrupted_ms);
+    judgement.record.take_if(|record| record.fault.is_empty() && !stats.has_packets());
+    former.retain(|(attempt, _)| call.other.as_ref().is_some_and(|other| other.attempt == *attempt));
+    former.extend((judgement != Judgement::default()).then_some((call.callee.attempt, judgement)));
+    if !former.is_empty() {
+        core.audio.get_or_insert_default().former = former;
+    }
 }
 
 fn role(core: &Core, env: &Env<'_>, call: &Connected, side: MediaSide) -> Role {

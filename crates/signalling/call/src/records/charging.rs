@@ -313,6 +313,7 @@ pub(crate) fn row(
     if let linked @ [_, ..] = super::linked_calls::of(core) {
         findings.get_or_insert_default().linked_calls = linked.to_vec();
     }
+    let audio = core.audio.as_ref().and_then(|log| log.judgement_of(callee.attempt)).unwrap_or_default();
     Row {
         call: core.id,
         attempt: callee.attempt.max(1),
@@ -338,9 +339,9 @@ pub(crate) fn row(
         ended_by: ending.by,
         reason: ending.reason.clone(),
         codec: core.media.codec().clone(),
-        mos: 0.0,
-        jitter_ms: 0.0,
-        loss_percent: 0.0,
+        mos: audio.mos,
+        jitter_ms: audio.jitter_ms,
+        loss_percent: audio.loss_percent,
         takeovers: core.takeovers,
         ingress_call_id: payer.call_id,
         egress_call_id: callee.call_id.clone(),
@@ -351,7 +352,7 @@ pub(crate) fn row(
             egress_user,
             findings,
             stir: stir(caller, callee),
-            audio: core.audio.as_ref().and_then(|log| log.record_of(callee.attempt)),
+            audio: audio.record,
             is_recorded: callee.answered.is_some() && core.media.is_stored(),
             headers,
             unrated_sell_destination,

@@ -8,6 +8,7 @@ use crate::core::event::{Event, Incoming};
 use crate::core::leg::Leg;
 use crate::core::pending::{Subscription, Transfer, TransferReinvite};
 use crate::dialog::{abandoned_invite, local};
+use crate::effect::{Effect, Event as Count};
 use crate::media::Media;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
@@ -50,6 +51,7 @@ impl NewParty {
             _ => crate::bridge::stand_in(core, env, by).ok_or(500_u16)?,
         };
         core.route = Some(Box::new(route));
+        core.out.push_back(Effect::Event(Count::Transferring));
         Dialling::begin(core, env).map(Box::new).map(Self::Dialled).ok_or(404)
     }
 }

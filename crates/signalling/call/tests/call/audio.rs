@@ -85,10 +85,12 @@ fn the_interruption_by_a_node_failure_is_tandems_fault() {
 }
 
 #[test]
-fn each_row_of_a_transferred_call_has_its_own_gaps() {
+fn each_row_of_a_transferred_call_has_its_own_gaps_and_figures() {
     for side in [MediaSide::A, MediaSide::B] {
         let mut world = with_silent_callee();
         report(&mut world, Gaps { ended_ms: 10_000, open_ms: 0 });
+        let leg = SideStats { packets: 990, lost: 10, jitter_ms: 7.0, mos: 4.2, ..SideStats::default() };
+        world.node.policy.media_stats = MediaStats { a: leg, b: leg, ..MediaStats::default() };
         world.act(side.index(), |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
         world.run_for(SECOND * 10);
         assert!(world.node.events.contains(&Event::Transferred { side }), "{}", world.trace());
@@ -96,5 +98,8 @@ fn each_row_of_a_transferred_call_has_its_own_gaps() {
         end(&mut world, 2, [[6_000, 0], [0, 6_000]][side.index()]);
         let rows = Vec::from_iter(world.node.rows.iter().map(audio));
         assert_eq!(rows, [Some(("carrier", [0, 10])), Some(("carrier", [0, 6]))], "{side:?}");
+        let first = &world.node.rows[0];
+        assert_eq!((first.loss_percent, first.jitter_ms), (1.0, 7.0));
+        assert!((1.2..1.6).contains(&first.mos), "{first:?}");
     }
 }
