@@ -29,9 +29,11 @@ table! {
 }
 
 impl Announcement {
-    /// The most audio of the provider, and of all accounts together, in bytes: 70 minutes at 16 kHz.
-    /// Every node keeps it in memory.
+    /// The most audio of the provider, in bytes: 70 minutes at 16 kHz. Every node keeps all audio in memory.
     pub const MAX_TOTAL_BYTES: usize = 64 << 20;
+    /// The most audio of all accounts together, in bytes: 210 minutes. With the provider's, an export has 342 MB of
+    /// Base64, and must still fit one request to the leader.
+    pub const MAX_ALL_ACCOUNTS_BYTES: usize = 192 << 20;
     /// The most audio in the announcements of one account, in bytes: about 6 minutes at 16 kHz.
     pub const MAX_ACCOUNT_BYTES: usize = 6 << 20;
 }

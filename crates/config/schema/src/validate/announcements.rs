@@ -9,17 +9,17 @@ impl Rules<'_> {
     pub(super) fn announcements(&mut self) {
         self.owned_announcements();
         // Customers must not use up the provider's space.
-        let mut totals = [0_usize; 2];
+        let mut totals = [(0, Announcement::MAX_TOTAL_BYTES), (0, Announcement::MAX_ALL_ACCOUNTS_BYTES)];
         for row in self.tables.announcements().values() {
-            let total = &mut totals[usize::from(row.account.is_some())];
+            let (total, limit) = &mut totals[usize::from(row.account.is_some())];
             let (key, before) = (RowKey::Announcement(row.name.clone()), *total);
             *total += row.audio.ulaw().len();
             if *total == before {
                 let what = "the audio file was not uploaded".to_owned();
                 let hint = "use `tandem apply` on a tables file under 16 MB, or send the WAV file in Base64 as `audio`";
                 self.fault(key, "file", what, hint);
-            } else if (before..*total).contains(&Announcement::MAX_TOTAL_BYTES) {
-                let what = format!("all announcements together exceed {} MB", Announcement::MAX_TOTAL_BYTES >> 20);
+            } else if (before..*total).contains(&*limit) {
+                let what = format!("all announcements together exceed {} MB", *limit >> 20);
                 self.fault(key, "name", what, "shorten or remove some, or record them at 8 kHz");
             }
         }
