@@ -1,7 +1,10 @@
 //! The SIP traces of ended calls, in memory only. The oldest are evicted by count, size and age.
+//!
+//! A trace is also evicted when the ring overwrites the entries of its time, even if it is compressed. It would
+//! otherwise keep all later traces in the queue, which are empty by then and hide their copies on disk.
 
 use crate::entries::{Entries, Ladder};
-use crate::ring::Ring;
+use crate::ring::{Anchor, Ring};
 use call::CallId;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
@@ -21,7 +24,7 @@ type VisitKey = (CallId, u8);
 struct Inside {
     kept: FxHashMap<VisitKey, (Box<Entries>, usize)>,
     /// The stored traces with the time at which each was stored, oldest first.
-    order: VecDeque<(VisitKey, Instant)>,
+    order: VecDeque<(VisitKey, Instant, Anchor)>,
     bytes: usize,
 }
 
@@ -39,7 +42,7 @@ impl Archive {
 
     /// Stores a trace, evicting others if needed.
     pub(super) fn keep(&self, ring: &Ring, now: Instant, id: CallId, mut entries: Box<Entries>) {
-        let size = entries.size();
+        let (size, anchor) = (entries.size(), entries.anchor(ring));
         let mut gone = Vec::new();
         {
             let mut inside = self.inside.lock();
@@ -50,8 +53,8 @@ impl Archive {
             };
             inside.bytes += size;
             inside.kept.insert(visit, (entries, size));
-            inside.order.push_back((visit, now));
-            while inside.bytes > self.bytes || inside.order.len() > CALLS || inside.is_oldest_hollow(ring) {
+            inside.order.push_back((visit, now, anchor));
+            while inside.bytes > self.bytes || inside.order.len() > CALLS || inside.is_oldest_overwritten(ring) {
                 gone.extend(inside.forget());
             }
             ring.taken_elsewhere(inside.bytes);
@@ -66,7 +69,7 @@ impl Archive {
         let mut gone = Vec::new();
         {
             let mut inside = self.inside.lock();
-            while inside.order.front().is_some_and(|(_, since)| now.since(*since) > self.time) {
+            while inside.order.front().is_some_and(|(_, since, _)| now.since(*since) > self.time) {
                 gone.extend(inside.forget());
             }
         }
@@ -93,15 +96,13 @@ impl Archive {
 }
 
 impl Inside {
-    /// Whether the shared ring buffer has overwritten all entries of the oldest trace.
-    fn is_oldest_hollow(&self, ring: &Ring) -> bool {
-        let oldest = self.order.front().and_then(|(visit, _)| self.kept.get(visit));
-        oldest.is_some_and(|(entries, _)| entries.is_hollow(ring))
+    fn is_oldest_overwritten(&self, ring: &Ring) -> bool {
+        self.order.front().is_some_and(|(.., anchor)| ring.has_lost(*anchor))
     }
 
     /// Removes the oldest trace.
     fn forget(&mut self) -> Option<Box<Entries>> {
-        let (visit, _) = self.order.pop_front()?;
+        let (visit, ..) = self.order.pop_front()?;
         let (entries, size) = self.kept.remove(&visit)?;
         self.bytes -= size;
         Some(entries)
@@ -163,6 +164,28 @@ mod tests {
         archive.keep(&ring, at(3), id(3), entries(&ring, 3));
         let kept: Vec<_> = (0..4).map(|call| archive.find(&ring, id(call)).len()).collect();
         assert_eq!((kept, archive.size().0), (vec![0, 0, 0, 1], 1));
+    }
+
+    #[test]
+    fn compressed_traces_do_not_keep_overwritten_ones_in_memory() {
+        for ends_uncompressed in [false, true] {
+            let (ring, archive) = (large(), Archive::new(1 << 19, Duration::from_secs(3_600)));
+            for call in 0..1_000 {
+                let mut trace = entries(&ring, call);
+                if call % 10 == 0 {
+                    assert!(trace.settle(&ring, at(call + 5), 8));
+                    if ends_uncompressed {
+                        trace.note(&ring, at(call + 5), &EntryContent::Heard(MediaSide::B), 8);
+                    }
+                }
+                // With these messages, the ring has room for fewer than 100 calls.
+                assert!(ring.append(&mut Held::default(), |room| room.get(..10_000).map(<[u8]>::len)));
+                archive.keep(&ring, at(call + 5), id(call), trace);
+                assert_eq!(archive.find(&ring, id(call.saturating_sub(20))).len(), 1);
+            }
+            assert!(archive.size().0 < 100, "{} traces", archive.size().0);
+            assert!((0..1_000).flat_map(|call| archive.find(&ring, id(call))).all(|shown| shown.left_out == 0));
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use crate::encoding::{self, Written};
 use crate::entry::{Entry, EntryContent, Hop, MessageDirection, Section, Tick};
-use crate::ring::{Held, Ring};
+use crate::ring::{Anchor, Held, Ring};
 use call::record::Row;
 use foldhash::fast::FixedState;
 use primitives::clock::{Instant, Now};
@@ -23,8 +23,8 @@ const MESSAGE: usize = 6 << 10;
 pub(super) const QUIET: Duration = Duration::from_secs(4);
 /// Estimated serialised size of a section, excluding its messages.
 const WRITTEN: usize = 2 << 10;
-/// Approximate fixed overhead of a trace.
-const FRAME: usize = 256;
+/// Approximate fixed overhead of a trace, with its place in the archive's partly filled index and queue.
+const FRAME: usize = size_of::<Entries>() + 160;
 
 /// The compressed part of a trace.
 struct Packed {
@@ -191,9 +191,9 @@ impl Entries {
         ring.leave(&std::mem::take(&mut self.fresh).held);
     }
 
-    /// Whether the trace has no entries left, because the shared ring buffer has overwritten them.
-    pub(super) fn is_hollow(&self, ring: &Ring) -> bool {
-        self.packed.is_none() && ring.has_lost(&self.fresh.held)
+    /// See [`Ring::anchor`].
+    pub(super) fn anchor(&self, ring: &Ring) -> Anchor {
+        ring.anchor(&self.fresh.held)
     }
 
     /// All entries in order, and the number of uncompressed ones that the ring has evicted.

@@ -83,6 +83,15 @@ impl Held {
     }
 }
 
+/// The block with which an ended trace is evicted.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Anchor {
+    /// Its uncompressed entries begin in this block.
+    In(u64),
+    /// It is wholly compressed, and ended when this many blocks had been started.
+    After(u64),
+}
+
 /// The blocks and lanes of the shared trace buffer.
 pub(super) struct Ring {
     lanes: Box<[Lane]>,
@@ -107,6 +116,8 @@ struct Shared {
     written: Vec<Written>,
     /// The number of the next block.
     next: u64,
+    /// One more than the highest number of an evicted block.
+    evicted: u64,
     /// The memory of empty blocks kept for reuse, at most [`SPARE`].
     spare: Vec<MmapMut>,
     /// Number of traces whose first block was evicted.
@@ -223,12 +234,18 @@ impl Ring {
         drop(gone);
     }
 
-    /// Whether the trace's first block was evicted, or the trace has none.
-    pub(super) fn has_lost(&self, held: &Held) -> bool {
-        held.origin().is_none_or(|origin| {
-            let shared = self.shared.lock();
-            shared.written(origin).is_none() && !shared.full.contains_key(&origin)
-        })
+    /// The anchor of a trace that ends now.
+    pub(super) fn anchor(&self, held: &Held) -> Anchor {
+        held.origin().map_or_else(|| Anchor::After(self.shared.lock().next), Anchor::In)
+    }
+
+    /// Whether eviction has reached a trace that has not left the ring.
+    pub(super) fn has_lost(&self, anchor: Anchor) -> bool {
+        let shared = self.shared.lock();
+        match anchor {
+            Anchor::In(origin) => shared.written(origin).is_none() && !shared.full.contains_key(&origin),
+            Anchor::After(started) => started <= shared.evicted,
+        }
     }
 
     /// Whether a trace's first block is among the next to be evicted.
@@ -325,6 +342,7 @@ impl Shared {
             && let Some((_, block)) = self.full.pop_first()
         {
             self.lost += block.begun as u64;
+            self.evicted = self.evicted.max(block.number + 1);
             gone.extend(self.keep(block.bytes));
         }
         let number = self.next;
@@ -463,23 +481,25 @@ mod tests {
     #[test]
     fn the_oldest_goes_when_there_is_too_much_and_what_others_take_counts() {
         let ring = Ring::new(4 * BLOCK);
-        assert!(ring.has_lost(&Held::default()) && !ring.is_pressing(&Held::default()), "nothing is there");
+        assert!(!ring.is_pressing(&Held::default()), "nothing is there");
         let (first, mut held) = (begun(&ring, b"1"), begun(&ring, &large()));
         for _ in 0..3 {
             put(&ring, &mut held, &large());
         }
         let last = begun(&ring, b"1");
         assert_eq!((read(&ring, &held).len(), read(&ring, &first).len()), (4, 1));
-        assert!(ring.is_pressing(&held) && !ring.has_lost(&held));
+        assert!(ring.is_pressing(&held) && !ring.has_lost(ring.anchor(&held)));
         assert!(!ring.is_pressing(&last), "it is not its turn");
         put(&ring, &mut held, &large());
         assert_eq!((read(&ring, &held).len(), ring.size(), ring.lost()), (4, 4 * BLOCK, 2));
-        assert!(ring.has_lost(&held) && ring.has_lost(&first) && read(&ring, &first).is_empty());
+        assert!(
+            ring.has_lost(ring.anchor(&held)) && ring.has_lost(ring.anchor(&first)) && read(&ring, &first).is_empty()
+        );
         ring.leave(&first);
         ring.taken_elsewhere(3 * BLOCK);
         put(&ring, &mut held, &large());
         assert_eq!((read(&ring, &held).len(), ring.size()), (2, 2 * BLOCK), "so much stays in any case");
-        assert_eq!((ring.lost(), ring.has_lost(&last)), (1, true), "the last one, with its block");
+        assert_eq!((ring.lost(), ring.has_lost(ring.anchor(&last))), (1, true), "the last one, with its block");
         [last, held].iter().for_each(|held| ring.leave(held));
         assert_eq!((ring.size(), ring.lost()), (BLOCK, 0));
     }
