@@ -148,17 +148,16 @@ impl Mirrors {
             csv_file::sync_folder(&folder)?;
         }
         if let Some(keep_from) = &update.keep_from {
-            let ids = list(&folder)?;
-            let (unwanted, kept) = ids.split_at(ids.partition_point(|id| id < keep_from));
-            for id in unwanted {
+            let Listing { files, selected: unwanted, .. } = select(&folder, |id| id < keep_from.as_str())?;
+            for id in &unwanted {
                 let path = path(&folder, id)?;
                 new.bytes = new.bytes.saturating_sub(fs::metadata(&path)?.len());
                 fs::remove_file(path)?;
             }
-            if kept.is_empty() {
+            new.files = files - unwanted.len() as u64;
+            if new.files == 0 {
                 return unless_absent(fs::remove_dir_all(folder)).map(|_| String::new());
             }
-            new.files = kept.len() as u64;
         }
         if new != old {
             replace(&folder, SUMMARY, &serde_json::to_vec(&new)?)?;
@@ -184,9 +183,36 @@ pub fn id_at(time: Wall) -> String {
 /// # Errors
 /// The disk fails.
 pub fn list(folder: &Path) -> io::Result<Vec<String>> {
-    let mut ids: Vec<String> = names(folder)?.into_iter().filter_map(|name| csv_file::id(&name)).collect();
-    ids.sort_unstable();
-    Ok(ids)
+    Ok(select(folder, |_| true)?.selected)
+}
+
+/// The result of [`select`].
+#[derive(PartialEq, Eq, Debug)]
+pub struct Listing {
+    /// The number of all CDR files.
+    pub files: u64,
+    /// The ID of the oldest of them, or [`END`].
+    pub oldest: String,
+    /// The wanted IDs, in order.
+    pub selected: Vec<String>,
+}
+
+/// Lists a directory with memory for the wanted IDs only. Without a collector it gains thousands of files per day.
+///
+/// # Errors
+/// The disk fails.
+pub fn select(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<Listing> {
+    let mut listing = Listing { files: 0, oldest: END.to_owned(), selected: Vec::new() };
+    for entry in unless_absent(fs::read_dir(folder))?.into_iter().flatten() {
+        let Some(id) = csv_file::id(&entry?.file_name().to_string_lossy()) else { continue };
+        listing.files += 1;
+        if id < listing.oldest {
+            listing.oldest.clone_from(&id);
+        }
+        listing.selected.extend(is_wanted(&id).then_some(id));
+    }
+    listing.selected.sort_unstable();
+    Ok(listing)
 }
 
 /// Deletes the rebuilt files that a mirror has, up to its `newest`, and their directory after the last. Returns the IDs
@@ -291,6 +317,8 @@ mod tests {
             fs::write(source.join(csv_file::name("a", "20260101T000000Z", first)), content).unwrap();
         }
         let (ids, series) = (list(source).unwrap(), mirrors.own_series("a").unwrap());
+        let newer = select(source, |id| id > ids[0].as_str()).unwrap();
+        assert_eq!(newer, Listing { files: 2, oldest: ids[0].clone(), selected: ids[1..].into() });
         let apply = |after: &str, pieces: &[Piece], keep_from: Option<&str>| {
             let keep_from = keep_from.map(str::to_owned);
             mirrors

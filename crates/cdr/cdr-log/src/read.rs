@@ -123,7 +123,7 @@ impl Budget {
 /// # Errors
 /// As [`rows`].
 pub fn after(folder: &Path, from: &FileCursor, filter: &Filter, budget: Budget) -> io::Result<Part> {
-    read_files(files(folder)?, from, filter, budget)
+    read_files(files(folder, &from.file)?, from, filter, budget)
 }
 
 fn read_files(files: Vec<(String, PathBuf)>, from: &FileCursor, filter: &Filter, budget: Budget) -> io::Result<Part> {
@@ -150,7 +150,7 @@ fn read_files(files: Vec<(String, PathBuf)>, from: &FileCursor, filter: &Filter,
 /// # Errors
 /// As [`rows`].
 pub fn newest(folder: &Path, filter: &Filter, budget: Budget) -> io::Result<Part> {
-    let (files, began) = (files(folder)?, Instant::now());
+    let (files, began) = (files(folder, "")?, Instant::now());
     let (mut left, mut from, mut searched_since) = (filter.limit.max(1), FileCursor::default(), None);
     let since = filter.since.as_deref().map(csv_file::stamp);
     // Only these are read again: the files with matches, and the last one for the cursor.
@@ -183,7 +183,7 @@ pub fn newest(folder: &Path, filter: &Filter, budget: Budget) -> io::Result<Part
 /// # Errors
 /// Fails if the directory cannot be read.
 pub fn oldest(folder: &Path) -> io::Result<Option<(String, u64)>> {
-    let first = files(folder)?.into_iter().next();
+    let first = unsorted_files(folder)?.min();
     Ok(first.and_then(|(place, _)| Some((time_of(&place)?, place.split_once('-')?.1.parse().ok()?))))
 }
 
@@ -194,10 +194,16 @@ fn time_of(place: &str) -> Option<String> {
     Some(format!("{}T{}Z", date.join("-"), time.join(":")))
 }
 
-/// The exported files in order, with their sort keys. Files of different nodes in one directory may have the same key.
-fn files(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+/// The exported files with their sort keys. Files of different nodes in one directory may have the same key.
+fn unsorted_files(folder: &Path) -> io::Result<impl Iterator<Item = (String, PathBuf)> + use<>> {
     let paths = fs::read_dir(folder)?.filter_map(|entry| entry.ok().map(|entry| entry.path()));
-    let mut files: Vec<_> = paths.filter_map(|path| Some((csv_file::place(&path)?.to_owned(), path))).collect();
+    Ok(paths.filter_map(|path| Some((csv_file::place(&path)?.to_owned(), path))))
+}
+
+/// At least the files from the key `from` on, in order. A suffix makes equal keys distinct.
+fn files(folder: &Path, from: &str) -> io::Result<Vec<(String, PathBuf)>> {
+    let is_wanted = |place: &str| place >= from || from.starts_with(place);
+    let mut files: Vec<_> = unsorted_files(folder)?.filter(|(place, _)| is_wanted(place)).collect();
     files.sort_unstable();
     let (mut former, mut alike) = (String::new(), 0);
     for (place, _) in &mut files {

@@ -192,12 +192,10 @@ impl DataSet for CdrFiles {
 
 impl Series {
     async fn list(&mut self) -> io::Result<()> {
-        let folder = self.folder.clone();
-        let ids = blocking(move || mirror::list(&folder)).await?;
-        self.oldest = Some(ids.first().map_or(mirror::END, String::as_str).to_owned());
-        (self.listed, self.files, self.offset) = (Some(Instant::now()), ids.len() as u64, 0);
-        self.waiting = ids.into_iter().filter(|id| *id > self.copied).collect();
-        self.waiting.shrink_to_fit();
+        let (folder, copied) = (self.folder.clone(), self.copied.clone());
+        let listing = blocking(move || mirror::select(&folder, |id| id > copied.as_str())).await?;
+        (self.listed, self.files, self.offset) = (Some(Instant::now()), listing.files, 0);
+        (self.oldest, self.waiting) = (Some(listing.oldest), listing.selected.into());
         Ok(())
     }
 
