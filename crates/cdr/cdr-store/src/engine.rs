@@ -13,6 +13,9 @@ use std::path::Path;
 use std::sync::Arc;
 use store_memory::Store;
 
+/// The column family of the settings.
+const SETTINGS: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
+
 type Db = DBWithThreadMode<MultiThreaded>;
 type Family<'d> = Arc<BoundColumnFamily<'d>>;
 type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -72,8 +75,9 @@ impl Engine {
     pub(crate) fn open(folder: &Path) -> Result<(Self, Vec<u64>)> {
         let options = options();
         let open = || {
-            let names = Db::list_cf(&options, folder).unwrap_or_default();
-            let families = names.iter().map(|name| (name, options.clone()));
+            let names = Db::list_cf(&options, folder).unwrap_or_else(|_| vec![SETTINGS.to_owned()]);
+            let families =
+                names.iter().map(|name| (name, if name == SETTINGS { settings_options() } else { options.clone() }));
             Db::open_cf_with_opts(&options, folder, families).map(|db| (db, names))
         };
         let (db, names) = match open() {
@@ -190,6 +194,8 @@ impl Snapshot<'_> {
         match self {
             Self::Disk(snapshot, family) => {
                 let mut options = ReadOptions::default();
+                // Only the tail is scanned. Its blocks would stay in the cache long after it is sealed.
+                options.fill_cache(false);
                 options.set_iterate_lower_bound(keys.start);
                 options.set_iterate_upper_bound(keys.end);
                 let entries = snapshot.iterator_cf_opt(family, options, IteratorMode::Start);
@@ -229,6 +235,13 @@ fn options() -> Options {
     options.set_max_open_files(256);
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(2);
+    options
+}
+
+/// The settings are a few values that are overwritten, so their tiny files are merged at once.
+fn settings_options() -> Options {
+    let mut options = options();
+    options.set_level_zero_file_num_compaction_trigger(1);
     options
 }
 

@@ -116,7 +116,7 @@ fn open_db(folder: &std::path::Path) -> Result<DB, Error> {
     table.set_bloom_filter(10.0, false);
     options.set_block_based_table_factory(&table);
     // Every flush spans all keys, so each compaction rewrites the whole first level. It must be small.
-    options.set_max_bytes_for_level_base(16 << 20);
+    options.set_max_bytes_for_level_base(4 << 20);
     options.set_target_file_size_base(2 << 20);
     options.set_target_file_size_multiplier(2);
     options.create_if_missing(true);

@@ -398,6 +398,26 @@ mod tests {
         assert_eq!(db.get_cf(handle(db, Family::Rows), [9]).expect("a read"), Some(value));
     }
 
+    #[test]
+    fn overwritten_state_stays_in_one_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
+        let Kind::Disk(disk) = &engine.kind else { panic!("it is on disk") };
+        let disk = disk.read();
+        let db = disk.db.as_ref().expect("it is open");
+        let family = handle(db, Family::Cluster);
+        for value in 0..3 {
+            db.put_cf(family, b"key", [value]).expect("a write");
+            db.flush_cf(family).expect("a flush");
+        }
+        let is_ours = |file: &rocksdb::LiveFile| file.column_family_name == Family::Cluster.name();
+        let began = std::time::Instant::now();
+        while db.live_files().expect("a list").into_iter().filter(is_ours).count() != 1 {
+            assert!(began.elapsed().as_secs() < 60, "the files are not merged");
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+    }
+
     fn engines(folder: &Path) -> [Engine; 2] {
         [Storage::Disk(folder.into()), Storage::Memory].map(|storage| Engine::open(&storage).expect("a store"))
     }

@@ -179,10 +179,17 @@ pub(super) fn family_options(name: &str) -> Options {
     if [Family::Log, Family::Cluster, Family::Meta].map(Family::name).contains(&name) {
         options.set_write_buffer_size(Store::Tables.write_bytes() / 16);
         options.set_max_write_buffer_number(32);
+        // Their keys are overwritten or appended, so compacting at once is cheap and keeps few files open.
+        options.set_level_zero_file_num_compaction_trigger(1);
         options.set_level_zero_slowdown_writes_trigger(128);
         options.set_level_zero_stop_writes_trigger(192);
     } else {
         options.set_write_buffer_size(Store::Tables.write_bytes());
+    }
+    // It gets only a few bytes per write.
+    if name == Family::Meta.name() {
+        options.set_write_buffer_size(Store::Tables.write_bytes() / 64);
+        options.set_arena_block_size(Store::Tables.write_bytes() / 512);
     }
     options
 }
