@@ -51,7 +51,7 @@ fn edit_and_undo(demo: &Demo<'_>) {
     browser.click_in("As agreed in the new contract", &browser.read("document.querySelector('tbody a').innerText"));
     browser.check("revision");
     browser.click("Undo this change");
-    browser.expect("channels 77 →");
+    browser.expect("Channels 77 →");
     browser.click("Apply");
     browser.expect("admin Undo revision");
     browser.open("/customers/initech/payment");

@@ -238,7 +238,9 @@ async fn name_other_editor(cx: &Cx, problem: Problem) -> Problem {
     let mut error = format!("{row} was changed while you were editing it");
     let searched = if cx.principal().account.is_none() { ROWS_SEARCHED } else { 0 };
     for (info, lines) in cx.tables().recent_diffs(searched).await.unwrap_or_default() {
-        if let Some(how) = lines.iter().find_map(|line| line.strip_prefix(&format!("~ {row}: "))) {
+        let head = format!("~ {row}: ");
+        if let Some(line) = lines.iter().find(|line| line.starts_with(&head)) {
+            let how = ui::revision_line(line).replacen(&head, "", 1);
             let author = info.author();
             let by = if author.is_empty() { author } else { format!(" by {author}") };
             error = format!("{row} was changed{by} in revision {} while you were editing it: `{how}`", info.revision);

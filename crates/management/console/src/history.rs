@@ -30,7 +30,12 @@ fn counts(info: &RevisionInfo) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
+fn labelled(lines: &[String]) -> Vec<String> {
+    lines.iter().map(|line| ui::revision_line(line)).collect()
+}
+
 fn row((info, lines): (RevisionInfo, Vec<String>)) -> Vec<Cell> {
+    let lines = labelled(&lines);
     let changes = match lines.len() {
         0 => Cell::text(counts(&info)),
         1..=3 => Cell::markup(lines.join("\n"), ui::diff(&lines)),
@@ -83,7 +88,7 @@ fn requested(cx: &Cx) -> Result<RevisionInfo, Problem> {
 async fn show(cx: Cx) -> Reply {
     let info = requested(&cx)?;
     let changes = match info.added + info.changed + info.deleted <= DETAILED || cx.value("rows").is_some() {
-        true => ui::diff(&cx.tables().show(info.revision).await?),
+        true => ui::diff(&labelled(&cx.tables().show(info.revision).await?)),
         false => html! {
             p.muted { "This revision is large, and may take some seconds to read." }
             (ui::filters(&cx, "Show the changes", ui::hidden("rows", "true")))
@@ -127,7 +132,7 @@ async fn undo(cx: Cx) -> Reply {
         false => (format!("Undo revision {revision}"), Vec::new()),
     };
     warnings.extend(control::advice::Advice::on_rollback(tables, revision, !is_rollback).await.warnings);
-    let by = Review::new(&title).lines(lines).warnings(warnings).confirm(&cx)?;
+    let by = Review::new(&title).lines(labelled(&lines)).warnings(warnings).confirm(&cx)?;
     let made = run(by, false).await.map_err(reworded)?.revision;
     cx.audit(format!("{title}: revision {made}"));
     cx.redirect("/history", &format!("Saved as revision {made}."))

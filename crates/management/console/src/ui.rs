@@ -4,6 +4,7 @@ mod field;
 mod format;
 mod labels;
 mod message;
+mod revision;
 
 pub(crate) use field::{
     Field, action, etag, fieldset, filters, form, has_error, hidden, more, read_destination, suggestions,
@@ -11,6 +12,7 @@ pub(crate) use field::{
 pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, shortened, simulated, time};
 pub(crate) use labels::{destination, label, words};
 pub(crate) use message::Wording;
+pub(crate) use revision::revision_line;
 
 use crate::context::Cx;
 use api::{Missing, Problem};

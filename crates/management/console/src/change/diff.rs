@@ -38,7 +38,7 @@ pub(super) fn lines(before: &Tables, edits: &Edits, reply: &EditReply) -> Vec<St
         match (described.get(head), &edits.audience) {
             (Some(found), _) if !found.is_empty() => Some(format!("{head}: {}", found.join("; "))),
             (found, Audience::Customer(_)) => found.map(|_| head.to_owned()),
-            _ => Some(line.clone()),
+            _ => Some(ui::revision_line(line)),
         }
     };
     reply.lines.iter().filter_map(line).collect()
