@@ -2,6 +2,7 @@
 
 use crate::browser::Browser;
 use crate::devtools::LIMIT;
+use std::collections::BTreeSet;
 use tests::process::{holds_within, report, wait_until};
 use tests::{Baresip, Lab, Node, Tool};
 
@@ -38,6 +39,7 @@ fn empty_node_gets_a_paid_call_and_its_invoice() {
     pbx.dial("07700900123", &node.sip());
     let month = browser.read("new Date().toLocaleDateString('sv', { timeZone: 'Europe/London' }).slice(0, 7)");
     assert!(holds_within(LIMIT, || pbx.is_talking() && pbx.heard() > 16_000), "{}\n{}", pbx.account(), node.log());
+    live_call_is_found_by_either_call_id(&browser);
     pbx.hang_up();
     // One minute at 0.125 USD, which is 0.10 GBP, plus 50 %.
     browser.open_until("/customers/new", "0.15 GBP");
@@ -99,6 +101,18 @@ fn set_up(browser: &Browser, lab: &Lab) {
     browser.expect("Time zone Europe/London");
     browser.click("Apply");
     browser.click("Continue the set-up");
+}
+
+fn live_call_is_found_by_either_call_id(browser: &Browser) {
+    let json = |path: &str| serde_json::from_str::<serde_json::Value>(&browser.fetch(path).1).expect("JSON");
+    let id = json("/api/v1/calls?trunk=new-pbx")["calls"][0]["id"].as_str().expect("a live call").to_owned();
+    let trace = browser.fetch(&format!("/api/v1/calls/{id}?messages=true")).1;
+    let legs: BTreeSet<&str> = trace.split(r"\nCall-ID: ").skip(1).filter_map(|rest| rest.split('\\').next()).collect();
+    assert_eq!(legs.len(), 2, "{trace}");
+    for call_id in legs.into_iter().chain(["unknown"]) {
+        let page = browser.fetch(&format!("/search?q={call_id}")).1;
+        assert_eq!(page.contains(&format!("/calls/{id}")), call_id != "unknown", "{call_id}");
+    }
 }
 
 fn group_gets_all_members_at_once(browser: &Browser, node: &Node<'_>) {

@@ -25,6 +25,9 @@ pub struct CallFilter {
     /// From or to a trunk or SIP user of this account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
+    /// Only calls with this SIP Call-ID on either leg.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub call_id: Option<String>,
     /// Only calls after this ID, the `next` of the previous page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,

@@ -3,7 +3,7 @@
 use crate::access::Access;
 use crate::ui;
 use crate::{Cx, Page, Reply, pbx, row_url, segment, url};
-use api::{CdrSearch, Scope};
+use api::{CallFilter, CdrSearch, Scope};
 use cdr::{Cdr, Column};
 use maud::html;
 use schema::{Account, Cidr, Kind, NumberFilter, Row, RowKey, Tables, Trunk};
@@ -109,12 +109,19 @@ fn rows(tables: &Tables, kind: Kind, text: &str, with_details: bool) -> Vec<(Str
     links
 }
 
-/// The ended calls with this SIP Call-ID on either leg. Any word can be one (RFC 3261 §25.1), so the store is asked.
-fn calls_by_id(cx: &Cx, text: &str) -> Result<Vec<(String, String)>, api::Problem> {
+/// The live calls with this SIP Call-ID on either leg, or else the ended ones. Any word can be one (RFC 3261 §25.1).
+async fn calls_by_id(cx: &Cx, text: &str) -> Result<Vec<(String, String)>, api::Problem> {
     let id =
         text.split_once(':').filter(|(name, _)| name.eq_ignore_ascii_case("call-id")).map_or(text, |it| it.1.trim());
-    let is_asked = cx.may(Scope::Records) && !id.is_empty() && !id.contains(' ');
-    let Some(store) = cx.control().cdr_store().filter(|_| is_asked) else { return Ok(Vec::new()) };
+    if !cx.may(Scope::Records) || id.is_empty() || id.contains(' ') {
+        return Ok(Vec::new());
+    }
+    let filter = CallFilter { call_id: Some(id.to_owned()), limit: Some(SHOWN), ..CallFilter::default() };
+    let link = |call: api::Call| {
+        (format!("/calls/{}", segment(&call.id)), format!("{} to {}, {}", call.caller, call.called, call.state))
+    };
+    let live: Vec<_> = cx.control().calls(filter).await?.calls.into_iter().map(link).collect();
+    let Some(store) = cx.control().cdr_store().filter(|_| live.is_empty()) else { return Ok(live) };
     let query = CdrSearch { call_id: Some(id.to_owned()), ..CdrSearch::default() };
     let page = cx.blocking(|| control::cdr_search::page(&*store, &query, SHOWN, None))?;
     let link = |row: Cdr| {
@@ -165,15 +172,18 @@ async fn search(cx: Cx) -> Reply {
     }
     let mut groups = if text.is_empty() { Vec::new() } else { groups(&cx, text) };
     // Text that names a row is no Call-ID, and must not wait for the CDR store.
-    let calls =
-        if groups.iter().all(|(heading, _)| heading == "Calls") { calls_by_id(&cx, text) } else { Ok(Vec::new()) };
+    let calls = if groups.iter().all(|(heading, _)| heading == "Calls") {
+        calls_by_id(&cx, text).await
+    } else {
+        Ok(Vec::new())
+    };
     groups.extend(calls.iter().filter(|it| !it.is_empty()).map(|it| ("Calls with this ID".to_owned(), it.clone())));
     let body = html! {
         @if let Err(problem) = &calls { (ui::problem(problem)) }
         @if groups.is_empty() {
             (ui::empty(
                 if text.is_empty() { "What are you looking for?" } else { "Nothing found" },
-                "Try a phone number, an IP address, the Call-ID of an ended call, or part of a name or postal address.",
+                "Try a phone number, an IP address, a Call-ID, or part of a name or postal address.",
             ))
         }
         div.tiles {

@@ -284,7 +284,7 @@ impl ControlPlane for Control {
 
     fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls> {
         Box::pin(async move {
-            let api::CallFilter { trunk, account, after: begin, limit } = filter;
+            let api::CallFilter { trunk, account, call_id, after: begin, limit } = filter;
             let limit = limit.unwrap_or(api::LIMIT_DEFAULT);
             if let Some(id) = begin.as_ref().filter(|id| parse(id).is_none()) {
                 let what = format!("`{id}` is not a valid call ID");
@@ -293,11 +293,20 @@ impl ControlPlane for Control {
             let question = |after: Option<String>, limit| Question::Calls {
                 trunk: trunk.clone(),
                 account: account.clone(),
+                call_id: call_id.clone(),
                 after: after.or_else(|| begin.clone()),
                 limit,
             };
             let read = |reply| if let RenderedTrace::Calls(page) = reply { Some(page) } else { None };
-            let Heard { replies, missing } = self.gather(limit, question, read).await?;
+            let Heard { mut replies, mut missing } = self.gather(limit, question, read).await?;
+            // An older node ignores this filter, and would seem to have found all its calls.
+            for older in
+                self.parts.cluster.replicated().members().values().filter(|it| call_id.is_some() && it.protocol < 19)
+            {
+                replies.retain(|(node, _)| *node != older.id);
+                let why = "its release cannot search by Call-ID".to_owned();
+                missing.push(api::Missing { node: older.name.to_string(), site: older.site.to_string(), why });
+            }
             let (mut calls, more) = merge::calls(replies.into_iter().map(|(_, page)| page), limit);
             calls.iter_mut().for_each(|call| self.add_accounts(call));
             let next = calls.last().filter(|_| more).map(|call| call.id.clone());

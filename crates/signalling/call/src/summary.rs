@@ -21,6 +21,8 @@ pub struct Summary {
     pub id: CallId,
     /// The Call-ID of the caller's leg.
     pub ingress_call_id: Arc<str>,
+    /// The Call-ID of the callee's leg; empty before the first attempt.
+    pub egress_call_id: Arc<str>,
     /// `setup`, `ringing`, `answered`, `connected` or `clearing`.
     pub state: &'static str,
     /// The calling number as received.
@@ -123,6 +125,7 @@ impl Call {
 
 impl Summary {
     fn attempted(&mut self, attempt: &Try) {
+        self.egress_call_id = attempt.call_id.clone();
         self.egress_trunk = attempt.callee().trunk_name();
         (self.egress_account, self.egress_user) = (attempt.callee().account(), attempt.callee().user_name());
         (self.caller_out, self.called_out) = (attempt.caller_out.clone(), attempt.called_out.clone());
@@ -138,6 +141,7 @@ impl Summary {
 
     fn established(&mut self, state: &'static str, callee: &Callee, now: Now) {
         self.state = state;
+        self.egress_call_id = callee.call_id.clone();
         self.egress_trunk = callee.trunk.clone();
         (self.egress_account, self.egress_user) = (callee.account.clone(), callee.user.clone());
         self.transferred_to = callee.payer.as_ref().map(|payer| payer.called_in.clone());

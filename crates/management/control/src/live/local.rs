@@ -99,9 +99,11 @@ impl Local {
             Question::Node => Answer::Node { node: Box::new(self.node().await) },
             Question::Diagnose => Answer::Diagnosis(self.diagnose().await),
             Question::Actors => Answer::Actors { actors: self.actors().await.actors },
-            Question::Calls { trunk, account, after, limit } => {
+            Question::Calls { trunk, account, call_id, after, limit } => {
                 match after.map(|id| parse(&id).ok_or(id)).transpose() {
-                    Ok(after) => Answer::Calls(self.calls(trunk.as_deref(), account.as_deref(), after, limit).await),
+                    Ok(after) => Answer::Calls(
+                        self.calls(trunk.as_deref(), account.as_deref(), call_id.as_deref(), after, limit).await,
+                    ),
                     Err(_) => Answer::refused("does not know this ID"),
                 }
             }
@@ -244,6 +246,7 @@ impl Local {
         &self,
         trunk: Option<&str>,
         account: Option<&str>,
+        call_id: Option<&str>,
         after: Option<CallId>,
         limit: usize,
     ) -> Page<api::Call> {
@@ -260,7 +263,8 @@ impl Local {
                 let passes = |trunk: &str| *summary.ingress_trunk == *trunk || *summary.egress_trunk == *trunk;
                 let is_party =
                     |account: &str| *summary.ingress_account == *account || *summary.egress_account == *account;
-                if trunk.is_none_or(passes) && account.is_none_or(is_party) {
+                let has_leg = |id: &str| *summary.ingress_call_id == *id || *summary.egress_call_id == *id;
+                if trunk.is_none_or(passes) && account.is_none_or(is_party) && call_id.is_none_or(has_leg) {
                     let row = self.row(&summary);
                     size += serde_json::to_vec(&row).map_or(0, |written| written.len());
                     rows.push((row.id.clone(), row));

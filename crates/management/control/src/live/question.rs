@@ -63,6 +63,9 @@ pub(super) enum Question {
         /// Only calls of this account. A node with an inter-node protocol version before 9 ignores this filter.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
+        /// Only calls with this SIP Call-ID on either leg. Ignored before protocol version 19.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        call_id: Option<String>,
         /// Only calls whose ID sorts after this one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,

@@ -58,7 +58,7 @@ pub(super) async fn end(plane: &dyn ControlPlane, asked: &Hangup) -> Result<Hung
     let (mut result, mut after) = (HungUp::default(), None);
     loop {
         // The nodes' filter by account would miss the calls that it only pays for.
-        let filter = CallFilter { trunk: asked.trunk.clone(), account: None, after, limit: Some(LIMIT_MAX) };
+        let filter = CallFilter { trunk: asked.trunk.clone(), after, limit: Some(LIMIT_MAX), ..CallFilter::default() };
         let page = plane.calls(filter).await?;
         for node in page.missing {
             if result.missing.iter().all(|known| known.node != node.node) {

@@ -46,7 +46,7 @@ messages! {
         Actors {} = ListActors(ListActorsRequest),
         Diagnose {} = Diagnose(DiagnoseRequest),
         Rejections {} = ListRejections(ListRejectionsRequest),
-        Calls { trunk, account, after, limit } = ListCalls(ListCallsRequest),
+        Calls { trunk, account, call_id, after, limit } = ListCalls(ListCallsRequest),
         Call { id, messages } = GetCall(GetCallRequest),
         Hangup { id } = HangUp(HangUpRequest),
         Unbilled { accounts } = GetUnbilled(GetUnbilledRequest),

@@ -132,6 +132,7 @@ fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() 
         codec: Arc::default(),
         attempts: 2,
         ingress_call_id: Arc::default(),
+        egress_call_id: Arc::default(),
         ingress_account: Arc::default(),
         egress_account: Arc::default(),
         ingress_user: None,
