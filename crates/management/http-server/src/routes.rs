@@ -44,7 +44,7 @@ pub(crate) use self::events::Streams;
 pub(crate) use health::ALIVE;
 
 /// The size limit for a tables document, in bytes.
-const TABLES_MAX: usize = 256 << 20;
+const TABLES_MAX: usize = 384 << 20;
 /// The size limit for an imported file, in bytes. Enough for over ten million ported numbers.
 const IMPORT_MAX: usize = 1 << 30;
 /// The timeout for exporting the tables, reading their history or rolling back.

@@ -47,7 +47,7 @@ pub(crate) struct ApplyArguments {
 }
 
 /// Maximum size of a tables file, matching the node's request limit.
-const MOST: u64 = 256 << 20;
+const MOST: u64 = 384 << 20;
 
 /// Uploads the files, and prints the diff and the revision.
 ///

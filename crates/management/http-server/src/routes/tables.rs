@@ -29,7 +29,7 @@ use tokio::sync::Semaphore;
 
 type Answered<T> = Result<Json<T>, Problem>;
 
-/// Limits how many large documents are parsed concurrently, because each may be 256 MB.
+/// Limits how many large documents are parsed concurrently, because each may be 384 MB.
 static READING: Semaphore = Semaphore::const_new(2);
 /// The size in bytes from which a document is large. Smaller ones are limited only by the tables' queue.
 const LARGE: usize = 1 << 20;
