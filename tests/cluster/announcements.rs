@@ -2,7 +2,6 @@
 
 use tests::{Cluster, Lab};
 
-const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/media/audio-file/samples");
 const TABLES: &str = "
 [[account]]
 name = 'bakery'
@@ -18,7 +17,8 @@ fn audio_is_converted_alike_by_command_and_api_and_stays_with_its_account() {
     let lab = Lab::shared();
     let cluster = Cluster::three_sites(&lab);
     let follower = cluster.other_than(&cluster.leader().expect("a leader"));
-    let tables = format!("{TABLES}[[announcement]]\nname = 'welcome'\nfile = '{SAMPLES}/tone.mp3'");
+    let sample = tests::audio_sample();
+    let tables = format!("{TABLES}[[announcement]]\nname = 'welcome'\nfile = '{sample}'");
     cluster.apply(follower.name(), &tables);
     let client: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).build().into();
     let send = |method: &str, account: Option<&str>, name: &str, file: &[u8]| {
@@ -32,10 +32,10 @@ fn audio_is_converted_alike_by_command_and_api_and_stays_with_its_account() {
         let mut response = sent.expect("a response");
         (response.status().as_u16(), response.body_mut().read_to_vec().expect("a body"))
     };
-    let (mp3, bakery) = (std::fs::read(format!("{SAMPLES}/tone.mp3")).expect("a sample"), Some("bakery"));
+    let (memo, bakery) = (std::fs::read(&sample).expect("a sample"), Some("bakery"));
     let (status, wav) = send("GET", None, "welcome", &[]);
     assert_eq!(status, 200);
-    assert_eq!(send("PUT", bakery, "welcome", &mp3).0, 200);
+    assert_eq!(send("PUT", bakery, "welcome", &memo).0, 200);
     assert!(send("GET", bakery, "bakery.welcome", &[]).1 == wav);
 
     // A minute is more than an account's usual request, and than one message between nodes.
@@ -45,7 +45,7 @@ fn audio_is_converted_alike_by_command_and_api_and_stays_with_its_account() {
     assert!(send("GET", None, "welcome", &[]).1 == wav, "the provider's announcement is unchanged");
 
     assert_eq!(send("PUT", bakery, "welcome", b"<html></html>").0, 422);
-    assert_eq!(send("PUT", Some("florist"), "welcome", &mp3).0, 403);
+    assert_eq!(send("PUT", Some("florist"), "welcome", &memo).0, 403);
     assert_eq!(send("GET", Some("florist"), "bakery.welcome", &[]).0, 404);
     assert_eq!(send("GET", bakery, "welcome", &[]).0, 404);
 }

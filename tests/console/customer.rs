@@ -14,8 +14,6 @@ pub(crate) const TASKS: &[Task] = &[
     ("find a Call-ID", find_a_call_id),
 ];
 
-const MEMO: &[u8] = include_bytes!("../../crates/media/audio-file/samples/tone.m4a");
-
 fn add_account(demo: &Demo<'_>, name: &str) {
     let terms = "currency = 'EUR'\ncredit_limit = '10'\nsell_deck = 'retail'\nplan = 'retail'";
     let text = format!("[[account]]\nname = '{name}'\n{terms}\nself_service = {{ phones = 5, call_flows = true }}");
@@ -44,7 +42,7 @@ fn finish_a_voice_menu(demo: &Demo<'_>) {
     browser.upload("Or upload", "memo.mp3", "<html>Please sign in</html>");
     submit(browser, &[("Name", "main"), ("Digits", "one"), ("Calls go to", "group:bakery.shop")], &["Save"]);
     browser.expect("The audio file cannot be used");
-    browser.upload_bytes("Or upload", "memo.m4a", MEMO);
+    browser.upload_bytes("Or upload", "memo.m4a", &std::fs::read(tests::audio_sample()).expect("a sample"));
     browser.click("Save");
     browser.expect("memo.m4a is used unless");
     browser.check("menu-editor");

@@ -39,7 +39,7 @@ pub use cdr::Cdr;
 pub use cluster::Cluster;
 pub use handset::Handset;
 pub use lab::Lab;
-pub use need::{Tool, has};
+pub use need::{Tool, audio_sample, has};
 pub use node::Node;
 pub use page::Page;
 pub use sipp::Sipp;

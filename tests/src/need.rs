@@ -200,3 +200,10 @@ pub fn python() -> PathBuf {
 pub fn is_root() -> bool {
     std::process::Command::new("id").arg("-u").output().is_ok_and(|output| output.stdout == b"0\n")
 }
+
+/// The path of a short recording: an M4A file if `ffmpeg` is installed to decode it, or else a WAV file.
+#[must_use]
+pub fn audio_sample() -> String {
+    let format = if program("ffmpeg").is_some() { "m4a" } else { "wav" };
+    format!("{}/../crates/media/audio-file/samples/tone.{format}", env!("CARGO_MANIFEST_DIR"))
+}

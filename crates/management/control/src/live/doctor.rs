@@ -6,6 +6,7 @@ use super::question::{Answer, Question};
 use crate::machine::Diagnosis;
 use api::Finding;
 use api::Severity::{Critical, Notice, Warning};
+use schema::resource::Audience;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -78,6 +79,7 @@ impl Local {
             }
             if !replicated.member(parts.cluster.me()).is_some_and(|me| me.witness) {
                 diagnosis.findings.extend(missing_codecs(&parts.tables.view()));
+                diagnosis.findings.extend(missing_ffmpeg(parts.tables.view().tables()));
                 if let Some(settings) = parts.calls.settings() {
                     diagnosis.findings.extend(missing_signing_key(&parts.tables.view(), settings));
                 }
@@ -94,6 +96,15 @@ fn missing_signing_key(view: &routing::View, settings: &call::Settings) -> Optio
         let what = format!("the node has no signing key `{key}`, so its calls to trunk {} are unsigned", trunk.name);
         Some(Warning.finding("certificates", what, "add the key to [stir] in node.toml, or correct `stir.sign`"))
     })
+}
+
+fn missing_ffmpeg(tables: &schema::Tables) -> Option<Finding> {
+    let may_upload = |account: &Arc<schema::Account>| {
+        Audience::Customer(account.name.clone()).manages(tables, schema::Kind::Announcement)
+    };
+    let is_used = || !tables.announcements().is_empty() || tables.accounts().values().any(may_upload);
+    let what = "the node accepts announcements only as WAV files, not as MP3, M4A, Ogg or FLAC";
+    (!audio_file::has_ffmpeg() && is_used()).then(|| Notice.finding("codecs", what, "install ffmpeg"))
 }
 
 fn missing_codecs(view: &routing::View) -> Vec<Finding> {
