@@ -26,8 +26,9 @@ struct Ladder<'c> {
 }
 
 /// Draws the steps of `call`. Only legs with messages get a lifeline, so it also draws a trace cut down to one leg.
-pub(crate) fn draw(call: &Call) -> Markup {
-    let ladder = Ladder::new(call);
+/// `own_name` heads the switch's lifeline.
+pub(crate) fn draw(call: &Call, own_name: &str) -> Markup {
+    let ladder = Ladder::new(call, own_name);
     html! {
         div.ladder-scroll role="region" aria-label="Ladder diagram" tabindex="0" {
             div class={ "ladder lanes-" (ladder.lanes.len()) } {
@@ -50,7 +51,7 @@ pub(crate) fn draw(call: &Call) -> Markup {
 }
 
 impl<'c> Ladder<'c> {
-    fn new(call: &'c Call) -> Self {
+    fn new(call: &'c Call, own_name: &'c str) -> Self {
         let messages = || call.ladder.iter().filter(|step| step.way != "note");
         let mut lanes: Vec<Lane<'c>> = Vec::new();
         for step in messages().filter(|step| step.leg != "?") {
@@ -62,7 +63,7 @@ impl<'c> Ladder<'c> {
         lanes.sort_by_key(|lane| lane.leg != "a");
         let switch = lanes.iter().filter(|lane| lane.leg == "a").count();
         let node = messages().next().map_or("", |step| &*step.node);
-        lanes.insert(switch, Lane { leg: "", name: "Tandem", address: node });
+        lanes.insert(switch, Lane { leg: "", name: own_name, address: node });
         if lanes.len() > LANES {
             lanes.truncate(LANES - 1);
             lanes.push(Lane { leg: "?", name: "Later attempts", address: "" });
@@ -182,12 +183,15 @@ mod tests {
             TraceStep { repeats: 2, ..step("b2", "out", "INVITE") },
         ];
         let mut call = Call { ingress_trunk: "pbx".into(), egress_trunk: "beta".into(), ladder, ..Call::default() };
-        let drawn = draw(&call).into_string();
+        let drawn = draw(&call, "Tandem").into_string();
         for spoken in ["INVITE, from pbx to Tandem", "503 &lt;b&gt;, from alpha to Tandem", "×3, from Tandem to beta"]
         {
             assert!(drawn.contains(spoken), "{spoken}: {drawn}");
         }
         call.ladder.retain(|step| step.leg == "b2");
-        assert_eq!(Ladder::new(&call).lanes.iter().map(|lane| lane.name).collect::<Vec<_>>(), ["Tandem", "beta"]);
+        assert_eq!(
+            Ladder::new(&call, "Tandem").lanes.iter().map(|lane| lane.name).collect::<Vec<_>>(),
+            ["Tandem", "beta"]
+        );
     }
 }

@@ -122,7 +122,7 @@ fn signalling(traced: &Result<Option<api::Call>, Problem>) -> Markup {
     match traced {
         Ok(Some(call)) if !call.ladder.is_empty() => html! {
             (ui::missing(&call.missing))
-            (ladder::draw(call))
+            (ladder::draw(call, "Tandem"))
             p.footnote {
                 "Select a message to read it. Times are seconds since the first one."
                 @if let Some(count) = call.left_out { " " (counted(count, "step")) " in the middle were not kept." }

@@ -237,7 +237,10 @@ pub(super) async fn show(cx: Cx) -> Reply {
     let pcap = html! {
         @if traced.is_some() { (ui::link_button(format!("{}/pcap", page_url(&cx, "calls", id)), "Download pcap")) }
     };
-    let trace = traced.map_or_else(|| ui::empty("No SIP trace", "Traces are kept for a limited time."), ladder::draw);
+    let trace = match traced {
+        Some(call) => ladder::draw(call, control::self_service::provider_name(cx.view().tables())),
+        None => ui::empty("No SIP trace", "Traces are kept for a limited time."),
+    };
     let body = html! {
         (ui::card("Summary", facts))
         @if with("answered").is_some() && cx.has(Right::Recordings) { (recording::card(&cx, id).await) }

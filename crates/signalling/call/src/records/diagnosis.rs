@@ -50,7 +50,7 @@ impl Evidence {
         let worst_ms = caller_ms.max(callee_ms);
         // A fault of the switch shows on the legs too, as late and lost packets.
         if let Some(own) = self.of_switch(worst_ms > 0.0).filter(|own| own.cost_ms * 2.0 >= worst_ms) {
-            return Some(("tandem", format!("The fault was in Tandem: {}.", own.text)));
+            return Some(("tandem", format!("The fault was in the switch: {}.", own.text)));
         }
         let (role, text) = match legs {
             [None, None] => return None,
