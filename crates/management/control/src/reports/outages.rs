@@ -9,7 +9,8 @@ use cdr::{Dimension, Key};
 use cdr_reports::{MAX_ROWS, Request, Row, Side};
 use primitives::clock::Wall;
 use raft_store::Handle;
-use schema::{Tables, Term};
+use schema::Tables;
+use schema::tables::Term;
 use std::collections::BTreeSet;
 
 pub(super) fn timeline(control: &dyn ControlPlane, tables: &Handle, now: Wall) -> Timeline {
