@@ -111,4 +111,10 @@ fn concurrent_reservations_get_different_numbers_and_expire() {
     let output = run(&node, "numbers delete --status free");
     assert!(output.contains("schedule tidy would now fail: there is no number"), "{output}");
     assert!(node.cli(&["doctor"]).1.contains("schedule tidy would fail"));
+
+    let list = lab.write("carrier.csv", "number\n02079460100\n02079460101\n02079460106\n");
+    let import = Page::read("routing/number-stock.md").commands("Import numbers").remove(0);
+    run(&node, &import.replace("carrier.xlsx", &list.to_string_lossy()));
+    let counts = &node.json(&["numbers", "stock"])["counts"];
+    assert_eq!([&counts["free"], &counts["reserved"]], [&json!(2), &json!(5)], "a reserved number stays reserved");
 }

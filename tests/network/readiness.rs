@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tests::network::{Host, Network, Server, wait_formed};
 use tests::process::wait_until;
-use tests::{Lab, Tool, node};
+use tests::{Lab, Page, Tool, node};
 
 use crate::sites::FRA;
 
@@ -58,8 +58,11 @@ fn readiness_and_the_echo_report_find_what_the_router_does() {
     wait_formed(&mut servers);
     servers[0].apply(TABLES, &servers);
 
+    let printed = Page::read("media/network-test.md").commands("The readiness test").remove(0);
+    let options = printed.replace("tandem readiness sip.example.com", "").replace("SECRET", "alice-secret");
+    let options = options.replace("--channels 10", "--channels 3");
     let runs = [
-        (&hosts[0], "--channels 3 --username alice --password alice-secret"),
+        (&hosts[0], options.as_str()),
         (&hosts[1], "--channels 2"),
         (&hosts[2], "--channels 30 --username alice --password wrong"),
     ];

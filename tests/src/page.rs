@@ -147,8 +147,9 @@ mod tests {
 
     /// The folders of `docs/` that have runbooks.
     const RUNBOOKS: [&str; 7] = ["billing", "console", "deploy", "integrate", "media", "operate", "routing"];
-    /// Their pages whose commands are not checked here.
-    const EXAMPLES: &[&str] = &[];
+    /// Their pages with examples on partners' files. `operations` runs `selling.md` as one script.
+    const EXAMPLES: [&str; 4] =
+        ["billing/records-and-rates.md", "billing/sell-decks.md", "billing/selling.md", "routing/call-blocking.md"];
 
     fn pages(folder: &str) -> Vec<Page> {
         let page = |(file, text): (String, String)| Page { name: format!("{folder}/{file}"), text };
