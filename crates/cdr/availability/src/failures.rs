@@ -11,12 +11,16 @@ const FEW: u32 = 3;
 const LASTING_MS: u64 = 10_000;
 /// Failures that are further apart say nothing about the time between them.
 const GAP_MS: u64 = 900_000;
+/// The same while all are rejections of one number, which may be the only one that does not work.
+const REDIAL_GAP_MS: u64 = 10_000;
 
 #[derive(Debug)]
 struct Run {
     first: Wall,
     last: Wall,
     count: u32,
+    /// The called number, as long as all failures are rejections of the same one.
+    only: Option<u64>,
 }
 
 /// The runs of consecutive failed calls on one node. An outage lasts from the first failure to the last.
@@ -27,13 +31,18 @@ pub struct Failures {
 
 impl Failures {
     /// Counts a failed call, and returns the outage that it belongs to, if it is one by now.
-    pub fn fail(&mut self, subject: Subject, condition: Condition, now: Wall) -> Option<Span> {
-        let run = self.runs.entry((subject.clone(), condition)).or_insert(Run { first: now, last: now, count: 0 });
-        if now.0.abs_diff(run.last.0) > GAP_MS {
-            *run = Run { first: now, last: now, count: 0 };
+    /// `rejected` identifies the called number if a peer rejected the call.
+    pub fn fail(&mut self, subject: Subject, condition: Condition, rejected: Option<u64>, now: Wall) -> Option<Span> {
+        let new = || Run { first: now, last: now, count: 0, only: rejected };
+        let run = self.runs.entry((subject.clone(), condition)).or_insert_with(new);
+        run.only = run.only.filter(|only| rejected == Some(*only));
+        let gap_ms = if run.only.is_some() { REDIAL_GAP_MS } else { GAP_MS };
+        if now.0.abs_diff(run.last.0) > gap_ms {
+            *run = new();
         }
         (run.last, run.count) = (now.max(run.last), run.count.saturating_add(1));
-        let is_outage = run.count >= MANY || run.count >= FEW && run.last.0 - run.first.0 >= LASTING_MS;
+        let is_lasting = run.only.is_none() && run.count >= FEW && run.last.0 - run.first.0 >= LASTING_MS;
+        let is_outage = run.count >= MANY || is_lasting;
         is_outage.then_some(Span { subject, condition, since: run.first, until: Some(Wall(run.last.0 + 1)) })
     }
 

@@ -70,12 +70,12 @@ fn a_node_records_its_time_in_service_when_another_starts() {
 fn only_a_run_of_failures_is_an_outage() {
     let mut failures = Failures::default();
     for call in 0..100 {
-        assert_eq!(failures.fail(alpha(), CallsFailed, Wall(call)), None);
+        assert_eq!(failures.fail(alpha(), CallsFailed, None, Wall(call)), None);
         if call % 9 == 0 {
             failures.succeed(alpha(), CallsFailed);
         }
     }
-    let found = [100, 2_000, 2_030, 2_060].map(|second| failures.fail(alpha(), CallsFailed, at(second)));
+    let found = [100, 2_000, 2_030, 2_060].map(|second| failures.fail(alpha(), CallsFailed, Some(second), at(second)));
     let outage = Span { until: Some(Wall(2_060_001)), ..span(alpha(), CallsFailed, 2_000, 0) };
     assert_eq!(found, [None, None, None, Some(outage)]);
     assert!(failures.expire(at(2_100)) && !failures.expire(at(4_000)));
@@ -106,4 +106,13 @@ fn a_restore_and_a_clock_step_are_not_measured_but_a_later_outage_is() {
     assert_eq!(listed, gaps.map(|(condition, since, until)| span(Subject::Cluster, condition, since, until)));
     let time = timeline.service_time(&[alpha()], at(0)..at(9_000));
     assert_eq!((time.measured_ms, time.down_ms), (400_000, 60_000));
+}
+
+#[test]
+fn redialling_one_rejected_number_is_no_outage() {
+    for (rejected, is_outage) in [(Some(1), false), (None, true)] {
+        let mut failures = Failures::default();
+        let mut seconds = [0, 8, 16].into_iter().chain((1..30).map(|minute| minute * 60));
+        assert_eq!(seconds.any(|it| failures.fail(alpha(), CallsFailed, rejected, at(it)).is_some()), is_outage);
+    }
 }

@@ -39,11 +39,12 @@ impl Outages {
             // Q.850 41 and 47 are the switch's own faults. With 34, nothing was sent to the trunk either.
             let is_internal = is_ours && matches!(row.q850, 41 | 47);
             let is_unsent = is_internal || is_ours && row.q850 == 34;
+            let rejected = row.extension.destination.filter(|_| !is_ours).map(|to| to.packed_number);
             let affected = [!is_unsent, row.is_final, row.is_final && is_internal];
             let mut failures = self.failures.lock();
             self.has_failures.store(true, Ordering::Relaxed);
             for (subject, condition) in subjects(row, affected) {
-                if let Some(outage) = failures.fail(subject, condition, now) {
+                if let Some(outage) = failures.fail(subject, condition, rejected, now) {
                     self.pending.lock().insert(&outage);
                 }
             }

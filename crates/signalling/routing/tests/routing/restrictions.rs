@@ -112,6 +112,14 @@ fn emergency_calls_are_not_restricted_even_if_no_screen_lists_them() {
 }
 
 #[test]
+fn a_listed_emergency_call_and_the_callback_pass_all_restrictions() {
+    let strictest = "countries = ['FR']\nmax_rate = '0'";
+    let view = view_of(&tables(strictest, strictest));
+    assert!(plan(&view, "ann", "999").expect("routed").emergency);
+    assert_eq!(plan(&view, "carrier", "+442079460001").err(), None);
+}
+
+#[test]
 fn mistyped_extension_is_not_sent_to_the_carrier() {
     for (extension, mistyped, public) in [
         ("201", ["209", "2011", "309"], ["277", "109", "1471"]),
