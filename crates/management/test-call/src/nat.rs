@@ -76,7 +76,7 @@ fn judge_timeout(results: &[Option<bool>]) -> TestCheck {
     let (verdict, advice) = match lost {
         _ if kept >= NEEDED_SECONDS => (Passed, ""),
         Some((..=NEEDED_SECONDS, _)) => (Failed, "; incoming calls will fail: raise the router's UDP timeout to 60 s"),
-        _ => (Unconfirmed, "; 30 s are needed"),
+        _ => (Unconfirmed, "; run it with --nat-seconds 30 to confirm"),
     };
     let range = lost.map_or_else(|| format!("more than {kept} s"), |(lost, _)| format!("between {kept} and {lost} s"));
     TestCheck { value: Some(kept.into()), ..check("NAT timeout", verdict, range + advice) }

@@ -85,7 +85,9 @@ fn channels(outcomes: &[Outcome], ordered: u32) -> TestCheck {
         Some(Outcome { answer_ms: Some(_), .. }) => (Failed, "a call was cut off".to_owned()),
         Some(outcome) => {
             let reason = match outcome.sip_code {
-                Some(401 | 403 | 407) => Some("check the user name, the password and this site's address"),
+                Some(401 | 403 | 407) => {
+                    Some("check the user name and password, and that this site's address is allowed and not banned")
+                }
                 Some(488) => Some("the test needs G.711 without encryption"),
                 Some(503) => Some("the provider's limit on channels or calls per second"),
                 _ => None,

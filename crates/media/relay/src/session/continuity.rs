@@ -109,7 +109,7 @@ impl Continuity {
 
     /// Forgets the gaps so far, but not how the party behaves.
     pub(super) const fn restart(&mut self) {
-        (self.expected, self.ended_gaps_ms) = (Expected::No, 0);
+        (self.expected, self.ended_gaps_ms, self.lost_in_gaps) = (Expected::No, 0, 0);
     }
 
     /// Skips the time in which the relay read no packets, and returns how much of the party's audio that held up.

@@ -51,7 +51,7 @@ impl Session {
         self.expect_audio(now);
     }
 
-    /// Records that another party has answered on `side`. Gaps are counted anew, as are that side's statistics.
+    /// Records that another party has answered on `side`. Gaps and statistics are counted anew for its CDR row.
     pub fn handle_transfer(&mut self, now: Instant, side: Side) {
         self.monitor = Monitor { since: now, key_check: self.monitor.key_check, ..Monitor::default() };
         self.streams.iter_mut().for_each(|stream| stream.restart_figures(side));

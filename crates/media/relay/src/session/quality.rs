@@ -102,7 +102,7 @@ impl Reception {
         self.source = Some(source);
     }
 
-    /// Notes a packet that arrived but is discarded, as during hold, so that it does not count as lost.
+    /// Notes that packets are discarded, as during hold, so that they do not count as lost.
     pub(super) const fn skip(&mut self) {
         self.has_skipped = true;
     }

@@ -9,7 +9,7 @@ const MAX_ROUND_TRIP_S: f32 = 30.0;
 /// The most packets between two comparable reports. A larger step is a restart of the sequence (RFC 3550 A.1).
 const MAX_INTERVAL: u32 = 3000;
 
-/// A side that reports none of so many packets has stopped receiving. They last longer than the longest usual report
+/// A side that reports none of so many packets does not receive them. They last longer than the longest usual report
 /// interval (RFC 3550 §6.2), because some stacks put their blocks into only one kind of report.
 const UNHEARD_PACKETS: u32 = 400;
 
@@ -64,9 +64,14 @@ impl Reported {
     /// Checks that a report, before it is [recorded](Self::record), shows progress in the stream `ssrc`, of which `sent`
     /// packets have left. RTCP counts no loss after the last packet received, so audio that stops shows only here.
     pub(super) fn check_progress(&mut self, heard: Option<Heard>, ssrc: Option<u32>, sent: u32) {
-        // Some peers leave the sequence number at 0.
-        let last = self.last.filter(|last| Some(last.ssrc) == ssrc && last.highest != 0);
-        if last.is_some_and(|last| heard.is_none_or(|heard| (heard.ssrc, heard.highest) == (last.ssrc, last.highest))) {
+        // Before their first packet, some peers send a block of zeros instead of none.
+        let positions = [self.last.map(|it| (it.ssrc, it.highest)), heard.map(|it| (it.ssrc, it.highest))];
+        let is_stuck = match positions.map(|position| position.filter(|it| *it != (0, 0))) {
+            [None, now] => now.is_none() && self.packets > 1,
+            // Some peers leave the sequence number at 0.
+            [Some(last), now] => Some(last.0) == ssrc && last.1 != 0 && now.is_none_or(|now| now == last),
+        };
+        if is_stuck {
             self.unheard = sent.saturating_sub(self.sent_at_progress);
         } else {
             (self.sent_at_progress, self.unheard) = (sent, 0);
@@ -100,11 +105,6 @@ impl Reported {
 
     pub(super) fn round_trip_ms(&self) -> Option<f32> {
         self.round_trip_s.map(|s| s * 1000.0)
-    }
-
-    /// Makes the next report the start of an interval.
-    pub(super) const fn forget_last(&mut self) {
-        self.last = None;
     }
 
     /// The loss between the relay and the side; `None` until it has sent two reports.

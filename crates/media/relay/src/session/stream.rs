@@ -340,6 +340,9 @@ impl Party {
         if update.resumes {
             self.continuity.await_move();
         }
+        if !update.sends {
+            self.reception.skip();
+        }
         let flows = (update.sends, update.receives);
         if flows != (self.sends, self.receives) || update.payloads != self.payloads || update.protocol != self.protocol
         {

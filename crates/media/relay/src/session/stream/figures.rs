@@ -33,14 +33,15 @@ impl Stream {
         }
     }
 
-    /// Forgets the gaps of both parties, and everything that was measured of the former party on `side`.
+    /// Forgets the figures of both parties, and how the former party on `side` behaved.
     pub(in crate::session) fn restart_figures(&mut self, side: Side) {
+        for party in &mut self.parties {
+            party.reception.restart();
+            (party.reported, party.dropped) = (Reported::default(), Drops::default());
+        }
         let (party, other) = self.of(side);
-        party.reception.restart();
-        (party.continuity, party.reported) = (Continuity::default(), Reported::default());
-        (party.dropped, party.dscp) = (Drops::default(), None);
+        (party.continuity, party.dscp) = (Continuity::default(), None);
         other.continuity.restart();
-        other.reported.forget_last();
     }
 
     pub(in crate::session) fn skip_stall(&mut self, now: Instant, since: Instant) -> Duration {

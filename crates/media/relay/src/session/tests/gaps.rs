@@ -134,6 +134,19 @@ fn audio_that_stops_on_its_way_to_a_party_is_lost() {
 }
 
 #[test]
+fn audio_that_never_reaches_a_party_is_lost() {
+    for blocks in [vec![], vec![block(0, 0, 0)]] {
+        let mut session = answered();
+        talk(&mut session, Side::B, 1..=2);
+        for (interval, expected) in [(1_u16, None), (2, None), (3, Some(100.0))] {
+            talk(&mut session, Side::A, interval * 250 - 249..=interval * 250);
+            rtcp_from_b(&mut session, u64::from(interval) * 5, &report(200, 1, &blocks));
+            assert_eq!(side(&session, Side::B).downstream_loss_percent, expected);
+        }
+    }
+}
+
+#[test]
 fn hold_and_fax_are_no_gaps() {
     let mut held = stopping();
     held.handle_update(at(11_000), Update { sends: false, ..update(Side::B) });
@@ -142,6 +155,8 @@ fn hold_and_fax_are_no_gaps() {
     // A session refresh changes nothing.
     held.handle_update(at(49_000), update(Side::B));
     assert_eq!(silent(&held, 50), [10, 10]);
+    talk(&mut held, Side::B, 2500..=2510);
+    assert_eq!(side(&held, Side::B).lost, 0, "its sequence numbers ran on during the hold");
     let mut faxing = stopping();
     fax(&mut faxing, [4000, 6000]);
     assert_eq!(silent(&faxing, 90), [0, 0]);
@@ -171,8 +186,9 @@ fn audio_that_is_offered_twice_is_watched_where_it_was_taken() {
 fn a_new_party_does_not_inherit_the_figures_of_the_former_one() {
     let mut session = answered();
     talk(&mut session, Side::B, (1..=500).step_by(2));
+    talk(&mut session, Side::A, (1..=500).step_by(2));
     session.handle_transfer(at(30_000), Side::B);
-    assert_eq!(side(&session, Side::B).lost, 0);
+    assert_eq!(Side::BOTH.map(|it| side(&session, it).lost), [0, 0]);
     talk(&mut session, Side::B, 1501..=2000);
     let b = side(&session, Side::B);
     assert_eq!((silent(&session, 40), b.packets, b.lost), ([10, 0], 500, 0));
