@@ -7,7 +7,7 @@ use crate::additions::Withheld;
 use crate::column::Refers;
 use crate::column::value::split_host_port;
 use crate::row::Row;
-use crate::rows::{Destination, Ingress, Number};
+use crate::rows::{Destination, Ingress, Number, User};
 use crate::tables::Tables;
 use placement::Cluster;
 use rustc_hash::FxHashSet;
@@ -92,6 +92,12 @@ impl Tables {
                 Some(path) => Err(vec![forbidden(format!("a customer may not change `{path}`")).field(path)]),
                 None => Ok(Row::Trunk(self.with_sources(was, now, nodes)?.into())),
             },
+            // A phone without a caller ID presents its name, which could then be anybody's number.
+            (None, Row::User(user)) if resembles_number(user) => {
+                let refusal =
+                    Refusal::new(Code::Invalid, "the name looks like a phone number", "begin it with a letter");
+                Err(vec![refusal.field("name")])
+            }
             (_, Row::User(user)) if !matches!(was, Some(Row::User(was)) if was.extension == user.extension) => {
                 let country = user.account.as_ref().and_then(|name| self.accounts().get(name)?.country());
                 let Some(number) = user.extension.as_ref().and_then(|it| it.emergency_number(country)) else {
@@ -161,6 +167,12 @@ impl Tables {
         }
         false
     }
+}
+
+/// Whether a user's name could pass for a phone number. Without a domain, it begins with its account's name.
+fn resembles_number(user: &User) -> bool {
+    let chosen = user.login().rsplit('.').next().filter(|_| user.domain().is_none());
+    !chosen.into_iter().chain([user.login()]).any(|part| part.starts_with(char::is_alphabetic))
 }
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "a customer can set no destination in other tables")]

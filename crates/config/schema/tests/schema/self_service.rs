@@ -95,6 +95,7 @@ fn no_right_reaches_the_providers_settings_or_another_account() {
         ("user", json!({ "name": "desk", "ha1": "0".repeat(32) }), Code::Forbidden),
         ("user", user("caller", json!("+442071230002")), Code::Foreign),
         ("user", user("extension", json!("112")), Code::Invalid),
+        ("user", json!({ "name": "+12025550100", "password": PASSWORD }), Code::Invalid),
         ("user:bob", Value::Null, Code::NotFound),
         ("user:anna", Value::Null, Code::InUse),
         ("group", group("user:bob"), Code::Foreign),
