@@ -39,6 +39,7 @@ pub use calls::{CallList, Calls, PartnerCall};
 pub use dno::{Dno, DnoList};
 pub use list::{List, Report, Sample, Summary};
 pub use numbers::{NumberList, NumberOptions, Numbers};
+pub use phones::typed_number;
 pub use ported::{Ported, PortedList};
 pub use preview::{Answer, Preview, Question};
 pub use rates::{RateList, RateOptions, Rates};

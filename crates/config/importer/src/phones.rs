@@ -94,6 +94,12 @@ impl Phones {
     }
 }
 
+/// Reads one number that a person has typed: an international one, or a national one of `country`.
+#[must_use]
+pub fn typed_number(text: &str, country: Option<Country>) -> Option<E164> {
+    schema::phone::read(text).or_else(|| within(country?, &schema::phone::without_separators(text), text).ok())
+}
+
 /// Parses a national number, with or without its trunk prefix, which a spreadsheet may have dropped.
 fn within(country: Country, digits: &str, text: &str) -> Read<E164> {
     let (code, trunk) = (country.code(), country.trunk_prefix());

@@ -251,13 +251,22 @@ impl Cx {
         self.value(name).map(parse).transpose()
     }
 
-    /// An international phone number, with any of the usual separators.
+    /// The country of the national numbers in a form: the one chosen there, or else the portal user's.
+    pub(crate) fn country(&self) -> Option<schema::Country> {
+        let view = self.view();
+        let own = self.principal().account.as_deref().and_then(|name| view.account(name)?.country());
+        self.value("country").and_then(|code| code.parse().ok()).or(own)
+    }
+
+    /// A phone number, with any of the usual separators.
     pub(crate) fn phone_number(&self, name: &str) -> Result<Option<schema::E164>, Problem> {
         let problem = |text: &str| {
             let hint = "write it with its country code, as +447700900123";
             Problem::new(422, format!("`{text}` is not a phone number")).field(name).hint(hint)
         };
-        self.value(name).map(|text| schema::phone::read(text).ok_or_else(|| problem(text))).transpose()
+        self.value(name)
+            .map(|text| importer::typed_number(text, self.country()).ok_or_else(|| problem(text)))
+            .transpose()
     }
 
     /// A time in RFC 3339, or a date or date and time in the user's zone.

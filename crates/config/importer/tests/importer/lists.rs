@@ -245,3 +245,10 @@ fn import_neither_takes_a_number_from_its_customer_nor_revives_one() {
     let assigned = NumberOptions { to: "number:+4930123457".parse().ok(), ..NumberOptions::default() };
     assert_eq!(import(assigned), "porting_in London, quarantined -, active London, active London");
 }
+
+#[test]
+fn typed_national_number_needs_a_country() {
+    let read = |text: &str, country: &str| importer::typed_number(text, country.parse().ok());
+    assert_eq!([read("07700 900555", "GB"), read("+44 7700 900555", "US")], ["+447700900555".parse().ok(); 2]);
+    assert_eq!([read("07700 900555", ""), read("999", "GB")], [None; 2]);
+}

@@ -66,6 +66,8 @@ pub(super) fn index_in(field: &str, list: &str) -> Option<usize> {
 }
 
 pub(super) struct Reader<'f> {
+    /// The country of national numbers.
+    pub(super) country: Option<schema::Country>,
     pub(super) layout: Layout<'f>,
     pub(super) posted: BTreeMap<&'f str, &'f str>,
 }
@@ -124,7 +126,7 @@ impl Reader<'_> {
         let posted = match self.posted.get(name) {
             None => return Ok(None),
             Some(_) if column.value.refers == Some(Refers::Destination) => {
-                ui::read_destination(name, |name| self.posted.get(name).copied())?
+                ui::read_destination(name, self.country, |name| self.posted.get(name).copied())?
             }
             Some(text) => (*text).to_owned(),
         };
@@ -159,7 +161,7 @@ mod tests {
 
     fn read(kind: Kind, original: &Value, form: &[(&'static str, &'static str)]) -> Result<Value, Problem> {
         let layout = Layout { kind, only: None, is_new: original.is_null(), has_account: false, rights: None };
-        Reader { layout, posted: form.iter().copied().collect() }
+        Reader { country: None, layout, posted: form.iter().copied().collect() }
             .changes(kind.section(), original, "")
             .map(Value::Object)
     }

@@ -135,7 +135,11 @@ impl<'c> Field<'c> {
 }
 
 /// The destination in the field `name` and its second field. `posted` returns the text of a field.
-pub(crate) fn read_destination<'f>(name: &str, posted: impl Fn(&str) -> Option<&'f str>) -> Result<String, Problem> {
+pub(crate) fn read_destination<'f>(
+    name: &str,
+    country: Option<schema::Country>,
+    posted: impl Fn(&str) -> Option<&'f str>,
+) -> Result<String, Problem> {
     let chosen = posted(name).unwrap_or_default().trim();
     if chosen != TYPED {
         return Ok(chosen.to_owned());
@@ -143,7 +147,7 @@ pub(crate) fn read_destination<'f>(name: &str, posted: impl Fn(&str) -> Option<&
     let typed = posted(&format!("{name}-typed")).unwrap_or_default().trim();
     let last = typed.rsplit(' ').next().unwrap_or_default();
     let named = DESTINATIONS.iter().map(|(kind, _)| format!("{kind}:{last}")).find(|it| destination(it) == typed);
-    let number = schema::phone::read(typed).map(|number| Destination::Number(number).to_string());
+    let number = importer::typed_number(typed, country).map(|number| Destination::Number(number).to_string());
     number.or(named).ok_or_else(|| {
         let what: String = if typed.is_empty() {
             "the phone number is missing".into()
@@ -159,6 +163,6 @@ pub(crate) fn read_destination<'f>(name: &str, posted: impl Fn(&str) -> Option<&
 impl Cx {
     /// The value of a [`Field::destination`], such as `group:sales` or `number:+447700900123`.
     pub(crate) fn destination(&self, name: &str) -> Result<Option<String>, Problem> {
-        Ok(Some(read_destination(name, |name| self.raw(name))?).filter(|to| !to.is_empty()))
+        Ok(Some(read_destination(name, self.country(), |name| self.raw(name))?).filter(|to| !to.is_empty()))
     }
 }
