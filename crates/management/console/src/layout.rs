@@ -110,7 +110,10 @@ fn menu(cx: &Cx, identity: &Identity) -> Markup {
     let is_shown =
         |entry: &&MenuEntry| entry.access.admits(cx.principal()) && entry.right.is_none_or(|right| cx.has(right));
     let entries: Vec<&MenuEntry> = cx.app.menu.iter().filter(is_shown).collect();
-    let covers = |path: &&str| cx.path.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    // The form `/new/phone` belongs to the list `/phones`.
+    let listed = cx.path.split_once("/new/").map(|(root, kind)| format!("{root}/{kind}s"));
+    let here = listed.as_deref().unwrap_or(cx.path());
+    let covers = |path: &&str| here.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     let current = entries.iter().map(|entry| entry.path).filter(covers).max_by_key(|path| path.len());
     html! {
         nav #menu aria-label="Main" {

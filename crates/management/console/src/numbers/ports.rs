@@ -144,7 +144,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
         ("Requested time", order.requested_at.map(time)),
         ("Cut-over", order.confirmed_at.map(time)),
         ("Reference", order.external_id.as_ref().filter(|_| is_staff(&cx)).map(text)),
-        ("Numbers", Some(html! { @for entry in &ranges { div.mono { (entry.replace("..", " to ")) } } })),
+        ("Numbers", Some(html! { @for entry in &ranges { div { (entry.replace("..", " to ")) } } })),
     ];
     let facts: Vec<(&str, Markup)> = facts.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     let body = html! {

@@ -43,9 +43,12 @@ pub(super) async fn list(cx: Cx) -> Reply {
         let number = row["number"].as_str().unwrap_or_default();
         let (url, to) = (page_url(&cx, "numbers", number), |field: &str| row[field].as_str());
         let cell = |field: &str| to(field).or(to("on_failure")).map_or_else(Cell::none, |to| Cell::text(describe(to)));
-        let change = html! { a href=(url) aria-label={ "Change forwarding of " (number) } { "Change forwarding" } };
+        let change = html! { a href=(url) aria-label={ "Change forwarding of " (number) } { "Change" } };
         let target = match (to("to"), &diversion) {
             (None, _) => Cell::badge(Tone::Neutral, "not in service"),
+            (Some(to), _) if !did.status.is_active() => {
+                Cell::text(format!("{} after porting", describe(to))).tone(Tone::Warn)
+            }
             (_, Some(diversion)) => Cell::text(format!("Diverted to {diversion}")).tone(Tone::Warn),
             (_, None) => cell("to"),
         };
