@@ -26,6 +26,12 @@ pub fn is_well_known_emergency(called: &str) -> bool {
     WELL_KNOWN_EMERGENCY.contains(&called)
 }
 
+/// Whether a short code has the form of a public service: three digits, or Europe's 116 xxx. Decks seldom price them.
+/// Other short codes, such as directory enquiries, can be premium numbers.
+fn is_helpline(called: &Called) -> bool {
+    called.kind == Kind::Short && (called.digits.len() <= 3 || called.digits.to_string().starts_with("116"))
+}
+
 /// A leg that a payer asks for.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'r> {
@@ -94,7 +100,7 @@ impl<'v> Restrictions<'v> {
         };
         match self.incident.filter(|_| self.view.fraud_leg(&sale).is_some_and(|leg| leg.is_high_risk())) {
             Some(incident) => Err((FRAUD_BLOCK, format!("fraud incident {} blocks high-risk calls", incident.id))),
-            None => self.check_rate(&sale),
+            None => self.check_rate(&sale, &called),
         }
     }
 
@@ -130,7 +136,7 @@ impl<'v> Restrictions<'v> {
         Ok(())
     }
 
-    fn check_rate(&self, sale: &Sale<'_>) -> Result<(), Denial> {
+    fn check_rate(&self, sale: &Sale<'_>, called: &Called) -> Result<(), Denial> {
         let limits = [self.account.and_then(|account| account.max_rate), self.user.and_then(|user| user.max_rate)];
         let Some(most) = limits.into_iter().flatten().min() else { return Ok(()) };
         let tariff = self.view.deal(sale).and_then(|deal| deal.sold.or(deal.bought));
@@ -143,7 +149,9 @@ impl<'v> Restrictions<'v> {
             Some(rate) if rate > most => {
                 Err((Refusal::DeniedCalled("maximum rate"), format!("the rate is above the `max_rate` of {most}")))
             }
-            None if !sale.is_ours => Err((Refusal::Unpriced, "`max_rate` is set, and the number has no rate".into())),
+            None if !sale.is_ours && !is_helpline(called) => {
+                Err((Refusal::Unpriced, "`max_rate` is set, and the number has no rate".into()))
+            }
             Some(_) | None => Ok(()),
         }
     }

@@ -96,6 +96,9 @@ fn unusual_numbers_and_rates_do_not_evade_restrictions() {
         ("countries = ['US']", "+88216012345", COUNTRIES),
         ("countries = ['US']", "118500", None),
         ("max_rate = '1'", "+4930123456", RATE),
+        ("max_rate = '1'", "111", None),
+        ("max_rate = '1'", "116123", None),
+        ("max_rate = '1'", "118500", Some(Refusal::Unpriced)),
         ("max_rate = '1'", "+88216012345", Some(Refusal::Unpriced)),
     ] {
         assert_eq!(plan(&view_of(&tables(account, "")), "ann", called).err(), refusal, "{account} {called}");
