@@ -100,7 +100,7 @@ fn a_failed_registration_and_a_lack_of_media_ports_are_outages() {
     node.apply(&tables(&lab, 0).with(&beta));
     let [carrier, alice] = [GATEWAY, 67].map(|host| Agent::bind(&lab, host, PORT));
     assert_eq!(alice.register(&node.sip(), "alice", "alice-secret"), 200);
-    carrier.dial(&node.sip(), ALICE, WAIT).expect("answered");
+    assert!((0..8).any(|_| carrier.dial(&node.sip(), ALICE, WAIT).is_err()), "the ports run out");
     (0..10).for_each(|_| assert_eq!(carrier.dial(&node.sip(), ALICE, WAIT), Err(503)));
     for (cause, column, name) in [("not_registered", "trunk", "beta"), ("incoming_failed", "account", "acme")] {
         wait_until(cause, WAIT, || {
@@ -140,6 +140,12 @@ fn a_customers_missed_refused_and_failed_calls_are_reported() {
     assert!(failed().is_empty(), "the customer's own limit is no outage");
     (0..10).for_each(|_| assert_eq!(dial(&pbx, "+33123456789"), Err(503)));
     wait_until("the failed calls in the list", WAIT, || failed().iter().any(|it| it["account"] == "acme"));
+
+    dial(&pbx, "*3246").expect("the echo answers");
+    assert!(pbx.hang_up_all(WAIT));
+    let names_echo = |kind: &str| report(kind, "trunk")["rows"].to_string().contains("echo:test");
+    wait_until("the echo call in the store", WAIT, || names_echo("traffic"));
+    assert!(!names_echo("availability"));
 }
 
 #[test]

@@ -78,7 +78,9 @@ pub async fn report(
     });
     let view = tables.view();
     with_store(control, SLOTS.acquire(principal.account.as_deref()), move |store| {
-        let report = request.run(store, now).map_err(problem)?;
+        let mut report = request.run(store, now).map_err(problem)?;
+        // A menu is no trunk, and its time in service would dilute the total.
+        report.rows.retain(|row| timeline.is_none() || !schema::Trunk::names_local_party(&row.key.egress_trunk));
         let total = |(currency, sums): (String, Figures)| ReportRow {
             currency: Some(currency).filter(|currency| !currency.is_empty()),
             ..figures(kind, &sums)
