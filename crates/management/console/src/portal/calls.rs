@@ -86,6 +86,7 @@ fn result(is_answered: bool, sip_code: &str) -> (Tone, String) {
         "603" => (Tone::Neutral, "Declined"),
         "404" | "410" | "484" | "604" => (Tone::Warn, "Unknown number"),
         "402" => (Tone::Bad, "No credit"),
+        "503" => (Tone::Bad, "No line available"),
         "403" => (Tone::Bad, "Not allowed"),
         _ => return (Tone::Bad, format!("Failed ({sip_code})")),
     };
