@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
     /// The provider's SIP server for UDP, as HOST or HOST:PORT.
     #[arg(value_name = "SERVER")]
     server: String,
-    /// The number of concurrent calls.
+    /// The number of concurrent calls, up to 300.
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = value_parser!(u32).range(1..=300))]
     channels: u32,
     /// The SIP user name, or NAME@DOMAIN. A trunk that is known by its address needs none.
@@ -31,13 +31,13 @@ pub(crate) struct Arguments {
     /// The SIP password.
     #[arg(long, env = "TANDEM_SIP_PASSWORD", hide_env_values = true, value_name = "PASSWORD")]
     password: Option<String>,
-    /// How long all calls are up together.
+    /// How long all calls are up together, 6 to 100.
     #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = value_parser!(u32).range(6..=100))]
     seconds: u32,
-    /// Calls per second.
+    /// Calls per second, up to 40.
     #[arg(long, default_value_t = 5, value_name = "N", value_parser = value_parser!(u32).range(1..=40))]
     cps: u32,
-    /// The longest idle time to try on the NAT.
+    /// The longest idle time to try on the NAT, up to 300.
     #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = value_parser!(u32).range(0..=300))]
     nat_seconds: u32,
     /// The echo number, with the trunk's tech prefix if it has one.
