@@ -11,8 +11,8 @@ use crate::shares::{ACCOUNTS, Share, Shares};
 use api::Problem;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::{HeaderMap, Request};
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderMap, Method, Request, header};
+use axum::response::{IntoResponse, Redirect, Response};
 use control::ControlPlane;
 use control::Imports;
 use futures_util::future::join_all;
@@ -390,10 +390,7 @@ impl Front {
         let path = request.uri().path();
         let is_health = matches!(path, "/healthz" | "/readyz");
         if !is_private && !is_health {
-            return (
-                Problem::new(400, "this port requires HTTPS").hint("begin the address with https://").into_response(),
-                None,
-            );
+            return (insist_on_https(&request), None);
         }
         let place = Arc::clone(&self.requests).try_acquire_owned().ok().filter(|_| !is_health);
         if place.is_none() && !is_health {
@@ -471,5 +468,18 @@ async fn upkeep(recorder: Recorder) {
     loop {
         clock.tick().await;
         recorder.upkeep();
+    }
+}
+
+/// Redirects a browser. A program gets an error, so that it does not keep sending its token in the clear.
+fn insist_on_https(request: &Request<Body>) -> Response {
+    let text = |name: header::HeaderName| request.headers().get(name)?.to_str().ok();
+    let is_browser =
+        request.method() == Method::GET && text(header::ACCEPT).is_some_and(|it| it.starts_with("text/html"));
+    // Behind a proxy that ends TLS, the redirect would loop.
+    let host = text(header::HOST).filter(|_| is_browser && !is_forwarded_https(request.headers()));
+    match host {
+        Some(host) => Redirect::temporary(&format!("https://{host}/")).into_response(),
+        None => Problem::new(400, "this port requires HTTPS").hint("begin the address with https://").into_response(),
     }
 }

@@ -69,4 +69,7 @@ fn plain_http_gets_an_https_hint_and_still_serves_liveness() {
     assert_eq!(server.get("/healthz"), (200, "alive\n".to_owned()));
     let (status, text) = server.get("/api/v1/nodes");
     assert_eq!((status, problem(&text).hint.is_some_and(|hint| hint.contains("https://"))), (400, true), "{text}");
+    let browser: ureq::Agent = ureq::Agent::config_builder().max_redirects(0).proxy(None).build().into();
+    let page = browser.get(format!("http://{}/", server.address)).header("accept", "text/html").call().unwrap();
+    assert_eq!(page.headers()["location"], format!("https://{}/", server.address));
 }
