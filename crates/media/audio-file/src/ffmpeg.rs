@@ -18,8 +18,8 @@ const NOT_FOUND: i32 = 127;
 
 /// None of these formats opens other files or URLs, as a playlist would. Cover pictures are not decoded.
 const INPUT: &str = "-nostdin -v warning -xerror -threads 1 -filter_threads 1 -err_detect crccheck+explode \
-    -protocol_whitelist file -format_whitelist mp3,mov,ogg,flac \
-    -codec_whitelist mp3,mp3float,aac,alac,vorbis,opus,flac -i /dev/stdin";
+    -protocol_whitelist file -format_whitelist mp3,mov,aac,ogg,flac,wav \
+    -codec_whitelist mp3,mp3float,aac,alac,vorbis,opus,flac,adpcm_ima_wav,adpcm_ms,gsm_ms -i /dev/stdin";
 /// What `ffmpeg` only warns of: an MP3 file that is shorter than its header says, and a corrupt Ogg page.
 const DAMAGE: [&str; 2] = ["filesize and duration do not match", "CRC mismatch"];
 

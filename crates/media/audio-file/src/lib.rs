@@ -51,6 +51,8 @@ pub fn decode(file: &[u8]) -> Result<Sound, Error> {
     match Sound::from_wav(file) {
         Err(prompts::Error::NotWav(prompts::Error::UNKNOWN_FORMAT)) => Err(Error::Format),
         Err(prompts::Error::NotWav(_)) => decode_compressed(file),
+        // Dictation devices write ADPCM, and PBXs GSM.
+        Err(prompts::Error::Encoding { .. }) if has_ffmpeg() => decode_compressed(file),
         read => Ok(read?),
     }
 }
