@@ -43,6 +43,7 @@ fn empty_node_gets_a_paid_call_and_its_invoice() {
     pbx.hang_up();
     // One minute at 0.125 USD, which is 0.10 GBP, plus 50 %.
     browser.open_until("/customers/new", "0.15 GBP");
+    browser.open_until("/customers/new/statement", "Calls (1)");
 
     node.restart_days_later(32);
     wait_until("the month's CDRs are stored", LIMIT, || {
@@ -57,6 +58,9 @@ fn empty_node_gets_a_paid_call_and_its_invoice() {
         browser.expect(text);
     }
     group_gets_all_members_at_once(&browser, &node);
+    browser.open("/customers/new/new/phone");
+    submit(&browser, "new-phone", &[("Name", "anna")], "Save");
+    assert!(browser.fetch("/api/v1/users/anna").1.contains(DID), "a phone presents the customer's number");
     assert_eq!(browser.take_faults().concat(), "");
 }
 
@@ -81,7 +85,7 @@ fn set_up(browser: &Browser, lab: &Lab) {
     submit(browser, "setup-company", &company, "Save and continue");
 
     browser.upload("Rate sheet", "alpha.csv", SHEET);
-    let carrier = [("Short name", "alpha"), ("SIP address", &carrier), ("Currency", "USD"), ("Emergency", "999, 112")];
+    let carrier = [("Short name", "alpha"), ("SIP address", &carrier), ("Currency", "USD")];
     submit(browser, "setup-carrier", &carrier, "Add carrier");
     browser.expect("All 2 rows can be read");
     browser.click("Continue");
@@ -98,6 +102,7 @@ fn set_up(browser: &Browser, lab: &Lab) {
         ("Phone number", DID),
     ];
     submit(browser, "setup-customer", &customer, "Preview");
+    browser.expect_no("emergency");
     browser.expect("Time zone Europe/London");
     browser.click("Apply");
     browser.click("Continue the set-up");

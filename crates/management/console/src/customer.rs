@@ -16,6 +16,7 @@ use schema::{Account, Kind};
 pub(crate) fn pages() -> Vec<Page> {
     vec![
         Page::get("/customers/{name}", show).scope(Scope::Records),
+        Page::get("/customers/{name}/statement", statement).scope(Scope::Records),
         Page::get("/customers/{name}/limits", forms::limits).scope(Scope::Tables),
         Page::post("/customers/{name}/limits", forms::change_limits),
         Page::get("/customers/{name}/divert", forms::diversion).scope(Scope::Tables),
@@ -58,10 +59,18 @@ async fn show(cx: Cx) -> Reply {
         @if let Some(row) = row { (service(&cx, row, is_customer).await?) }
         @if is_customer {
             (ui::columns(html! { (account::spend_chart(&cx, &balance).await) (account::ledger(&cx, &balance).await?) }))
-            (ui::card("Invoices", invoices::of_account(&cx, Some(name)).await?))
+            @let so_far = ui::link_button(format!("{here}/statement"), "This month's statement");
+            (ui::card_with("Invoices", so_far, invoices::of_account(&cx, Some(name)).await?))
         }
     };
     cx.page_with(name, actions, body)
+}
+
+async fn statement(cx: Cx) -> Reply {
+    let name = cx.param("name");
+    account::find(&cx, name)?;
+    let body = invoices::statement(&cx, name).await;
+    cx.page_with(name, ui::link_button(customer_url(name), "Open the account"), body)
 }
 
 fn incidents(cx: &Cx, account: &str) -> Markup {

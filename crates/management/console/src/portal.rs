@@ -9,9 +9,9 @@ mod equipment;
 mod numbers;
 mod settings;
 
-use crate::commercial::{TIMEOUT_BULK, account, amount, invoice_files, invoices, rates};
+use crate::commercial::{TIMEOUT_BULK, account, invoice_files, invoices, rates};
 use crate::operations::recording;
-use crate::ui::{self, Field};
+use crate::ui;
 use crate::{Cx, Menu, Page, Reply, icon, pbx, url};
 use api::Problem;
 use control::invoice_files::Format;
@@ -124,51 +124,13 @@ async fn prices(cx: Cx) -> Reply {
 }
 
 async fn billing(cx: Cx) -> Reply {
-    let (balance, months) = (account::find(&cx, cx.account()?)?, invoices::months(&cx, 0));
-    let month = cx.value("month").or(months.first().map(|(month, _)| &**month)).unwrap_or_default();
-    let statement = invoices::invoicing(&cx).statement(&balance.name, month).await;
-    let statement = html! {
-        (ui::filters(&cx, "Show", html! { (Field::select(&cx, "month", "Month", months.clone())) }))
-        (statement.map_or_else(|problem| ui::problem(&problem), |it| statement_table(&it)))
-    };
+    let balance = account::find(&cx, cx.account()?)?;
     let body = html! {
         (ui::card("Invoices", invoices::of_account(&cx, Some(&balance.name)).await?))
         (ui::columns(html! {
-            (ui::card("Statement", statement))
+            (invoices::statement(&cx, &balance.name).await)
             (account::ledger(&cx, &balance).await?)
         }))
     };
     cx.page_with("Billing", top_up(&cx, &balance.name), body)
-}
-
-fn statement_table(statement: &invoicing::Statement) -> Markup {
-    let calls = format!("Calls ({})", ui::count(statement.call_count));
-    let changes = [
-        (&*calls, &statement.calls),
-        ("Monthly fees", &statement.fees),
-        ("Included minutes", &statement.bundle_credits),
-        ("Adjustments", &statement.adjustments),
-        ("Tax", &statement.tax),
-        ("Rounding", &statement.rounding),
-        ("Payments", &statement.payments),
-    ];
-    let cells = |label: &str, amount: &str| {
-        html! { th scope="row" { (label) } td.num { (amount::markup(amount, &statement.currency)) } }
-    };
-    html! {
-        table.sheet {
-            tbody {
-                tr { (cells("Opening balance", &statement.opening_balance)) }
-                @for (label, amount) in changes {
-                    @if !amount::decimal(amount).is_zero() { tr { (cells(label, amount)) } }
-                }
-                tr.total {
-                    (cells(
-                        if statement.complete { "Closing balance" } else { "Balance so far" },
-                        &statement.closing_balance,
-                    ))
-                }
-            }
-        }
-    }
 }

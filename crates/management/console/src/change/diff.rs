@@ -64,6 +64,7 @@ fn differences(section: &Section, above: &str, [old, new, sent]: [&Value; 3], is
                 found.extend((!inner.is_empty()).then(|| format!("{} ({})", ui::label(&path()), inner.join("; "))));
             }
             None if old == new => {}
+            None if is_new && sent.is_null() && column.default.as_ref() == Some(new) => {}
             None if is_new => found.push(format!("{} {}", ui::label(&path()), shown(new))),
             None => found.push(format!("{} {} -> {}", ui::label(&path()), shown(old), shown(new))),
         }
@@ -126,7 +127,8 @@ mod tests {
         create(Kind::Account, json!({ "name": "acme", "currency": "EUR" }));
         let user = create(Kind::User, json!({ "name": "acme", "account": "acme", "password": "twelve and more" }));
         assert!(user.starts_with("+ user acme: Account acme; a new password"), "{user}");
-        create(Kind::Trunk, json!({ "name": "carrier", "egress": { "gateways": ["192.0.2.1"] } }));
+        let trunk = create(Kind::Trunk, json!({ "name": "carrier", "egress": { "gateways": ["192.0.2.1"] } }));
+        assert!(!trunk.contains("SRTP"), "defaults are left out: {trunk}");
         create(Kind::Number, json!({ "number": "+442071230000", "account": "acme", "to": "trunk:carrier" }));
 
         let patch =

@@ -81,6 +81,50 @@ pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup,
     if account.is_some() { list.page_size(10).render(cx, rows) } else { list.render(cx, rows) }
 }
 
+/// The card with an account's statement of the chosen month, by default the current one.
+pub(crate) async fn statement(cx: &Cx, account: &str) -> Markup {
+    let months = months(cx, 0);
+    let month = cx.value("month").or(months.first().map(|(month, _)| &**month)).unwrap_or_default();
+    let statement = invoicing(cx).statement(account, month).await;
+    let body = html! {
+        (ui::filters(cx, "Show", html! { (Field::select(cx, "month", "Month", months.clone())) }))
+        (statement.map_or_else(|problem| ui::problem(&problem), |it| statement_table(&it)))
+    };
+    ui::card("Statement", body)
+}
+
+fn statement_table(statement: &invoicing::Statement) -> Markup {
+    let calls = format!("Calls ({})", ui::count(statement.call_count));
+    let changes = [
+        (&*calls, &statement.calls),
+        ("Monthly fees", &statement.fees),
+        ("Included minutes", &statement.bundle_credits),
+        ("Adjustments", &statement.adjustments),
+        ("Tax", &statement.tax),
+        ("Rounding", &statement.rounding),
+        ("Payments", &statement.payments),
+    ];
+    let cells = |label: &str, amount: &str| {
+        html! { th scope="row" { (label) } td.num { (amount::markup(amount, &statement.currency)) } }
+    };
+    html! {
+        table.sheet {
+            tbody {
+                tr { (cells("Opening balance", &statement.opening_balance)) }
+                @for (label, amount) in changes {
+                    @if !amount::decimal(amount).is_zero() { tr { (cells(label, amount)) } }
+                }
+                tr.total {
+                    (cells(
+                        if statement.complete { "Closing balance" } else { "Balance so far" },
+                        &statement.closing_balance,
+                    ))
+                }
+            }
+        }
+    }
+}
+
 pub(crate) async fn show(cx: Cx) -> Reply {
     let invoice = invoicing(&cx).get(cx.param("number")).await?;
     let settlement = invoicing(&cx).settlement(&invoice.number).await?;
@@ -189,7 +233,8 @@ pub(super) async fn close_form(cx: Cx) -> Reply {
         return cx.page("Close a month", ui::empty("No customer is invoiced", hint));
     }
     let fields = html! {
-        (Field::select(&cx, "period", "Month", months(&cx, 1)))
+        (Field::select(&cx, "period", "Month", months(&cx, 1))
+            .hint("A month must have ended. Until then, see the statement on a customer's page."))
         (Field::select(&cx, "account", "Customer", [("", "All customers")].into_iter().chain(accounts)))
     };
     let body = html! {

@@ -303,7 +303,7 @@ fn change_row(change: &RateChange) -> Vec<Cell> {
 /// The changes that a preview lists.
 pub(super) fn first_changes(cx: &Cx, changes: &[RateChange]) -> Markup {
     html! {
-        div.card { table.sheet {
+        div.card.scroll tabindex="0" role="region" aria-label="The first changes" { table.sheet {
             caption { "The first changes, per minute" }
             thead {
                 tr {

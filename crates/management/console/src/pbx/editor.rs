@@ -9,7 +9,7 @@ use crate::{Cx, Reply, row_url};
 use api::{Problem, Scope};
 use control::logins::random_secret;
 use maud::{Markup, html};
-use schema::{Kind, Right, RowKey};
+use schema::{Kind, NumberFilter, NumberStatus, Right, RowKey};
 use serde_json::{Value, json};
 
 /// The columns of a group's and a menu's form, with the list first. Opening hours have a page of their own.
@@ -57,7 +57,16 @@ impl<'c> Editor<'c> {
         if *kind == Kind::User {
             // Some phones store no more than this.
             let password = format!("{:.20}", random_secret());
-            return Ok(self.form()?.preset(json!({ "password": password })).fields(cx));
+            // Without a caller ID, an emergency call could not be returned.
+            let filter =
+                NumberFilter { account: owner.name(), status: Some(NumberStatus::Active), ..NumberFilter::default() };
+            let caller = cx
+                .view()
+                .tables()
+                .find_numbers(&filter, None)
+                .find(|did| !did.open_length)
+                .map(|did| did.number.to_string());
+            return Ok(self.form()?.preset(json!({ "password": password, "caller": caller })).fields(cx));
         }
         let hint = format!("Such as sales, which is stored as {}.", owner.new_name(cx, *kind, "sales"));
         let hint = if owner.account.is_some() { hint.as_str() } else { "Letters, digits and hyphens." };
@@ -175,6 +184,9 @@ pub(super) async fn submit(cx: Cx, kind: Kind) -> Reply {
     }
     let body = html! {
         (ui::notice(Tone::Good, "The phone is added. Copy its password now: it is not shown again."))
+        @if cx.value("caller").is_none() {
+            (ui::notice(Tone::Warn, "It has no caller ID, so the emergency services could not call it back."))
+        }
         (phone_settings(&cx, &name, cx.value("password").unwrap_or_default()))
     };
     let actions =

@@ -115,6 +115,8 @@ impl<'f> Fields<'f> {
             keys.filter(|it| section.column(it).is_some()).map(|it| (it.clone(), self.label(&it))).collect();
         html! {
             (ui::sentence(&Wording { fields: &fields, field: name }.statement(first)))
+            @if let Some(zero) = meaning.split(". ").skip(1).find(|it| it.starts_with("0 ")) { " " (ui::sentence(zero)) }
+            @if column.unset == "all" { " Leave it empty for all." }
             @if name == "prefix" { " Leave it empty for the default, which matches every number." }
         }
     }

@@ -34,6 +34,8 @@ pub(super) async fn form(cx: Cx) -> Reply {
         catalogue.iter().map(|it| &it.profile).map(|it| (&*it.name, it.description.as_deref().unwrap_or(&it.name)));
     let profiles = [("", "Any other carrier")].into_iter().chain(profiles);
     let currency = control::setup::company(tables).map(|company| company.currency.to_string()).unwrap_or_default();
+    let country = control::setup::company(tables).and_then(|company| company.invoice.as_ref()?.country);
+    let emergency: Vec<&str> = country.into_iter().flat_map(schema::Country::emergency_numbers).collect();
     let transports = [("", "UDP, or as in the profile"), ("tcp", "TCP"), ("tls", "TLS")];
     let sheet = cx.file("file").ok();
     let sheet_hint = match &sheet {
@@ -48,7 +50,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
             (Field::text(&cx, "egress.gateways", "SIP address").placeholder("sip.carrier.example")
                 .hint("Its host name or IP address, with an optional port. Some profiles have it already."))
             (Field::area(&cx, "ingress.from", "Source addresses").placeholder("One per line")
-                .hint("For calls to your numbers. Not needed if they come from that IP address."))
+                .hint("For calls to your numbers. Not needed if they come from the SIP address, and that is an IP address."))
         }))
         (profile_notes(&cx, &catalogue))
         (ui::fieldset("Credentials, unless the carrier knows you by your IP address", html! {
@@ -66,7 +68,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
                     .hint("The carrier is added to the plan's default route."))
             }
             @if tables.screens().iter().all(|(name, screen)| screen.emergency.is_empty() && **name != *SCREEN) {
-                (Field::text(&cx, "emergency", "Emergency numbers")
+                (Field::text(&cx, "emergency", "Emergency numbers").value(emergency.join(", "))
                     .hint("Those that this carrier connects, such as 112, 999 or 911. They work even without credit."))
             }
         }))
