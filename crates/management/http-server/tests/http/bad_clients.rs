@@ -50,7 +50,7 @@ fn a_body_that_is_too_long_is_refused_before_it_is_read() {
     assert_eq!((status, problem(&text).hint.is_some()), (413, true), "{text}");
     // The tables may be larger.
     let head = head.replace("POST /api/v1/rollback", "PUT /api/v1/tables");
-    let (status, _) = ask(server.address, &format!("{head}content-length: 268435457\r\n\r\n"));
+    let (status, _) = ask(server.address, &format!("{head}content-length: 402653185\r\n\r\n"));
     assert_eq!(status, 413);
     let large = format!("{{\"files\":[]{}}}", " ".repeat(0x10_0001));
     let (status, text) = ask(server.address, &format!("{head}content-length: {}\r\n\r\n{large}", large.len()));

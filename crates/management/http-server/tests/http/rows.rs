@@ -136,7 +136,7 @@ fn a_carriers_password_is_kept_by_a_patch_and_never_returned() {
         send(&server, "PATCH trunks/carrier", json!({ "egress": { "register": { "expires": 600 } } })).is(200);
     assert_eq!(
         patched.body["egress"]["register"],
-        json!({ "registrar": "carrier.test", "username": "us", "expires": 600 })
+        json!({ "registrar": "carrier.test", "username": "us", "expires": 600, "same_source": false })
     );
     assert!(server.tables.export().contains("password = \"short\", expires = 600"));
 }
