@@ -30,7 +30,8 @@ const WRITERS: [&str; 10] = [
     "signalling/trunk/src",
 ];
 /// In a statement with one of these, a string is a log message, a diagnostic or a SIP reason phrase rather than a CDR reason.
-const ASIDE: [&str; 7] = ["NETWORK_BLOCKED", "allow", "assert", "debug_assert", "expect", "tracing", "write_str"];
+const ASIDE: [&str; 8] =
+    ["NETWORK_BLOCKED", "allow", "assert", "debug_assert", "expect", "interruption", "tracing", "write_str"];
 
 fn read(name: &str) -> String {
     fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
