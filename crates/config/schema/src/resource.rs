@@ -5,6 +5,7 @@
 mod address;
 mod customer;
 mod edit;
+mod gateways;
 mod ownership;
 mod patch;
 mod reference;

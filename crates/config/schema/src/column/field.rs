@@ -19,19 +19,21 @@ pub(crate) struct Field<T> {
     /// The columns of a field that has no key of its own. They replace `column` in the table's description.
     group: Option<Vec<Column>>,
     default: Option<T>,
+    /// Whether the other keys of a row make this one necessary.
+    is_needed: fn(&Fields<'_, '_>) -> bool,
     read: Reader<T>,
     write: Writer<T>,
 }
 
 impl<T: Stored> Field<T> {
     pub(super) fn new(column: Column, read: Reader<T>, write: Writer<T>) -> Self {
-        Self { column, group: None, default: None, read, write }
+        Self { column, group: None, default: None, is_needed: |_| false, read, write }
     }
 
     /// A field that is written as any number of keys of the enclosing table.
     pub(crate) fn group(columns: Vec<Column>, read: Reader<T>, write: Writer<T>) -> Self {
         let column = Column::new(ValueType::new(Type::Text), String::new());
-        Self { column, group: Some(columns), default: None, read, write }
+        Self { column, group: Some(columns), default: None, is_needed: |_| false, read, write }
     }
 
     /// Sets the default.
@@ -49,14 +51,20 @@ impl<T: Stored> Field<T> {
         self.unset("required")
     }
 
+    /// Some rows must have the key. Unlike in a table's check, it is also reported if a required key is invalid.
+    pub(crate) fn required_if(self, is_needed: fn(&Fields<'_, '_>) -> bool) -> Self {
+        Self { is_needed, ..self }
+    }
+
     /// The field is `None` without the key.
     pub(crate) fn optional(self) -> Field<Option<T>> {
-        let Self { mut column, group, read, write, .. } = self;
+        let Self { mut column, group, is_needed, read, write, .. } = self;
         column.default = None;
         Field {
             column,
             group,
             default: Some(None),
+            is_needed,
             read: Box::new(move |column, fields| read(column, fields).map(Some)),
             write: Box::new(move |column, value, output| {
                 if let Some(value) = value {
@@ -68,11 +76,12 @@ impl<T: Stored> Field<T> {
 
     /// Stores the value as another type, without a default. `store` may report errors.
     pub(crate) fn convert<U: Stored>(self, store: fn(T, &Fields<'_, '_>) -> Option<U>, back: fn(&U) -> T) -> Field<U> {
-        let Self { column, group, read, write, .. } = self;
+        let Self { column, group, is_needed, read, write, .. } = self;
         Field {
             column,
             group,
             default: None,
+            is_needed,
             read: Box::new(move |column, fields| store(read(column, fields)?, fields)),
             write: Box::new(move |column, value, output| write(column, &back(value), output)),
         }
@@ -178,6 +187,9 @@ impl<T: Stored> Field<T> {
 
     /// Reads the field. An invalid value is reported and replaced by the default, so that the row's checks still run.
     pub(crate) fn read(&self, fields: &mut Fields<'_, '_>) -> Option<T> {
+        if (self.is_needed)(fields) && !fields.has(self.column.key) {
+            fields.lacks(self.column.key);
+        }
         if (self.group.is_some() || self.column.is_given(fields))
             && let Some(value) = (self.read)(&self.column, fields)
         {

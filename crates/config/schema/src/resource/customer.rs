@@ -1,7 +1,7 @@
 //! Judges a customer's change to a permitted column by its effect, and records what the customer has replaced.
 
+use super::gateways::move_gateways;
 use super::ownership::forbidden;
-use super::sources::move_gateways;
 use super::{Audience, Code, MASKED, Refusal};
 use crate::additions::Withheld;
 use crate::column::Refers;

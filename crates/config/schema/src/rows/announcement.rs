@@ -19,12 +19,12 @@ table! {
     pub struct Announcement {
         /// Unique name. It replaces a built-in announcement of the same name.
         name: Name = NAME.required(),
-        /// The account that owns the announcement. Without one, it is the provider's.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        account: Option<Name> = name_of("account").optional().since(19),
         /// The audio, stored as a WAV file in Base64. It is empty only in a document whose `file` was not uploaded.
         #[serde(serialize_with = "write_audio", deserialize_with = "read_audio")]
         audio: Sound = flattened().convert(AudioKeys::stored, AudioKeys::of),
+        /// The account that owns the announcement. Without one, it is the provider's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<Name> = name_of("account").optional().since(19),
     }
 }
 

@@ -150,8 +150,11 @@ table! {
         account: Option<Name> = name_of("account").optional(),
         /// Destination of calls to the DID. A forwarding chain may contain at most 8 DIDs.
         #[serde(default, skip_serializing_if = "Destination::is_unassigned")]
-        to: Destination =
-            did_destination().or(Destination::Unassigned).unset("required in service").label(DESTINATION_FORMS),
+        to: Destination = did_destination()
+            .or(Destination::Unassigned)
+            .required_if(is_in_service)
+            .unset("required in service")
+            .label(DESTINATION_FORMS),
         /// Fallback destination when `to` is unreachable or does not answer. `on_busy`, `on_no_answer` and
         /// `on_unreachable` take precedence.
         on_failure: Option<Destination> = did_destination().optional(),
@@ -190,6 +193,10 @@ table! {
     }
 }
 
+fn is_in_service(fields: &Fields<'_, '_>) -> bool {
+    fields.text("status").is_none_or(|word| NumberStatus::of_word(word).is_some_and(NumberStatus::in_service))
+}
+
 fn check(row: &Number, fields: &Fields<'_, '_>) {
     if let Some((what, hint)) = row.block_fault() {
         fields.wrong("open_length", what, hint);
@@ -199,10 +206,8 @@ fn check(row: &Number, fields: &Fields<'_, '_>) {
         return;
     }
     let is_reserved = row.status == NumberStatus::Reserved;
-    for (key, is_needed) in [("to", row.in_service()), ("account", is_reserved)] {
-        if is_needed && !fields.has(key) {
-            fields.lacks(key);
-        }
+    if is_reserved && !fields.has("account") {
+        fields.lacks("account");
     }
     let unwanted = [
         row.destinations().next().filter(|_| !row.in_service()).map(|(key, _)| key),
