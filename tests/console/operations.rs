@@ -284,7 +284,7 @@ fn an_empty_node_reports_what_to_do(demo: &Demo<'_>) {
     let (browser, lab) = (&demo.browser, Lab::shared());
     let node = Node::start(&lab, &Tables::default().with("[[account]]\nname = 'acme'\ncurrency = 'EUR'"));
     for (page, text) in [
-        ("", "No trunks yet"),
+        ("", "0 of 5 done"),
         ("quality", "Nothing went bad"),
         ("calls", "No calls found"),
         ("live", "No live calls"),

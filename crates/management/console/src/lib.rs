@@ -10,6 +10,7 @@ mod assets;
 mod brand;
 mod change;
 mod chart;
+mod checklist;
 mod commercial;
 mod config;
 mod context;

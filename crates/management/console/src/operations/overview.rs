@@ -40,7 +40,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
             (ui::card("Calls per hour", shown(day.as_ref(), |day| day_chart(&cx, day))))
         }))
     };
-    cx.page("Overview", html! { (crate::setup::while_unused(&cx)) (ui::live("overview", body)) })
+    cx.page("Overview", html! { (crate::checklist::while_unused(&cx)) (ui::live("overview", body)) })
 }
 
 fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
