@@ -90,7 +90,7 @@ fn a_dead_carrier_and_a_crash_are_outages_of_the_trunk_and_the_customer() {
 fn a_failed_registration_and_a_lack_of_media_ports_are_outages() {
     let lab = Lab::shared();
     // The node is its own registrar, and has no such user.
-    let node = Node::start_with_ports(&lab, &tables(&lab, 0), 8);
+    let node = Node::start_with_ports(&lab, &tables(&lab, 0), 4);
     let beta = format!(
         "[[trunk]]\nname = 'beta'\n[trunk.egress]\ngateways = ['{0}']\n\
          register = {{ registrar = '{0}', username = 'nobody', password = 'wrong-secret' }}",
