@@ -211,11 +211,13 @@ impl List {
         let (title, is_descending) =
             sort.map_or(("", false), |sort| (sort.trim_start_matches('-'), sort.starts_with('-')));
         if let Some(at) = self.columns.iter().position(|column| !title.is_empty() && column.title == title) {
-            rows.sort_by(|one, other| {
+            let mut keyed: Vec<_> = rows.into_iter().map(|row| (row[at].text.to_ascii_lowercase(), row)).collect();
+            keyed.sort_by(|(text, one), (other_text, other)| {
                 let (one, other) = (&one[at], &other[at]);
-                let order = if is_descending { other.compare(one) } else { one.compare(other) };
-                one.is_blank().cmp(&other.is_blank()).then(order)
+                let order = one.compare_keys(other).unwrap_or_else(|| text.cmp(other_text));
+                one.is_blank().cmp(&other.is_blank()).then(if is_descending { order.reverse() } else { order })
             });
+            rows = keyed.into_iter().map(|(_, row)| row).collect();
         }
         Selection { rows, is_partial: self.more.is_some() || source.next().is_some(), read }
     }

@@ -103,14 +103,12 @@ impl Cell {
     }
 
     /// Orders numbers before text, and text without regard to case.
-    pub(super) fn compare(&self, other: &Self) -> Ordering {
-        fn folded(cell: &Cell) -> impl Iterator<Item = u8> {
-            cell.text.bytes().map(|byte| byte.to_ascii_lowercase())
-        }
+    /// `None` if neither cell has a sort key, so that their texts decide.
+    pub(super) fn compare_keys(&self, other: &Self) -> Option<Ordering> {
         match (self.key, other.key) {
-            (Some(own), Some(other)) => own.total_cmp(&other),
-            (None, None) => folded(self).cmp(folded(other)),
-            (own, other) => own.is_none().cmp(&other.is_none()),
+            (Some(own), Some(other)) => Some(own.total_cmp(&other)),
+            (None, None) => None,
+            (own, other) => Some(own.is_none().cmp(&other.is_none())),
         }
     }
 
