@@ -102,8 +102,7 @@ impl Cell {
         self.text.is_empty() && self.key.is_none()
     }
 
-    /// Orders numbers before text, and text without regard to case.
-    /// `None` if neither cell has a sort key, so that their texts decide.
+    /// Orders numbers before text. `None` if neither cell has a sort key, so that their texts decide.
     pub(super) fn compare_keys(&self, other: &Self) -> Option<Ordering> {
         match (self.key, other.key) {
             (Some(own), Some(other)) => Some(own.total_cmp(&other)),
