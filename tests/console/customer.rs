@@ -68,6 +68,8 @@ fn finish_a_voice_menu(demo: &Demo<'_>) {
 fn schedule_a_diversion(demo: &Demo<'_>) {
     let browser = &demo.browser;
     add_account(demo, "florist");
+    let did = "[[number]]\nnumber = '+442071230877'\naccount = 'florist'\nto = 'announcement:ringback'";
+    demo.cli(&["apply", "-f", &demo.lab.write("did.toml", did).to_string_lossy()]);
     browser.click("Divert all");
     submit(browser, &[("Divert calls to", "announcement:hold-music")], &["Preview"]);
     submit(browser, &[("Schedule for", "2020-01-01T09:00")], &["Apply"]);

@@ -178,9 +178,10 @@ fn links(url: &str, page: &str) -> Vec<String> {
     let values = |start: &'static str| page.split(start).skip(1).filter_map(|rest| rest.split('"').next());
     let path = url.split('?').next().unwrap_or_default();
     let exports = values("name=\"export\" value=\"").map(|list| format!("{path}?export={list}"));
-    // The same rows in another order or on another page show nothing that the export lacks.
+    // The same rows in another order or on another page show nothing that the export lacks, and a report has the
+    // same columns for every period.
     let pages = values("href=\"")
-        .filter(|url| url.starts_with("/portal") && !url.contains(".sort=") && !url.contains(".page="));
+        .filter(|url| url.starts_with("/portal") && ![".sort=", ".page=", "period="].iter().any(|it| url.contains(it)));
     pages.map(|url| url.replace("&amp;", "&")).chain(exports).collect()
 }
 

@@ -99,6 +99,9 @@ impl Wording<'_> {
             let found = self.of_key(key, table).or_else(|| (key != part && is_table(key)).then(|| label(key)));
             text += &match found.filter(|_| !is_name) {
                 Some(label) if value.contains('…') => format!("“{label}”"),
+                Some(label) if matches!(before, "has" | "with" | "without") => {
+                    format!("“{label}” set to {}", value.trim_matches('"'))
+                }
                 Some(label) => format!("“{label}” to {}", value.trim_matches('"')),
                 None if without_headings(part) != part => without_headings(part),
                 None => format!("`{part}`"),
