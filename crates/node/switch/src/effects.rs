@@ -216,19 +216,23 @@ impl CallEffects {
                 metrics::counter!("tandem_queue_full_total", "queue" => "transactions").increment(1);
                 Performed::Done
             }
-            Effect::Event(event) => {
-                match event {
-                    Event::Answered { direction: Direction::Ingress, .. } => self.media.watch(slot),
-                    Event::Transferring => self.media.measure(slot),
-                    Event::Transferred { side } => self.media.transfer(slot, side),
-                    _ => {}
-                }
-                self.done(|| self.trunks.count(&event))
-            }
+            Effect::Event(event) => self.done(|| self.on_call_event(slot, &event)),
             Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
             // These are handled by the calling code.
             Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Ended => Performed::Done,
         }
+    }
+
+    /// Counts an event, and tells the relay of those that change how it judges the audio.
+    fn on_call_event(&self, slot: &CallSlot, event: &Event) {
+        if matches!(event, Event::Answered { direction: Direction::Ingress, .. }) {
+            self.media.watch(slot);
+        } else if matches!(event, Event::Transferring) {
+            self.media.measure(slot);
+        } else if let Event::Transferred { side } = event {
+            self.media.transfer(slot, *side);
+        }
+        self.trunks.count(event);
     }
 
     fn done(&self, act: impl FnOnce()) -> Performed {
