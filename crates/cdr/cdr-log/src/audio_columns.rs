@@ -12,10 +12,10 @@ pub(crate) fn silence(audio: &AudioRecord) -> Option<(&'static str, u32)> {
     }
 }
 
-/// The JSON of both legs; `None` for a fault without packet counts.
+/// The JSON of both legs; `None` if the callee was silent in a call without packet counts.
 pub(crate) fn legs(audio: &AudioRecord) -> Option<String> {
     let legs = cdr::AudioLegs { caller: leg(audio.caller?), callee: leg(audio.callee?) };
-    (audio.fault.is_empty() || legs.caller.packets > 0 || legs.callee.packets > 0)
+    (legs.callee.silent_ms == 0 || legs.caller.packets > 0 || legs.callee.packets > 0)
         .then(|| serde_json::to_string(&legs).ok())?
 }
 

@@ -236,7 +236,7 @@ columns! {
     SilentSide "silent_side" Text,
     /// The total of those gaps; for `both`, the longer total.
     SilentMs "silent_ms" Integer,
-    /// Where bad audio went wrong: `customer`, `carrier`, `tandem` or `unknown`. Empty if no fault was found.
+    /// Where bad audio went wrong: `customer`, `carrier`, `tandem`, `unknown` or `unconfirmed`. Otherwise empty.
     AudioFault "audio_fault" Text,
     /// What went wrong and where, in one sentence that names no trunk.
     AudioDiagnosis "audio_diagnosis" Text,

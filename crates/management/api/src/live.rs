@@ -177,7 +177,7 @@ pub struct Call {
     /// The audio statistics of each side.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub media: Vec<MediaSide>,
-    /// Where the audio of an ended call went wrong: `customer`, `carrier`, `tandem` or `unknown`.
+    /// Where the audio of an ended call went wrong: `customer`, `carrier`, `tandem`, `unknown` or `unconfirmed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audio_fault: Option<String>,
     /// What went wrong with the audio and where, in one sentence.

@@ -108,7 +108,7 @@ pub struct EchoTest {
     pub ended: String,
     /// The calling trunk or SIP user.
     pub from: String,
-    /// The caller ID as received.
+    /// The caller ID as received, or the SIP user's current `caller` if the phone sent its user name.
     pub caller: String,
     /// Encoding name of the audio.
     pub codec: String,

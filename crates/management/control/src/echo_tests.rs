@@ -39,7 +39,8 @@ pub fn latest(
     let (mut search, mut tests) = (Search { filter, limit: MOST, ..Search::default() }, Vec::new());
     loop {
         let page = store.search(&search).map_err(cdr_search::problem)?;
-        tests.extend(page.rows.iter().filter(|row| row.get(Column::IngressAccount) == account).map(report));
+        let own = page.rows.iter().filter(|row| row.get(Column::IngressAccount) == account);
+        tests.extend(own.map(|row| report(view, row)));
         (search.after, search.limit) = (page.next, MOST.saturating_sub(tests.len()));
         if search.after.is_none() || search.limit == 0 {
             return Ok(EchoTests { number: Trunk::ECHO_NUMBER.to_owned(), tests });
@@ -47,13 +48,24 @@ pub fn latest(
     }
 }
 
-fn report(row: &Cdr) -> EchoTest {
+/// Most phones send their user name, which stands for the user's caller ID. The CDR of an internal call lacks that.
+fn caller_id(view: &View, row: &Cdr) -> String {
+    let (name, received) = (row.get(Column::IngressUser), row.get(Column::CallerIn));
+    let user = view.user(name).filter(|user| user.account.as_deref() == Some(row.get(Column::IngressAccount)));
+    let number = user.and_then(|user| user.caller).filter(|_| name.split('@').next() == Some(received));
+    number.map_or_else(|| received.to_owned(), |number| number.to_string())
+}
+
+fn report(view: &View, row: &Cdr) -> EchoTest {
     let leg = row.audio_legs().map(|legs| legs.caller);
     let enough = FEWEST_PACKETS.max(row.integer(Column::DurationMs).unwrap_or(0) / LONGEST_PACKET_MS);
     let (verdict, detail) = match &leg {
         None => (TestVerdict::Unconfirmed, "the call has no measurements".to_owned()),
         Some(leg) if leg.packets == 0 => (TestVerdict::Failed, "no RTP arrived; check the firewall".to_owned()),
         Some(leg) if leg.silent_ms > 0 => (TestVerdict::Failed, format!("the audio stopped for {} ms", leg.silent_ms)),
+        Some(_) if row.get(Column::AudioFault) == "unconfirmed" => {
+            (TestVerdict::Unconfirmed, row.get(Column::AudioDiagnosis).to_owned())
+        }
         Some(leg) if leg.packets < enough => {
             (TestVerdict::Unconfirmed, format!("only {} packets arrived; talk for 20 seconds", leg.packets))
         }
@@ -72,7 +84,7 @@ fn report(row: &Cdr) -> EchoTest {
         call_id: row.get(Column::CallId).to_owned(),
         ended: show_time(row.ended()),
         from: [row.get(Column::IngressTrunk), row.get(Column::IngressUser)].concat(),
-        caller: row.get(Column::CallerIn).to_owned(),
+        caller: caller_id(view, row),
         codec: row.get(Column::Codec).to_owned(),
         digits: leg.as_ref().map_or(0, |leg| leg.digits),
         dscp: leg.and_then(|leg| leg.dscp),

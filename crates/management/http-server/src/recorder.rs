@@ -392,7 +392,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
     ),
     ("tandem_credit_attempts_total", "money", &["kept", "asked"]),
     ("tandem_credit_refused_total", "reason", &["empty", "unreachable", "crowded"]),
-    ("tandem_audio_faults_total", "fault", &["customer", "carrier", "tandem", "unknown"]),
+    ("tandem_audio_faults_total", "fault", &["customer", "carrier", "tandem", "unknown", "unconfirmed"]),
     ("tandem_hep_packets_total", "result", &["sent", "failed"]),
     ("tandem_siprec_sessions_total", "result", &["started", "unreachable", "timeout", "rejected", "media", "ended"]),
     ("tandem_stir_signatures_total", "result", &["A", "B", "C", "div", "no_number", "no_key"]),

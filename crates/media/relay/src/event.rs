@@ -121,6 +121,9 @@ pub struct Stats {
     pub streams: SmallVec<[[SideStats; 2]; 1]>,
     /// The gaps in the audio from sides A and B.
     pub gaps: [Gaps; 2],
+    /// For how long sides A and B sent only RTCP before a hold or the end, in milliseconds. That is either muting or a
+    /// fault behind the party, so it is not in `gaps`.
+    pub muted_ms: [u32; 2],
     /// The time that `gaps` covers, in milliseconds.
     pub monitored_ms: u32,
     /// For how long the worker did not run while audio was flowing, in milliseconds.
@@ -168,6 +171,8 @@ pub struct SideStats {
     pub round_trip_ms: Option<f32>,
     /// The loss in percent between the relay and this side; `None` without two RTCP reports.
     pub downstream_loss_percent: Option<f32>,
+    /// This side's RTCP has acknowledged none of the audio sent to it. It received none, or never sends report blocks.
+    pub acknowledges_nothing: bool,
     /// The jitter in this side's last RTCP report, in milliseconds.
     pub downstream_jitter_ms: Option<f32>,
     /// The DSCP with which this side's RTP arrives. It costs system calls, so only sessions with a media engine have it.

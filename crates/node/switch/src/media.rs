@@ -291,11 +291,16 @@ fn update(update: &MediaUpdate) -> Update {
 }
 
 fn figures(stats: &Stats) -> MediaStats {
-    let side = |side: Side| stats.side(side).map(|it| side_figures(it, stats.gaps[side.index()])).unwrap_or_default();
+    let side = |side: Side| {
+        stats
+            .side(side)
+            .map(|it| side_figures(it, stats.gaps[side.index()], stats.muted_ms[side.index()]))
+            .unwrap_or_default()
+    };
     MediaStats { a: side(Side::A), b: side(Side::B), monitored_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms }
 }
 
-fn side_figures(side: &relay::SideStats, gaps: relay::Gaps) -> SideStats {
+fn side_figures(side: &relay::SideStats, gaps: relay::Gaps, muted_ms: u32) -> SideStats {
     SideStats {
         packets: side.packets,
         bytes: side.bytes,
@@ -305,6 +310,8 @@ fn side_figures(side: &relay::SideStats, gaps: relay::Gaps) -> SideStats {
         missed_percent: side.missed_percent,
         unsent: side.dropped.of(relay::Reason::Send),
         silent_ms: gaps.ended_ms.saturating_add(gaps.open_ms),
+        muted_seconds: u16::try_from(muted_ms.saturating_add(500) / 1000).unwrap_or(u16::MAX),
+        acknowledges_nothing: side.acknowledges_nothing,
         downstream_loss_percent: side.downstream_loss_percent,
         downstream_jitter_ms: side.downstream_jitter_ms,
         round_trip_ms: side.round_trip_ms,

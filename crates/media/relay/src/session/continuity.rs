@@ -12,6 +12,8 @@ const PAUSE_US: u64 = 200_000;
 const SHORTEST_GAP: Duration = Duration::from_secs(2);
 /// The shortest gap that counts if a hold or the end of the call follows, because parties stop sending before they signal.
 const SHORTEST_LAST_GAP: Duration = Duration::from_secs(4);
+/// The longest usual interval between RTCP reports (RFC 3550 §6.2).
+const REPORT_INTERVAL: Duration = Duration::from_millis(7_500);
 /// A party whose RTCP has stopped for five report intervals is gone (RFC 3550 §6.3.5).
 const REPORT_TIMEOUT: Duration = Duration::from_secs(25);
 /// So many packets that were sent and did not arrive are an outage, and not occasional loss.
@@ -55,6 +57,8 @@ pub(super) struct Continuity {
     is_cut_off: bool,
     ended_gaps_ms: u32,
     lost_in_gaps: u32,
+    /// The part of [`Self::muted_ms`] that preceded a hold.
+    ended_muted_ms: u32,
 }
 
 impl Continuity {
@@ -97,6 +101,7 @@ impl Continuity {
     pub(super) fn expect(&mut self, now: Instant, expected: Expected) {
         if expected != self.expected {
             self.add(self.open_gap(now).unwrap_or_default());
+            self.ended_muted_ms = self.muted_ms(now);
             (self.expected, self.last, self.is_heard) = (expected, now, false);
             (self.sent, self.is_cut_off) = (None, false);
         }
@@ -109,7 +114,7 @@ impl Continuity {
 
     /// Forgets the gaps so far, but not how the party behaves.
     pub(super) const fn restart(&mut self) {
-        (self.expected, self.ended_gaps_ms, self.lost_in_gaps) = (Expected::No, 0, 0);
+        (self.expected, self.ended_gaps_ms, self.lost_in_gaps, self.ended_muted_ms) = (Expected::No, 0, 0, 0);
     }
 
     /// Skips the time in which the relay read no packets, and returns how much of the party's audio that held up.
@@ -122,7 +127,22 @@ impl Continuity {
 
     /// The length of the gap that has not ended yet, if there is one.
     pub(super) fn open_gap(&self, now: Instant) -> Option<Duration> {
+        self.open_pause(now).filter(|_| !self.is_in_doubt(now))
+    }
+
+    /// The pauses up to a hold or until `now` that may be either muting or a fault, in milliseconds. They are no gaps.
+    pub(super) fn muted_ms(&self, now: Instant) -> u32 {
+        self.ended_muted_ms.saturating_add(self.open_pause(now).filter(|_| self.is_in_doubt(now)).map_or(0, millis))
+    }
+
+    fn open_pause(&self, now: Instant) -> Option<Duration> {
         self.gap(now).filter(|gap| !self.is_heard || *gap >= SHORTEST_LAST_GAP)
+    }
+
+    /// Whether the party may be muted, or the report that would show it is not due yet.
+    fn is_in_doubt(&self, now: Instant) -> bool {
+        let is_reporting = self.reported != Instant::ORIGIN && now.since(self.reported) <= REPORT_INTERVAL;
+        self.may_be_muted(now) || (is_reporting && self.is_heard && !self.is_cut_off)
     }
 
     /// The total length of the gaps that have ended, in milliseconds.
@@ -141,8 +161,8 @@ impl Continuity {
     }
 
     /// Whether the party has gone over to sending only RTCP. A muted phone may do that, but so does a gateway that has
-    /// lost its own source of audio. The pause is therefore excused only if the audio resumes.
-    pub(super) fn may_be_muted(&self, now: Instant) -> bool {
+    /// lost its own source of audio. The pause therefore stays in doubt until the audio resumes.
+    fn may_be_muted(&self, now: Instant) -> bool {
         self.is_heard && self.has_paused(self.reported) && !self.has_failed(now)
     }
 

@@ -65,14 +65,11 @@ impl Session {
         self.monitor.stalled_ms = self.monitor.stalled_ms.saturating_add(millis(held_up.unwrap_or_default()));
     }
 
-    /// Returns [`Event::Gaps`] if a gap has ended, or has lasted for `timeout`. The gap of a party that may be muted
-    /// waits for the release, at which `timeout` is zero.
+    /// Returns [`Event::Gaps`] if a gap has ended, or has lasted for `timeout`, which is zero at the release.
     pub fn poll_gaps(&mut self, now: Instant, timeout: Duration) -> Option<Event> {
         let mut gaps = Side::BOTH.map(|side| self.gaps(now, side));
-        let may_be_muted = |side| self.streams.iter().any(|stream| stream.continuity(side).may_be_muted(now));
         // When both sides stop together, neither must be reported as one-way audio for being a moment ahead.
-        let is_due = timeout.is_zero()
-            || Side::BOTH.into_iter().any(|side| gaps[side.index()].open_ms >= millis(timeout) && !may_be_muted(side));
+        let is_due = gaps.iter().any(|side| side.open_ms >= millis(timeout));
         for (side, (_, was_open)) in gaps.iter_mut().zip(self.monitor.reported) {
             if !is_due && !was_open {
                 side.open_ms = 0;
@@ -100,6 +97,9 @@ impl Session {
         Stats {
             streams: self.streams.iter().map(Stream::stats).collect(),
             gaps: Side::BOTH.map(|side| self.gaps(now, side)),
+            muted_ms: Side::BOTH.map(|side| {
+                self.streams.iter().map(|stream| stream.continuity(side).muted_ms(now)).fold(0, u32::saturating_add)
+            }),
             monitored_ms: if self.own.is_answered { millis(now.since(self.monitor.since)) } else { 0 },
             stalled_ms: self.monitor.stalled_ms,
             failed: false,

@@ -107,11 +107,19 @@ impl Reported {
         self.round_trip_s.map(|s| s * 1000.0)
     }
 
-    /// The loss between the relay and the side; `None` until it has sent two reports.
+    /// Whether the side has never reported on the audio sent to it. By RFC 3550 §6.4 it has then received none, but some
+    /// stacks never fill in a report block, and their packets look the same.
+    pub(super) fn acknowledges_nothing(&self) -> bool {
+        let has_reported = self.expected > 0 || self.last.is_some_and(|last| (last.ssrc, last.highest) != (0, 0));
+        self.unheard >= UNHEARD_PACKETS && !has_reported
+    }
+
+    /// The loss between the relay and the side; `None` until it has sent two reports, and a report block.
     pub(super) fn loss_percent(&self) -> Option<f32> {
         let unheard = if self.unheard >= UNHEARD_PACKETS { self.unheard as f32 } else { 0.0 };
         let expected = self.expected as f32 + unheard;
-        (expected > 0.0).then(|| ((self.lost as f32 + unheard) * 100.0 / expected).clamp(0.0, 100.0))
+        (expected > 0.0 && !self.acknowledges_nothing())
+            .then(|| ((self.lost as f32 + unheard) * 100.0 / expected).clamp(0.0, 100.0))
     }
 
     /// The jitter in the last report.

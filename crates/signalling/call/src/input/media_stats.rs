@@ -31,6 +31,10 @@ pub struct SideStats {
     pub mos: f32,
     /// The total of its [`Gaps`], in milliseconds.
     pub silent_ms: u32,
+    /// For how long it sent only RTCP before a hold or the end. It may have been muted, so the MOS ignores this.
+    pub muted_seconds: u16,
+    /// Its RTCP has acknowledged none of our audio. Some stacks never do, so the MOS ignores this.
+    pub acknowledges_nothing: bool,
     /// The loss on the way from us, if its RTCP shows it.
     pub downstream_loss_percent: Option<f32>,
     /// The jitter in its last RTCP report, in milliseconds.

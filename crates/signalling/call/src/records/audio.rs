@@ -14,6 +14,9 @@ use routing::Origin;
 use schema::Trunk;
 use std::sync::Arc;
 
+/// An echo test that lasts this long without any RTP has failed, in milliseconds.
+const SHORTEST_ECHO_MS: u32 = 2_000;
+
 /// The parties of an answered call. Arrays are indexed by side.
 #[derive(Clone, Debug)]
 pub(crate) struct Parties {
@@ -69,10 +72,15 @@ impl Parties {
     /// Adds the relay's final statistics to the call's final CDR row, and reports each leg's MOS for its trunk.
     pub(crate) fn conclude(&self, core: &mut Core, row: &mut Row, mut stats: MediaStats) {
         let log = core.audio.take().map(|log| *log).unwrap_or_default();
+        // The relay lets a caller of the switch just listen, but the echo test exists to check the caller's audio.
+        if stats.a.packets == 0 && stats.monitored_ms >= SHORTEST_ECHO_MS && *row.egress_trunk == *Trunk::ECHO {
+            stats.a.silent_ms = stats.monitored_ms;
+        }
         for (side, leg) in SIDES.into_iter().zip([&mut stats.a, &mut stats.b]) {
-            let here_ms =
-                if self.left == Some(side) { log.silent_ms(side.index(), log.reported) } else { leg.silent_ms };
-            leg.silent_ms = here_ms.saturating_add(log.carried_ms[side.index()]);
+            if self.left == Some(side) {
+                (leg.silent_ms, leg.muted_seconds) = (log.silent_ms(side.index(), log.reported), 0);
+            }
+            leg.silent_ms = leg.silent_ms.saturating_add(log.carried_ms[side.index()]);
         }
         stats.monitored_ms = stats.monitored_ms.max(u32::try_from(row.duration_ms).unwrap_or(u32::MAX));
         // A takeover interrupts nothing if the media bypasses the relay.

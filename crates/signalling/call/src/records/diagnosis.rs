@@ -45,12 +45,36 @@ struct Impairment {
 impl Evidence {
     /// The value of `audio_fault` and the sentence; `None` if nothing was wrong.
     pub(super) fn diagnosis(&self) -> Option<(&'static str, String)> {
+        match (self.fault(), self.doubts()) {
+            (None, None) => None,
+            (None, Some(doubts)) => Some(("unconfirmed", format!("The audio may have been one-way: {doubts}."))),
+            (Some((fault, text)), None) => Some((fault, format!("{text}."))),
+            (Some((fault, text)), Some(doubts)) => Some((fault, format!("{text}; also, {doubts}."))),
+        }
+    }
+
+    /// The signs of one-way audio that a healthy call can show too. They blame nobody.
+    fn doubts(&self) -> Option<String> {
+        let mut doubts = Vec::new();
+        for ((_, leg), party) in self.legs.iter().zip(["caller", "callee"]) {
+            let seconds = leg.muted_seconds;
+            if seconds > 0 {
+                doubts.push(format!("the {party} sent only RTCP for {seconds} s, so it was muted or its audio failed"));
+            }
+            if leg.acknowledges_nothing {
+                doubts.push(format!("the {party} either received no audio or does not report reception in its RTCP"));
+            }
+        }
+        (!doubts.is_empty()).then(|| doubts.join("; "))
+    }
+
+    fn fault(&self) -> Option<(&'static str, String)> {
         let legs = [self.of_leg(0, "caller"), self.of_leg(1, "callee")];
         let [caller_ms, callee_ms] = legs.each_ref().map(|leg| leg.as_ref().map_or(0.0, |leg| leg.cost_ms));
         let worst_ms = caller_ms.max(callee_ms);
         // A fault of the switch shows on the legs too, as late and lost packets.
         if let Some(own) = self.of_switch(worst_ms > 0.0).filter(|own| own.cost_ms * 2.0 >= worst_ms) {
-            return Some(("tandem", format!("The fault was in the switch: {}.", own.text)));
+            return Some(("tandem", format!("The fault was in the switch: {}", own.text)));
         }
         let (role, text) = match legs {
             [None, None] => return None,
@@ -61,9 +85,9 @@ impl Evidence {
             [_, callee] => (self.legs[1].0, callee?.text),
         };
         Some(match role {
-            Role::Customer => ("customer", format!("The fault was in or towards the customer's network: {text}.")),
-            Role::Carrier => ("carrier", format!("The fault was on the carrier's side: {text}.")),
-            Role::Local | Role::Unknown => ("unknown", format!("The location of the fault is unknown: {text}.")),
+            Role::Customer => ("customer", format!("The fault was in or towards the customer's network: {text}")),
+            Role::Carrier => ("carrier", format!("The fault was on the carrier's side: {text}")),
+            Role::Local | Role::Unknown => ("unknown", format!("The location of the fault is unknown: {text}")),
         })
     }
 
@@ -147,6 +171,15 @@ mod tests {
         check("carrier", "took 700 ms.", |it| it.legs[1].1.round_trip_ms = Some(700.0));
         check("tandem", "failed to send 10 % of the audio.", |it| it.legs[0].1.unsent = 300);
         check("tandem", "a node failure interrupted the audio for 2.5 s.", |it| it.interrupted_ms = 2500);
+    }
+
+    #[test]
+    fn ambiguous_signs_are_named_but_neither_blame_a_party_nor_hide_a_fault() {
+        check("unconfirmed", "for 50 s, so it was muted or its audio failed.", |it| it.legs[1].1.muted_seconds = 50);
+        check("unconfirmed", "does not report reception in its RTCP.", |it| it.legs[1].1.acknowledges_nothing = true);
+        check("customer", "or its audio failed.", |it| {
+            (it.legs[0].1.missed_percent, it.legs[1].1.muted_seconds) = (5.0, 50);
+        });
     }
 
     #[test]

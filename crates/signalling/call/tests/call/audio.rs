@@ -62,6 +62,20 @@ fn a_gap_that_proves_to_be_silence_suppression_leaves_no_mark_in_the_cdr() {
 }
 
 #[test]
+fn unconfirmed_one_way_audio_leaves_the_mos_that_routing_uses() {
+    let mut world = with_silent_callee();
+    report(&mut world, Gaps::default());
+    let a = SideStats { packets: 500, mos: 4.4, ..SideStats::default() };
+    let b = SideStats { muted_seconds: 10, acknowledges_nothing: true, ..a };
+    world.node.policy.media_stats = MediaStats { a, b, ..MediaStats::default() };
+    world.act(0, Agent::hang_up);
+    world.run_for(SECOND * 120);
+    let row = &world.node.rows[0];
+    let callee_mos = row.extension.audio.as_ref().and_then(|audio| audio.callee).map(|leg| leg.mos);
+    assert_eq!((audio(row), row.mos, callee_mos), (Some(("unconfirmed", [0, 0])), 4.4, Some(4.4)));
+}
+
+#[test]
 fn gaps_survive_a_takeover() {
     let mut world = with_silent_callee();
     world.run_for(SECOND * 7);

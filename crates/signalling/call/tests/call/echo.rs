@@ -47,6 +47,18 @@ fn echo_is_free_survives_a_takeover_and_ends_after_two_minutes() {
 }
 
 #[test]
+fn echo_without_rtp_is_the_customers_fault() {
+    for (packets, expected) in [(0, ("customer", Some(120_000))), (6_000, ("", Some(0)))] {
+        let mut world = dial(TABLES, 0);
+        world.node.policy.media_stats.monitored_ms = 120_000;
+        world.node.policy.media_stats.a.packets = packets;
+        world.run_for(SECOND * 300);
+        let audio = world.node.rows[0].extension.audio.as_deref().expect("measurements");
+        assert_eq!((audio.fault.as_str(), audio.caller.map(|leg| leg.silent_ms)), expected);
+    }
+}
+
+#[test]
 fn echo_needs_an_account_in_service_and_spare_capacity() {
     let suspended = TABLES.replace("billing =", "suspended = true, billing =");
     for (tables, load, code) in

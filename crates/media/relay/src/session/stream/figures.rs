@@ -97,6 +97,7 @@ impl Party {
             mos,
             round_trip_ms: self.reported.round_trip_ms(),
             downstream_loss_percent,
+            acknowledges_nothing: self.reported.acknowledges_nothing(),
             downstream_jitter_ms: self.payload(payload).and_then(|payload| self.reported.jitter_ms(payload.clock_hz)),
             dscp: self.dscp,
             ssrc_changes: self.reception.ssrc_changes(),

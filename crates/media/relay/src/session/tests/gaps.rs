@@ -98,7 +98,7 @@ fn only_marked_audio_that_continues_the_stream_shows_silence_suppression() {
 }
 
 #[test]
-fn rtcp_excuses_a_pause_only_if_nothing_was_sent_and_the_audio_resumes() {
+fn a_pause_with_rtcp_is_a_gap_only_if_packets_are_missing_or_the_rtcp_stops() {
     for (packets_per_second, until, is_muted) in [(0, 60, true), (50, 60, false), (0, 30, false)] {
         let mut session = stopping();
         for second in (15..until).step_by(5) {
@@ -106,10 +106,24 @@ fn rtcp_excuses_a_pause_only_if_nothing_was_sent_and_the_audio_resumes() {
         }
         rtcp_from_b(&mut session, 60, &[0x81, 203, 0, 1, 0, 0, 0, 7]);
         assert_eq!(session.poll_gaps(at(60_000), TIMEOUT).is_none(), is_muted);
-        assert_eq!(silent(&session, 60), [0, 50], "if the call ends now");
+        assert_eq!(session.poll_gaps(at(60_000), std::time::Duration::ZERO), None, "the release adds nothing");
+        let expected = if is_muted { ([0, 0], [0, 50_000]) } else { ([0, 50], [0, 0]) };
+        assert_eq!((silent(&session, 60), session.stats(at(60_000)).muted_ms), expected, "if the call ends now");
         to_b(&mut session, 60_000, B, &rtp(8, 501, 7));
         assert_eq!(silent(&session, 60), [0, if is_muted { 0 } else { 50 }]);
+        assert_eq!(session.stats(at(60_000)).muted_ms, [0, 0]);
     }
+}
+
+#[test]
+fn muting_is_no_gap_before_the_next_report_is_due_or_before_a_hold() {
+    let mut session = stopping();
+    rtcp_from_b(&mut session, 10, &sender_report(500));
+    assert_eq!((silent(&session, 15), session.stats(at(15_000)).muted_ms), ([0, 0], [0, 5_000]));
+    assert_eq!(silent(&session, 18), [0, 8], "if no report follows");
+    rtcp_from_b(&mut session, 16, &sender_report(500));
+    session.handle_update(at(20_000), Update { sends: false, ..update(Side::B) });
+    assert_eq!((silent(&session, 60), session.stats(at(60_000)).muted_ms), ([0, 0], [0, 10_000]));
 }
 
 #[test]
@@ -134,14 +148,16 @@ fn audio_that_stops_on_its_way_to_a_party_is_lost() {
 }
 
 #[test]
-fn audio_that_never_reaches_a_party_is_lost() {
+fn reports_that_never_have_a_block_are_noted_but_are_no_loss() {
     for blocks in [vec![], vec![block(0, 0, 0)]] {
         let mut session = answered();
         talk(&mut session, Side::B, 1..=2);
-        for (interval, expected) in [(1_u16, None), (2, None), (3, Some(100.0))] {
+        for (interval, expected) in [(1_u16, false), (2, false), (3, true)] {
             talk(&mut session, Side::A, interval * 250 - 249..=interval * 250);
             rtcp_from_b(&mut session, u64::from(interval) * 5, &report(200, 1, &blocks));
-            assert_eq!(side(&session, Side::B).downstream_loss_percent, expected);
+            let b = side(&session, Side::B);
+            assert_eq!((b.acknowledges_nothing, b.downstream_loss_percent), (expected, None));
+            assert!(b.mos > 4.0, "{b:?}");
         }
     }
 }
