@@ -208,7 +208,18 @@ fn call_log_fields(account: &str, row: &Cdr) -> Vec<(&'static str, String)> {
     let own = |owner: Column, column: Column| if row.get(owner) == account { row.get(column) } else { "" };
     let forwarding = row.charges().into_iter().find(|it| it.account == account && it.role.name() == "forwarder");
     let did = row.incoming_did(account);
+    // Only the leg of a phone's transfer comes from neither a trunk nor a user.
+    let is_transfer = row.integer(Column::Attempt).is_some_and(|attempt| attempt > 1)
+        && !row.get(Column::Direction).is_empty()
+        && [Column::IngressTrunk, Column::IngressUser].iter().all(|column| row.get(*column).is_empty());
+    // Other reasons may describe a carrier or another account.
+    let own_limit = match row.get(Column::Reason) {
+        "no channel free" => own(Column::IngressAccount, Column::Reason),
+        "account limit reached" if row.get(Column::DidAccount) == account => own(Column::EgressAccount, Column::Reason),
+        _ => "",
+    };
     let direction = match [Column::IngressAccount, Column::EgressAccount].map(|side| row.get(side) == account) {
+        [true, _] if is_transfer => "transferred",
         _ if forwarding.is_some() => "forwarded",
         [true, true] => "internal",
         [true, false] => "outbound",
@@ -222,6 +233,7 @@ fn call_log_fields(account: &str, row: &Cdr) -> Vec<(&'static str, String)> {
         // The other columns have the caller's number even if it is withheld.
         ("caller_in", did.map_or("", |_| own(Column::DidAccount, Column::CallerShown))),
         ("missed", missed.as_str()),
+        ("reason", own_limit),
         ("called_e164", target.as_str()),
         ("ingress_user", own(Column::IngressAccount, Column::IngressUser)),
         ("egress_user", own(Column::EgressAccount, Column::EgressUser)),

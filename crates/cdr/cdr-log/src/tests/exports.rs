@@ -184,6 +184,30 @@ fn customer_sees_only_its_own_side_of_a_call_that_is_not_charged_to_it() {
 }
 
 #[test]
+fn customer_learns_only_of_its_own_limits_and_transfers() {
+    let seen = |field: &str, more: (&str, &str)| {
+        let columns = [
+            ("final", "true"),
+            ("attempt", "2"),
+            ("direction", "inbound"),
+            ("ingress_account", "acme"),
+            ("egress_account", "bolt"),
+            ("did_account", "bolt"),
+            more,
+        ];
+        let row: read::Columns = columns.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        ["acme", "bolt"]
+            .map(|it| export::customer_row(it, row.clone()).expect("a party").remove(field).unwrap_or_default())
+    };
+    assert_eq!(seen("reason", ("reason", "no channel free")), ["no channel free", ""]);
+    assert_eq!(seen("reason", ("reason", "account limit reached")), ["", "account limit reached"]);
+    assert_eq!(seen("reason", ("reason", "no channel free on the carrier's trunk")), ["", ""]);
+    assert_eq!(seen("direction", ("ingress_user", "")), ["transferred", "inbound"]);
+    assert_eq!(seen("direction", ("ingress_user", "bob")), ["outbound", "inbound"]);
+    assert_eq!(seen("direction", ("ingress_trunk", "pbx")), ["outbound", "inbound"]);
+}
+
+#[test]
 fn several_charges_of_one_account_are_listed() {
     let filter = read::Filter { payer: Some("hotel".into()), ..read::Filter::default() };
     let rows = export_of(&[forwarded_twice(1, "garage"), forwarded_twice(2, "hotel")], &filter);

@@ -36,6 +36,19 @@ pub(crate) fn cell(amount: &str, currency: &str) -> Cell {
     Cell::markup(amount, html! { (rounded(amount, currency)) }).unit(currency).sort_key(float(amount))
 }
 
+/// An amount that is too small to round, without the zeros beyond the currency's minor unit.
+fn exact(amount: &str, currency: &str) -> String {
+    let mut value = decimal(amount).normalize();
+    let places = value.scale().max(currency.parse().map_or(2, ledger::places));
+    value.rescale(places);
+    value.to_string()
+}
+
+/// Like [`cell`], for the charge of one call.
+pub(crate) fn exact_cell(amount: &str, currency: &str) -> Cell {
+    Cell::markup(amount, html! { (exact(amount, currency)) }).unit(currency).sort_key(float(amount))
+}
+
 pub(crate) fn optional_cell(amount: Option<&str>, currency: &str) -> Cell {
     amount.map_or_else(Cell::none, |amount| cell(amount, currency))
 }
@@ -43,6 +56,11 @@ pub(crate) fn optional_cell(amount: Option<&str>, currency: &str) -> Cell {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn exact_amounts_lose_only_trailing_zeros() {
+        assert_eq!(["0.078000", "1.500000", "0.000001"].map(|it| exact(it, "GBP")), ["0.078", "1.50", "0.000001"]);
+    }
 
     #[test]
     fn amounts_are_rounded_to_the_minor_unit_of_their_currency() {

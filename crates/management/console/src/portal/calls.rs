@@ -97,9 +97,21 @@ fn is_incoming(cdr: &Cdr) -> bool {
     !column(cdr, &["did"]).is_empty()
 }
 
+/// Whether one of the account's limits refused the call. A customer's CDR has no other `reason`.
+fn is_over_limit(cdr: &Cdr) -> bool {
+    matches!(column(cdr, &["reason"]), "no channel free" | "account limit reached")
+}
+
+/// The forwarding target or the phone that was called.
+fn passed_to(cdr: &Cdr) -> &str {
+    if is_over_limit(cdr) { "" } else { column(cdr, &["called_e164", "egress_user"]) }
+}
+
 fn outcome(cdr: &Cdr) -> (Tone, String) {
     match column(cdr, &["missed"]) {
+        "true" if is_over_limit(cdr) => (Tone::Bad, "Missed: call limit".to_owned()),
         "true" => (Tone::Bad, "Missed".to_owned()),
+        _ if is_over_limit(cdr) => (Tone::Bad, "All channels in use".to_owned()),
         // Such as the time in a menu, which is listed for its charge.
         "" if is_incoming(cdr) => (Tone::Neutral, "Part of a call".to_owned()),
         _ => result(!column(cdr, &["answered"]).is_empty(), column(cdr, &["sip_code"])),
@@ -110,6 +122,7 @@ fn direction(cdr: &Cdr) -> &'static str {
     match column(cdr, &["direction"]) {
         "inbound" => "Incoming",
         "forwarded" => "Forwarded",
+        "transferred" => "Transferred",
         "internal" => "Internal",
         _ => "Outgoing",
     }
@@ -132,7 +145,7 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
         let (tone, result) = outcome(cdr);
         let charge = match column(cdr, &["sell_amount"]) {
             "" => Cell::none(),
-            charge => Cell::number(charge).unit(column(cdr, &["currency"])),
+            charge => amount::exact_cell(charge, column(cdr, &["currency"])),
         };
         let party = if is_incoming(cdr) { format!("From {}", caller(cdr)) } else { format!("To {}", called(cdr)) };
         vec![
@@ -145,7 +158,7 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
             Cell::duration(column(cdr, &["duration_ms"]).parse().unwrap_or(0)),
             charge,
             Cell::text(direction(cdr)),
-            Cell::text(column(cdr, &["called_e164", "egress_user"])),
+            Cell::text(passed_to(cdr)),
         ]
     });
     let columns = [
@@ -242,8 +255,13 @@ pub(super) async fn show(cx: Cx) -> Reply {
         Some(call) => ladder::draw(call, control::self_service::provider_name(cx.view().tables())),
         None => ui::empty("No SIP trace", "Traces are kept for a limited time."),
     };
+    // The phones of a ring group, and the parties before and after a transfer.
+    let parts: Vec<Cdr> =
+        rows.iter().filter(|cdr| !column(cdr, &["answered", "egress_user"]).is_empty()).cloned().collect();
+    let parts = if parts.len() > 1 { Some(list(&cx, &parts, None, "")?) } else { None };
     let body = html! {
         (ui::card("Summary", facts))
+        @if let Some(parts) = &parts { (ui::card("Parts of this call", html! { div.searched { (parts) } })) }
         @if with("answered").is_some() && cx.has(Right::Recordings) { (recording::card(&cx, id).await) }
         (ui::card_with("SIP messages of your equipment", pcap, trace))
     };
@@ -279,6 +297,14 @@ fn cdr_facts(cx: &Cx, cdr: &Cdr) -> Markup {
         ("Ended by", text("ended_by")),
         ("Audio", text("audio_diagnosis")),
         ("Rate", price("sell_rate", " per minute")),
+        (
+            "Billed seconds",
+            if column(cdr, &["sell_amount"]).is_empty() {
+                html! {}
+            } else {
+                text("billed_seconds")
+            },
+        ),
         ("Billing increment", text("sell_increments")),
         ("Charge", price("sell_amount", "")),
         ("SIP Call-ID", text("ingress_call_id")),
