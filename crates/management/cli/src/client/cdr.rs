@@ -216,7 +216,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         } else if client.json {
             shown.iter().try_for_each(|row| try_print(&row.to_string()))?;
         } else {
-            text_table::print(table, shown, "no record");
+            text_table::print(table, &shown.iter().map(with_users).collect::<Vec<_>>(), "no record");
         }
         Ok(())
     })
@@ -227,6 +227,17 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             && last["gap_after"].is_null();
         if is_whole || !arguments.all { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     })
+}
+
+/// A row for the table, which names a SIP user in place of its trunk.
+fn with_users(row: &Value) -> Value {
+    let mut shown = row.clone();
+    for (trunk, user) in [("ingress_trunk", "ingress_user"), ("egress_trunk", "egress_user")] {
+        if let Some(name) = row[user].as_str().filter(|name| !name.is_empty()) {
+            shown[trunk] = format!("user:{name}").into();
+        }
+    }
+    shown
 }
 
 /// The first page from the history; `None` if the CSV files must be read instead. The files also answer a query that
@@ -467,6 +478,12 @@ mod tests {
         let (shown, _, last) = seen(&["--since", "2026-12"]);
         assert_eq!(shown, [json!(1)]);
         assert!(rest(&last)[0].contains("--all"), "{last}");
+    }
+
+    #[test]
+    fn table_names_users_in_place_of_trunks() {
+        let row = with_users(&json!({ "ingress_user": "bob", "egress_trunk": "alpha", "egress_user": "" }));
+        assert_eq!([row["ingress_trunk"].as_str(), row["egress_trunk"].as_str()], [Some("user:bob"), Some("alpha")]);
     }
 
     #[test]
