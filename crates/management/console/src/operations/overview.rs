@@ -53,8 +53,10 @@ fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
     let cps = figure(status.samples.back().and_then(|sample| sample.cps), 1, "");
     let cps_trend = chart::sparkline("CPS", Colour::Series(0), status.samples.iter().filter_map(|sample| sample.cps));
     let hour = Figures { side: Side::Customer, sums: survey.map(|survey| recent(&survey.total)).unwrap_or_default() };
-    let since = survey.map_or_else(String::new, |it| format!(" since {}", clock(cx, it.quarter(RECENT))));
-    let ended = counted(hour.attempts(), "call") + &since;
+    let ended = match survey {
+        Some(survey) => format!("{} since {}", counted(hour.attempts(), "call"), clock(cx, survey.quarter(RECENT))),
+        None => "CDRs not read yet".to_owned(),
+    };
     let pdd = figure(hour.pdd_ms().map(|ms| float(ms) / 1_000.0), 1, " s");
     ui::stats(html! {
         (ui::stat("Live calls", html! { a href="/live" { (calls) } }, registered, Tone::Neutral))
