@@ -78,7 +78,6 @@ fn set_up(browser: &Browser, lab: &Lab) {
         ("Legal name", "Example Telecom Ltd"),
         ("Postal address", "1 Example Street\nLondon"),
         ("Country", "United Kingdom"),
-        ("Currency", "GBP"),
         ("Tax in percent", "20"),
         ("Tax ID", "GB000000000"),
     ];

@@ -1,8 +1,25 @@
 //! The number stock and port orders, starting without any number.
 
 use crate::browser::Browser;
+use crate::devtools::LIMIT;
+use tests::process::wait_until;
 use tests::tables::Tables;
 use tests::{Lab, Node, Tool};
+
+/// Another customer, and the provider's company.
+const OTHERS: &str = "
+[[account]]
+name = 'bolt'
+currency = 'EUR'
+[[user]]
+name = 'bob'
+account = 'bolt'
+password = 'p'
+[[account]]
+name = 'telco'
+currency = 'EUR'
+invoice = { name = 'Telco Ltd' }
+";
 
 /// Fills in a form, checks its preview for a text, and applies it.
 #[track_caller]
@@ -28,7 +45,7 @@ fn numbers_are_stocked_assigned_and_ported_in_a_browser() {
     let lab = Lab::shared();
     let rows =
         "[[account]]\nname = 'acme'\ncurrency = 'EUR'\n[[user]]\nname = 'alice'\naccount = 'acme'\npassword = 'p'";
-    let node = Node::start(&lab, &Tables::default().with(rows));
+    let node = Node::start(&lab, &Tables::default().with(rows).with(OTHERS));
     let browser = &Browser::start(&lab, node.url());
     browser.wide();
     browser.open("/numbers");
@@ -45,6 +62,11 @@ fn numbers_are_stocked_assigned_and_ported_in_a_browser() {
     browser.fill("Numbers to change", "true");
     browser.click("Assign");
     check(browser, "numbers-assign");
+    let offers =
+        |value: &str| browser.read(&format!("!!document.querySelector('option[value=\"{value}\"]')")) == "true";
+    assert_eq!(["bolt", "telco", "user:bob"].map(offers), [true, false, true]);
+    browser.fill("Customer", "acme");
+    wait_until("only the customer's phones are offered", LIMIT, || !offers("user:bob"));
     submit(browser, &assignment, "Preview", "Assign 4 numbers");
     browser.fill("Select +442079460101", "true");
     browser.click("Release");

@@ -150,6 +150,47 @@ function followCountry(select) {
   if (zones && !zones.includes(zone.value)) zone.value = zones.length === 1 ? zones[0] : "";
 }
 
+// ISO 4217 codes, which begin with their country, each followed by its further countries. A country with two
+// currencies is left out.
+const CURRENCIES = `
+  AED AFN ALL AMD AOA ARS AUD-CC-CX-HM-KI-NF-NR-TV AWG AZN BAM BBD BDT BHD BIF BMD BND BOB BRL BSD BWP BYN BZD CAD CDF
+  CHF-LI CLP CNY COP CRC CUP CVE CZK DJF DKK-FO-GL DOP DZD EGP ERN ETB
+  EUR-AD-AT-AX-BE-BG-BL-CY-DE-EA-EE-ES-FI-FR-GF-GP-GR-HR-IC-IE-IT-LT-LU-LV
+  EUR-MC-ME-MF-MQ-MT-NL-PM-PT-RE-SI-SK-SM-TF-VA-XK-YT
+  FJD FKP GBP-GG-GS-IM-JE-TA GEL GHS GIP GMD GNF GTQ GYD HKD HNL HUF IDR ILS INR IQD IRR ISK JMD JOD JPY KES KGS KHR KMF
+  KPW KRW KWD KYD KZT LAK LBP LKR LRD LYD MAD-EH MDL MGA MKD MMK MNT MOP MRU MUR MVR MWK MXN MYR MZN NGN NIO NOK-BV-SJ
+  NPR NZD-CK-NU-PN-TK OMR PEN PGK PHP PKR PLN PYG QAR RON RSD RUB RWF SAR SBD SCR SDG SEK SGD SHP-AC SLE SOS SRD SSP STN
+  SYP SZL THB TJS TMT TND TOP TRY TTD TWD TZS UAH UGX USD-AS-BQ-DG-EC-FM-GU-IO-MH-MP-PR-PW-SV-TC-TL-UM-VG-VI UYU UZS VES
+  VND VUV WST XAF-CF-CG-CM-GA-GQ-TD XCD-AG-AI-DM-GD-KN-LC-MS-VC XCG-CW-SX XOF-BF-BJ-CI-GW-ML-NE-SN-TG XPF-NC-PF-WF YER
+  ZAR ZMW`.trim().split(/\s+/);
+
+// A currency that the user has typed stays.
+function proposeCurrency({ form, name, value: country }) {
+  const input = form.querySelector("[name=currency][required]");
+  if (name !== "invoice.country" || !country || !input) return;
+  if (input.value && input.value !== input.dataset.proposed) return;
+  const entry = CURRENCIES.find((it) => it.startsWith(country) || it.includes(`-${country}`));
+  input.value = input.dataset.proposed = entry?.slice(0, 3) ?? "";
+}
+
+// Offers the destinations of the chosen customer. One that is already selected stays, and the preview checks it.
+async function followCustomer(control) {
+  const selects = [...control.form.querySelectorAll("select:has(+ .typed)")];
+  if (selects.length === 0) return;
+  const [url, account] = [new URL(location.href), control.value];
+  url.searchParams.set("account", account);
+  const text = await fetch(url).then((response) => response.text()).catch(() => "");
+  if (account !== control.value) return;
+  const page = new DOMParser().parseFromString(text, "text/html");
+  for (const select of selects) {
+    const [fresh, chosen] = [page.getElementsByName(select.name)[0], select.selectedOptions[0]];
+    if (!fresh) continue;
+    select.replaceChildren(...fresh.options);
+    if (![...select.options].some(({ value }) => value === chosen.value)) select.append(chosen);
+    select.value = chosen.value;
+  }
+}
+
 function showProfileNotes(select) {
   for (const notes of all("[data-profile]")) notes.hidden = notes.dataset.profile !== select.value;
 }
@@ -181,8 +222,15 @@ addEventListener("click", (event) => {
 addEventListener("input", ({ target }) => {
   if (target.form?.dataset.filter) filterSoon(target.form);
   else if (target.dataset.source) suggestSoon(target);
-  if (target.dataset.role === "country") followCountry(target);
+  if (target.dataset.role === "country") {
+    followCountry(target);
+    proposeCurrency(target);
+  }
   if (target.name === "profile") showProfileNotes(target);
+});
+
+addEventListener("change", ({ target }) => {
+  if (target.dataset.role === "customer") followCustomer(target);
 });
 
 // A browser cannot point at a field in a closed section.

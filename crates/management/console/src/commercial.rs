@@ -7,7 +7,7 @@ pub(crate) mod account;
 pub(crate) mod amount;
 mod balances;
 mod corrections;
-pub(crate) mod customers;
+mod customers;
 mod derive;
 mod import;
 pub(crate) mod invoice_files;

@@ -4,7 +4,6 @@ mod cards;
 mod forms;
 
 use crate::commercial::account::{self, currency};
-use crate::commercial::customers::is_customer;
 use crate::commercial::{amount, customer_url, invoices};
 use crate::pbx::{self, Registered};
 use crate::ui::{self, Tone};
@@ -32,7 +31,7 @@ async fn show(cx: Cx) -> Reply {
         found => found?,
     };
     let (row, here) = (view.account(name), customer_url(name));
-    let is_customer = row.is_none_or(|row| is_customer(&view, row));
+    let is_customer = row.is_none_or(|row| control::setup::is_customer(view.tables(), row));
     let actions = html! {
         (ui::link_button(url("/calls", &[("account", name)]), "Calls"))
         (ui::link_button(url("/profit", &[(if is_customer { "account" } else { "vendor" }, name)]), "Profit"))

@@ -48,6 +48,26 @@ pub fn carriers(tables: &Tables) -> impl Iterator<Item = (&Arc<Trunk>, &Arc<Deck
     trunks.filter_map(move |trunk| Some((trunk, tables.decks().get(trunk.egress.as_ref()?.buy_deck.as_deref()?)?)))
 }
 
+/// Whether an account is more than a vendor, or the seller on invoices.
+#[must_use]
+pub fn is_customer(tables: &Tables, account: &Account) -> bool {
+    let own = Term::Account(&account.name);
+    account.is_limited()
+        || account.sell_deck.is_some()
+        || account.plan.is_some()
+        || tables.trunks().find(own).any(|trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some()))
+        || tables.users().find(own).next().is_some()
+        || tables.numbers().find(own).next().is_some()
+}
+
+/// The accounts of the [`company`] and the [`carriers`], unless they are customers too.
+#[must_use]
+pub fn non_customers(tables: &Tables) -> BTreeSet<&str> {
+    let vendors = carriers(tables).filter_map(|(trunk, _)| tables.accounts().get(trunk.account.as_deref()?));
+    let accounts = vendors.chain(company(tables));
+    accounts.filter(|account| !is_customer(tables, account)).map(|account| &*account.name).collect()
+}
+
 /// The decks that have rates or a base, and are no carrier's.
 #[must_use]
 pub fn price_lists(tables: &Tables) -> Vec<&Arc<DeckRows>> {

@@ -1,7 +1,6 @@
 //! Who is near a spending or channel limit, and what we owe to vendors.
 
 use super::account::{NEAR, Usage, credit_usage, currency, percent, share_of};
-use super::customers::is_customer;
 use super::{amount, customer_url};
 use crate::list::{Cell, Column, List};
 use crate::operations::trunk_states;
@@ -42,7 +41,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let mut customers = Vec::new();
     for account in &accounts {
         let row = view.account(&account.name);
-        if row.is_none_or(|row| is_customer(&view, row)) {
+        if row.is_none_or(|row| control::setup::is_customer(view.tables(), row)) {
             let credit = credit_usage(account, row.and_then(|row| row.warn_below));
             customers.push(Standing { account, credit, channels: channels.remove(&*account.name) });
         }

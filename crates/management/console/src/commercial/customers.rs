@@ -7,21 +7,9 @@ use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use api::Scope;
 use maud::html;
-use routing::View;
 use schema::Account;
 use schema::tables::Term;
 use std::collections::BTreeSet;
-
-/// Whether an account is more than a vendor, or the seller on invoices.
-pub(crate) fn is_customer(view: &View, account: &Account) -> bool {
-    let (tables, own) = (view.tables(), Term::Account(&account.name));
-    account.is_limited()
-        || account.sell_deck.is_some()
-        || account.plan.is_some()
-        || tables.trunks().find(own).any(|trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some()))
-        || tables.users().find(own).next().is_some()
-        || tables.numbers().find(own).next().is_some()
-}
 
 /// Everything that keeps an account from normal service.
 fn state(row: &Account, balance: &api::Account, has_incident: bool) -> Cell {
@@ -47,7 +35,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let suspected: BTreeSet<String> =
         control::incidents::list(cx.tables(), &open).incidents.into_iter().map(|incident| incident.account).collect();
     let rows = balances.iter().filter_map(|balance| {
-        let row = view.account(&balance.name).filter(|row| is_customer(&view, row))?;
+        let row = view.account(&balance.name).filter(|row| control::setup::is_customer(tables, row))?;
         let deck = row.sell_deck.as_deref();
         Some(vec![
             Cell::text(&balance.name).link(customer_url(&row.name)),

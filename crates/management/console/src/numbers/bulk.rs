@@ -6,7 +6,7 @@ use crate::{Cx, Reply, url};
 use api::{CHANGES_MAX, NumberAction, NumberChange, NumberSearch, Problem};
 use control::numbers::{QUARANTINE_DAYS, RESERVATION_DAYS};
 use maud::{Markup, html};
-use schema::{E164, Kind};
+use schema::E164;
 use serde_json::{Map, Value};
 
 /// An action as the console presents it.
@@ -94,8 +94,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
 
 fn settings(cx: &Cx, action: NumberAction, account: Option<&str>) -> Markup {
     let name = |key: &str| ui::label(&format!("number.{key}"));
-    let customer =
-        || Field::row(cx, "account", "Customer", Kind::Account, None).value(account.unwrap_or_default()).required();
+    let customer = || Field::customer(cx, "Customer").value(account.unwrap_or_default()).required();
     let label = || Field::text(cx, "label", "Label").hint("Such as a town or a department. The customer sees it.");
     let until = |label: &str, days: u64| Field::date(cx, "until", label).hint(format!("By default in {days} days."));
     match action {

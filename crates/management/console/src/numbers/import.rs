@@ -7,15 +7,15 @@ use api::{Imported, Problem};
 use control::ImportOf;
 use importer::{NumberOptions, Profile};
 use maud::html;
+use schema::Destination;
 use schema::resource::Permits;
-use schema::{Destination, Kind};
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let uses = [("stock", "Stock, to assign them later"), ("service", "Service, with a customer and destination")];
     let columns = "CSV or a workbook with the column `number`. It may have `last_number` for a range, `label`, and for \
                    numbers in service `account` and `to`.";
     let assignment = html! {
-        (Field::row(&cx, "account", "Customer", Kind::Account, None))
+        (Field::customer(&cx, "Customer"))
         (Field::destination(&cx, "to", "Calls go to", cx.value("account")))
     };
     let headers = html! {

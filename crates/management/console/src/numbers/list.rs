@@ -7,7 +7,7 @@ use crate::{Cx, Reply, row_url, segment, url};
 use api::Scope;
 use maud::{Markup, html};
 use schema::tables::Term;
-use schema::{E164, Kind, Number, NumberStatus, RowKey};
+use schema::{E164, Number, NumberStatus, RowKey};
 
 /// The ID of the form that the rows' checkboxes belong to.
 const SELECTION: &str = "selection";
@@ -42,7 +42,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
     let fields = html! {
         (Field::text(&cx, "q", "Number or label").placeholder("+4420"))
         (Field::select(&cx, "status", "Status", statuses))
-        (Field::row(&cx, "account", "Customer", Kind::Account, None))
+        (Field::customer(&cx, "Customer"))
         (ui::hidden("for", customer))
     };
     let body = html! {

@@ -84,7 +84,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
 pub(super) async fn form(cx: Cx) -> Reply {
     let is_out = cx.value("direction") == Some("out");
     let fields = html! {
-        (Field::row(&cx, "account", "Customer", Kind::Account, None).required())
+        (Field::customer(&cx, "Customer").required())
         (numbers_field(&cx))
         @if !is_out { (Field::destination(&cx, "to", "Calls go to", cx.value("account")).required()) }
         (Field::text(&cx, "other_carrier", if is_out { "Gaining carrier" } else { "Losing carrier" }))

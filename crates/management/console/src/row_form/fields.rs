@@ -165,6 +165,7 @@ impl<'f> Fields<'f> {
                 Some(Kind::Zone) => {
                     Field::row(cx, name, label, Kind::Zone, None).choice("invalid", "An invalid caller ID")
                 }
+                Some(Kind::Account) if layout.kind == Kind::Number => Field::customer(cx, label),
                 Some(kind) => Field::row(cx, name, label, kind, account.filter(|_| kind == Kind::Announcement)),
                 None => Field::text(cx, name, label),
             },

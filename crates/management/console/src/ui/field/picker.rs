@@ -1,7 +1,7 @@
 //! Fields that offer rows, destinations, countries and time zones. None reads more than a few hundred rows of a large
 //! table: beyond that, the script asks [`suggestions`] for those that begin with what the user has typed.
 
-use super::Field;
+use super::{Control, Field};
 use crate::context::{Cx, Reply};
 use crate::links::url;
 use crate::ui::labels::{DESTINATIONS, destination};
@@ -87,6 +87,17 @@ impl<'c> Field<'c> {
         }
         let source = url("/suggestions", &[("table", kind.as_str()), ("account", account.unwrap_or_default())]);
         Self { source: Some(source), ..Self::text(cx, name, label) }.suggest(ids(cx, kind, account, "", SUGGESTED))
+    }
+
+    /// The field `account`, for the owner of numbers. The script makes the form's destinations follow it.
+    pub(crate) fn customer(cx: &'c Cx, label: &str) -> Self {
+        let mut field = Self { role: Some("customer"), ..Self::row(cx, "account", label, Kind::Account, None) };
+        if let Control::Select(choices) = &mut field.control {
+            let view = cx.view();
+            let others = control::setup::non_customers(view.tables());
+            choices.retain(|(name, _)| !others.contains(name.as_str()));
+        }
+        field
     }
 
     /// Where calls go. Read it with [`Cx::destination`].
