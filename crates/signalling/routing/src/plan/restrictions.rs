@@ -8,7 +8,7 @@ use crate::view::{Sale, View};
 use fraud::Incident;
 use primitives::clock::Wall;
 use schema::country::Country;
-use schema::{Account, Destination, Number, Ported, Trunk, User};
+use schema::{Account, Destination, Number, Ported, Prefix, Trunk, User};
 
 /// The refusal of a destination that a fraud incident blocks.
 pub(super) const FRAUD_BLOCK: Refusal = Refusal::DeniedCalled("fraud control");
@@ -120,7 +120,13 @@ impl<'v> Restrictions<'v> {
         let is_code = called.kind == Kind::ServiceCode && number.is_none() && called.digits.len() <= LONGEST_CODE;
         // A number in an unknown format is in no country, so every list rejects it.
         let is_in = |country: Country| number.is_some_and(|number| country.has_number(number));
-        if called.kind == Kind::Short || is_code || self.account.and_then(Account::country).is_some_and(is_in) {
+        // International freephone (ITU-T E.169.1) is in no country, and its callee pays.
+        let is_freephone = number.is_some_and(|number| Prefix::leading("800").begins(number));
+        if called.kind == Kind::Short
+            || is_code
+            || is_freephone
+            || self.account.and_then(Account::country).is_some_and(is_in)
+        {
             return Ok(());
         }
         for (list, key) in [
