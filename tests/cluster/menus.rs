@@ -111,6 +111,26 @@ fn digits_of_each_method_lead_through_a_submenu_to_a_ring_group() {
 }
 
 #[test]
+fn a_call_takes_one_channel_of_the_account_from_the_menu_to_the_phone() {
+    let lab = Lab::shared();
+    let from = [13, 14, 15].map(|host| lab.host(host).to_string());
+    let carrier = format!("[[trunk]]\nname = 'carrier'\ningress.from = {from:?}");
+    let limited = tables(&lab).text().replacen("[[account]]", "[[account]]\nchannels = 1", 1);
+    let node = Node::start(&lab, &Tables::default().with(&limited).with(&carrier));
+    let members = members(&lab);
+    let [first, second, third] =
+        [13, 14, 15].map(|host| Handset::bind(&lab, host, PORT, Options::new(Pcma, tone_of(host))));
+    assert_eq!(first.call(&node.sip(), MENU), 200, "{}", node.log());
+    first.wait_tone(MAIN_HZ);
+    assert_eq!(second.call(&node.sip(), MENU), 503);
+    first.press("142", &[Dtmf::Events]);
+    second_member_answers((&first, 13), &members, 1);
+    node.wait_cdrs(2);
+    assert_eq!(third.call(&node.sip(), MENU), 200, "{}", node.log());
+    assert_eq!(third.hang_up(), 200);
+}
+
+#[test]
 fn a_call_through_a_menu_is_rounded_once_when_it_is_charged_and_when_it_is_rerated() {
     let lab = Lab::shared();
     // Calls from the DID's own account would be free.

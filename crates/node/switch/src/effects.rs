@@ -359,7 +359,7 @@ impl CallEffects {
     fn acquire_egress(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         let trunk = match purpose.leg() {
             Target::User(_) => return self.on_acquired(me, now, purpose),
-            // A local party takes no channel.
+            // A local party has no trunk channel.
             Target::Trunk(trunk) if trunk.is_local_party() => return self.on_acquired(me, now, purpose),
             Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
                 return Performed::Answer(purpose.refusal().input(Refused::Down));

@@ -81,11 +81,10 @@ impl CallEffects {
     }
 }
 
-/// The accounts whose limits apply to a leg: that of its party, unless the switch itself answers, and its payers.
+/// The accounts whose limits apply to a leg: that of its party, and its payers.
 fn accounts(purpose: &Purpose) -> impl Iterator<Item = &Name> {
     let payers = if let Purpose::Egress { payers, .. } = purpose { &**payers } else { &[] };
-    let leg = purpose.leg();
-    leg.as_origin().account().filter(|_| !leg.is_local_party()).into_iter().chain(payers)
+    purpose.leg().counted_account().into_iter().chain(payers)
 }
 
 /// The kind of channel request, ingress or egress, which determines the input that reports its refusal to the call.

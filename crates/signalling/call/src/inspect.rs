@@ -20,7 +20,10 @@ impl Call {
     /// placed, forwarded or transferred it, even if their own party has left.
     pub fn accounts(&self) -> impl Iterator<Item = &Name> {
         let caller = self.core.caller.as_ref().filter(|_| !matches!(self.state, State::Clearing(_) | State::Over));
-        self.core.resources.accounts().chain(caller.and_then(|caller| caller.source.origin().account()))
+        // After a takeover, only its CDR state names the account of a menu.
+        let callees = caller.and(self.state.answered()).into_iter().flat_map(Connected::callees);
+        let menus = callees.filter(|callee| callee.trunk.starts_with(Trunk::MENU)).map(|callee| &callee.account);
+        self.core.resources.accounts().chain(menus).chain(caller.and_then(|caller| caller.source.origin().account()))
     }
 
     /// The credit reserved for each leg: attempt number, paying account or bundle, and amount.

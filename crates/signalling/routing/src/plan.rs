@@ -204,6 +204,13 @@ impl Target {
         self.trunk().is_some_and(|trunk| trunk.is_local_party())
     }
 
+    /// The account against whose `channels` a leg to this target counts. Of the local parties only a menu counts, so
+    /// that it answers no caller for whom no phone could ring.
+    #[must_use]
+    pub fn counted_account(&self) -> Option<&Name> {
+        self.as_origin().account().filter(|_| !self.is_local_party() || self.menu().is_some())
+    }
+
     /// The name of the menu, if the target is one.
     #[must_use]
     pub fn menu(&self) -> Option<&str> {

@@ -105,11 +105,10 @@ impl Resources {
         &self.payers
     }
 
-    /// The accounts of the callees and payers, possibly repeated. A local party takes no channel.
+    /// The accounts of the callees and payers, possibly repeated.
     pub(crate) fn accounts(&self) -> impl Iterator<Item = &Name> {
         let targets = self.acquired.iter().map(|held| &held.1).chain(self.acquiring.iter().map(|pending| &pending.1));
-        let callees =
-            targets.filter(|target| !target.is_local_party()).filter_map(|target| target.as_origin().account());
+        let callees = targets.filter_map(Target::counted_account);
         callees.chain(self.payers.iter().flat_map(|leg| leg.bill_to.requesters()))
     }
 

@@ -150,6 +150,19 @@ fn invites(world: &World, agent: usize) -> usize {
 }
 
 #[test]
+fn a_menu_keeps_the_channel_of_its_account_through_a_takeover() {
+    let is_counted = |world: &World| world.node.calls.iter().flat_map(call::Call::accounts).any(|it| &**it == "acme");
+    let mut world = in_menu([answers(100), rings(), rings(), rings()]);
+    assert!(is_counted(&world));
+    world.fail_over(SECOND);
+    world.run_for(SECOND);
+    assert!(is_counted(&world) && invites(&world, TWO) == 0, "{}", world.trace());
+    world.act(CALLER, testkit::Agent::hang_up);
+    world.run_for(SECOND);
+    assert!(!is_counted(&world), "{}", world.trace());
+}
+
+#[test]
 fn all_members_ring_and_the_first_to_answer_gets_the_call() {
     let mut world = calling("to = 'group:all'", [rings(), answers(2_000), rings(), rings()]);
     assert_eq!([ONE, TWO, ALPHA, BETA].map(|agent| invites(&world, agent)), [1, 1, 1, 0], "{}", world.trace());
