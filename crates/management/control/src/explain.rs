@@ -164,7 +164,7 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
                             view.charges(sale).into_iter().map(move |one| charge(view.describe_rate(sale, &one), one))
                         })
                         .collect();
-                    let shown = attempt(view, one, identity.shown_to(account, one), plan.emergency);
+                    let shown = attempt(view, one, identity.shown_to(query.origin, one), plan.emergency);
                     let (profit, margin) = sale.and_then(|sale| earnings(view, &sale)).unzip();
                     api::Attempt { payer: payer.map(str::to_owned), charges, profit, margin: margin.flatten(), ..shown }
                 })

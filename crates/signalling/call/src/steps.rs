@@ -178,7 +178,7 @@ pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Dig
 fn stream(core: &mut Core, call: &Connected, side: MediaSide, name: Name) -> bool {
     let Some(callee) = call.callee_of(side) else { return false };
     if core.media.set_stream(&mut core.out, Some((side, callee.attempt))) {
-        let is_withheld = core.caller.as_ref().is_none_or(|caller| caller.hidden);
+        let is_withheld = callee.caller_out.is_empty() || core.caller.as_ref().is_none_or(|caller| caller.hidden);
         core.out.push_back(Effect::Stream(Box::new(StreamRequest::Start(StreamStart {
             name,
             attempt: callee.attempt,

@@ -115,7 +115,7 @@ impl Call {
         let (State::Calling(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
         let attempt = state.dialling.outgoing()?.attempt();
         let mut callee = Callee::of(attempt);
-        if caller.identity.shown_to(&caller.source.account(), &attempt.plan).is_none() {
+        if caller.identity.shown_to(caller.source.origin(), &attempt.plan).is_none() {
             callee.caller_out = Arc::default();
         }
         let ending = Ending::new(0, 0, EndedBy::Switch, "");

@@ -2,7 +2,7 @@
 //! module writes no headers.
 
 use crate::translate::{MIN_INTERNATIONAL, shown};
-use routing::{Attempt, CallerId, Origin, View};
+use routing::{Attempt, CallerId, Origin, Target, View};
 use schema::{CallerPolicy, Extension, Ingress};
 use schema::{E164, Notation};
 
@@ -54,12 +54,18 @@ impl Identity {
         CallerId::new(self.asserted.as_deref(), self.from.as_deref())
     }
 
-    /// The From number for an attempt. Within the caller's `account`, this is its extension.
+    /// The From number for an attempt. Within the caller's account, this is its extension. A login is half of a
+    /// credential, so it never leaves the account.
     #[must_use]
-    pub fn shown_to(&self, account: &str, attempt: &Attempt) -> Option<&str> {
-        let callees = attempt.target.as_origin().account().map_or("", |account| &**account);
-        let is_colleague = attempt.plan.is_none() && !account.is_empty() && callees == account;
-        self.extension.as_deref().filter(|_| is_colleague).or(self.from.as_deref())
+    pub fn shown_to(&self, caller: Origin<'_>, attempt: &Attempt) -> Option<&str> {
+        let account = caller.account();
+        let is_same = attempt.target.as_origin().account() == account;
+        let is_colleague = attempt.plan.is_none() && account.is_some() && is_same;
+        // A trunk without an account may be a carrier.
+        let is_inside = is_same && (account.is_some() || !matches!(attempt.target, Target::Trunk(_)));
+        let from =
+            self.from.as_deref().filter(|from| is_inside || self.asserted.is_some() || !is_user_name(caller, from));
+        self.extension.as_deref().filter(|_| is_colleague).or(from)
     }
 
     /// Whether a display name, without its quotes, may be shown.
@@ -74,6 +80,12 @@ impl Identity {
             }
         }
     }
+}
+
+/// Whether `shown` is the login of the calling SIP user.
+#[must_use]
+pub fn is_user_name(caller: Origin<'_>, shown: &str) -> bool {
+    matches!(caller, Origin::User(user) if user.login() == shown)
 }
 
 /// The phone numbers in a text, without separators and leading zeros. All digits between two letters form one number.

@@ -4,7 +4,7 @@ use crate::context::Env;
 use crate::identity::asserted::{asserted_number, wants_privacy};
 use crate::identity::source::Source;
 use routing::View;
-use schema::{CallerPolicy, Destination, E164, Notation, Registration, SignedCaller, Trunk};
+use schema::{CallerPolicy, E164, Notation, Registration, SignedCaller, Trunk};
 use sip::Message;
 use sip::addr::NameAddr;
 use sip::uri::Uri;
@@ -110,9 +110,5 @@ pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Id
 
 /// Whether a number belongs to the caller's account, or is a DID that leads to the caller.
 pub(crate) fn is_own(view: &View, source: &Source, number: E164) -> bool {
-    let here = match source {
-        Source::Trunk(trunk) => Destination::Trunk(trunk.name.clone()),
-        Source::User(user) => Destination::User(user.name.clone()),
-    };
-    view.owns(&source.account(), number) || view.number(number).is_some_and(|did| did.to == here)
+    view.owns(&source.account(), number) || view.number(number).is_some_and(|did| did.to == source.destination())
 }

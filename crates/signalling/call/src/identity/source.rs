@@ -3,7 +3,7 @@
 use crate::note::Party;
 use protection::rejections::Customer;
 use routing::{Origin, Target, View};
-use schema::{CallerPolicy, Egress, Ingress, Srtp, Transport, Trunk, User};
+use schema::{CallerPolicy, Destination, Egress, Ingress, Srtp, Transport, Trunk, User};
 use std::sync::Arc;
 
 /// The origin of a call.
@@ -31,6 +31,14 @@ impl Source {
         match self {
             Self::Trunk(trunk) => Origin::Trunk(trunk),
             Self::User(user) => Origin::User(user),
+        }
+    }
+
+    /// The party as the destination of a DID.
+    pub(crate) fn destination(&self) -> Destination {
+        match self {
+            Self::Trunk(trunk) => Destination::Trunk(trunk.name.clone()),
+            Self::User(user) => Destination::User(user.name.clone()),
         }
     }
 

@@ -30,6 +30,10 @@ pub(super) fn fields(env: &Env<'_>, caller: &Caller, destination: Destination) -
     let did_account = owner.map(|owner| owner.name.to_string()).unwrap_or_default();
     let shown =
         || caller.identity.from.clone().or_else(|| numbers::shown_again(env, &caller.source, &caller.caller_in));
-    let caller_shown = if caller.hidden { "anonymous".to_owned() } else { shown().unwrap_or_default() };
+    let shown = if caller.hidden { None } else { Some(shown().unwrap_or_default()) };
+    let is_foreign_login = |shown: &str| {
+        trunk::caller::is_user_name(caller.source.origin(), shown) && *caller.source.account() != *did_account
+    };
+    let caller_shown = shown.filter(|shown| !is_foreign_login(shown)).unwrap_or_else(|| "anonymous".to_owned());
     Some(Extension { packed_did: did.digits().word(), did_account, caller_shown, ..Extension::default() })
 }

@@ -1,6 +1,8 @@
 //! Emergency calls: the caller's location (RFC 6442) and callback number, the retries of the INVITE, and
 //! the recognition of callbacks.
 
+mod default_did;
+
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
@@ -12,7 +14,7 @@ use crate::message::pidf::{self, Attached};
 use crate::note::Note;
 use crate::record::{EmergencyRole, Findings};
 use routing::{Plan, View};
-use schema::{E164, Location, NumberFilter, NumberStatus};
+use schema::{E164, Location};
 use sip::Message;
 use std::borrow::Cow;
 use std::time::Duration;
@@ -45,9 +47,11 @@ impl CallerSite {
         let location = of_user
             .or_else(|| did.and_then(of_did))
             .or_else(|| source.trunk()?.location.as_deref())
-            .or_else(|| number.into_iter().chain(default).find_map(of_did))
-            .or_else(|| view.account(&source.account())?.location.as_deref());
-        let number = number.or_else(|| only_did(view, source));
+            .or_else(|| number.into_iter().chain(default).find_map(of_did));
+        let of_account = view.account(&source.account()).and_then(|account| account.location.as_deref());
+        let chosen = if number.is_none() { default_did::choose(view, source, location, of_account) } else { None };
+        let (number, location) = chosen.map_or((number, location), |(did, at)| (Some(did), location.or(at)));
+        let location = location.or(of_account);
         let callback = location.and_then(|location| location.callback);
         let expects_callback = callback.is_some() || number.is_some_and(|number| is_own(view, source, number));
         Self { location: location.cloned(), number: callback.or(number), expects_callback }
@@ -79,15 +83,6 @@ fn main_number(view: &View, source: &Source) -> Option<E164> {
     let trunks = view.trunks().filter(|trunk| trunk.account.as_ref() == Some(account));
     let mut defaults = trunks.filter_map(|trunk| trunk.ingress.as_ref()?.default_caller);
     defaults.next().filter(|first| defaults.all(|other| other == *first))
-}
-
-/// The DID of an account that has no other. One of several could make the carrier look up the address of another site.
-fn only_did(view: &View, source: &Source) -> Option<E164> {
-    let account = source.account();
-    let filter =
-        NumberFilter { account: Some(&*account), status: Some(NumberStatus::Active), ..NumberFilter::default() };
-    let mut dids = view.tables().find_numbers(&filter, None);
-    dids.next().filter(|did| !did.open_length && dids.next().is_none()).map(|did| did.number)
 }
 
 /// Finds the location and the callback number of a call that was planned as an emergency call.

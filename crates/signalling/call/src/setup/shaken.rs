@@ -176,7 +176,7 @@ pub(crate) fn add_verstat(env: &Env<'_>, caller: &Caller, invite: &Message, atte
         parameter.extend(["-", record.attestation.as_str()]);
     }
     let is_asserted = verified == caller.identity.asserted;
-    let is_from = verified.as_deref() == caller.identity.shown_to(&caller.source.account(), &attempt.plan);
+    let is_from = verified.as_deref() == caller.identity.shown_to(caller.source.origin(), &attempt.plan);
     if is_from && (!is_asserted || wanted.orig == Some(SignedCaller::From)) {
         to.from_verstat.clone_from(&parameter);
     }

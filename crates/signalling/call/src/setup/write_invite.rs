@@ -78,7 +78,7 @@ fn notation_of(env: &Env<'_>, attempt: &Try) -> Notation {
 
 /// The caller ID to write in From.
 fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
-    caller.identity.shown_to(&caller.source.account(), &attempt.plan)
+    caller.identity.shown_to(caller.source.origin(), &attempt.plan)
 }
 
 /// Sends an attempt's INVITE to its first hop.

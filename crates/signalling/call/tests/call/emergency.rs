@@ -167,17 +167,6 @@ fn location_of_a_user_overrides_that_of_its_caller_id() {
 }
 
 #[test]
-fn caller_without_a_number_presents_the_only_did_of_its_account() {
-    for dids in [1, 2] {
-        let mut world = world("", Script::default());
-        let tables: Vec<&str> = TABLES.split("[[number]]").take(1 + dids).collect();
-        world.node.view = view(&tables.join("[[number]]").replace("ACME", ""));
-        assert_eq!(dial(&mut world, PBX, from("pbx"), "911"), 200);
-        assert_eq!(sent(&world).get(Name::From).is_some_and(|from| from.contains(RECEPTION)), dids == 1);
-    }
-}
-
-#[test]
 fn location_survives_a_takeover_during_setup() {
     let mut world = world("", from(DESK));
     world.call("911");

@@ -36,6 +36,7 @@ mod memory;
 mod menu_media;
 mod menus;
 mod message_rules;
+mod no_caller_id;
 mod numbers;
 mod offers;
 mod own;

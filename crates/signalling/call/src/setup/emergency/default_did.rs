@@ -1,0 +1,74 @@
+//! The callback number of an emergency caller that has no caller ID.
+//!
+//! Carriers look up an address by the number, so a DID at another address is worse than none.
+
+use crate::identity::source::Source;
+use routing::View;
+use schema::tables::Term;
+use schema::{CivicPart, Destination, E164, Location, Number};
+
+/// A DID, and its address as far as the tables tell.
+type Candidate<'v> = (&'v Number, Option<&'v Location>);
+
+/// Chooses a DID of the caller's account, with its location if it leads to the caller. `own` is the location of the
+/// calling user or trunk.
+pub(super) fn choose<'v>(
+    view: &'v View,
+    source: &Source,
+    own: Option<&Location>,
+    of_account: Option<&Location>,
+) -> Option<(E164, Option<&'v Location>)> {
+    let (account, here) = (source.origin().account()?, source.destination());
+    let numbers = view.tables().numbers();
+    let unowned = numbers.find(Term::LeadsTo(&here)).filter(|did| did.account.is_none() && did.to == here);
+    let mut dids: Vec<Candidate<'_>> = numbers
+        .find(Term::Account(account))
+        .chain(unowned)
+        .filter(|did| did.status.is_active() && !did.open_length && distance(view, did, &here).is_some())
+        .map(|did| (&**did, address(view, did).or(of_account)))
+        .collect();
+    // A DID's own location may name somebody else's floor or room.
+    dids.sort_by_cached_key(|(did, _)| (distance(view, did, &here), did.location.is_some()));
+    // A trusted trunk may be a network, whose DIDs belong to unrelated subscribers.
+    let needs_address = dids.len() > 1 && source.trunk().is_some_and(|trunk| trunk.is_trusted());
+    let direct = dids.partition_point(|(did, _)| did.to == here);
+    if let Some(number) = first_at(&dids[..direct], own, needs_address) {
+        return Some((number, view.number(number).and_then(|did| did.location.as_deref())));
+    }
+    first_at(&dids, own.or(of_account), needs_address).map(|number| (number, None))
+}
+
+/// The first DID at the caller's address, or else without any. A caller without an address is taken to be where all the
+/// DIDs are.
+fn first_at(dids: &[Candidate<'_>], caller: Option<&Location>, needs_address: bool) -> Option<E164> {
+    let is_at = |did: &Candidate<'_>, site: &Location| did.1.is_some_and(|at| is_same_building(at, site));
+    let common = dids.first()?.1.filter(|site| dids.iter().all(|did| is_at(did, site)));
+    let there = caller.or(common).and_then(|site| dids.iter().find(|did| is_at(did, site)));
+    there.or_else(|| dids.iter().find(|did| did.1.is_none() && !needs_address)).map(|did| did.0.number)
+}
+
+/// Ranks how directly a call to `did` reaches the caller, which is `here`; `None` if no person would answer it.
+fn distance(view: &View, did: &Number, here: &Destination) -> Option<u8> {
+    let is_member = |group: &str| view.tables().groups().get(group).is_some_and(|row| row.members.contains(here));
+    match &did.to {
+        to if to == here => Some(0),
+        Destination::Group(name) if is_member(name) => Some(1),
+        Destination::Group(_) | Destination::User(_) | Destination::Trunk(_) => Some(2),
+        Destination::Menu(_) | Destination::Number(_) | Destination::Plan(_) => Some(3),
+        Destination::Unassigned | Destination::Announcement(_) | Destination::Stream(_) => None,
+    }
+}
+
+/// The location of a DID, or else of the user or trunk to which it leads.
+fn address<'v>(view: &'v View, did: &'v Number) -> Option<&'v Location> {
+    let user = if let Destination::User(name) = &did.to { view.user(name) } else { None };
+    let trunk = if let Destination::Trunk(name) = &did.to { view.trunk(name) } else { None };
+    did.location.as_deref().or_else(|| user?.location.as_deref()).or_else(|| trunk?.location.as_deref())
+}
+
+fn is_same_building(one: &Location, other: &Location) -> bool {
+    const INDOORS: [CivicPart; 4] = [CivicPart::Name, CivicPart::Floor, CivicPart::Unit, CivicPart::Room];
+    let mut parts = one.parts.keys().chain(other.parts.keys());
+    one.country == other.country
+        && parts.all(|part| INDOORS.contains(part) || one.parts.get(part) == other.parts.get(part))
+}
