@@ -82,10 +82,10 @@ impl Identity {
     }
 }
 
-/// Whether `shown` is the login of the calling SIP user.
+/// Whether `shown` is the login of the calling SIP user. A login without letters serves as its number.
 #[must_use]
 pub fn is_user_name(caller: Origin<'_>, shown: &str) -> bool {
-    matches!(caller, Origin::User(user) if user.login() == shown)
+    matches!(caller, Origin::User(user) if user.login() == shown) && shown.contains(char::is_alphabetic)
 }
 
 /// The phone numbers in a text, without separators and leading zeros. All digits between two letters form one number.
