@@ -151,7 +151,7 @@ function followCountry(select) {
 }
 
 // ISO 4217 codes, which begin with their country, each followed by its further countries. A country with two
-// currencies is left out.
+// currencies is left out. The data is from the Unicode CLDR.
 const CURRENCIES = `
   AED AFN ALL AMD AOA ARS AUD-CC-CX-HM-KI-NF-NR-TV AWG AZN BAM BBD BDT BHD BIF BMD BND BOB BRL BSD BWP BYN BZD CAD CDF
   CHF-LI CLP CNY COP CRC CUP CVE CZK DJF DKK-FO-GL DOP DZD EGP ERN ETB
