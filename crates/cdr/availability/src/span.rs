@@ -94,7 +94,7 @@ impl Uptime {
     /// Extends the span; call it about once per second. Returns the previous span if that is over. `is_recorded` is
     /// whether the cluster has recorded its time in service so far.
     pub fn tick(&mut self, now: Now, is_serving: bool, is_recorded: bool) -> Option<Span> {
-        let elapsed_ms = now.mono.as_micros().saturating_sub(self.ticked.as_micros()) / 1_000;
+        let elapsed_ms = self.elapsed_ms(now.mono);
         let last = self.span.as_ref().and_then(|span| span.until);
         let is_stepped = last.is_some_and(|last| now.wall.0.abs_diff(last.0 + elapsed_ms) > STEP_MS);
         let ended = self.span.take_if(|_| !is_serving || is_stepped || elapsed_ms > STALL_MS);
@@ -113,5 +113,17 @@ impl Uptime {
     #[must_use]
     pub fn current(&self) -> Option<Span> {
         self.span.clone()
+    }
+
+    /// The span up to `now`, unless the node has stalled. A node that started since the last tick would otherwise seem
+    /// to end an outage.
+    #[must_use]
+    pub fn until(&self, now: Instant) -> Option<Span> {
+        let since_tick_ms = Some(self.elapsed_ms(now)).filter(|elapsed| *elapsed <= STALL_MS).unwrap_or(0);
+        self.current().map(|span| Span { until: span.until.map(|ticked| Wall(ticked.0 + since_tick_ms)), ..span })
+    }
+
+    fn elapsed_ms(&self, now: Instant) -> u64 {
+        now.as_micros().saturating_sub(self.ticked.as_micros()) / 1_000
     }
 }

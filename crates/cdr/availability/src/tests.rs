@@ -41,6 +41,14 @@ fn the_cluster_is_down_only_while_no_node_serves() {
 }
 
 #[test]
+fn a_node_is_in_service_between_ticks_unless_it_stalls() {
+    let mut uptime = Uptime::default();
+    uptime.tick(clocks(100, 100), true, true);
+    let spans = [101, 200].map(|second| uptime.until(clocks(second, second).mono));
+    assert_eq!(spans, [Some(served(100, 101)), Some(served(100, 100))]);
+}
+
+#[test]
 fn overlapping_outages_count_once_and_an_open_one_lasts_until_now() {
     let mut log = Log::from_iter([served(0, 250), served(400, 1_000), span(alpha(), CallsFailed, 190, 210)]);
     for (second, is_down, changes) in [(200, true, 1), (220, true, 0), (300, false, 1), (900, true, 1)] {

@@ -469,7 +469,7 @@ impl ControlPlane for Control {
     }
 
     fn pending_spans(&self) -> Vec<availability::Span> {
-        let current = self.uptime.lock().current();
+        let current = self.uptime.lock().until(supervise::now().mono);
         self.parts.trunks.outages.pending.lock().spans().chain(current).collect()
     }
 
