@@ -38,14 +38,14 @@ fn add_a_customer(demo: &Demo<'_>) {
         ("Account name", "hooli"),
         ("Company", "Hooli <b>Ltd</b>"),
         ("Credit limit or opening balance", "250"),
-        ("Phone number", "020 7123 0900"),
+        ("Phone number", "020 7123 O900"),
     ] {
         browser.fill(label, value);
     }
     browser.click("Preview");
-    browser.expect("020 7123 0900 is not a phone number");
+    browser.expect("020 7123 O900 is not a phone number");
     browser.check("new-customer");
-    browser.fill("Phone number", "+44 20 7123 0900");
+    browser.fill("Phone number", "020 7123 0900");
     browser.fill("Daily spend limit", "1.000");
     browser.click("Preview");
     browser.expect("The daily limit 1.000 is not an amount in EUR");
