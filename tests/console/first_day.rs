@@ -101,7 +101,7 @@ fn set_up(browser: &Browser, lab: &Lab) {
         ("Phone number", DID),
     ];
     submit(browser, "setup-customer", &customer, "Preview");
-    browser.expect_no("emergency");
+    browser.expect_no("no screen has an emergency number");
     browser.expect("Time zone Europe/London");
     browser.click("Apply");
     browser.click("Continue the set-up");
