@@ -28,7 +28,7 @@ fn empty_node_gets_a_paid_call_and_its_invoice() {
     browser.expect("0 of 5 done");
     browser.check("setup");
     set_up(&browser, &lab);
-    submit(&browser, "setup-test-call", &[("Number to call", MOBILE)], "Place test call");
+    submit(&browser, "setup-test-call", &[("Number to call", "07700 900123")], "Place test call");
     browser.expect_no("failed the test");
     wait_until("the test call has ended", LIMIT, || carrier.count_events("CALL_CLOSED", "") == 1);
     report(&format!("console: the first day took {} clicks", browser.clicks()));
@@ -74,6 +74,10 @@ fn submit(browser: &Browser, page: &str, fields: &[(&str, &str)], button: &str) 
 fn set_up(browser: &Browser, lab: &Lab) {
     let [carrier, pbx] = [CARRIER, PBX].map(|host| lab.host(host).to_string());
     browser.click("Enter your company");
+    for (country, zone) in [("AU", ""), ("DE", "Europe/Berlin")] {
+        browser.read(&format!("followCountry({{ form: document.querySelector('main form'), value: '{country}' }})"));
+        assert_eq!(browser.read("document.querySelector('[data-role=zone]').value"), zone);
+    }
     let company = [
         ("Legal name", "Example Telecom Ltd"),
         ("Postal address", "1 Example Street\nLondon"),

@@ -141,13 +141,16 @@ function suggestSoon(input) {
   }, 150);
 }
 
-// A proposed time zone must not outlast its country. Where there are several, the user has to choose.
+// A proposed time zone must not outlast its country. Where clocks differ, the user has to choose.
 function followCountry(select) {
   const zone = select.form.querySelector("[data-role=zone][required]");
   if (!zone || !select.value) return;
   const locale = new Intl.Locale("en", { region: select.value });
   const zones = locale.getTimeZones?.() ?? locale.timeZones;
-  if (zones && !zones.includes(zone.value)) zone.value = zones.length === 1 ? zones[0] : "";
+  if (!zones || zones.includes(zone.value)) return;
+  const seasons = [0, 6].map((month) => new Date(new Date().getFullYear(), month));
+  const clocks = zones.map((timeZone) => seasons.map((day) => day.toLocaleString("en", { timeZone })).join());
+  zone.value = new Set(clocks).size === 1 ? zones[0] : "";
 }
 
 // ISO 4217 codes, which begin with their country, each followed by its further countries. A country with two

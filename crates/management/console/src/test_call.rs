@@ -46,8 +46,14 @@ async fn page(cx: Cx) -> Reply {
 async fn place(cx: Cx) -> Reply {
     cx.principal().require(Scope::Calls)?;
     let (trunk, number) = (cx.required("trunk")?, cx.required("number")?);
-    let asked =
-        TestCall { number: number.to_owned(), caller: cx.value("caller").map(str::to_owned), ..TestCall::default() };
+    let country = control::setup::company(cx.view().tables()).and_then(|company| company.invoice.as_ref()?.country);
+    let international =
+        |text: &str| importer::typed_number(text, country).map_or_else(|| text.to_owned(), |it| it.to_string());
+    let asked = TestCall {
+        number: international(number),
+        caller: cx.value("caller").map(international),
+        ..TestCall::default()
+    };
     cx.audit(format!("Test call through {trunk} to {number}"));
     let report = cx.control().test_call(trunk.to_owned(), asked).await?;
     let headline = match report.verdict {

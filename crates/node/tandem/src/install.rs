@@ -148,11 +148,14 @@ fn report(host: &Host, installed: &Installed, is_first: bool) -> anyhow::Result<
             "\nKeep a copy of {}: backups cannot be read without it.",
             host.path(files::SECRETS).display()
         ));
+        print_line("Browsers warn about the console's certificate, because the cluster's own CA has signed it.");
         print_line(&match login_link.as_ref().zip(join_token.as_ref()) {
             Some((link, token)) => format!(
                 "\nChoose your console password:\n\n  {link}\n\nOn each other host, within an hour:\n\n  tandem join {token}\n"
             ),
-            None => "Once it runs, use `tandem logins create NAME --role admin` and `tandem cluster token`.".to_owned(),
+            None => "Once it runs, `tandem logins create NAME --role admin` prints your link to the console. \
+                To add other hosts, use `tandem cluster token`."
+                .to_owned(),
         });
     }
     print_line("`tandem doctor` checks the cluster.");

@@ -47,7 +47,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 .value(setup::standard_prices(tables).map_or("", |deck| &*deck.head.name)))
             (Field::select(&cx, "billing", "Billing", billing))
             (Field::text(&cx, "limit", "Credit limit or opening balance")
-                .hint("Such as 100. Calls stop when it is used up."))
+                .hint("Required for postpaid, such as 100. Calls stop when it is used up."))
             (Field::text(&cx, "daily_spend_limit", "Daily spend limit")
                 .hint("Optional. It bounds the damage from fraud."))
             (Field::area(&cx, "invoice.address", "Postal address"))
@@ -63,7 +63,8 @@ pub(super) async fn form(cx: Cx) -> Reply {
             (Field::text(&cx, "password", "SIP password").value(&random_secret()[..PASSWORD_LENGTH])
                 .hint("For a phone, or a PBX that registers."))
             (Field::text(&cx, "number", "Phone number").placeholder("+442071230000").suggest(stock)
-                .hint("The customer receives its calls, and presents it as caller ID."))
+                .hint("The customer receives its calls, and presents it as caller ID. \
+                    Add its emergency location afterwards, under Numbers."))
         }))
         @if !Withheld::from(&cx.tables().cluster()).has("self_service") {
             (Field::checkbox(&cx, "self_service", "The customer manages its own service").value("true")
@@ -114,7 +115,7 @@ fn amount<'c>(cx: &'c Cx, field: &str, label: &str, currency: schema::Currency) 
         Ok(_) | Err(ledger::BadPayment::Nothing) => Ok(Some(text)),
         Err(_) => Err(Problem::new(422, format!("the {label} `{text}` is not an amount in {currency}"))
             .field(field)
-            .hint("write it without a thousands separator, as 1000 or 1000.50")),
+            .hint("write it with a decimal point and without a thousands separator, as 1000 or 1000.50")),
     }
 }
 

@@ -119,7 +119,7 @@ fn stats(total: &ReportRow) -> Markup {
         (ui::stat(
             "Charged calls",
             ui::count(total.charges.unwrap_or(0)),
-            format!("{minutes} billed minutes"),
+            format!("{minutes} min billed"),
             Tone::Neutral,
         ))
     })

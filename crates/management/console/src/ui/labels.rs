@@ -44,6 +44,8 @@ const LABELS: &[(&str, &str)] = &[
     ("default_caller", "Default caller ID"),
     ("caller_policy", "Caller ID policy"),
     ("location", "Emergency location"),
+    ("account.fraud", "Fraud control"),
+    ("fraud.actions", "If detected"),
     ("number.to", "Calls go to"),
     ("port.to", "Calls go to"),
     ("options.to", "Calls go to"),

@@ -126,7 +126,7 @@ fn proposal(proposed: &ProposedMapping) -> Markup {
     html! {
         fieldset.question {
             legend { "Proposed mapping" }
-            p.muted { "Clear what is wrong, and you will be asked about it." }
+            p.muted { "If a line is wrong, untick it. The next page then lets you choose." }
             @for (answer, text) in &proposed.answers {
                 // These are changed in their own fields below.
                 @let has_field = DEFAULTS.iter().any(|(option, _)| *option == answer.option);
