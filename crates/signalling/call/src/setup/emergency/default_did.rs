@@ -27,7 +27,7 @@ pub(super) fn choose<'v>(
         .filter(|did| did.status.is_active() && !did.open_length && distance(view, did, &here).is_some())
         .map(|did| (&**did, address(view, did).or(of_account)))
         .collect();
-    // A DID's own location may name somebody else's floor or room.
+    // A DID's own location may name another user's floor or room.
     dids.sort_by_cached_key(|(did, _)| (distance(view, did, &here), did.location.is_some()));
     // A trusted trunk may be a network, whose DIDs belong to unrelated subscribers.
     let needs_address = dids.len() > 1 && source.trunk().is_some_and(|trunk| trunk.is_trusted());
