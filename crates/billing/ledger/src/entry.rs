@@ -38,7 +38,7 @@ pub enum Item {
         /// The number of units; negative in a refund.
         quantity: i64,
     },
-    /// The credit for one day's calls within a bundle. It is the only kind of entry that is rewritten: it changes as
+    /// The credit for one day's calls within a bundle. It is rewritten as
     /// CDRs of its day, or late ones of earlier days of its month, are posted.
     Bundle {
         /// The bundle's name.
@@ -46,7 +46,7 @@ pub enum Item {
         /// The billed seconds that the bundle covers.
         seconds: u64,
     },
-    /// An amount that Tandem itself posts to correct earlier charges.
+    /// An amount that Tandem itself posts to correct earlier charges, or the running sum of a day's texts.
     Adjustment {
         /// What is corrected.
         reason: String,

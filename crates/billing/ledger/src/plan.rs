@@ -44,6 +44,15 @@ impl Ledger {
         self.post(&usage.account, credited, around, writes);
     }
 
+    /// Adds `amount` to a balance for usage that is counted elsewhere. `entry` is the new sum of that usage.
+    pub fn post_entry(&mut self, amount: Money, entry: LedgerEntry, around: ApplyContext<'_>) -> Writes {
+        let (account, mut writes) = (entry.account.clone(), Writes::default());
+        // A backup has the entries of the accounts that have a plan.
+        self.plans.entry(account.clone()).or_default();
+        self.post(&account, (amount, vec![entry]), around, &mut writes);
+        writes
+    }
+
     /// Changes a balance, and records the entries that itemise the change.
     pub(crate) fn post(
         &mut self,

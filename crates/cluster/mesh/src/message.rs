@@ -51,6 +51,8 @@ pub enum Kind {
     Callbacks = 210,
     /// Reports and audio between the calls of a bridge. Since protocol 16.
     Bridge = 220,
+    /// Copies of subscriptions and of published presence. Since protocol 20.
+    Subscriptions = 230,
 }
 
 impl Kind {
@@ -78,6 +80,7 @@ impl Kind {
             60 => Self::Auth,
             210 => Self::Callbacks,
             220 => Self::Bridge,
+            230 => Self::Subscriptions,
             _ => return None,
         })
     }

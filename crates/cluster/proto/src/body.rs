@@ -60,6 +60,7 @@ bodies!(
     DeliveredCall,
     WatchedUsers,
     BusyUsers,
+    EventRecords,
     CountDependentCalls,
     DependentCalls,
     BridgeMessage,

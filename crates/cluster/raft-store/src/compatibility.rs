@@ -145,6 +145,11 @@ pub(crate) fn may_join_with_logins(store: &access::logins::Store, node: &Member)
     )))
 }
 
+/// Returns an error while any member runs a release that would miss a change of the messaging state.
+pub(crate) fn all_keep_texts(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, messaging::PROTOCOL, "text messages cannot be stored")
+}
+
 /// Returns an error while any member runs a release without the mail queue, and so would miss a change to it.
 pub(crate) fn all_keep_mail(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, MAIL, "mail cannot be sent")

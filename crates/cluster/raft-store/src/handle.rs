@@ -8,6 +8,7 @@ mod entries;
 mod fraud;
 mod logins;
 mod mail;
+mod messaging;
 mod money;
 mod receipts;
 mod tokens;

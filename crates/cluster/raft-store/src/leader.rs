@@ -6,7 +6,7 @@ use crate::blocking::blocking;
 use crate::command::{ChangeEntry, Command, Made, RequestId};
 use crate::compatibility::{
     all_can_apply, all_keep_availability, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_receipts,
-    all_keep_tokens, may_join_with, may_join_with_blocks, may_join_with_logins,
+    all_keep_texts, all_keep_tokens, may_join_with, may_join_with_blocks, may_join_with_logins,
 };
 use crate::limits::ENTRY;
 use crate::outcome::{Outcome, Reply};
@@ -128,6 +128,10 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
         Ask::Logins(change) => {
             all_keep_logins(&cluster(), change)?;
             return beside_rows(ChangeEntry { logins: Some(change.clone()), ..ChangeEntry::default() }).await;
+        }
+        Ask::Messaging(change) => {
+            all_keep_texts(&cluster())?;
+            return beside_rows(ChangeEntry { messaging: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
         Ask::Mail(change) => {
             all_keep_mail(&cluster())?;

@@ -24,6 +24,8 @@ pub(crate) enum Outcome {
     Logins(access::logins::Outcome),
     /// The result of a change of the mail queue.
     Mail(mail_queue::Outcome),
+    /// The result of a change of the messaging state.
+    Messaging(messaging::Outcome),
 }
 
 /// An outcome or an error.
@@ -70,6 +72,10 @@ impl Outcome {
 
     pub(crate) fn of_mail(self) -> Result<mail_queue::Outcome, Error> {
         if let Self::Mail(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    }
+
+    pub(crate) fn of_messaging(self) -> Result<messaging::Outcome, Error> {
+        if let Self::Messaging(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
     pub(crate) fn of_tokens(self) -> Result<access::tokens::Outcome, Error> {

@@ -12,6 +12,7 @@ mod fraud;
 mod imports;
 mod logins;
 mod mail;
+mod messaging;
 mod money;
 mod receipts;
 mod snapshot;
@@ -65,6 +66,7 @@ pub(crate) struct Replica {
     pub(crate) tokens: RwLock<Tokens>,
     pub(crate) logins: RwLock<access::logins::Store>,
     pub(crate) mail: RwLock<mail_queue::Queue>,
+    pub(crate) messaging: messaging::Messaging,
     pub(crate) receipts: RwLock<access::receipts::Receipts>,
     pub(crate) availability: RwLock<::availability::Log>,
     pub(crate) fraud: RwLock<::fraud::Store>,
@@ -130,6 +132,7 @@ impl Replica {
         let availability = RwLock::new(availability::load(&engine)?);
         let (mail, receipts) = (RwLock::new(mail::load(&engine)?), RwLock::new(receipts::load(&engine)?));
         let replica = Self {
+            messaging: messaging::Messaging::open(&engine)?,
             engine,
             publisher,
             listeners: RwLock::default(),
@@ -160,6 +163,7 @@ impl Replica {
         *self.tokens.write() = tokens::load(&self.engine)?;
         *self.logins.write() = logins::load(&self.engine)?;
         *self.mail.write() = mail::load(&self.engine)?;
+        *self.messaging.store.write() = messaging::load(&self.engine)?;
         *self.availability.write() = availability::load(&self.engine)?;
         *self.receipts.write() = receipts::load(&self.engine)?;
         *self.fraud.write() = fraud::load(&self.engine)?;

@@ -37,6 +37,8 @@ const FORMAT_KEY: &[u8] = b"format";
 pub(crate) const LOGINS: &[u8] = b"$l";
 /// The key prefix of mails in [`Family::Cluster`], followed by the ID in decimal digits. Their text may be confidential.
 pub(crate) const MAIL: &[u8] = b"$q";
+/// The key prefix of the messaging state in [`Family::Cluster`]. Texts are confidential.
+pub(crate) const MESSAGING: &[u8] = b"$x";
 /// The key of the [`Head`] record, which describes the current revision.
 pub(crate) const HEAD_KEY: &[u8] = b"head";
 /// The key of the revision whose rows are being written, if they are too many for one batch.

@@ -42,6 +42,7 @@ impl Row {
                 vendor_credit_limit: account.vendor_credit_limit.map(|amount| amount.normalize()),
                 warn_below: account.warn_below.map(|amount| amount.normalize()),
                 max_rate: account.max_rate.map(|rate| rate.normalize()),
+                message_price: account.message_price.map(|price| price.normalize()),
                 fees: account.fees.iter().map(|fee| Fee { amount: fee.amount.normalize(), ..fee.clone() }).collect(),
                 fraud: account.fraud.clone().map(|mut fraud| {
                     fraud.limits.iter_mut().for_each(|limit| limit.spend = limit.spend.map(|spend| spend.normalize()));

@@ -34,7 +34,7 @@ pub struct LedgerEntry {
     /// The effect on the balance: a fee is negative.
     #[schemars(extend("format" = "decimal"))]
     pub amount: String,
-    /// When it was posted; absent for a bundle credit, which sums a day's calls.
+    /// When it was posted; absent for the sum of a day's bundled calls or text messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "date-time"))]
     pub at: Option<String>,

@@ -42,6 +42,7 @@ enumerations! {
     access::tokens::Outcome => TokensOutcome { Done, NameTaken, NoAccount, Full }
     access::logins::Outcome => LoginsOutcome { Done, NameTaken, NoLogin, NoAccount, Stale, Full }
     fraud::Outcome => FraudOutcome { Done, NotFound, Closed, Full }
+    messaging::Outcome => MessagingOutcome { Done, NotFound, TooLarge, Full, Unpriced, OverLimit, NoCredit }
     Code => RefusalCode {
         Invalid, NotFound, Exists, InUse, OtherAccount, Foreign, Forbidden, Stale, Unconfirmed, KeyReused
     }
@@ -73,6 +74,7 @@ impl Message for Result<Reply, Error> {
             Wire::Ledger(outcome) => Outcome::Money(read_ledger(outcome.result.ok_or(NO_OUTCOME)?)?),
             Wire::Tokens(number) => Outcome::Tokens(Enumeration::from_number(number)?),
             Wire::Fraud(number) => Outcome::Fraud(Enumeration::from_number(number)?),
+            Wire::Messaging(number) => Outcome::Messaging(Enumeration::from_number(number)?),
             Wire::Logins(number) => Outcome::Logins(Enumeration::from_number(number)?),
             Wire::Mail(outcome) if outcome.is_full => Outcome::Mail(mail_queue::Outcome::Full),
             Wire::Mail(outcome) => Outcome::Mail(mail_queue::Outcome::Done(outcome.ids)),
@@ -94,6 +96,7 @@ fn write_outcome(outcome: Outcome) -> Result<Wire, Error> {
         Outcome::Money(outcome) => Wire::Ledger(proto::LedgerOutcome { result: Some(write_ledger(outcome)?) }),
         Outcome::Tokens(outcome) => Wire::Tokens(outcome.number()),
         Outcome::Fraud(outcome) => Wire::Fraud(outcome.number()),
+        Outcome::Messaging(outcome) => Wire::Messaging(outcome.number()),
         Outcome::Logins(outcome) => Wire::Logins(outcome.number()),
         Outcome::Mail(mail_queue::Outcome::Done(ids)) => Wire::Mail(proto::MailOutcome { ids, is_full: false }),
         Outcome::Mail(mail_queue::Outcome::Full) => Wire::Mail(proto::MailOutcome { ids: Vec::new(), is_full: true }),

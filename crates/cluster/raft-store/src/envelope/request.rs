@@ -76,6 +76,7 @@ impl Message for Envelope {
             Operation::Fraud(change) => Ask::Fraud(stored::read(&change)?),
             Operation::Logins(change) => Ask::Logins(stored::read(&change)?),
             Operation::Mail(change) => Ask::Mail(stored::read(&change)?),
+            Operation::Messaging(change) => Ask::Messaging(stored::read(&change)?),
             Operation::Availability(change) => Ask::Availability(stored::read(&change)?),
             Operation::Receipts(change) => Ask::Receipts(stored::read(&change)?),
         };
@@ -145,6 +146,7 @@ fn write_ask(ask: &Ask) -> Result<Operation, Error> {
         Ask::Fraud(change) => Operation::Fraud(stored::write(change)?),
         Ask::Logins(change) => Operation::Logins(stored::write(change)?),
         Ask::Mail(change) => Operation::Mail(stored::write(change)?),
+        Ask::Messaging(change) => Operation::Messaging(stored::write(change)?),
         Ask::Availability(change) => Operation::Availability(stored::write(change)?),
         Ask::Receipts(change) => Operation::Receipts(stored::write(change)?),
     })

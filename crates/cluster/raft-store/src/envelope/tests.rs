@@ -49,6 +49,7 @@ fn released_requests_are_unchanged() {
         r#"{"Fraud":{"learn":[["a",null]]}}"#,
         r#"{"Logins":{"id":3,"entry":{"at":5,"by":"b","address":"a","action":"x"},"login":null}}"#,
         r#"{"Mail":{"Cancel":3}}"#,
+        r#"{"Messaging":{"Delete":{"user":"a","id":3}}}"#,
         r#"{"Availability":{"spans":[{"subject":"Cluster","condition":"InService","since":1,"until":2}],"expire":1}}"#,
         r#"{"Receipts":{"Put":{"key":"k","owner":{"Account":"a"},"attempt":3,"progress":{"RunningUntil":5}}}}"#,
     ] {
@@ -92,6 +93,7 @@ fn released_replies_are_unchanged() {
         r#"{"Logins":"Stale"}"#,
         r#"{"Mail":{"Done":[3]}}"#,
         r#"{"Mail":"Full"}"#,
+        r#"{"Messaging":"NoCredit"}"#,
     ] {
         check_outcome(outcome);
     }

@@ -74,6 +74,7 @@ impl Answers {
             | Outcome::Tokens(_)
             | Outcome::Fraud(_)
             | Outcome::Mail(_)
+            | Outcome::Messaging(_)
             | Outcome::Logins(_) => {
                 return Ok(());
             }

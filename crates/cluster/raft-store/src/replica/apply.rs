@@ -65,6 +65,7 @@ impl Replica {
                 state.former = Some(last.leader_id.node_id);
             }
             state.applied = Some(id);
+            let revision = state.revision;
             answers.push(match load {
                 Load::Blank => Ok(Outcome::Nothing),
                 Load::Members(members) => {
@@ -74,6 +75,9 @@ impl Replica {
                 }
                 Load::Command(command) => self.command(state, &mut effects, command)?,
             });
+            if state.revision != revision {
+                self.prune_messaging(state, &mut effects.batch)?;
+            }
         }
         self.write(state, &mut effects)?;
         self.publish(state, effects);
@@ -135,6 +139,10 @@ impl Replica {
             Command::Change(ChangeEntry { logins: Some(change), .. }) => {
                 self.change_logins(state, &mut effects.batch, &change).map(Ok)
             }
+            Command::Change(ChangeEntry { messaging: Some(change), .. }) => {
+                effects.money = true;
+                self.change_messaging(state, &mut effects.batch, &change).map(Ok)
+            }
             Command::Change(ChangeEntry { mail: Some(change), .. }) => {
                 self.change_mail(state, &mut effects.batch, &change).map(Ok)
             }
@@ -152,6 +160,7 @@ impl Replica {
                 fraud: None,
                 logins: None,
                 mail: None,
+                messaging: None,
                 receipts: None,
                 availability: None,
             }) => {

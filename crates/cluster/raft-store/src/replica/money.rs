@@ -10,6 +10,7 @@ use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
 use ledger::{ApplyContext, Change, Counter, Kept, Key, Ledger, Payment, Writes};
 use parking_lot::{RwLock, RwLockReadGuard};
+use std::collections::BTreeSet;
 use tokio::sync::watch;
 
 /// The key prefix of the ledger's data. It sorts before all other keys in [`Family::Cluster`].
@@ -119,12 +120,7 @@ impl Replica {
         let mut ledger = self.money.ledger.write();
         let around = ApplyContext { tables: &state.tables, cluster: &state.cluster };
         let (outcome, Writes { keys: changed, entries, records }) = ledger.apply(change, around, &known);
-        for key in &changed {
-            match ledger.kept(key) {
-                Some(kept) => batch.put(Family::Cluster, bytes_of(key), store::encode(&kept)?),
-                None => batch.delete(Family::Cluster, bytes_of(key)),
-            }
-        }
+        write(&ledger, &changed, batch)?;
         drop(ledger);
         entries.iter().try_for_each(|entry| super::entries::put(batch, entry))?;
         records.iter().try_for_each(|record| super::billing::put(batch, record))?;
@@ -140,6 +136,20 @@ impl Replica {
             state.advance_mark(batch)?;
         }
         Ok(Outcome::Money(outcome))
+    }
+
+    /// Applies [`Ledger::post_entry`] and adds its writes to the batch.
+    pub(super) fn post_entry(
+        &self,
+        state: &State,
+        batch: &mut Batch,
+        amount: ledger::credit::Money,
+        entry: ledger::LedgerEntry,
+    ) -> Result<(), Error> {
+        let mut ledger = self.money.ledger.write();
+        let writes = ledger.post_entry(amount, entry, ApplyContext { tables: &state.tables, cluster: &state.cluster });
+        write(&ledger, &writes.keys, batch)?;
+        writes.entries.iter().try_for_each(|entry| super::entries::put(batch, entry))
     }
 
     /// Up to `limit` payments of one account or of all, newest first, and only those that follow `after` in that order.
@@ -178,6 +188,16 @@ impl Replica {
     pub(crate) fn payment(&self, account: &str, reference: &str) -> Result<Option<Payment>, Error> {
         store::read(&self.engine, Family::Cluster, &key_of(account, reference))
     }
+}
+
+fn write(ledger: &Ledger, changed: &BTreeSet<Key>, batch: &mut Batch) -> Result<(), Error> {
+    for key in changed {
+        match ledger.kept(key) {
+            Some(kept) => batch.put(Family::Cluster, bytes_of(key), store::encode(&kept)?),
+            None => batch.delete(Family::Cluster, bytes_of(key)),
+        }
+    }
+    Ok(())
 }
 
 /// The key of a payment. Account names never contain NUL.

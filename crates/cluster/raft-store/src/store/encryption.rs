@@ -4,7 +4,7 @@
 //! different keys, and a node of an older release can stay in the cluster.
 
 use super::batch::{Batch, Family, LARGE, Op};
-use super::{ENCRYPTED_FORMAT, Engine, FORMAT, FORMAT_KEY, LOGINS, MAIL};
+use super::{ENCRYPTED_FORMAT, Engine, FORMAT, FORMAT_KEY, LOGINS, MAIL, MESSAGING};
 use crate::Error;
 use crate::keyring::{Keyring, Undecryptable};
 use memchr::memmem;
@@ -27,6 +27,7 @@ fn is_secret(family: Family, key: &[u8], value: &[u8]) -> bool {
         Family::Changes => SECRET_TAGS.iter().any(|tag| memmem::find(value, tag.as_bytes()).is_some()),
         // These may be compressed, so they cannot be searched.
         Family::Log | Family::Staged => true,
+        Family::Cluster if key.starts_with(MESSAGING) => true,
         Family::Cluster => key.starts_with(LOGINS) || (key.starts_with(MAIL) && has_body(value)),
         Family::History | Family::Meta => false,
     }

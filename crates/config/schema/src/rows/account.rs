@@ -221,12 +221,21 @@ table! {
         /// What the customer may do itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         self_service: Option<SelfService> = nested().if_any_set().since(19),
+        /// The price of a [text to a carrier](../partners/messages.md#texts-to-carriers), per SMS segment. Without it,
+        /// the account can send none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        message_price: Option<Decimal> = AMOUNT.optional().since(20),
+        /// The most SMS segments that the account may send to carriers per day, cluster-wide.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        daily_messages: Option<u32> = COUNT.optional().unset("200").since(20),
     }
 }
 
 impl Account {
     /// The requests per second of an account without `api_rate`.
     pub const API_RATE: u32 = 50;
+    /// The SMS segments per day of an account without `daily_messages`.
+    pub const DAILY_MESSAGES: u32 = 200;
 
     /// The country of its `numbering`.
     #[must_use]

@@ -214,6 +214,14 @@ table! {
         /// Received headers are converted.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         forwarding_headers: Vec<ForwardingHeader> = keyword().set().unset("Diversion, without conversion").since(18),
+        /// This carrier takes [text messages](../partners/messages.md#texts-to-carriers). A PBX gets those for its DIDs
+        /// and extensions without it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        messages: bool = FLAG.or(false).since(20),
+        /// This peer is a voicemail server, and may [set the MWI](../partners/messages.md#message-waiting) of its
+        /// account's SIP users or, without an account, of all.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        mwi: bool = FLAG.or(false).since(20),
     }
 }
 

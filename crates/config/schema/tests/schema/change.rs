@@ -173,6 +173,8 @@ fn account() -> impl Strategy<Value = Row> {
             max_rate: prepaid.then(|| rust_decimal::Decimal::new(50, 2)),
             api_rate: prepaid.then_some(5),
             self_service: prepaid.then(|| schema::SelfService { forwarding: false, phones: 3, ..Default::default() }),
+            message_price: prepaid.then(|| 2.into()),
+            daily_messages: prepaid.then_some(50),
             without_ledger: if prepaid { WithoutLedger::Allow } else { WithoutLedger::Refuse },
         };
         Row::Account(row.into())

@@ -72,6 +72,7 @@ impl Receiver for MessageReceiver {
             Kind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
             Kind::Bridge => bridges::receive(&inside.calls, &message.body).is_some(),
             Kind::Lines => inside.dispatcher.events.answer(&message.body, reply),
+            Kind::Subscriptions => false,
             Kind::Call => inside.calls.effects.deliveries.answer(&message.body, reply),
             Kind::Dependents => {
                 reply.map(|reply| dependents::answer(&inside.calls, from, Encoding::of(&message.body), reply)).is_some()

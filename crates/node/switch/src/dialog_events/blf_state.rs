@@ -125,7 +125,7 @@ impl Wire for Users {
     type Protobuf = proto::WatchedUsers;
 
     fn into_protobuf(self) -> Self::Protobuf {
-        proto::WatchedUsers { users: self.into_iter().map(String::from).collect() }
+        proto::WatchedUsers { users: self.into_iter().map(String::from).collect(), presence: Vec::new() }
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {

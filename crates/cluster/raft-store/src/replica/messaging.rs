@@ -1,0 +1,75 @@
+//! The messaging state, stored next to the rows. It is in no backup, so a restored cluster delivers no text again.
+
+use super::{Replica, State};
+use crate::Error;
+use crate::outcome::Outcome;
+use crate::store::{self, Batch, Engine, Family, MESSAGING};
+use messaging::{Change, Key, Notice, Store};
+use parking_lot::RwLock;
+use tokio::sync::broadcast;
+
+/// How many notices a reader may be behind before it has to check all users.
+const NOTICES: usize = 1_024;
+
+#[derive(Debug)]
+pub(crate) struct Messaging {
+    pub(crate) store: RwLock<Store>,
+    pub(crate) notices: broadcast::Sender<Notice>,
+}
+
+impl Messaging {
+    pub(super) fn open(engine: &Engine) -> Result<Self, Error> {
+        Ok(Self { store: RwLock::new(load(engine)?), notices: broadcast::Sender::new(NOTICES) })
+    }
+}
+
+pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
+    let mut loaded = Store::default();
+    store::read_all(engine, MESSAGING)?.into_iter().for_each(|(_, record)| loaded.insert(record));
+    Ok(loaded)
+}
+
+impl Replica {
+    /// Has the phones of a user updated. Call it once the change can be read.
+    pub(super) fn announce(&self, notice: Notice) {
+        // A node that is starting has no reader yet, and checks all users later.
+        let _ = self.messaging.notices.send(notice);
+    }
+
+    /// Applies a change, and adds its writes and those of its charge to the batch.
+    pub(super) fn change_messaging(
+        &self,
+        state: &mut State,
+        batch: &mut Batch,
+        change: &Change,
+    ) -> Result<Outcome, Error> {
+        let applied = self.messaging.store.write().apply(change, &state.tables, self.money.read().books());
+        let applied = match applied {
+            Ok(applied) => applied,
+            Err(refusal) => return Ok(Outcome::Messaging(refusal)),
+        };
+        if let Some((amount, entry)) = applied.posting {
+            self.post_entry(state, batch, amount, entry)?;
+        }
+        self.write_messaging(state, batch, applied.key.as_slice())?;
+        applied.notice.into_iter().for_each(|notice| self.announce(notice));
+        Ok(Outcome::Messaging(messaging::Outcome::Done))
+    }
+
+    /// Deletes the texts of users that the tables no longer have.
+    pub(super) fn prune_messaging(&self, state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+        let keys = self.messaging.store.write().prune(&state.tables);
+        self.write_messaging(state, batch, &keys)
+    }
+
+    fn write_messaging(&self, state: &mut State, batch: &mut Batch, keys: &[Key]) -> Result<(), Error> {
+        for key in keys {
+            let bytes = [MESSAGING, key.to_string().as_bytes()].concat();
+            match self.messaging.store.read().record(key) {
+                Some(record) => batch.put(Family::Cluster, bytes, store::encode(&record)?),
+                None => batch.delete(Family::Cluster, bytes),
+            }
+        }
+        if keys.is_empty() { Ok(()) } else { state.advance_mark(batch) }
+    }
+}

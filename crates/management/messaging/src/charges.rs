@@ -1,0 +1,111 @@
+//! Counts and charges an account's texts to carriers. Each is decided in the Raft log before it is sent, so the limits
+//! hold across the cluster.
+
+use crate::Outcome;
+use ledger::credit::{Book, Books, Day, Money};
+use ledger::{Item, LedgerEntry};
+use schema::Account;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+
+/// The most texts of one account that may await their carrier's response.
+const MAX_PENDING: usize = 256;
+
+/// An account's texts to carriers on its latest day.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Usage {
+    day: Day,
+    /// The segments that count against `daily_messages`.
+    segments: u32,
+    /// The ledger entries that can still change.
+    lines: Vec<Line>,
+    /// The texts that are charged and not yet settled: ID, segments and the ID of the line.
+    pending: VecDeque<(u64, u32, u64)>,
+}
+
+/// The segments of one day at one price.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Line {
+    /// The ID of its first text, so that a cluster restored from a backup overwrites no entry.
+    id: u64,
+    day: Day,
+    price: Money,
+    segments: u32,
+}
+
+/// A change of the balance, with the new state of the entry that itemises it.
+pub(crate) type Posting = Option<(Money, LedgerEntry)>;
+
+fn cost(price: Money, segments: u32) -> Money {
+    Money(price.0.saturating_mul(segments.into()))
+}
+
+impl Line {
+    fn set(&mut self, account: &Account, segments: u32) -> Posting {
+        let change = cost(self.price, self.segments) - cost(self.price, segments);
+        self.segments = segments;
+        let price = ledger::shown(self.price, Some(account.currency));
+        let entry = LedgerEntry {
+            account: account.name.clone(),
+            day: self.day,
+            id: format!("texts-{:x}", self.id),
+            at: None,
+            amount: Money::ZERO - cost(self.price, segments),
+            // Older releases can read this kind of entry.
+            item: Item::Adjustment { reason: format!("Text messages on {}: {segments} × {price}", self.day) },
+        };
+        (change != Money::ZERO).then_some((change, entry))
+    }
+}
+
+impl Usage {
+    pub(crate) fn charge(
+        &mut self,
+        account: &Account,
+        books: &Books,
+        (id, day, segments): (u64, Day, u32),
+    ) -> Result<Posting, Outcome> {
+        if self.pending.iter().any(|(known, ..)| *known == id) {
+            return Ok(None);
+        }
+        let price = Money::of_charge(account.message_price.ok_or(Outcome::Unpriced)?);
+        // Around midnight, a node whose clock is behind must not reopen yesterday's allowance.
+        let day = if day.0 + 1 == self.day.0 { self.day } else { day };
+        let counted = segments.saturating_add(if day == self.day { self.segments } else { 0 });
+        if counted > account.daily_messages.unwrap_or(Account::DAILY_MESSAGES) {
+            return Err(Outcome::OverLimit);
+        }
+        if price > Money::ZERO && !self.can_pay(account, books, day, cost(price, segments)) {
+            return Err(Outcome::NoCredit);
+        }
+        (self.day, self.segments) = (day, counted);
+        // Only a node that fails leaves a text unsettled, and its carrier has probably received that text.
+        self.pending.truncate(MAX_PENDING - 1);
+        self.lines.retain(|line| line.day == day || self.pending.iter().any(|(.., of)| *of == line.id));
+        let at = self.lines.iter().position(|line| (line.day, line.price) == (day, price)).unwrap_or_else(|| {
+            self.lines.push(Line { id, day, price, segments: 0 });
+            self.lines.len() - 1
+        });
+        let line = &mut self.lines[at];
+        self.pending.push_front((id, segments, line.id));
+        Ok(line.set(account, line.segments.saturating_add(segments)))
+    }
+
+    /// Credit that nodes hold for calls is not available.
+    fn can_pay(&self, account: &Account, books: &Books, day: Day, amount: Money) -> bool {
+        let (terms, book) = (books.terms(account), books.book(&account.name));
+        let free = book.map_or(Money::ZERO, Book::balance) - books.lent(&account.name);
+        let texts: Money = self.lines.iter().filter(|it| it.day == day).map(|it| cost(it.price, it.segments)).sum();
+        let spent = texts + book.map_or(Money::ZERO, |book| book.charged_on(day));
+        terms.credit.is_none_or(|credit| amount <= free + credit)
+            && terms.daily.is_none_or(|most| spent + amount <= most)
+    }
+
+    /// A refunded text still counts against the daily limit, because a silent carrier may have sent it.
+    pub(crate) fn settle(&mut self, account: &Account, id: u64, is_sent: bool) -> Posting {
+        let at = self.pending.iter().position(|(known, ..)| *known == id)?;
+        let (_, segments, of) = self.pending.remove(at).filter(|_| !is_sent)?;
+        let line = self.lines.iter_mut().find(|line| line.id == of)?;
+        line.set(account, line.segments.saturating_sub(segments))
+    }
+}

@@ -1,0 +1,265 @@
+//! The replicated state and its changes. A change may be repeated, because a request is resent to a new Raft leader.
+
+use crate::{MAX_TEXT_BYTES, Summary, Text, Usage};
+use ledger::LedgerEntry;
+use ledger::credit::{Books, Day, Money};
+use schema::{Name, Tables};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The most texts that wait for one user.
+pub(crate) const MAX_PER_USER: usize = 100;
+/// The most bytes of one account's texts, so that no customer fills the store.
+const MAX_ACCOUNT_BYTES: usize = 1 << 20;
+/// The most bytes of all texts. Every node holds them in memory.
+const MAX_BYTES: usize = 128 << 20;
+/// What a text takes besides its [`Text::size`].
+const OVERHEAD_BYTES: usize = 256;
+
+/// One atomic change, as stored in the Raft log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Change {
+    /// Keeps a text until it is deleted. Nothing is ever evicted for it.
+    Store(Box<Text>),
+    /// Deletes a text that was delivered or withdrawn.
+    Delete {
+        /// The recipient.
+        user: Name,
+        /// The [`Text::id`].
+        id: u64,
+    },
+    /// Records what an external voicemail server reports for a user.
+    Relay {
+        /// The owner of the mailbox.
+        user: Name,
+        /// Its messages.
+        summary: Summary,
+    },
+    /// Counts and charges a text before it is sent to a carrier.
+    Charge {
+        /// The payer.
+        account: Name,
+        /// A random ID.
+        id: u64,
+        /// Today, in the account's time zone.
+        day: Day,
+        /// Its [`crate::sms_segments`].
+        segments: u32,
+    },
+    /// Concludes a [`Self::Charge`].
+    Settle {
+        /// The payer.
+        account: Name,
+        /// The ID of the charge.
+        id: u64,
+        /// Whether a carrier has accepted the text. If not, its price is refunded.
+        is_sent: bool,
+    },
+}
+
+/// The outcome of a change. Unless it is `Done`, nothing has changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum Outcome {
+    /// The change is applied.
+    #[default]
+    Done,
+    /// The user or account does not exist.
+    NotFound,
+    /// The text exceeds [`MAX_TEXT_BYTES`].
+    TooLarge,
+    /// The user, its account or the cluster has no room for the text.
+    Full,
+    /// The account has no `message_price`.
+    Unpriced,
+    /// The account has reached its `daily_messages`.
+    OverLimit,
+    /// The price exceeds the account's credit or its daily spending limit.
+    NoCredit,
+}
+
+/// Something new for a user's phones.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Notice {
+    /// A text is waiting.
+    Text(Name),
+    /// The number of voice messages has changed.
+    Mailbox(Name),
+}
+
+/// Identifies a [`Record`]. `Display` writes its key on disk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Key {
+    /// A user, and the position among its texts.
+    Text(Name, u64),
+    /// A user.
+    Relayed(Name),
+    /// An account.
+    Usage(Name),
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(user, position) => write!(f, "t{user}\0{position}"),
+            Self::Relayed(user) => write!(f, "r{user}"),
+            Self::Usage(account) => write!(f, "u{account}"),
+        }
+    }
+}
+
+/// A part of the store that is written as one value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Record {
+    /// A text with its position.
+    Text(u64, Text),
+    /// A user's mailbox on an external server.
+    Relayed(Name, Summary),
+    /// An account's texts to carriers.
+    Usage(Name, Usage),
+}
+
+/// What follows from a change.
+#[derive(Debug, Default)]
+pub struct Applied {
+    /// The record to write or delete.
+    pub key: Option<Key>,
+    /// What to add to a balance in the same write, and the entry that itemises it.
+    pub posting: Option<(Money, LedgerEntry)>,
+    /// Whose phones to update.
+    pub notice: Option<Notice>,
+}
+
+/// The state, which is identical on every node after the same changes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Store {
+    texts: BTreeMap<Name, BTreeMap<u64, Text>>,
+    bytes: usize,
+    account_bytes: BTreeMap<Option<Name>, usize>,
+    relayed: BTreeMap<Name, Summary>,
+    usage: BTreeMap<Name, Usage>,
+}
+
+impl Store {
+    /// The texts that wait for a user, oldest first.
+    pub fn texts<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Text> + use<'a> {
+        self.texts.get(user).into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// What an external voicemail server last reported for a user.
+    #[must_use]
+    pub fn relayed(&self, user: &str) -> Option<Summary> {
+        self.relayed.get(user).copied()
+    }
+
+    /// Applies a change, given the tables and balances at that point in the log.
+    ///
+    /// # Errors
+    /// Any [`Outcome`] but `Done`.
+    pub fn apply(&mut self, change: &Change, tables: &Tables, books: &Books) -> Result<Applied, Outcome> {
+        let account_row = |name: &Name| tables.accounts().get(name).ok_or(Outcome::NotFound);
+        Ok(match change {
+            Change::Store(text) if !has_recipient(text, tables) => return Err(Outcome::NotFound),
+            Change::Store(text) => {
+                Applied { key: self.push(text)?, notice: Some(Notice::Text(text.user.clone())), posting: None }
+            }
+            Change::Delete { user, id } => {
+                let found = self.texts.get(user).into_iter().flatten().find(|(_, text)| text.id == *id);
+                let key = found.map(|(position, _)| Key::Text(user.clone(), *position));
+                key.iter().for_each(|key| self.remove(key));
+                Applied { key, ..Applied::default() }
+            }
+            Change::Relay { user, .. } if !tables.users().contains_key(user) => return Err(Outcome::NotFound),
+            Change::Relay { user, summary } => {
+                let changed = (self.relayed.insert(user.clone(), *summary) != Some(*summary)).then(|| user.clone());
+                Applied { key: changed.clone().map(Key::Relayed), notice: changed.map(Notice::Mailbox), posting: None }
+            }
+            Change::Charge { account, id, day, segments } => {
+                let mut usage = self.usage.get(account).cloned().unwrap_or_default();
+                let posting = usage.charge(account_row(account)?, books, (*id, *day, *segments))?;
+                self.usage.insert(account.clone(), usage);
+                Applied { key: Some(Key::Usage(account.clone())), posting, notice: None }
+            }
+            Change::Settle { account, id, is_sent } => {
+                let usage = self.usage.get_mut(account).ok_or(Outcome::NotFound)?;
+                let posting = usage.settle(account_row(account)?, *id, *is_sent);
+                Applied { key: Some(Key::Usage(account.clone())), posting, notice: None }
+            }
+        })
+    }
+
+    fn push(&mut self, text: &Text) -> Result<Option<Key>, Outcome> {
+        if text.size() > MAX_TEXT_BYTES {
+            return Err(Outcome::TooLarge);
+        }
+        if self.texts(&text.user).any(|known| known.id == text.id) {
+            return Ok(None);
+        }
+        let (bytes, of_account) = (weight(text), self.account_bytes.get(&text.account).copied().unwrap_or(0));
+        let has_room = of_account + bytes <= MAX_ACCOUNT_BYTES && self.bytes + bytes <= MAX_BYTES;
+        if !has_room || self.texts(&text.user).count() >= MAX_PER_USER {
+            return Err(Outcome::Full);
+        }
+        let position = self.texts.get(&text.user).and_then(BTreeMap::last_key_value).map_or(0, |(last, _)| last + 1);
+        self.insert(Record::Text(position, text.clone()));
+        Ok(Some(Key::Text(text.user.clone(), position)))
+    }
+
+    /// Removes what belongs to deleted users and accounts, so that the next owner of a name does not inherit it.
+    pub fn prune(&mut self, tables: &Tables) -> Vec<Key> {
+        let is_orphaned = |texts: &&BTreeMap<u64, Text>| texts.values().take(1).any(|it| !has_recipient(it, tables));
+        let texts = self.texts.values().filter(is_orphaned).flatten();
+        let mut keys: Vec<Key> = texts.map(|(position, text)| Key::Text(text.user.clone(), *position)).collect();
+        keys.extend(self.relayed.keys().filter(|it| !tables.users().contains_key(*it)).cloned().map(Key::Relayed));
+        keys.extend(self.usage.keys().filter(|it| !tables.accounts().contains_key(*it)).cloned().map(Key::Usage));
+        keys.iter().for_each(|key| self.remove(key));
+        keys
+    }
+
+    /// The value to write for a key; `None` if it is deleted.
+    #[must_use]
+    pub fn record(&self, key: &Key) -> Option<Record> {
+        Some(match key {
+            Key::Text(user, position) => Record::Text(*position, self.texts.get(user)?.get(position)?.clone()),
+            Key::Relayed(user) => Record::Relayed(user.clone(), self.relayed(user)?),
+            Key::Usage(account) => Record::Usage(account.clone(), self.usage.get(account)?.clone()),
+        })
+    }
+
+    /// Adds a value that was read from disk.
+    pub fn insert(&mut self, record: Record) {
+        match record {
+            Record::Text(position, text) => {
+                self.bytes += weight(&text);
+                *self.account_bytes.entry(text.account.clone()).or_default() += weight(&text);
+                self.texts.entry(text.user.clone()).or_default().insert(position, text);
+            }
+            Record::Relayed(user, summary) => _ = self.relayed.insert(user, summary),
+            Record::Usage(account, usage) => _ = self.usage.insert(account, usage),
+        }
+    }
+
+    fn remove(&mut self, key: &Key) {
+        match key {
+            Key::Text(user, position) => {
+                let Some(text) = self.texts.get_mut(user).and_then(|texts| texts.remove(position)) else { return };
+                if self.texts(user).next().is_none() {
+                    self.texts.remove(user);
+                }
+                self.bytes -= weight(&text);
+                let left = self.account_bytes.remove(&text.account).map(|bytes| bytes - weight(&text));
+                self.account_bytes.extend(left.filter(|left| *left > 0).map(|left| (text.account, left)));
+            }
+            Key::Relayed(user) => _ = self.relayed.remove(user),
+            Key::Usage(account) => _ = self.usage.remove(account),
+        }
+    }
+}
+
+fn weight(text: &Text) -> usize {
+    text.size() + OVERHEAD_BYTES
+}
+
+fn has_recipient(text: &Text, tables: &Tables) -> bool {
+    tables.users().get(&text.user).is_some_and(|user| user.account == text.account)
+}
