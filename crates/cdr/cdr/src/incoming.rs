@@ -10,7 +10,7 @@ const CHARGE_ONLY: [&str; 3] = ["answered too late", "answer not used", "waiting
 pub struct Incoming<'r> {
     /// The DID, as +E.164.
     pub did: &'r str,
-    /// No phone, trunk, forwarding target or stream answered. A menu or an announcement may have.
+    /// No phone, trunk, forwarding target, stream or room answered. A menu, queue or announcement may have.
     pub is_missed: bool,
 }
 
@@ -34,7 +34,8 @@ impl Cdr {
     #[must_use]
     pub fn incoming(&self, account: &str) -> Option<Incoming<'_>> {
         let did = self.incoming_did(account).filter(|_| !self.is_charge_only())?;
-        let is_taken = self.is_answered() && self.service().is_none_or(|kind| kind == "stream" && self.is_final());
+        let is_taken = self.is_answered()
+            && self.service().is_none_or(|kind| matches!(kind, "stream" | "room") && self.is_final());
         (is_taken || self.is_final()).then_some(Incoming { did, is_missed: !is_taken })
     }
 
@@ -42,7 +43,7 @@ impl Cdr {
     #[must_use]
     pub fn service(&self) -> Option<&str> {
         let (kind, _) = self.get(Column::EgressTrunk).split_once(':')?;
-        ["menu", "announcement", "stream", "bridge", "echo"].contains(&kind).then_some(kind)
+        ["menu", "queue", "room", "announcement", "stream", "bridge", "echo"].contains(&kind).then_some(kind)
     }
 
     /// Whether the row only carries a charge, and is no leg of its call.

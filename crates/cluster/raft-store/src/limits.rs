@@ -111,6 +111,7 @@ fn values(row: &Row) -> usize {
         Row::Route(row) => row.trunks.len(),
         Row::Stream(row) => row.parameters.len(),
         Row::Group(row) => row.members.len(),
+        Row::Queue(row) => row.agents.len() + row.paused.len(),
         Row::Menu(row) => row.options.len(),
         Row::Webhook(row) => row.events.len(),
         Row::Zone(row) | Row::State(row) => row.prefixes.len(),

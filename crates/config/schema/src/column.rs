@@ -138,7 +138,7 @@ pub enum Right {
     Recordings,
     /// Manage SIP users.
     Phones,
-    /// Manage ring groups, menus and announcements.
+    /// Manage ring groups, menus, queues, rooms and announcements.
     CallFlows,
     /// Restrict the countries that can be called.
     Countries,

@@ -8,8 +8,8 @@ use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
     Account, Announcement, Band, Brand, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
-    PlanHead, PortOrder, Ported, Price, Rate, Route, Schedule, Screen, State, Storage, Stream, Trunk, TrunkProfile,
-    User, Webhook, Zone, words,
+    PlanHead, PortOrder, Ported, Price, Queue, Rate, Room, Route, Schedule, Screen, State, Storage, Stream, Trunk,
+    TrunkProfile, User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -154,6 +154,10 @@ kinds! {
     Port(Arc<PortOrder>) = "port", b'p', PortOrder, key(Name);
     /// The provider's name and logo.
     Brand(Arc<Brand>) = "brand", b'b', Brand, key(Name);
+    /// A call queue.
+    Queue(Arc<Queue>) = "queue", b'q', Queue, key(Name);
+    /// A conference room.
+    Room(Arc<Room>) = "room", b'r', Room, key(Name);
 }
 
 impl Kind {
@@ -215,6 +219,8 @@ impl Row {
             Self::Webhook(row) => row.account.as_ref(),
             Self::Group(row) => row.account.as_ref(),
             Self::Menu(row) => row.account.as_ref(),
+            Self::Queue(row) => row.account.as_ref(),
+            Self::Room(row) => row.account.as_ref(),
             Self::Announcement(row) => row.account.as_ref(),
             _ => None,
         }
@@ -261,6 +267,8 @@ impl Row {
             Self::Stream(row) => RowKey::Stream(row.name.clone()),
             Self::Group(row) => RowKey::Group(row.name.clone()),
             Self::Menu(row) => RowKey::Menu(row.name.clone()),
+            Self::Queue(row) => RowKey::Queue(row.name.clone()),
+            Self::Room(row) => RowKey::Room(row.name.clone()),
             Self::Mailer(row) => RowKey::Mailer(row.name.clone()),
             Self::Brand(row) => RowKey::Brand(row.name.clone()),
             Self::Storage(row) => RowKey::Storage(row.name.clone()),
@@ -303,6 +311,7 @@ impl RowKey {
             Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
             }
+            Self::Queue(name) | Self::Room(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Storage(name) | Self::Sink(name) | Self::Profile(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
@@ -348,6 +357,8 @@ impl RowKey {
             Kind::Stream => Self::Stream(name()?),
             Kind::Group => Self::Group(name()?),
             Kind::Menu => Self::Menu(name()?),
+            Kind::Queue => Self::Queue(name()?),
+            Kind::Room => Self::Room(name()?),
             Kind::Mailer => Self::Mailer(name()?),
             Kind::Brand => Self::Brand(name()?),
             Kind::Storage => Self::Storage(name()?),
@@ -420,7 +431,7 @@ impl fmt::Display for RowKey {
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
             Self::Storage(name) | Self::Sink(name) | Self::Profile(name) => f.write_str(name),
             Self::Brand(name) => f.write_str(name),
-            Self::Port(name) => f.write_str(name),
+            Self::Port(name) | Self::Queue(name) | Self::Room(name) => f.write_str(name),
             Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => {
                 f.write_str(name)
             }

@@ -27,6 +27,7 @@ mod password;
 mod plan;
 mod port_order;
 mod profile;
+mod queue;
 mod recording;
 mod rounding;
 mod rule;
@@ -68,6 +69,7 @@ pub use numbering::{BadExtension, Dials, Extension, Format, Identity, Numbering,
 pub use plan::{Order, PlanHead, Route, RouteTrunk};
 pub use port_order::{PortDirection, PortOrder, PortStatus};
 pub use profile::TrunkProfile;
+pub use queue::{Distribution, Queue, Room};
 pub use recording::Recording;
 pub use rounding::{Round, Rounding};
 pub use schedule::{RowAction, Schedule, ScheduledChange};

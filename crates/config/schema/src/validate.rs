@@ -69,6 +69,7 @@ impl Tables {
         rules.storage();
         rules.streams();
         rules.groups_and_menus();
+        rules.queues_and_rooms();
         rules.schedules();
         rules.lookups();
         rules.announcements();

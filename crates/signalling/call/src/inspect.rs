@@ -22,7 +22,7 @@ impl Call {
         let caller = self.core.caller.as_ref().filter(|_| !matches!(self.state, State::Clearing(_) | State::Over));
         // After a takeover, only its CDR state names the account of a menu.
         let callees = caller.and(self.state.answered()).into_iter().flat_map(Connected::callees);
-        let menus = callees.filter(|callee| callee.trunk.starts_with(Trunk::MENU)).map(|callee| &callee.account);
+        let menus = callees.filter(|callee| Trunk::names_counted_party(&callee.trunk)).map(|callee| &callee.account);
         self.core.resources.accounts().chain(menus).chain(caller.and_then(|caller| caller.source.origin().account()))
     }
 

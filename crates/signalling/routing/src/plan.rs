@@ -204,11 +204,13 @@ impl Target {
         self.trunk().is_some_and(|trunk| trunk.is_local_party())
     }
 
-    /// The account against whose `channels` a leg to this target counts. Of the local parties only a menu counts, so
-    /// that it answers no caller for whom no phone could ring.
+    /// The account against whose `channels` a leg to this target counts. Of the local parties rooms count, and menus
+    /// and queues, so that they answer no caller for whom no phone could ring.
     #[must_use]
     pub fn counted_account(&self) -> Option<&Name> {
-        self.as_origin().account().filter(|_| !self.is_local_party() || self.menu().is_some())
+        self.as_origin()
+            .account()
+            .filter(|_| !self.is_local_party() || self.trunk().is_some_and(|it| Trunk::names_counted_party(&it.name)))
     }
 
     /// The name of the menu, if the target is one.
@@ -246,6 +248,7 @@ impl fmt::Display for Target {
             Self::Trunk(trunk) if let Some(name) = trunk.announcement() => write!(f, "announcement {name}"),
             Self::Trunk(trunk) if let Some(name) = trunk.stream() => write!(f, "stream {name}"),
             Self::Trunk(trunk) if let Some(name) = trunk.menu() => write!(f, "menu {name}"),
+            Self::Trunk(trunk) if trunk.is_queue_or_room() => f.write_str(&trunk.name.replacen(':', " ", 1)),
             Self::Trunk(trunk) if trunk.is_echo() => f.write_str("echo test"),
             Self::Trunk(trunk) => write!(f, "trunk {}", trunk.name),
             Self::Registered(trunk) => write!(f, "registered {}", trunk.name),

@@ -130,6 +130,14 @@ name = "main"
 prompt = "hold-music"
 options = [{ digits = "42", to = "group:sales" }]
 
+[[queue]]
+name = "support"
+max_callers = 42
+
+[[room]]
+name = "board"
+max_participants = 42
+
 [[brand]]
 name = 'brand'
 title = 'Old title'
@@ -188,7 +196,7 @@ pub(crate) fn altered(row: &Row) -> Option<Row> {
         Kind::Screen => json.replace("4487", "4488"),
         Kind::Exchange => json.replace("0.9213", "0.9214"),
         Kind::Group => json.replace("900111", "900112"),
-        Kind::Menu => json.replace("42", "43"),
+        Kind::Menu | Kind::Queue | Kind::Room => json.replace("42", "43"),
         Kind::Brand => json.replace("Old title", "New title"),
         Kind::Mailer => json.replace("mail.example", "other.example"),
         Kind::Storage => json.replace("3650", "3651"),

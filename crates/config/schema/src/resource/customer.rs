@@ -157,7 +157,11 @@ impl Tables {
                 Destination::Menu(name) => {
                     open.extend(self.menus().get(name).into_iter().flat_map(|row| row.destinations()).map(|it| it.1));
                 }
-                Destination::User(_)
+                Destination::Queue(name) => {
+                    open.extend(self.queues().get(name).and_then(|row| row.on_overflow.as_ref()))
+                }
+                Destination::Room(_)
+                | Destination::User(_)
                 | Destination::Number(_)
                 | Destination::Plan(_)
                 | Destination::Unassigned
@@ -180,6 +184,7 @@ fn destinations(row: &Row) -> Vec<(&'static str, &Destination)> {
     match row {
         Row::Number(row) => row.destinations().collect(),
         Row::Group(row) => row.destinations().collect(),
+        Row::Queue(row) => row.destinations().collect(),
         Row::Menu(row) => row.destinations().collect(),
         _ => Vec::new(),
     }

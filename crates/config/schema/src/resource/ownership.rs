@@ -59,7 +59,11 @@ impl Audience {
             (Row::Deck(deck), _) => pays_by(&deck.name),
             (Row::Rate(rate), _) => pays_by(&rate.deck),
             (Row::Webhook(_), _) if self.is_customer() => false,
-            (Row::Group(_) | Row::Menu(_) | Row::Announcement(_), _) if !self.has(tables, Right::CallFlows) => false,
+            (Row::Group(_) | Row::Menu(_) | Row::Queue(_) | Row::Room(_) | Row::Announcement(_), _)
+                if !self.has(tables, Right::CallFlows) =>
+            {
+                false
+            }
             (_, owner) => owner == Some(account),
         }
     }
@@ -242,6 +246,12 @@ impl Tables {
             let (groups, menus) = (self.groups().values(), self.menus().values());
             rows.extend(groups.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Group));
             rows.extend(menus.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Menu));
+            let names = |row: &&std::sync::Arc<crate::Queue>| {
+                row.on_overflow.as_ref() == Some(&here)
+                    || matches!(&here, Destination::User(user) if row.agents.contains(user))
+                    || matches!(&here, Destination::Announcement(name) if row.music.as_ref() == Some(name))
+            };
+            rows.extend(self.queues().values().filter(names).cloned().map(Row::Queue));
         }
         if let RowKey::Announcement(name) = key {
             let menus = self.menus().values();
@@ -259,6 +269,8 @@ impl Tables {
             Destination::Trunk(name) => self.trunks().get(name)?.account.as_ref(),
             Destination::Group(name) => self.groups().get(name)?.account.as_ref(),
             Destination::Menu(name) => self.menus().get(name)?.account.as_ref(),
+            Destination::Queue(name) => self.queues().get(name)?.account.as_ref(),
+            Destination::Room(name) => self.rooms().get(name)?.account.as_ref(),
             Destination::Announcement(name) => self.announcements().get(name)?.account.as_ref(),
             Destination::Number(_) | Destination::Plan(_) | Destination::Unassigned | Destination::Stream(_) => None,
         }

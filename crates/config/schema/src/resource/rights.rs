@@ -4,7 +4,7 @@ use crate::column::{CustomerAccess, Right};
 use crate::row::Kind;
 use crate::rows::{Account, SelfService};
 
-/// The most ring groups, menus or announcements up to which a customer may add one.
+/// The most ring groups, menus, queues, rooms or announcements up to which a customer may add one.
 const MOST_ROWS: usize = 100;
 
 impl Right {
@@ -14,7 +14,7 @@ impl Right {
     pub const fn of_table(kind: Kind) -> Option<Self> {
         match kind {
             Kind::User => Some(Self::Phones),
-            Kind::Group | Kind::Menu | Kind::Announcement => Some(Self::CallFlows),
+            Kind::Group | Kind::Menu | Kind::Queue | Kind::Room | Kind::Announcement => Some(Self::CallFlows),
             _ => None,
         }
     }

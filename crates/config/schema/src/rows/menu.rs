@@ -211,7 +211,7 @@ fn member(value: &Value<'_>) -> Read<Destination> {
     problem(value, format!("`{member}` cannot be a member"), hint)
 }
 
-const ONWARD: Syntax<Destination> = DESTINATION.read_by(onward);
+pub(super) const ONWARD: Syntax<Destination> = DESTINATION.read_by(onward);
 
 /// A destination other than a plan, which would route the number of whichever DID led here.
 fn onward(value: &Value<'_>) -> Read<Destination> {

@@ -40,6 +40,10 @@ pub enum Destination {
     Group(Name),
     /// To a voice menu.
     Menu(Name),
+    /// To a call queue.
+    Queue(Name),
+    /// To a conference room.
+    Room(Name),
     /// The `to` of a DID that is not in service. It cannot be written.
     #[default]
     Unassigned,
@@ -93,7 +97,7 @@ impl NumberStatus {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "a destination is `trunk:NAME`, `user:NAME`, `number:+…`, `plan:NAME`, `group:NAME`, `menu:NAME`, \
-     `announcement:NAME` or `stream:NAME`"
+     `queue:NAME`, `room:NAME`, `announcement:NAME` or `stream:NAME`"
 )]
 pub struct BadDestination;
 
@@ -110,6 +114,8 @@ impl FromStr for Destination {
             Some(("stream", name)) => Ok(Self::Stream(name.into())),
             Some(("group", name)) => Ok(Self::Group(name.into())),
             Some(("menu", name)) => Ok(Self::Menu(name.into())),
+            Some(("queue", name)) => Ok(Self::Queue(name.into())),
+            Some(("room", name)) => Ok(Self::Room(name.into())),
             Some(("number", number)) => number.parse().map(Self::Number).map_err(|_| BadDestination),
             Some(_) => Err(BadDestination),
         }
@@ -126,6 +132,8 @@ impl fmt::Display for Destination {
             Self::Stream(name) => write!(f, "stream:{name}"),
             Self::Group(name) => write!(f, "group:{name}"),
             Self::Menu(name) => write!(f, "menu:{name}"),
+            Self::Queue(name) => write!(f, "queue:{name}"),
+            Self::Room(name) => write!(f, "room:{name}"),
             Self::Plan(name) => write!(f, "plan:{name}"),
             Self::Unassigned => Ok(()),
         }
@@ -334,7 +342,7 @@ pub(super) const DESTINATION: Syntax<Destination> =
     Syntax::text("destination", destination).refers(Refers::Destination);
 const DESTINATION_FORMS: &str = concat!(
     r#"`"trunk:NAME"`, `"user:NAME"`, `"number:+…"`, `"plan:NAME"`, `"group:NAME"`, "#,
-    r#"`"menu:NAME"`, `"stream:NAME"` or `"announcement:NAME"`"#
+    r#"`"menu:NAME"`, `"queue:NAME"`, `"room:NAME"`, `"stream:NAME"` or `"announcement:NAME"`"#
 );
 
 impl Ported {

@@ -21,7 +21,7 @@ table! {
         recordings: Option<bool> = FLAG.optional().unset("only with API tokens"),
         /// Change and delete its SIP users, and add some until it has this many. 0 allows none of that.
         phones: u32 = number(0..=10_000).or(0),
-        /// Manage its ring groups, menus, opening hours and announcements.
+        /// Manage its ring groups, menus, queues, conference rooms, opening hours and announcements.
         call_flows: bool = FLAG.or(false),
         /// Restrict the countries that it and its SIP users can call.
         allowed_countries: bool = FLAG.or(false),

@@ -288,6 +288,23 @@ impl Trunk {
         self.name.strip_prefix(Self::MENU)
     }
 
+    /// The prefix of the stand-in trunks of call queues.
+    pub const QUEUE: &str = "queue:";
+    /// The prefix of the stand-in trunks of conference rooms.
+    pub const ROOM: &str = "room:";
+
+    /// Whether this is the stand-in trunk of a queue or room.
+    #[must_use]
+    pub fn is_queue_or_room(&self) -> bool {
+        self.name.starts_with(Self::QUEUE) || self.name.starts_with(Self::ROOM)
+    }
+
+    /// Whether a stand-in trunk of this name takes one of its account's `channels`.
+    #[must_use]
+    pub fn names_counted_party(name: &str) -> bool {
+        [Self::MENU, Self::QUEUE, Self::ROOM].iter().any(|prefix| name.starts_with(prefix))
+    }
+
     /// The name of the stand-in trunk through which a party reaches the other calls of a bridge.
     pub const BRIDGE: &str = "bridge:join";
 
@@ -321,7 +338,7 @@ impl Trunk {
     /// [`Self::is_local_party`] for a trunk's name, as in a CDR.
     #[must_use]
     pub fn names_local_party(name: &str) -> bool {
-        [Self::ANNOUNCEMENT, Self::MENU, Self::STREAM, Self::BRIDGE, Self::ECHO]
+        [Self::ANNOUNCEMENT, Self::MENU, Self::QUEUE, Self::ROOM, Self::STREAM, Self::BRIDGE, Self::ECHO]
             .iter()
             .any(|prefix| name.starts_with(prefix))
     }

@@ -99,6 +99,10 @@ small_tables! {
     ports: Port(PortOrder),
     /// The brands by name. There is at most one.
     brands: Brand(Brand),
+    /// The call queues by name.
+    queues: Queue(Queue),
+    /// The conference rooms by name.
+    rooms: Room(Room),
 }
 
 /// A table whose rows are keyed by name.

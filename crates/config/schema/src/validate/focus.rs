@@ -77,6 +77,10 @@ impl Focus {
             self.leading_to(after, &Destination::Group(name.clone()));
         } else if let (RowKey::Menu(name), None) = (key, now) {
             self.leading_to(after, &Destination::Menu(name.clone()));
+        } else if let (RowKey::Queue(name), None) = (key, now) {
+            self.leading_to(after, &Destination::Queue(name.clone()));
+        } else if let (RowKey::Room(name), None) = (key, now) {
+            self.leading_to(after, &Destination::Room(name.clone()));
         } else if let (RowKey::Announcement(name), None) = (key, now) {
             self.playing(after, name);
         } else if let RowKey::Route { plan, .. } = key {

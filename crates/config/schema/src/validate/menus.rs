@@ -1,4 +1,4 @@
-//! Validates ring groups and menus: their references must resolve, and their fallbacks must not form a loop.
+//! Validates ring groups, menus, queues and rooms: references must resolve, and fallbacks must not form a loop.
 
 use super::Rules;
 use crate::row::{Kind, RowKey};
@@ -23,6 +23,20 @@ impl Rules<'_> {
         }
     }
 
+    pub(super) fn queues_and_rooms(&mut self) {
+        for row in self.tables.queues().values() {
+            let key = RowKey::Queue(row.name.clone());
+            self.refer(&key, "account", Kind::Account, row.account.as_ref());
+            self.refer(&key, "music", Kind::Announcement, row.music.as_ref());
+            row.agents.iter().for_each(|agent| self.refer(&key, "agents", Kind::User, Some(agent)));
+            row.destinations().for_each(|(field, to)| self.destination(&key, field, to));
+            self.fallback_chains(&key, &Destination::Queue(row.name.clone()));
+        }
+        for row in self.tables.rooms().values() {
+            self.refer(&RowKey::Room(row.name.clone()), "account", Kind::Account, row.account.as_ref());
+        }
+    }
+
     /// Options may form a loop, such as a key that returns to the main menu, because the caller drives each round.
     fn fallback_chains(&mut self, key: &RowKey, first: &Destination) {
         for (field, to) in fallbacks(self.tables, first) {
@@ -40,12 +54,15 @@ fn fallbacks<'t>(tables: &'t Tables, of: &Destination) -> Vec<(&'static str, &'t
     if let Destination::Group(name) = of {
         return tables.groups().get(name).into_iter().flat_map(|row| row.destinations()).filter(is_fallback).collect();
     }
+    if let Destination::Queue(name) = of {
+        return tables.queues().get(name).into_iter().flat_map(|row| row.destinations()).collect();
+    }
     let Destination::Menu(name) = of else { return Vec::new() };
     tables.menus().get(name).into_iter().flat_map(|row| row.destinations()).filter(is_fallback).collect()
 }
 
 /// Whether some chain of fallbacks that begins at `to` has more than `most` groups and menus.
 fn is_endless(tables: &Tables, to: &Destination, most: usize) -> bool {
-    matches!(to, Destination::Group(_) | Destination::Menu(_))
+    matches!(to, Destination::Group(_) | Destination::Menu(_) | Destination::Queue(_))
         && (most == 0 || fallbacks(tables, to).into_iter().any(|(_, next)| is_endless(tables, next, most - 1)))
 }

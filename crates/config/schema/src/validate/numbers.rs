@@ -25,6 +25,8 @@ impl Rules<'_> {
             Destination::Stream(name) => self.refer(key, field, Kind::Stream, Some(name)),
             Destination::Group(name) => self.refer(key, field, Kind::Group, Some(name)),
             Destination::Menu(name) => self.refer(key, field, Kind::Menu, Some(name)),
+            Destination::Queue(name) => self.refer(key, field, Kind::Queue, Some(name)),
+            Destination::Room(name) => self.refer(key, field, Kind::Room, Some(name)),
             // A number that is not one of our DIDs is routed by a plan.
             Destination::Number(_) | Destination::Unassigned => {}
         }

@@ -323,7 +323,9 @@ impl WarningKinds<'_> {
             | crate::Destination::Announcement(_)
             | crate::Destination::Stream(_)
             | crate::Destination::Group(_)
-            | crate::Destination::Menu(_) => false,
+            | crate::Destination::Menu(_)
+            | crate::Destination::Queue(_)
+            | crate::Destination::Room(_) => false,
         };
         if row.location.is_none() && lacks_address && after.screens().values().any(|row| !row.emergency.is_empty()) {
             self.doubt("location", &key, "number", || {

@@ -93,7 +93,9 @@ impl Control {
             | Destination::Announcement(_)
             | Destination::Stream(_)
             | Destination::Group(_)
-            | Destination::Menu(_) => None,
+            | Destination::Menu(_)
+            | Destination::Queue(_)
+            | Destination::Room(_) => None,
         }
     }
 

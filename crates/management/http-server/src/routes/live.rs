@@ -159,7 +159,9 @@ fn registering(rows: &NumberRows, trunks: &States) -> Vec<Destination> {
         | Destination::Announcement(_)
         | Destination::Stream(_)
         | Destination::Group(_)
-        | Destination::Menu(_) => false,
+        | Destination::Menu(_)
+        | Destination::Queue(_)
+        | Destination::Room(_) => false,
     };
     let found: HashSet<&Destination> = rows.iter().map(|row| &row.to).filter(registers).collect();
     found.into_iter().cloned().collect()
@@ -196,7 +198,9 @@ fn numbers_of(
         | Destination::Announcement(_)
         | Destination::Stream(_)
         | Destination::Group(_)
-        | Destination::Menu(_) => None,
+        | Destination::Menu(_)
+        | Destination::Queue(_)
+        | Destination::Room(_) => None,
     };
     let shown = |to: &Destination| if is_visible(to) { to.to_string() } else { "other".to_owned() };
     let diversion = |row: &schema::Number| {

@@ -154,6 +154,9 @@ impl<'s> Search<'s> {
             }
             _ if attempt.member.is_some() => false,
             Destination::Unassigned => false,
+            Destination::Queue(_) | Destination::Room(_) => {
+                attempt.target.trunk().is_some_and(|trunk| *trunk.name == *destination.to_string())
+            }
             Destination::Trunk(name) => {
                 attempt.plan.is_none() && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
             }

@@ -104,9 +104,9 @@ fn is_end(view: &View, (row, reached): (&Number, E164), destination: &Destinatio
             Destination::Announcement(name) => calls(reached) && attempt.target.announcement() == Some(name),
             Destination::Plan(name) => calls(reached) && attempt.plan.as_ref() == Some(name),
             Destination::Number(number) => calls(*number),
-            // A menu's choice is not known here, so it is taken to lead anywhere.
-            Destination::Menu(_) => true,
+            // The choice of a menu or queue is not known here, so it is taken to lead anywhere.
+            Destination::Menu(_) | Destination::Queue(_) => true,
             Destination::Unassigned => false,
-            Destination::Group(_) => fallback::reaches(view, row, destination, attempt),
+            Destination::Group(_) | Destination::Room(_) => fallback::reaches(view, row, destination, attempt),
         }
 }

@@ -70,12 +70,23 @@ pub(crate) fn onward(
     answered: &Answered,
     to: &Destination,
 ) -> Result<Plan, Refusal> {
+    after_answer(view, query, caller, answered, |planner, row, led| planner.lead_to(row, to, led))
+}
+
+/// Lets `route` plan on behalf of the DID that led to an `answered` local party.
+fn after_answer<'a>(
+    view: &'a View,
+    query: &'a Query<'a>,
+    caller: CallerId,
+    answered: &Answered,
+    route: impl FnOnce(&mut Planner<'a>, &'a Arc<Number>, Led<'a>) -> Result<(), Refusal>,
+) -> Result<Plan, Refusal> {
     let row = view.number(answered.number).ok_or(Refusal::UnknownNumber)?;
     let mut planner =
         Planner { is_redirect: true, reached: Some(answered.number), ..Planner::new(view, query, caller) };
     planner.requests.push(answered.payer.clone());
     let led = Led { by: Some(row), ..Led::default() };
-    let outcome = planner.check_owner(row).and_then(|()| planner.lead_to(row, to, led));
+    let outcome = planner.check_owner(row).and_then(|()| route(&mut planner, row, led));
     planner.finish(outcome).0
 }
 
@@ -300,7 +311,9 @@ impl<'a> Planner<'a> {
         let of_trunk = || match &row.to {
             Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
             Destination::User(name) => self.view.user(name)?.plan.as_deref(),
-            Destination::Group(_) | Destination::Menu(_) => self.plan_of_account(gate::owner(self.view, row)),
+            Destination::Group(_) | Destination::Menu(_) | Destination::Queue(_) | Destination::Room(_) => {
+                self.plan_of_account(gate::owner(self.view, row))
+            }
             Destination::Number(_)
             | Destination::Plan(_)
             | Destination::Unassigned
@@ -373,7 +386,12 @@ impl<'a> Planner<'a> {
         let reached = row.reached_as(self.reached);
         let text = |number: E164| -> Arc<str> { number.to_string().into() };
         match destination {
-            Destination::Group(_) | Destination::Menu(_) | Destination::Announcement(_) | Destination::Stream(_)
+            Destination::Group(_)
+            | Destination::Menu(_)
+            | Destination::Queue(_)
+            | Destination::Room(_)
+            | Destination::Announcement(_)
+            | Destination::Stream(_)
                 if self.member.is_some() =>
             {
                 let why = || "it cannot be a member of a group".to_owned();
@@ -383,6 +401,12 @@ impl<'a> Planner<'a> {
             Destination::Unassigned => Err(Refusal::UnknownNumber),
             Destination::Group(name) => self.through_group(row, name, led),
             Destination::Menu(name) => self.enter_menu(row, name, led),
+            Destination::Queue(_) | Destination::Room(_) => {
+                let account = gate::owner(self.view, row).cloned();
+                let trunk = Trunk { account, session_expires: 0, ..Trunk::named(&destination.to_string()) };
+                self.push(Target::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
+                Ok(())
+            }
             Destination::Trunk(trunk) => {
                 let trunk = self.view.trunk(trunk).ok_or(Refusal::NoRoute)?;
                 self.check_trunk(trunk, None, Prefix::EMPTY, led)?;

@@ -1,8 +1,9 @@
-//! Routing through ring groups and menus.
+//! Routing through ring groups and menus, and to the agents of queues.
 
 use super::{Led, Planner, by_words};
-use crate::plan::{Member, Origin, Query, Refusal, Target, gate};
-use schema::{Destination, Group, MAX_CHAIN, Menu, Name, Number, OpeningHours, Prefix, Ring, Trunk};
+use crate::plan::{Answered, Member, Origin, Plan, Query, Refusal, Target, gate};
+use crate::{CallerId, View};
+use schema::{Destination, MAX_CHAIN, Menu, Name, Number, OpeningHours, Prefix, Queue, Ring, Trunk};
 use std::sync::Arc;
 
 /// Maximum attempts per member of a ring group, such as the carriers for an outside number.
@@ -12,6 +13,32 @@ pub(super) const MEMBER_ATTEMPTS: usize = 4;
 /// missing route.
 fn either(earlier: Result<(), Refusal>, later: Result<(), Refusal>) -> Result<(), Refusal> {
     if matches!(earlier, Err(Refusal::NoRoute)) { later } else { later.or(earlier) }
+}
+
+impl View {
+    /// Like [`Self::plan_onward`], to these `agents` of the `queue` that has answered. They ring like a group's members.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn plan_agents(
+        &self,
+        caller: CallerId,
+        query: &Query<'_>,
+        answered: &Answered,
+        queue: &Queue,
+        agents: &[String],
+    ) -> Result<Plan, Refusal> {
+        let group = Name::from([Trunk::QUEUE, &*queue.name].concat());
+        super::after_answer(self, query, caller, answered, |planner, row, led| {
+            let led = Led { ring_seconds: Some(queue.ring_seconds), ..led };
+            let mut planned = Err(Refusal::NoRoute);
+            for (index, agent) in (0..).zip(agents) {
+                let agent = Destination::User(agent.as_str().into());
+                planned = either(planned, planner.call_member(row, (&group, Ring::All), (index, &agent), led));
+            }
+            planned
+        })
+    }
 }
 
 impl<'a> Planner<'a> {
@@ -37,7 +64,7 @@ impl<'a> Planner<'a> {
         let mut planned = Err(Refusal::NoRoute);
         for (index, member) in (0..).zip(&group.members) {
             let led = Led { ring_seconds: Some(seconds), ..led };
-            planned = either(planned, self.call_member(row, group, (index, member), led));
+            planned = either(planned, self.call_member(row, (&group.name, group.ring), (index, member), led));
         }
         if let Some(to) = &group.on_failure {
             let via = self.words(|| format!(" group {name} on failure"));
@@ -49,11 +76,11 @@ impl<'a> Planner<'a> {
     fn call_member(
         &mut self,
         row: &'a Arc<Number>,
-        group: &Group,
+        (group, ring): (&Name, Ring),
         (index, member): (u32, &Destination),
         led: Led<'_>,
     ) -> Result<(), Refusal> {
-        let via = self.words(|| format!(" group {} member {}", group.name, index + 1));
+        let via = self.words(|| format!(" group {group} member {}", index + 1));
         let led = Led { via: &via, ..led };
         if let (Origin::User(caller), Destination::User(name)) = (self.query.origin, member)
             && caller.name == *name
@@ -63,7 +90,7 @@ impl<'a> Planner<'a> {
             return Err(Refusal::NoRoute);
         }
         let (room, before) = (self.room, self.plan.attempts.len());
-        self.member = Some(Arc::new(Member { group: group.name.clone(), index, ring: group.ring }));
+        self.member = Some(Arc::new(Member { group: group.clone(), index, ring }));
         self.room = before + MEMBER_ATTEMPTS;
         let planned = self.lead_to(row, member, led);
         self.member = None;
