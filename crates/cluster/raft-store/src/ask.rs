@@ -49,6 +49,8 @@ pub(crate) enum Ask {
     Logins(Box<access::logins::Change>),
     /// A change of the mail queue. Supported since inter-node protocol 15.
     Mail(Box<mail_queue::Change>),
+    /// A change of a mailbox. Supported since inter-node protocol 20.
+    Voicemail(Box<mailboxes::Change>),
     /// A change of the messaging state. Supported since inter-node protocol 20.
     Messaging(Box<messaging::Change>),
     /// A change of the receipts of API requests. Supported since inter-node protocol 17.
@@ -118,6 +120,7 @@ impl Ask {
             | Self::Fraud(_)
             | Self::Logins(_)
             | Self::Mail(_)
+            | Self::Voicemail(_)
             | Self::Messaging(_)
             | Self::Receipts(_)
             | Self::Availability(_) => Ok(()),

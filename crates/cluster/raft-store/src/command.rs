@@ -79,6 +79,9 @@ pub(crate) struct ChangeEntry {
     /// A change of the mail queue, in an entry of its own. Releases without mail ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mail: Option<Box<mail_queue::Change>>,
+    /// A change of a mailbox, in an entry of its own. No mailbox exists while a member would ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) voicemail: Option<Box<mailboxes::Change>>,
     /// A change of the messaging state, in an entry of its own. Releases without it ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) messaging: Option<Box<messaging::Change>>,
@@ -117,6 +120,7 @@ impl fmt::Display for Command {
             Self::Change(ChangeEntry { fraud: Some(_), .. }) => write!(f, "a change of fraud control"),
             Self::Change(ChangeEntry { logins: Some(_), .. }) => write!(f, "a change of the logins"),
             Self::Change(ChangeEntry { mail: Some(_), .. }) => write!(f, "a change of the mail queue"),
+            Self::Change(ChangeEntry { voicemail: Some(_), .. }) => write!(f, "a change of a mailbox"),
             Self::Change(ChangeEntry { messaging: Some(_), .. }) => write!(f, "a change of the text messages"),
             Self::Change(ChangeEntry { receipts: Some(_), .. }) => write!(f, "a change of the receipts"),
             Self::Change(ChangeEntry { availability: Some(_), .. }) => write!(f, "a record of availability"),

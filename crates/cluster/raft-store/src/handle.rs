@@ -13,6 +13,7 @@ mod money;
 mod receipts;
 mod tokens;
 mod undo;
+mod voicemail;
 
 use crate::Revision;
 use crate::Signature;

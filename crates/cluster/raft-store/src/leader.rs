@@ -133,6 +133,9 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
             all_keep_texts(&cluster())?;
             return beside_rows(ChangeEntry { messaging: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
+        Ask::Voicemail(change) => {
+            return beside_rows(ChangeEntry { voicemail: Some(change.clone()), ..ChangeEntry::default() }).await;
+        }
         Ask::Mail(change) => {
             all_keep_mail(&cluster())?;
             return beside_rows(ChangeEntry { mail: Some(change.clone()), ..ChangeEntry::default() }).await;

@@ -194,6 +194,7 @@ impl Draft<'_> {
             | Ask::Tokens(_)
             | Ask::Logins(_)
             | Ask::Mail(_)
+            | Ask::Voicemail(_)
             | Ask::Messaging(_)
             | Ask::Receipts(_)
             | Ask::Availability(_)

@@ -18,6 +18,7 @@ mod receipts;
 mod snapshot;
 pub(crate) mod spool;
 mod tokens;
+mod voicemail;
 
 pub(crate) use apply::Load;
 pub(crate) use imports::{filled, heads};
@@ -64,6 +65,7 @@ pub(crate) struct Replica {
     pub(crate) listeners: RwLock<Vec<std::net::IpAddr>>,
     pub(crate) money: Money,
     pub(crate) tokens: RwLock<Tokens>,
+    pub(crate) voicemail: RwLock<mailboxes::Index>,
     pub(crate) logins: RwLock<access::logins::Store>,
     pub(crate) mail: RwLock<mail_queue::Queue>,
     pub(crate) messaging: messaging::Messaging,
@@ -127,6 +129,7 @@ impl Replica {
         let applied = watch::channel(state.applied.map_or(0, |id| id.index)).0;
         let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
         let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
+        let voicemail = RwLock::new(voicemail::load(&engine, state.revision)?);
         let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
         let (logins, fraud, state) = (RwLock::new(logins::load(&engine)?), RwLock::new(fraud), Mutex::new(state));
         let availability = RwLock::new(availability::load(&engine)?);
@@ -138,6 +141,7 @@ impl Replica {
             listeners: RwLock::default(),
             money,
             tokens,
+            voicemail,
             logins,
             mail,
             receipts,
@@ -161,6 +165,7 @@ impl Replica {
         *state = loaded;
         self.money.reload(&self.engine)?;
         *self.tokens.write() = tokens::load(&self.engine)?;
+        *self.voicemail.write() = voicemail::load(&self.engine, state.revision)?;
         *self.logins.write() = logins::load(&self.engine)?;
         *self.mail.write() = mail::load(&self.engine)?;
         *self.messaging.store.write() = messaging::load(&self.engine)?;

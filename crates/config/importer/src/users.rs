@@ -116,6 +116,7 @@ impl List for UserList {
             user.max_rate = was.max_rate;
             user.location.clone_from(&was.location);
             user.recording.clone_from(&was.recording);
+            user.voicemail.clone_from(&was.voicemail);
             for column in &self.silent {
                 match *column {
                     ACCOUNT => user.account.clone_from(&was.account),
@@ -239,6 +240,7 @@ impl UserForm {
         let (login, domain) = split_user(&user);
         let ha1 = Ha1::of_password(login, domain.unwrap_or(REALM), password.as_deref().unwrap_or_default());
         let user = User {
+            voicemail: None,
             location: None,
             recording: None,
             external_id: None,

@@ -41,6 +41,7 @@ mod stream;
 mod tax;
 mod trunk;
 mod user;
+mod voicemail;
 mod webhook;
 mod zone;
 
@@ -84,6 +85,7 @@ pub use trunk::{Dtmf, Media, Redirect, Referral, Srtp, Trunk, WithoutLeader};
 pub use user::User;
 pub(crate) use user::is_domain;
 pub use user::{is_domain_user, split_user};
+pub use voicemail::Voicemail;
 pub use webhook::{EventType, Webhook, WebhookSecret};
 pub(crate) use zone::State;
 pub use zone::{Band, Zone};

@@ -134,7 +134,7 @@ impl Member {
 /// An amount of stored data.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DataCount {
-    /// `history` or `sinks` (counted in CDRs), `cdr_files`, `recordings`, or `events` (always 1).
+    /// `history` or `sinks` (counted in CDRs), `cdr_files`, `recordings`, `voicemail`, or `events` (always 1).
     pub kind: String,
     /// How many.
     pub items: u64,
@@ -148,6 +148,7 @@ impl std::fmt::Display for DataCount {
             "sinks" => write!(f, "{items} CDR{plural} for sinks"),
             "cdr_files" => write!(f, "{items} CDR file{plural}"),
             "recordings" => write!(f, "{items} recording{plural}"),
+            "voicemail" => write!(f, "{items} voicemail recording{plural}"),
             kind => write!(f, "some {kind}"),
         }
     }

@@ -38,6 +38,7 @@ mod tables;
 mod test_call;
 mod time;
 mod tokens;
+mod voicemail;
 mod wire;
 
 pub use self::billing::{
@@ -93,6 +94,7 @@ pub use test_call::{EchoTest, EchoTests, GatewayTest, TestCheck, TestVerdict};
 pub use test_call::{IncomingAudio, OutgoingAudio, TestAudio, TestCall, TestCallReport};
 pub use time::{now, parse_future, parse_time, show_time, span_ms};
 pub use tokens::{CreatedToken, NewToken, Token, Tokens};
+pub use voicemail::{Mailbox, VoiceMessage, VoiceMessageChange};
 
 /// The most rows in a listing.
 pub const LIMIT_MAX: usize = 10_000;

@@ -211,7 +211,9 @@ fn short_call_loss(view: &View, attempt: &Attempt, originator: &str, at: primiti
 
 fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: bool) -> api::Attempt {
     let (target, prefix) = match &attempt.target {
-        Target::Trunk(trunk) if trunk.menu().is_some() || trunk.is_queue_or_room() => (trunk.name.to_string(), ""),
+        Target::Trunk(trunk) if trunk.menu().or(trunk.voicemail()).is_some() || trunk.is_queue_or_room() => {
+            (trunk.name.to_string(), "")
+        }
         Target::Trunk(trunk) => {
             (format!("trunk:{}", trunk.name), trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix))
         }

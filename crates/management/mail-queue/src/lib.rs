@@ -29,6 +29,13 @@ pub enum Content {
     },
     /// An invoice or credit note, by its number.
     Invoice(String),
+    /// A message in a mailbox.
+    Voicemail {
+        /// The mailbox's user.
+        user: String,
+        /// The message's ID.
+        id: String,
+    },
     /// The changes of a deck's prices.
     RateNotice {
         /// The deck's name.
@@ -178,7 +185,9 @@ impl Queue {
     #[must_use]
     pub fn next_due(&self, now_ms: u64) -> Option<&Mail> {
         let due = self.mails.values().filter(|mail| mail.is_due(now_ms));
-        due.min_by_key(|mail| (!matches!(mail.message.content, Content::Text { .. }), mail.attempts))
+        due.min_by_key(|mail| {
+            (!matches!(mail.message.content, Content::Text { .. } | Content::Voicemail { .. }), mail.attempts)
+        })
     }
 
     /// Queues a message even if the queue is full, and returns its ID. This is for an invoice that is being issued.

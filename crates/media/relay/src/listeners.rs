@@ -17,6 +17,8 @@ pub enum Purpose {
     Siprec(String),
     /// A live audio stream.
     Stream,
+    /// The mailbox on leg A (0) or B (1).
+    Voicemail(usize),
 }
 
 /// A session's listeners.
@@ -41,7 +43,7 @@ impl Listeners {
         for (purpose, listener) in &mut self.0 {
             match &*purpose {
                 _ if !frame.is_paused => listener(frame),
-                Purpose::Stream => listener(frame),
+                Purpose::Stream | Purpose::Voicemail(_) => listener(frame),
                 Purpose::Recording if !frame.unpaused.accounts.is_empty() => listener(frame),
                 Purpose::Siprec(name) if frame.unpaused.recorders.contains(name) => {
                     listener(&Frame { is_paused: false, ..frame.clone() })

@@ -225,6 +225,12 @@ impl Target {
         self.trunk()?.stream()
     }
 
+    /// The name of the user, if the target is its mailbox.
+    #[must_use]
+    pub fn voicemail(&self) -> Option<&str> {
+        self.trunk()?.voicemail()
+    }
+
     /// The name of the announcement, if the target is one.
     #[must_use]
     pub fn announcement(&self) -> Option<&str> {
@@ -250,6 +256,7 @@ impl fmt::Display for Target {
             Self::Trunk(trunk) if let Some(name) = trunk.menu() => write!(f, "menu {name}"),
             Self::Trunk(trunk) if trunk.is_queue_or_room() => f.write_str(&trunk.name.replacen(':', " ", 1)),
             Self::Trunk(trunk) if trunk.is_echo() => f.write_str("echo test"),
+            Self::Trunk(trunk) if let Some(user) = trunk.voicemail() => write!(f, "voicemail of {user}"),
             Self::Trunk(trunk) => write!(f, "trunk {}", trunk.name),
             Self::Registered(trunk) => write!(f, "registered {}", trunk.name),
             Self::User(user) => write!(f, "user {}", user.name),

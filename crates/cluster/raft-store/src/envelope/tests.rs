@@ -48,6 +48,7 @@ fn released_requests_are_unchanged() {
         r#"{"Tokens":{"Revoke":{"hash":"h","stamp":{"at":5,"by":"b"}}}}"#,
         r#"{"Fraud":{"learn":[["a",null]]}}"#,
         r#"{"Logins":{"id":3,"entry":{"at":5,"by":"b","address":"a","action":"x"},"login":null}}"#,
+        r#"{"Voicemail":{"user":"alice","since":3,"operation":{"Delete":["1.2.3.4"]}}}"#,
         r#"{"Mail":{"Cancel":3}}"#,
         r#"{"Messaging":{"Delete":{"user":"a","id":3}}}"#,
         r#"{"Availability":{"spans":[{"subject":"Cluster","condition":"InService","since":1,"until":2}],"expire":1}}"#,

@@ -143,6 +143,9 @@ impl Replica {
                 effects.money = true;
                 self.change_messaging(state, &mut effects.batch, &change).map(Ok)
             }
+            Command::Change(ChangeEntry { voicemail: Some(change), .. }) => {
+                self.change_mailbox(state, &mut effects.batch, &change).map(|()| Ok(Outcome::Nothing))
+            }
             Command::Change(ChangeEntry { mail: Some(change), .. }) => {
                 self.change_mail(state, &mut effects.batch, &change).map(Ok)
             }
@@ -159,6 +162,7 @@ impl Replica {
                 tokens: None,
                 fraud: None,
                 logins: None,
+                voicemail: None,
                 mail: None,
                 messaging: None,
                 receipts: None,
@@ -217,6 +221,7 @@ fn make(
     rows: Rows,
 ) -> Result<(), Error> {
     let engine = &*replica.engine;
+    let earlier = state.tables.clone();
     let (batch, touched, before) = (&mut effects.batch, &mut effects.touched, (state.rows, state.sum));
     (state.rows, state.sum) = match rows {
         Rows::Here(change) => {
@@ -233,6 +238,7 @@ fn make(
         }
     };
     state.revision = info.revision;
+    replica.follow_mailbox_owners(state, batch, &earlier, info.at)?;
     replica.revoke_orphans(state, batch, &info)?;
     if info.deleted > 0 {
         replica.delete_orphaned_logins(state, batch)?;

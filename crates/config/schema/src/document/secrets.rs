@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 /// Substrings of key names that hold secrets, including misspellings.
-const SECRET: [&str; 6] = ["token", "pass", "pasw", "pwd", "secret", "ha1"];
+const SECRET: [&str; 7] = ["token", "pass", "pasw", "pwd", "secret", "ha1", "voicemail_pin"];
 
 /// Replaces each byte of a secret with an asterisk. Quotes, brackets, whitespace and all offsets are preserved.
 pub(super) fn masked(text: &str) -> Cow<'_, str> {

@@ -162,6 +162,7 @@ impl Tables {
                 }
                 Destination::Room(_)
                 | Destination::User(_)
+                | Destination::Voicemail(_)
                 | Destination::Number(_)
                 | Destination::Plan(_)
                 | Destination::Unassigned

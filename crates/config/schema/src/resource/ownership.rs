@@ -241,8 +241,12 @@ impl Tables {
         if let RowKey::Number(number) = key {
             find(Term::Caller(*number));
             find(Term::Callback(*number));
-        } else if let Ok(here) = format!("{}:{}", key.kind(), key.id()).parse::<Destination>() {
-            find(Term::LeadsTo(&here));
+        }
+        let mailbox = if let RowKey::User(name) = key { Some(Destination::Voicemail(name.clone())) } else { None };
+        let named = format!("{}:{}", key.kind(), key.id()).parse().ok().filter(|_| key.kind() != Kind::Number);
+        let destinations: Vec<Destination> = named.into_iter().chain(mailbox).collect();
+        destinations.iter().for_each(|here| find(Term::LeadsTo(here)));
+        for here in destinations {
             let (groups, menus) = (self.groups().values(), self.menus().values());
             rows.extend(groups.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Group));
             rows.extend(menus.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Menu));
@@ -265,7 +269,7 @@ impl Tables {
     #[must_use]
     pub fn owner_of(&self, to: &Destination) -> Option<&Name> {
         match to {
-            Destination::User(name) => self.users().get(name)?.account.as_ref(),
+            Destination::User(name) | Destination::Voicemail(name) => self.users().get(name)?.account.as_ref(),
             Destination::Trunk(name) => self.trunks().get(name)?.account.as_ref(),
             Destination::Group(name) => self.groups().get(name)?.account.as_ref(),
             Destination::Menu(name) => self.menus().get(name)?.account.as_ref(),

@@ -17,6 +17,7 @@ pub(super) struct Reference {
 pub(super) fn target_of(how: Refers, text: &str) -> Option<RowKey> {
     let (table, id) = match how {
         Refers::Table(table) => (table, text),
+        Refers::Destination if let Some(user) = text.strip_prefix(crate::Trunk::VOICEMAIL) => ("user", user),
         Refers::Destination => text.split_once(':').filter(|(table, _)| *table != "number")?,
         Refers::CallerId | Refers::Number => ("number", text),
     };

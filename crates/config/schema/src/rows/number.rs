@@ -28,6 +28,8 @@ pub enum Destination {
     Trunk(Name),
     /// To the contacts of a SIP user.
     User(Name),
+    /// To the mailbox of a SIP user.
+    Voicemail(Name),
     /// As if this number had been called.
     Number(E164),
     /// Through a routing plan.
@@ -97,7 +99,7 @@ impl NumberStatus {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "a destination is `trunk:NAME`, `user:NAME`, `number:+…`, `plan:NAME`, `group:NAME`, `menu:NAME`, \
-     `queue:NAME`, `room:NAME`, `announcement:NAME` or `stream:NAME`"
+     `queue:NAME`, `room:NAME`, `voicemail:USER`, `announcement:NAME` or `stream:NAME`"
 )]
 pub struct BadDestination;
 
@@ -109,6 +111,7 @@ impl FromStr for Destination {
             Some((_, "")) | None => Err(BadDestination),
             Some(("trunk", name)) => Ok(Self::Trunk(name.into())),
             Some(("user", name)) => Ok(Self::User(name.into())),
+            Some(("voicemail", name)) => Ok(Self::Voicemail(name.into())),
             Some(("plan", name)) => Ok(Self::Plan(name.into())),
             Some(("announcement", name)) => Ok(Self::Announcement(name.into())),
             Some(("stream", name)) => Ok(Self::Stream(name.into())),
@@ -127,6 +130,7 @@ impl fmt::Display for Destination {
         match self {
             Self::Trunk(name) => write!(f, "trunk:{name}"),
             Self::User(name) => write!(f, "user:{name}"),
+            Self::Voicemail(name) => write!(f, "voicemail:{name}"),
             Self::Number(number) => write!(f, "number:{number}"),
             Self::Announcement(name) => write!(f, "announcement:{name}"),
             Self::Stream(name) => write!(f, "stream:{name}"),
@@ -342,7 +346,7 @@ pub(super) const DESTINATION: Syntax<Destination> =
     Syntax::text("destination", destination).refers(Refers::Destination);
 const DESTINATION_FORMS: &str = concat!(
     r#"`"trunk:NAME"`, `"user:NAME"`, `"number:+…"`, `"plan:NAME"`, `"group:NAME"`, "#,
-    r#"`"menu:NAME"`, `"queue:NAME"`, `"room:NAME"`, `"stream:NAME"` or `"announcement:NAME"`"#
+    r#"`"menu:NAME"`, `"queue:NAME"`, `"room:NAME"`, `"voicemail:USER"`, `"stream:NAME"` or `"announcement:NAME"`"#
 );
 
 impl Ported {

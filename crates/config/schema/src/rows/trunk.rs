@@ -338,9 +338,18 @@ impl Trunk {
     /// [`Self::is_local_party`] for a trunk's name, as in a CDR.
     #[must_use]
     pub fn names_local_party(name: &str) -> bool {
-        [Self::ANNOUNCEMENT, Self::MENU, Self::QUEUE, Self::ROOM, Self::STREAM, Self::BRIDGE, Self::ECHO]
-            .iter()
-            .any(|prefix| name.starts_with(prefix))
+        [
+            Self::ANNOUNCEMENT,
+            Self::MENU,
+            Self::QUEUE,
+            Self::ROOM,
+            Self::STREAM,
+            Self::BRIDGE,
+            Self::VOICEMAIL,
+            Self::ECHO,
+        ]
+        .iter()
+        .any(|prefix| name.starts_with(prefix))
     }
 
     /// The name of the announcement, if this is its stand-in trunk.

@@ -1,7 +1,7 @@
 //! `[[user]]`: a SIP user, that is, one phone.
 
 use super::password::{Password, check_digest};
-use super::{Extension, Location, Name, Numbering, Recording, Srtp};
+use super::{Extension, Location, Name, Numbering, Recording, Srtp, Voicemail};
 use crate::column::Refers;
 use crate::column::Right;
 use crate::column::fields::Fields;
@@ -87,6 +87,9 @@ table! {
         /// Lowers the `max_rate` of its account.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         max_rate: Option<Decimal> = PER_MINUTE.optional().since(19),
+        /// The user's mailbox.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        voicemail: Option<Box<Voicemail>> = flattened().convert(Voicemail::stored, |it| Voicemail::clone(it)).optional(),
     }
 }
 

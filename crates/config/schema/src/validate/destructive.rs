@@ -226,7 +226,10 @@ fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
 }
 
 fn of_user(was: &User, now: &User) -> Vec<&'static str> {
+    let [kept, keeps] = [was, now].map(|user| user.voicemail.as_ref().map(|mailbox| mailbox.keep_days));
     describe([
+        (kept.is_some() && (keeps.is_none() || was.account != now.account), "its voicemail is irreversibly deleted"),
+        (keeps.is_some() && keeps < kept, "its older voicemail is irreversibly deleted"),
         (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
         (was.plan.is_some() && now.plan.is_none(), "its own plan is removed"),
         (was.account.is_some() && now.account.is_none(), "its calls are no longer charged to an account"),

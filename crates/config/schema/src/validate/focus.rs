@@ -50,6 +50,9 @@ impl Focus {
             if let Some(account) = user.and_then(|user| user.extension.as_ref().and(user.account.as_ref())) {
                 self.users.extend(after.users().find(Term::Account(account)).map(|user| user.name.clone()));
             }
+            if user.is_none_or(|user| user.voicemail.is_none()) {
+                self.leading_to(after, &Destination::Voicemail(name.clone()));
+            }
             if user.is_none() {
                 self.leading_to(after, &Destination::User(name.clone()));
             }

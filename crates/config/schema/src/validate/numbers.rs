@@ -20,6 +20,11 @@ impl Rules<'_> {
         match destination {
             Destination::Trunk(trunk) => self.callable(key, field, trunk),
             Destination::User(user) => self.refer(key, field, Kind::User, Some(user)),
+            Destination::Voicemail(user) if self.tables.users().get(user).is_some_and(|it| it.voicemail.is_none()) => {
+                let what = format!("`{field}` names the mailbox of user `{user}`, which has none");
+                self.fault(key.clone(), field, what, format!("turn on `voicemail` for `{user}`, or change `{field}`"));
+            }
+            Destination::Voicemail(user) => self.refer(key, field, Kind::User, Some(user)),
             Destination::Plan(plan) => self.refer(key, field, Kind::Plan, Some(plan)),
             Destination::Announcement(name) => self.refer(key, field, Kind::Announcement, Some(name)),
             Destination::Stream(name) => self.refer(key, field, Kind::Stream, Some(name)),

@@ -321,6 +321,7 @@ impl WarningKinds<'_> {
             | crate::Destination::Plan(_)
             | crate::Destination::Unassigned
             | crate::Destination::Announcement(_)
+            | crate::Destination::Voicemail(_)
             | crate::Destination::Stream(_)
             | crate::Destination::Group(_)
             | crate::Destination::Menu(_)

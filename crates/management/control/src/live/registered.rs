@@ -90,6 +90,7 @@ impl Control {
             Destination::Number(_)
             | Destination::Plan(_)
             | Destination::Unassigned
+            | Destination::Voicemail(_)
             | Destination::Announcement(_)
             | Destination::Stream(_)
             | Destination::Group(_)

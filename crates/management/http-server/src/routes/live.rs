@@ -156,6 +156,7 @@ fn registering(rows: &NumberRows, trunks: &States) -> Vec<Destination> {
         Destination::Number(_)
         | Destination::Plan(_)
         | Destination::Unassigned
+        | Destination::Voicemail(_)
         | Destination::Announcement(_)
         | Destination::Stream(_)
         | Destination::Group(_)
@@ -195,6 +196,7 @@ fn numbers_of(
         Destination::Number(_)
         | Destination::Plan(_)
         | Destination::Unassigned
+        | Destination::Voicemail(_)
         | Destination::Announcement(_)
         | Destination::Stream(_)
         | Destination::Group(_)

@@ -161,6 +161,7 @@ impl<'s> Search<'s> {
                 attempt.plan.is_none() && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
             }
             Destination::User(name) => matches!(&attempt.target, super::Target::User(user) if user.name == *name),
+            Destination::Voicemail(user) => attempt.target.voicemail() == Some(user),
             Destination::Stream(name) => attempt.target.stream() == Some(name),
             Destination::Announcement(name) => attempt.target.announcement() == Some(name),
             Destination::Plan(name) => {

@@ -100,6 +100,7 @@ fn is_end(view: &View, (row, reached): (&Number, E164), destination: &Destinatio
             Destination::User(name) => {
                 calls(reached) && matches!(&attempt.target, super::Target::User(user) if user.name == *name)
             }
+            Destination::Voicemail(user) => calls(reached) && attempt.target.voicemail() == Some(user),
             Destination::Stream(name) => calls(reached) && attempt.target.stream() == Some(name),
             Destination::Announcement(name) => calls(reached) && attempt.target.announcement() == Some(name),
             Destination::Plan(name) => calls(reached) && attempt.plan.as_ref() == Some(name),

@@ -4,6 +4,7 @@ mod extensions;
 mod groups;
 mod routes;
 mod service;
+mod voicemail;
 
 use super::fallback::{Branch, branches};
 use super::gate;
@@ -212,6 +213,9 @@ impl<'a> Planner<'a> {
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
             return self.call_colleague(colleague, dialled);
         }
+        if let Some(user) = self.dialled_mailbox(dialled) {
+            return self.push_mailbox(user, dialled, Led::default());
+        }
         if **dialled == *Trunk::ECHO_NUMBER && self.call_echo(dialled) {
             return Ok(());
         }
@@ -317,6 +321,7 @@ impl<'a> Planner<'a> {
             Destination::Number(_)
             | Destination::Plan(_)
             | Destination::Unassigned
+            | Destination::Voicemail(_)
             | Destination::Announcement(_)
             | Destination::Stream(_) => None,
         };
@@ -392,6 +397,7 @@ impl<'a> Planner<'a> {
             | Destination::Room(_)
             | Destination::Announcement(_)
             | Destination::Stream(_)
+            | Destination::Voicemail(_)
                 if self.member.is_some() =>
             {
                 let why = || "it cannot be a member of a group".to_owned();
@@ -414,6 +420,7 @@ impl<'a> Planner<'a> {
                 Ok(())
             }
             Destination::User(user) => self.push_user(user, &text(reached), led),
+            Destination::Voicemail(user) => self.push_mailbox(user, &text(reached), led),
             Destination::Announcement(name) => {
                 let trunk = Trunk::of_announcement(name, gate::owner(self.view, row).cloned());
                 self.push(Target::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);

@@ -55,7 +55,11 @@ fn distance(view: &View, did: &Number, here: &Destination) -> Option<u8> {
         Destination::Group(name) if is_member(name) => Some(1),
         Destination::Group(_) | Destination::User(_) | Destination::Trunk(_) => Some(2),
         Destination::Menu(_) | Destination::Queue(_) | Destination::Number(_) | Destination::Plan(_) => Some(3),
-        Destination::Unassigned | Destination::Room(_) | Destination::Announcement(_) | Destination::Stream(_) => None,
+        Destination::Unassigned
+        | Destination::Room(_)
+        | Destination::Voicemail(_)
+        | Destination::Announcement(_)
+        | Destination::Stream(_) => None,
     }
 }
 

@@ -1,0 +1,100 @@
+//! The index of voicemail, stored next to the rows. A mailbox begins and ends in the log entry that changes its user.
+
+use super::{Replica, State};
+use crate::Error;
+use crate::store::{self, Batch, Engine, Family};
+use mail_queue::Content;
+use mailboxes::{Change, Index, Mailbox, Operation};
+use primitives::clock::Wall;
+use schema::{Tables, User};
+use std::sync::Arc;
+
+/// The key prefix in [`Family::Cluster`], followed by a user's name.
+const PREFIX: &[u8] = b"$v";
+
+pub(super) fn load(engine: &Engine, revision: u64) -> Result<Index, Error> {
+    Ok(Index { revision, mailboxes: store::read_all(engine, PREFIX)?.into_iter().collect() })
+}
+
+impl Replica {
+    /// Applies a change of a mailbox. The same entry queues the mail of a new message, so no failure separates the two.
+    pub(super) fn change_mailbox(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<(), Error> {
+        let Change { user, since, operation } = change;
+        let Some(mut mailbox) = self.mailbox(user).filter(|it| it.since == *since) else { return Ok(()) };
+        let count = mailbox.messages.len();
+        mailbox.apply(operation);
+        if let Operation::Deliver(envelope, message) = operation
+            && mailbox.messages.len() > count
+            && !envelope.is_restored
+            && let Some(mail) = mail_of(&state.tables, user, &message.id)
+        {
+            self.change_mail(state, batch, &mail_queue::Change::Enqueue(vec![mail]))?;
+        }
+        self.put_mailbox(state, batch, user, Some(mailbox))
+    }
+
+    /// Creates and deletes the mailboxes of the users that a revision has changed. Another account gets an empty one.
+    pub(super) fn follow_mailbox_owners(
+        &self,
+        state: &mut State,
+        batch: &mut Batch,
+        before: &Tables,
+        at: Wall,
+    ) -> Result<(), Error> {
+        let access = |user: &Arc<User>| Some((user.account.clone(), user.voicemail.as_ref()?.pin.clone()));
+        let mut changed = Vec::new();
+        before.users().differences(state.tables.users(), |name, was, now| {
+            let (was, now) = (was.and_then(access), now.and_then(access));
+            changed.extend((was != now).then(|| (name.clone(), was.map(|it| it.0), now.map(|it| it.0))));
+        });
+        for (user, old_owner, owner) in changed {
+            let kept = self.mailbox(&user).filter(|_| old_owner == owner);
+            let mut mailbox = owner.map(|_| kept.unwrap_or_else(|| Mailbox::new(state.revision, at)));
+            mailbox.iter_mut().for_each(Mailbox::unlock);
+            self.put_mailbox(state, batch, &user, mailbox)?;
+        }
+        self.voicemail.write().revision = state.revision;
+        Ok(())
+    }
+
+    fn mailbox(&self, user: &str) -> Option<Mailbox> {
+        self.voicemail.read().mailboxes.get(user).cloned()
+    }
+
+    /// Replaces or deletes a mailbox, and withdraws the unsent mails of the messages that it loses.
+    fn put_mailbox(&self, state: &mut State, batch: &mut Batch, user: &str, new: Option<Mailbox>) -> Result<(), Error> {
+        let key = [PREFIX, user.as_bytes()].concat();
+        let old = if let Some(new) = &new {
+            batch.put(Family::Cluster, key, store::encode(new)?);
+            self.voicemail.write().mailboxes.insert(user.to_owned(), new.clone())
+        } else {
+            batch.delete(Family::Cluster, key);
+            self.voicemail.write().mailboxes.remove(user)
+        };
+        if old.as_ref().map(Mailbox::counts) != new.as_ref().map(Mailbox::counts) {
+            self.announce(::messaging::Notice::Mailbox(user.into()));
+        }
+        let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
+        if new.messages.len() < old.messages.len() {
+            let is_obsolete = |mail: &&mail_queue::Mail| {
+                matches!(&mail.message.content, Content::Voicemail { user: of, id } if of == user && new.find(id).is_none())
+                    && mail.status.is_open()
+            };
+            let obsolete: Vec<u64> = self.mail.read().mails.values().filter(is_obsolete).map(|mail| mail.id).collect();
+            for id in obsolete {
+                self.change_mail(state, batch, &mail_queue::Change::Cancel(id))?;
+            }
+        }
+        state.advance_mark(batch)
+    }
+}
+
+fn mail_of(tables: &Tables, user: &str, id: &str) -> Option<mail_queue::Message> {
+    let row = tables.users().get(user).filter(|_| !tables.mailers().is_empty())?;
+    Some(mail_queue::Message {
+        key: format!("voicemail {id}"),
+        to: row.voicemail.as_ref()?.email.as_deref()?.to_owned(),
+        account: row.account.as_deref().map(str::to_owned),
+        content: Content::Voicemail { user: user.to_owned(), id: id.to_owned() },
+    })
+}
