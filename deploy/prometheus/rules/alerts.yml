@@ -378,12 +378,13 @@ groups:
             changes and takeovers are impossible. `tandem cluster status` shows which voters are down, and the log of
             {{ $labels.node }} lists the lagging nodes.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#raftstandsstill"
-      # A lease lasts 1 s and is renewed every 0.2 s, so about 0.8 s normally remains.
+      # A lease is renewed every 0.2 s. It is shorter than 1 s only while renewals are prompt.
       - alert: LeaseNearItsEnd
         expr: |
           (
             avg_over_time(tandem_lease_remaining_seconds[1m]) < 0.4
             unless on (node) max_over_time(tandem_raft_leader[1m]) == 1
+            unless on (node) min_over_time(tandem_lease_requested_seconds[1m]) < 1
             or avg_over_time(tandem_lease_remaining_seconds[1m]) < 0.1
           )
           and max_over_time(tandem_lease_remaining_seconds[1m]) > 0
@@ -392,8 +393,8 @@ groups:
         annotations:
           summary: "Lease renewals of {{ $labels.node }} in {{ $labels.site }} are late"
           description: >-
-            {{ $labels.node }} has {{ $value | humanize }} s of its lease left on average; normal is 0.8 s, or 0.3 s on
-            the Raft leader. The network to the leader is slow, or one of the two machines is overloaded. If the lease
+            {{ $labels.node }} has {{ $value | humanize }} s of its lease left on average.
+            The network to the leader is slow, or one of the two machines is overloaded. If the lease
             expires, the calls of {{ $labels.node }} are paused and other nodes take them over.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#leasenearitsend"
       - alert: LeaseLost

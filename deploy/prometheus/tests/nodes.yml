@@ -149,6 +149,8 @@ tests:
       - {series: 'tandem_lease_remaining_seconds{node="fra-1",site="fra"}', values: 0.8x10 0.3x20}
       - {series: 'tandem_lease_remaining_seconds{node="lon-1",site="lon"}', values: 0.8x10 0x20}
       - {series: 'tandem_lease_remaining_seconds{node="ams-1",site="ams"}', values: 0.3x10 0 0.35x20}
+      - {series: 'tandem_lease_remaining_seconds{node="ams-2",site="ams"}', values: 0.3x30}
+      - {series: 'tandem_lease_requested_seconds{node="ams-2",site="ams"}', values: 0.45x30}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m20s, exp_samples: []}
       - expr: ALERTS{alertstate="firing"}

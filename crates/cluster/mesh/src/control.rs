@@ -3,6 +3,7 @@
 
 mod effects;
 mod former_leader;
+mod leadership;
 mod peers;
 
 use crate::Error;
@@ -21,6 +22,7 @@ use crate::proto::{
 };
 use crate::queue::Queue;
 use crate::routes::Router;
+use crate::times::{LEASE, RENEW};
 use former_leader::FormerLeader;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -72,6 +74,8 @@ struct Control {
     deferred_renewal: Option<u64>,
     leader: Option<NodeId>,
     former_leader: FormerLeader,
+    /// When this node, as leader, sent the last request for a full lease that each node has granted.
+    extensions: BTreeMap<NodeId, Instant>,
     /// The last Raft term in which this node, as leader, had applied all entries committed earlier (the read barrier).
     /// `settling` is the term for which that is still pending.
     settled_term: u64,
@@ -106,6 +110,11 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
     Control::new(core, entered).run().await
 }
 
+/// The duration in a renewal or a grant. Nodes before protocol 20 send none.
+fn lease_of(lease_ms: u32) -> Duration {
+    if lease_ms == 0 { LEASE } else { Duration::from_millis(lease_ms.into()) }
+}
+
 impl Control {
     fn new(core: Arc<Core>, entered: Entered) -> Self {
         let (me, now) = (entered.node, core.now());
@@ -123,6 +132,7 @@ impl Control {
             deferred_renewal: None,
             leader: None,
             former_leader: FormerLeader::default(),
+extensions: BTreeMap::new(),
             settled_term: 0,
             settling: None,
             replies: BTreeMap::new(),
@@ -202,6 +212,7 @@ impl Control {
     fn on_cluster(&mut self) {
         let (cluster, now) = (self.core.tables.cluster(), self.core.now());
         self.replies.retain(|node, _| cluster.member(*node).is_some());
+self.extensions.retain(|node, _| cluster.member(*node).is_some());
         self.clocks.retain(|node| cluster.member(node).is_some());
         self.liveness.handle_input(now, LivenessInput::Cluster(Arc::clone(&cluster)));
         self.holder.handle_input(now, LeaseInput::Cluster(&cluster));
@@ -258,7 +269,10 @@ impl Control {
             self.work.spawn(async move { Done::Barrier { term, reached: tables.read_index().await.is_ok() } });
         }
         self.lead((leads && self.settled_term == term).then_some(term));
-        if let Some(incarnation) = self.deferred_renewal.take().filter(|_| self.core.tables.is_whole()) {
+        // The leader's lease counts from Raft's last heartbeat, so it may not last until the next regular renewal.
+        let remaining = self.holder.remaining(self.core.now());
+        let expiring = (leads && !remaining.is_zero() && remaining < RENEW).then(|| self.holder.incarnation());
+        if let Some(incarnation) = self.deferred_renewal.take().or(expiring).filter(|_| self.core.tables.is_whole()) {
             self.renew_here(incarnation);
         }
         // Raft membership can change without a leadership update.
@@ -272,7 +286,9 @@ impl Control {
             self.leads = leads;
             self.agreement = Agreement::default();
             let now = self.core.now();
-            let former = self.former_leader.node(now, self.core.tables.former_leader());
+            // A transfer of leadership does not wait for the former leader's lease, as an election does.
+            let tables = &self.core.tables;
+            let former = self.former_leader.node(now, tables.former_leader()).filter(|_| !tables.was_just_led());
             let lead = leads.map(|term| Lead { term, former });
             self.duties.handle_input(now, LeaderInput::Leads(lead));
         }
@@ -317,6 +333,7 @@ impl Control {
                 self.replies.insert(node, replies);
             }
             Event::Answered { node, incarnation, frame } => self.on_answered(node, incarnation, frame),
+Event::Resign(successors) => self.resign(&successors),
             Event::Disowned => self.holder.handle_input(self.core.now(), LeaseInput::Disowned),
         }
     }
@@ -341,6 +358,11 @@ impl Control {
                 self.liveness.handle_input(now, asked);
             }
             control_request::Frame::Release(release) => self.on_release(node, &release),
+control_request::Frame::Extend(extension) => {
+                self.former_leader.extend(now);
+                // If this is lost, the leader will ask again.
+                let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Extended(extension)) }, 0);
+            }
             control_request::Frame::Opening(_) => count_refused("unknown_frame"),
         }
     }
@@ -359,9 +381,9 @@ impl Control {
         if self.leads.is_none() || renew.incarnation != incarnation || !self.agrees(node, incarnation, renew, replies) {
             return;
         }
-        match self.duties.renew(now, node, incarnation) {
+        match self.duties.renew(now, node, incarnation, lease_of(renew.lease_ms)) {
             Answer::Granted { version } => {
-                let grant = Grant { sent_us: renew.sent_us, incarnation, version };
+                let grant = Grant { sent_us: renew.sent_us, incarnation, version, lease_ms: renew.lease_ms };
                 // A node whose queue is full is about to lose its stream, and with it its lease.
                 let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Grant(grant)) }, 0);
             }
@@ -425,10 +447,10 @@ impl Control {
                 self.compare_clocks(node, reading);
                 self.liveness.handle_input(now, LivenessInput::Heard { from: node, incarnation, rtt: Some(rtt) });
             }
-            control_reply::Frame::Grant(Grant { sent_us, incarnation, version }) => {
+            control_reply::Frame::Grant(Grant { sent_us, incarnation, version, lease_ms }) => {
                 let stamp = Instant::from_micros(sent_us);
                 self.diverged = false;
-                self.holder.handle_input(now, LeaseInput::Granted { stamp, incarnation, version });
+                self.holder.handle_input(now, LeaseInput::Granted { stamp, incarnation, version, lease: lease_of(lease_ms) });
             }
             control_reply::Frame::Astray(Astray { incarnation }) => {
                 if incarnation == self.core.connections.incarnation() {
@@ -437,7 +459,14 @@ impl Control {
                 }
             }
             control_reply::Frame::Probe(ProbeAnswer { node: about, round, heard }) => {
+                if !heard {
+                    // The observer's last renewal may still vouch for the node.
+                    self.duties.handle_input(now, LeaderInput::Opinion { observer: node, about, state: State::Suspect });
+                }
                 self.liveness.handle_input(now, LivenessInput::Answered { via: node, about, round, heard });
+            }
+control_reply::Frame::Extended(extension) => {
+                self.extensions.insert(node, Instant::from_micros(extension.sent_us).min(now));
             }
             control_reply::Frame::Opening(_) => count_refused("unknown_frame"),
         }
@@ -453,6 +482,7 @@ impl Control {
             tracing::warn!(
                 "cluster: the other nodes' clocks jumped ahead, so this machine was probably paused; it stops acting as a shard owner until the leader renews its lease"
             );
+self.extensions.clear();
             self.lead(None);
             self.holder.handle_input(now, LeaseInput::Waived);
         }

@@ -3,6 +3,7 @@
 
 use crate::Handle;
 use crate::core::Core;
+use crate::event::Event;
 use placement::{Cluster, NodeId, voters};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,6 +21,11 @@ impl Handle {
     /// As [`raft_store::Handle::set_voters`].
     pub async fn give_vote_on(&self, leaving: NodeId) -> Result<bool, raft_store::Error> {
         give_vote_on(self.core(), leaving).await
+    }
+
+    /// Passes Raft leadership to the first of `successors` that is a live voter. Does nothing unless this node leads.
+    pub fn resign(&self, successors: Vec<NodeId>) {
+        self.core().event(Event::Resign(successors));
     }
 
     /// Before a planned stop, transfers Raft leadership to another node, and also makes another node a voter if this

@@ -13,4 +13,6 @@ pub(crate) enum Event {
     Answered { node: NodeId, incarnation: u64, frame: control_reply::Frame },
     /// Another node does not recognise this node as a member.
     Disowned,
+    /// If this node is the Raft leader, one of these nodes should take its place.
+    Resign(Vec<NodeId>),
 }

@@ -187,9 +187,9 @@ impl Duties {
     }
 
     /// Handles a lease renewal. Call it only while Raft confirms that this node is the leader.
-    pub fn renew(&mut self, now: Instant, node: NodeId, incarnation: u64) -> Answer {
+    pub fn renew(&mut self, now: Instant, node: NodeId, incarnation: u64, lease: Duration) -> Answer {
         self.notice_stall(now);
-        self.grantor.renew(now, &self.cluster, node, incarnation)
+        self.grantor.renew(now, &self.cluster, node, incarnation, lease)
     }
 
     /// Processes an input.
@@ -375,6 +375,9 @@ impl Duties {
             let is_diverged = self.diverged.get(&member.id) == Some(&member.incarnation);
             let is_idle = is_diverged || self.is_unleased(now, member.id, UNLEASED);
             let due = known && (begun || is_idle || self.is_dead(now, member.id));
+            if let Some(free_at) = self.grantor.free_at(member.id).filter(|free_at| due && *free_at > now) {
+                self.tick_at = self.tick_at.min(free_at);
+            }
             if due && self.grantor.may_fence(member.id, now) && self.slots.is_free(now, slot, cluster.version) {
                 self.grantor.begin_fence(member.id, member.incarnation);
                 self.act(now, slot, Duty::Fence { node: member.id, incarnation: member.incarnation });

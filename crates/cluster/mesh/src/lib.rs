@@ -17,6 +17,7 @@ mod clocks;
 mod connections;
 mod control;
 mod core;
+mod delays;
 mod departure;
 mod discovery;
 mod entry;

@@ -211,7 +211,7 @@ impl Liveness {
                 if let Some(peer) = self.peers.get(&about).filter(|_| self.peers.contains_key(&from)) {
                     self.alert_until = now + ALERT;
                     // Without recent heartbeats there is no answer yet. The question will be repeated.
-                    if let Some(state) = peer.opinion() {
+                    if let Some(state) = peer.opinion(now) {
                         self.effects.push_back(Effect::Answer { to: from, about, round, heard: state == State::Up });
                     }
                 }

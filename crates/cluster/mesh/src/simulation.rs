@@ -3,16 +3,18 @@
 //!
 //! There is one global time, which each node reads through a clock with its own origin. The network delays, reorders
 //! and drops messages, and nodes are paused, killed, restarted and partitioned. After every event the simulation checks
-//! that no two nodes serve one shard, no lease outlasts one second from its request, and no node is fenced while it
+//! that no two nodes serve one shard, no lease outlasts its duration from its request, and no node is fenced while it
 //! holds a lease.
 
 mod node;
 mod oracle;
+mod tcp;
 mod tests;
 mod world;
 
 use placement::NodeId;
 use primitives::clock::Instant;
+use std::time::Duration;
 
 /// A SplitMix64 generator, so that each seed gives a reproducible run.
 #[derive(Debug)]
@@ -41,13 +43,13 @@ impl SeededRng {
 /// A message between simulated nodes.
 #[derive(Clone, Debug)]
 enum Message {
-    Beat { incarnation: u64, reaches: Vec<NodeId> },
-    Echo { incarnation: u64 },
+    Beat { sent: Instant, incarnation: u64, reaches: Vec<NodeId> },
+    Echo { sent: Instant, incarnation: u64 },
     Ask { about: NodeId, round: u32 },
     ProbeReply { about: NodeId, round: u32, heard: bool },
     SipAnswered { about: NodeId },
-    Renew { stamp: Instant, incarnation: u64 },
-    Grant { stamp: Instant, incarnation: u64, version: u64, sent: u64 },
+    Renew { stamp: Instant, incarnation: u64, lease: Duration },
+    Grant { stamp: Instant, incarnation: u64, version: u64, lease: Duration, sent: u64 },
     Opinions(Vec<(NodeId, crate::liveness::State)>),
     Release(Vec<(u16, u32)>),
     Started(Option<u64>),

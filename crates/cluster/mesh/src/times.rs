@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-/// How long a lease lasts, from the moment at which the renewal was sent.
+/// The longest lease, from the moment at which the renewal was sent. A new leader assumes that every node has one.
 pub const LEASE: Duration = Duration::from_millis(1000);
+/// The shortest lease that a node requests, and the shortest silence after which a peer in another site is dead.
+pub const SHORTEST_LEASE: Duration = Duration::from_millis(450);
 /// How long the leader's own lease lasts, from when it sent the message that a quorum confirmed. It ends 200 ms before
 /// any node votes for another leader, so a new leader need not wait for its predecessor's self-granted lease.
 pub const OWN_LEASE: Duration = Duration::from_millis(500);
@@ -11,7 +13,7 @@ const _: () = assert!(OWN_LEASE.as_millis() + MARGIN.as_millis() <= raft_store::
 /// How often a lease is renewed.
 pub const RENEW: Duration = Duration::from_millis(200);
 /// The extra time that other nodes wait after a node's lease has expired before they take over its work. It covers
-/// clock drift and any action that the node had already started.
+/// clock drift and any action that the node had already started. A shorter lease has a proportional margin.
 pub const MARGIN: Duration = Duration::from_millis(200);
 /// How long a shard's new owner waits for a running previous owner to confirm that it has stopped serving the shard.
 /// After this time the previous owner must have stopped anyway: either it has learnt of the move, or its lease has
@@ -22,7 +24,7 @@ pub const HANDOVER: Duration = Duration::from_millis(1200);
 /// not in node.toml. A simulation shortens them to prove that it detects the resulting violations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Waits {
-    /// How long after it was last granted a lease a node may be fenced.
+    /// How long after it was last granted the longest lease a node may be fenced.
     pub fence: Duration,
     /// How long a shard's new owner waits for a live previous owner that has not reported that it stopped serving the
     /// shard.
@@ -50,6 +52,7 @@ pub struct Pace {
 pub const NEAR: Pace =
     Pace { beat: Duration::from_millis(100), suspect: Duration::from_millis(300), dead: Duration::from_millis(500) };
 /// The heartbeat interval and failure timeouts between sites, where a third node must also confirm a node failure.
+/// On a fast and steady link, a failure is confirmed sooner.
 pub const FAR: Pace =
     Pace { beat: Duration::from_millis(200), suspect: Duration::from_millis(600), dead: Duration::from_millis(1000) };
 
@@ -65,8 +68,8 @@ pub const ALERT: Duration = Duration::from_millis(2000);
 pub const FIRST_CONTACT: Duration = Duration::from_millis(3000);
 /// The extra silence required before a peer in another site is declared dead if there is no third node to confirm that.
 pub const ALONE: Duration = Duration::from_millis(1000);
-/// How often third nodes are asked again about a silent peer, and its SIP address is probed again.
-pub const PROBE: Duration = Duration::from_millis(200);
+/// How often per failure timeout third nodes are asked about a silent peer, and its SIP address is probed.
+pub const PROBES: u32 = 5;
 /// How long a third node's report on a silent peer stays valid.
 pub const FRESH: Duration = Duration::from_millis(500);
 /// A timer that fires this late indicates that this process, or its clock, stalled.

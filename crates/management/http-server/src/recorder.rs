@@ -200,6 +200,7 @@ pub(crate) const GAUGES: &[(&str, &str, &str)] = &[
         "Time for which pending Raft entries have not been committed; 0 while the log advances",
     ),
     ("tandem_lease_remaining_seconds", "", "Time until the node's cluster lease expires"),
+    ("tandem_lease_requested_seconds", "", "Duration of the lease that the node requests, from its recent delays"),
 ];
 
 /// Name, labels, meaning and upper bounds of every histogram.

@@ -6,13 +6,12 @@ use crate::core::Phase;
 use crate::entry;
 use crate::handover::{self, Handover};
 use crate::leader::{self, Duty};
-use crate::lease::{self, Answer};
+use crate::lease;
 use crate::liveness::{self, State};
 use crate::proto::{
     Content, ControlReply, Hearing, Heartbeat, Opinion, PROTOCOL, Probe, ProbeAnswer, Release, ReleasedShard, Renew,
     control_reply, control_request,
 };
-use crate::times::{LEASE, OWN_LEASE};
 use placement::{ClusterChange, NodeId, Outcome};
 use primitives::clock::Instant;
 use std::sync::Arc;
@@ -41,7 +40,7 @@ impl Control {
         any
     }
 
-    fn send(&self, to: NodeId, frame: control_request::Frame) {
+    pub(super) fn send(&self, to: NodeId, frame: control_request::Frame) {
         // Without a link the frame is dropped. The state machines tolerate loss and resend.
         if let Some(link) = self.core.link(to) {
             link.control(frame);
@@ -71,6 +70,7 @@ impl Control {
                 tracing::info!(node, name = %self.core.name(node), ?state, incarnation, "cluster: the liveness state of another node changed");
                 let opinion = leader::Input::Opinion { observer: self.me, about: node, state };
                 self.duties.handle_input(now, opinion);
+if state == State::Dead && self.leader == Some(node) { self.replace_leader(); }
                 self.changed = true;
             }
         }
@@ -92,12 +92,13 @@ impl Control {
         match effect {
             // A node that is resynchronising its tables must not get a lease meanwhile.
             lease::Effect::Renew { .. } if !self.core.tables.is_whole() => {}
-            lease::Effect::Renew { to, incarnation, .. } if to == self.me => self.renew_here(incarnation),
+            lease::Effect::Renew { to, stamp, incarnation } if to == self.me => { self.request_extension(stamp); self.renew_here(incarnation); }
             lease::Effect::Renew { to, stamp, incarnation } => {
                 let opinions = self.opinions(stamp);
                 let raft_store::Content { entry, revision, cluster, digest } = self.core.tables.content();
                 let content = Some(Content { protocol: PROTOCOL, entry, revision, cluster, digest });
-                let renew = Renew { sent_us: stamp.as_micros(), incarnation, opinions, content };
+                let lease_ms = u32::try_from(self.holder.wanted().as_millis()).unwrap_or(0);
+let renew = Renew { sent_us: stamp.as_micros(), incarnation, opinions, content, lease_ms };
                 self.send(to, control_request::Frame::Renew(renew));
             }
             lease::Effect::Start => {
@@ -119,20 +120,6 @@ impl Control {
                 self.changed = true;
             }
             lease::Effect::Expelled => self.on_expelled(),
-        }
-    }
-
-    /// Renews the lease of this node while it is the Raft leader. The rules are the same as for other nodes, but the
-    /// lease lasts only as long as no other leader can be elected.
-    pub(super) fn renew_here(&mut self, incarnation: u64) {
-        // This lease is too short to skip a renewal.
-        self.deferred_renewal = self.is_raft_late.then_some(incarnation);
-        let now = self.core.now();
-        let Some(age) = self.leads.and_then(|_| self.core.tables.quorum_age()) else { return };
-        let before = u64::try_from((age + (LEASE - OWN_LEASE)).as_micros()).unwrap_or(u64::MAX);
-        let stamp = Instant::from_micros(now.as_micros().saturating_sub(before));
-        if let Answer::Granted { version } = self.duties.renew(now, self.me, incarnation) {
-            self.holder.handle_input(now, lease::Input::Granted { stamp, incarnation, version });
         }
     }
 
@@ -198,6 +185,7 @@ impl Control {
         if self.changed || now >= self.publish_at {
             self.publish_at = now + PUBLISH;
             metrics::gauge!("tandem_lease_remaining_seconds").set(remaining.as_secs_f64());
+metrics::gauge!("tandem_lease_requested_seconds").set(self.holder.wanted().as_secs_f64());
             let is_diverged = self.diverged || !self.core.tables.is_whole();
             metrics::gauge!("tandem_tables_astray").set(if is_diverged { 1.0 } else { 0.0 });
             self.publish_peers(now);

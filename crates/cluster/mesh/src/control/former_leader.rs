@@ -25,6 +25,13 @@ impl FormerLeader {
         }
     }
 
+    /// Promises to wait for a full lease that the leader has started by now, as for one from its own predecessor.
+    pub(super) fn extend(&mut self, now: Instant) {
+        if let Some(seen) = &mut self.0 {
+            seen.since = now;
+        }
+    }
+
     /// Returns the previous Raft leader if a new leader need not wait for that node's lease to expire. This requires
     /// that the node granted its last lease to itself: the log (`by_the_log`) shows no leader in between, and the node
     /// led long enough for any lease from its own predecessor to expire.
@@ -52,5 +59,7 @@ mod tests {
         assert_eq!(former.node(at(1300), None), None, "the log does not say");
         former.see(at(2000), Some(1), 6);
         assert_eq!(former.node(at(3000), Some(1)), None, "somebody may have led in term 5");
+        former.extend(at(9000));
+        assert_eq!([10_199, 10_200].map(|ms| former.node(at(ms), Some(1))), [None, Some(1)], "it has a full lease");
     }
 }

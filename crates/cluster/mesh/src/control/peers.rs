@@ -19,7 +19,7 @@ impl Control {
     }
 
     /// The protocol version negotiated on the direct link to a node; 0 while the link is down.
-    fn protocol_with(&self, node: NodeId) -> u32 {
+    pub(super) fn protocol_with(&self, node: NodeId) -> u32 {
         self.core.links.load().get(&node).map_or(0, |link| link.protocol())
     }
 

@@ -2,7 +2,7 @@ use super::{Duties, Duty, Effect, Input, Lead, RaftMember};
 use crate::lease::Answer;
 use crate::liveness::State;
 use crate::testing::{at, balanced, founded, make, member};
-use crate::times::Waits;
+use crate::times::{LEASE, Waits};
 use placement::{Cluster, ClusterChange, Move, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ fn pass(duties: &mut Duties, from: u64, to: u64) -> Vec<Effect> {
         let incarnations = |node: NodeId| duties.own_opinion(node).is_some_and(|opinion| opinion.state != State::Dead);
         let living: Vec<_> = cluster.members().values().filter(|member| incarnations(member.id)).collect();
         for member in living.into_iter().filter(|_| ms % 200 == 0) {
-            duties.renew(at(ms), member.id, member.incarnation);
+            duties.renew(at(ms), member.id, member.incarnation, LEASE);
         }
         duties.handle_timeout(at(ms));
         seen.extend(effects(duties));
@@ -81,14 +81,14 @@ fn a_dead_node_is_fenced_once_its_lease_is_over_and_then_its_shards_are_placed()
     let mut cluster = balanced(&["a", "b", "c"]);
     let mut duties = leader(&cluster);
     pass(&mut duties, 0, 5000);
-    assert!(matches!(duties.renew(at(5000), 2, 1), Answer::Granted { .. }));
+    assert!(matches!(duties.renew(at(5000), 2, 1, LEASE), Answer::Granted { .. }));
     duties.handle_input(at(5050), opinion(1, 2, State::Dead));
     assert_eq!(effects(&mut duties), [], "its lease lasts");
     assert_eq!(pass(&mut duties, 5100, 6150), []);
     duties.handle_timeout(at(6200));
     let fence = effects(&mut duties);
     assert_eq!(fence[0].duty, Duty::Fence { node: 2, incarnation: 1 });
-    assert!(matches!(duties.renew(at(6210), 2, 1), Answer::Refused(_)), "it comes back to life too late");
+    assert!(matches!(duties.renew(at(6210), 2, 1, LEASE), Answer::Refused(_)), "it comes back to life too late");
     assert_eq!(pass(&mut duties, 6250, 7000), [], "one fence at a time, and nothing is placed before it is made");
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1 });
     done(&mut duties, 7010, &fence[0], &cluster);
@@ -117,7 +117,7 @@ fn a_fence_that_was_begun_is_brought_to_its_end() {
     let fence = pass(&mut duties, 50, 1200);
     duties.handle_input(at(1300), opinion(1, 2, State::Up));
     duties.handle_input(at(1300), Input::Done { ticket: fence[0].ticket, made: false });
-    assert!(matches!(duties.renew(at(1310), 2, 1), Answer::Refused(_)));
+    assert!(matches!(duties.renew(at(1310), 2, 1, LEASE), Answer::Refused(_)));
     let again = pass(&mut duties, 1350, 1700);
     assert_eq!((again.len(), &again[0].duty), (1, &fence[0].duty));
 }
@@ -127,7 +127,7 @@ fn shards_of_a_node_that_another_leader_fenced_wait_too() {
     let mut cluster = balanced(&["a", "b", "c"]);
     let mut duties = leader(&cluster);
     pass(&mut duties, 0, 2000);
-    duties.renew(at(2000), 2, 1);
+    duties.renew(at(2000), 2, 1, LEASE);
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1 });
     duties.handle_input(at(2010), Input::Cluster(Arc::new(cluster)));
     assert_eq!(effects(&mut duties), []);
@@ -163,7 +163,7 @@ fn without_lease(duties: &mut Duties, observer: NodeId, to: u64) -> Vec<(u64, Du
     for ms in (50..=to).step_by(50) {
         duties.handle_input(at(ms), opinion(1, 2, State::Suspect));
         duties.handle_input(at(ms), opinion(observer, 2, State::Up));
-        duties.renew(at(ms), 3, 1);
+        duties.renew(at(ms), 3, 1, LEASE);
         duties.handle_timeout(at(ms));
         wanted.extend(effects(duties).into_iter().map(|effect| (ms, effect.duty)));
     }
@@ -236,7 +236,7 @@ fn leadership_lost_is_the_end_of_everything_under_way() {
     let mut duties = leader(&founded(&["a", "b", "c"]));
     duties.handle_input(at(10), Input::Leads(None));
     assert_eq!(effects(&mut duties), [], "not even what was wanted a moment ago");
-    assert!(matches!(duties.renew(at(10), 2, 1), Answer::Refused(_)));
+    assert!(matches!(duties.renew(at(10), 2, 1, LEASE), Answer::Refused(_)));
     assert_eq!(pass(&mut duties, 50, 5000), []);
 }
 

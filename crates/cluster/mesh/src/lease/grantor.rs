@@ -1,6 +1,6 @@
 //! The leader's side of leases: which node holds one until when, and when a node may be fenced.
 
-use crate::times::Waits;
+use crate::times::{LEASE, Waits};
 use placement::{Cluster, Liveness, NodeId};
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The response to a lease request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// The node holds the lease for [`LEASE`](crate::times::LEASE) from when it sent the request, provided that its
+    /// The node holds the lease for the requested time from when it sent the request, provided that its
     /// view of the cluster has reached this version.
     Granted {
         /// The leader's [`Cluster::version`].
@@ -42,12 +42,19 @@ pub struct Grantor {
     /// The previous Raft leader, if its last lease was one that it granted itself. Such a lease expired before this
     /// node was elected, so there is no need to wait for it.
     former: Option<NodeId>,
-    /// When each node was granted its lease last.
-    granted: BTreeMap<NodeId, Instant>,
+    granted: BTreeMap<NodeId, Grants>,
     waits: Waits,
     /// The nodes that this leader has started to declare failed (fence), each with its incarnation (membership period).
     /// They get no more leases, because the decision may already be in the Raft log even if it was not confirmed.
     being_fenced: BTreeMap<NodeId, u64>,
+}
+
+/// The leases granted to one node.
+#[derive(Clone, Copy, Debug)]
+struct Grants {
+    last_at: Instant,
+    /// When all have expired, with their margins. An earlier lease can outlast a later one.
+    free_at: Instant,
 }
 
 impl Grantor {
@@ -81,8 +88,8 @@ impl Grantor {
         self.granted.clear();
     }
 
-    /// Handles a lease request.
-    pub fn renew(&mut self, now: Instant, cluster: &Cluster, node: NodeId, incarnation: u64) -> Answer {
+    /// Handles a request for a lease that lasts for `lease`, but no longer than [`LEASE`].
+    pub fn renew(&mut self, now: Instant, cluster: &Cluster, node: NodeId, incarnation: u64, lease: Duration) -> Answer {
         let denial = match cluster.member(node) {
             _ if self.leading_since.is_none() => Denial::NotLeading,
             None => Denial::Unknown,
@@ -90,7 +97,9 @@ impl Grantor {
             Some(member) if member.liveness == Liveness::Fenced => Denial::Fenced,
             Some(_) if self.is_being_fenced(node, incarnation) => Denial::Fenced,
             Some(_) => {
-                self.granted.insert(node, now);
+                let free_at = now + self.waits.fence.mul_f64(lease.min(LEASE).div_duration_f64(LEASE));
+                let free_at = self.granted.get(&node).map_or(free_at, |earlier| earlier.free_at.max(free_at));
+                self.granted.insert(node, Grants { last_at: now, free_at });
                 self.former = self.former.filter(|former| *former != node);
                 return Answer::Granted { version: cluster.version };
             }
@@ -105,7 +114,7 @@ impl Grantor {
         let since = self.leading_since?;
         match self.granted.get(&node) {
             None if self.former == Some(node) => Some(since),
-            granted => Some(granted.map_or(since, |granted| since.max(*granted)) + self.waits.fence),
+            granted => Some(granted.map_or(since, |granted| granted.free_at).max(since + self.waits.fence)),
         }
     }
 
@@ -113,7 +122,7 @@ impl Grantor {
     /// leader.
     #[must_use]
     pub fn unleased(&self, node: NodeId, now: Instant) -> Duration {
-        let last = self.leading_since.map(|since| self.granted.get(&node).map_or(since, |granted| since.max(*granted)));
+        let last = self.leading_since.map(|since| self.granted.get(&node).map_or(since, |granted| since.max(granted.last_at)));
         last.map_or(Duration::ZERO, |last| now.since(last))
     }
 
@@ -140,7 +149,6 @@ impl Grantor {
     /// Drops nodes that are no longer members, once their grants have expired.
     pub fn keep(&mut self, now: Instant, cluster: &Cluster) {
         self.being_fenced.retain(|node, _| cluster.member(*node).is_some());
-        let fence = self.waits.fence;
-        self.granted.retain(|node, granted| cluster.member(*node).is_some() || now < *granted + fence);
+        self.granted.retain(|node, granted| cluster.member(*node).is_some() || now < granted.free_at);
     }
 }

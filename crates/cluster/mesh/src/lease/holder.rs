@@ -1,5 +1,6 @@
 //! The holder's side of a lease: this node's incarnation (membership period), and until when it may serve its shards.
 
+use crate::delays::Delays;
 use crate::times::{LEASE, RENEW};
 use placement::{Cluster, Liveness, NodeId};
 use primitives::clock::Instant;
@@ -29,6 +30,8 @@ pub enum Input<'a> {
         incarnation: u64,
         /// The cluster version that the leader knew.
         version: u64,
+        /// How long the lease lasts from `stamp`.
+        lease: Duration,
     },
     /// An [`Effect::Start`] succeeded, so this node has rejoined the cluster. Holds its new incarnation number.
     Started(u64),
@@ -91,8 +94,11 @@ pub struct Holder {
     version: u64,
     known: u64,
     until: Instant,
-    /// The lease grants for cluster versions that this node's view has not reached yet, as (version, expiry).
-    waiting: VecDeque<(u64, Instant)>,
+    /// The lease grants for cluster versions that this node's view has not reached yet, as (version, stamp, lease).
+    waiting: VecDeque<(u64, Instant, Duration)>,
+    /// When the newest renewal that has taken effect was sent.
+    renewed: Option<Instant>,
+    delays: Delays,
     renew_at: Instant,
     reported: bool,
     effects: VecDeque<Effect>,
@@ -116,6 +122,7 @@ impl Holder {
             known: 0,
             until: Instant::ORIGIN,
             waiting: VecDeque::new(),
+renewed: None, delays: Delays::default(),
             renew_at: now,
             reported: false,
             effects: VecDeque::new(),
@@ -132,6 +139,12 @@ impl Holder {
     #[must_use]
     pub fn remaining(&self, now: Instant) -> Duration {
         if self.holds(now) { self.until.since(now) } else { Duration::ZERO }
+    }
+
+    /// The duration to request with the next renewal.
+    #[must_use]
+    pub fn wanted(&self) -> Duration {
+        self.delays.timeout()
     }
 
     /// This node's incarnation, which identifies its current period of membership; 0 while it has none.
@@ -153,7 +166,7 @@ impl Holder {
                 self.leader = leader;
             }
             Input::Cluster(cluster) => self.on_cluster(now, cluster),
-            Input::Granted { stamp, incarnation, version } => self.on_grant(now, stamp, incarnation, version),
+            Input::Granted { stamp, incarnation, version, lease } => self.on_grant(now, stamp, incarnation, version, lease),
             Input::Started(incarnation) => {
                 self.asked = self.asked.saturating_sub(1);
                 // The result of an older start may arrive last, when its incarnation is already over.
@@ -241,12 +254,12 @@ impl Holder {
             }
             Some(_) => {
                 self.incarnation = Incarnation::Running { incarnation, shown: true };
-                self.count_grants();
+                self.count_grants(now);
             }
         }
     }
 
-    fn on_grant(&mut self, now: Instant, stamp: Instant, incarnation: u64, version: u64) {
+    fn on_grant(&mut self, now: Instant, stamp: Instant, incarnation: u64, version: u64, lease: Duration) {
         if !matches!(self.incarnation, Incarnation::Running { incarnation: ours, .. } if ours == incarnation)
             || stamp > now
         {
@@ -255,15 +268,20 @@ impl Holder {
         if self.waiting.len() == WAITING {
             self.waiting.pop_front();
         }
-        self.waiting.push_back((version, stamp + LEASE));
-        self.count_grants();
+        self.waiting.push_back((version, stamp, lease.min(LEASE)));
+        self.count_grants(now);
     }
 
     /// Activates the pending lease grants whose cluster version our view has reached.
-    fn count_grants(&mut self) {
-        let reached = self.waiting.iter().filter(|(version, _)| *version <= self.version);
-        self.until = reached.map(|(_, until)| *until).fold(self.until, Instant::max);
-        self.waiting.retain(|(version, _)| *version > self.version);
+    fn count_grants(&mut self, now: Instant) {
+        for &(_, stamp, lease) in self.waiting.iter().filter(|(version, ..)| *version <= self.version) {
+            self.until = self.until.max(stamp + lease);
+            // Counting from when the renewal was due includes those that were sent late or never granted.
+            let due = self.renewed.map_or(stamp, |renewed| stamp.min(renewed + RENEW));
+            self.delays.record(now, now.since(due));
+            self.renewed = self.renewed.max(Some(stamp));
+        }
+        self.waiting.retain(|(version, ..)| *version > self.version);
     }
 
     fn drop_lease(&mut self) {

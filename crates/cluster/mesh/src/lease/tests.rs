@@ -1,5 +1,6 @@
 use super::{Answer, Denial, Effect, Grantor, Holder, Input};
 use crate::testing::{at, founded, make, member};
+use crate::times::{LEASE, SHORTEST_LEASE};
 use placement::{Cluster, ClusterChange, Member};
 
 fn effects(holder: &mut Holder) -> Vec<Effect> {
@@ -16,7 +17,7 @@ fn joined(cluster: &Cluster) -> Holder {
 }
 
 fn granted(stamp: u64, version: u64) -> Input<'static> {
-    Input::Granted { stamp: at(stamp), incarnation: 1, version }
+    Input::Granted { stamp: at(stamp), incarnation: 1, version, lease: LEASE }
 }
 
 #[test]
@@ -181,11 +182,11 @@ fn an_unknown_node_without_a_lease_rejoins_and_learns_why() {
 fn a_fence_waits_until_the_lease_and_its_margin_are_over() {
     let cluster = founded(&["a", "b"]);
     let mut grantor = Grantor::default();
-    assert_eq!(grantor.renew(at(0), &cluster, 2, 1), Answer::Refused(Denial::NotLeading));
+    assert_eq!(grantor.renew(at(0), &cluster, 2, 1, LEASE), Answer::Refused(Denial::NotLeading));
     assert!(!grantor.may_fence(2, at(9000)));
     grantor.lead(at(0), 1, None);
     assert!(!grantor.may_fence(2, at(1199)) && grantor.may_fence(2, at(1200)), "what the former leader granted");
-    assert_eq!(grantor.renew(at(5000), &cluster, 2, 1), Answer::Granted { version: cluster.version });
+    assert_eq!(grantor.renew(at(5000), &cluster, 2, 1, LEASE), Answer::Granted { version: cluster.version });
     assert!(!grantor.may_fence(2, at(6199)) && grantor.may_fence(2, at(6200)));
     grantor.keep(at(6199), &cluster);
     assert!(!grantor.may_fence(2, at(6199)));
@@ -202,7 +203,7 @@ fn who_is_being_fenced_or_unknown_gets_no_lease() {
         at(10),
         cluster,
         node,
-        incarnation,
+        incarnation, LEASE,
     ) {
         Answer::Granted { .. } => None,
         Answer::Refused(denial) => Some(denial),
@@ -229,7 +230,7 @@ fn the_lease_that_a_former_leader_gave_itself_is_over_when_another_leads() {
     grantor.lead(at(5000), 2, Some(1));
     assert!(grantor.may_fence(1, at(5000)));
     assert!(!grantor.may_fence(3, at(6199)), "what it granted to others may last");
-    assert_eq!(grantor.renew(at(5100), &cluster, 1, 1), Answer::Granted { version: cluster.version });
+    assert_eq!(grantor.renew(at(5100), &cluster, 1, 1, LEASE), Answer::Granted { version: cluster.version });
     assert!(!grantor.may_fence(1, at(6299)) && grantor.may_fence(1, at(6300)), "it lives, and has a new one");
     grantor.lead(at(9000), 2, None);
     assert!(!grantor.may_fence(1, at(10_199)), "having slept it knows nothing of that any more");
@@ -245,8 +246,34 @@ fn who_leads_again_in_its_term_counts_with_what_it_has_granted_to_the_former_lea
         grantor.resign();
     }
     grantor.lead(at(5200), 2, Some(1));
-    assert_eq!(grantor.renew(at(5250), &cluster, 1, 1), Answer::Granted { version: cluster.version });
+    assert_eq!(grantor.renew(at(5250), &cluster, 1, 1, LEASE), Answer::Granted { version: cluster.version });
     grantor.resign();
     grantor.lead(at(5300), 2, Some(1));
     assert!(!grantor.may_fence(1, at(6499)) && grantor.may_fence(1, at(6500)));
+}
+
+#[test]
+fn a_short_lease_never_shortens_the_wait_for_an_earlier_one() {
+    let cluster = founded(&["a", "b"]);
+    let mut grantor = Grantor::default();
+    grantor.lead(at(0), 1, None);
+    for (ms, lease, free) in
+        [(100, SHORTEST_LEASE, 1200), (5000, LEASE, 6200), (5200, SHORTEST_LEASE, 6200), (6000, SHORTEST_LEASE, 6540)]
+    {
+        grantor.renew(at(ms), &cluster, 2, 1, lease);
+        assert_eq!(grantor.free_at(2), Some(at(free)));
+    }
+}
+
+#[test]
+fn a_skipped_renewal_lengthens_the_next_lease_and_the_grant_decides() {
+    let cluster = founded(&["a", "b"]);
+    let mut holder = joined(&cluster);
+    for ms in (0..=6000).step_by(200) {
+        holder.handle_input(at(ms + 20), granted(ms, cluster.version));
+    }
+    assert_eq!(holder.wanted(), SHORTEST_LEASE);
+    assert!(holder.holds(at(6999)), "a leader of an older release grants a whole second");
+    holder.handle_input(at(6420), granted(6400, cluster.version));
+    assert_eq!(holder.wanted().as_millis(), 840);
 }

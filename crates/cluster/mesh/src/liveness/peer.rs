@@ -1,6 +1,7 @@
 //! The liveness of one peer: its heartbeats, and observers' reports while it is silent.
 
-use crate::times::{ALONE, FAR, FIRST_CONTACT, FRESH, NEAR, PROBE, Pace, SLOW_BEAT};
+use crate::delays::Delays;
+use crate::times::{ALONE, FAR, FIRST_CONTACT, FRESH, NEAR, PROBES, Pace, SLOW_BEAT};
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
@@ -85,6 +86,7 @@ pub(super) struct Peer {
     /// Whether the last heartbeat arrived with [`Watch::Slow`], and so says little about the present.
     is_stale: bool,
     rtt: Option<Duration>,
+    delays: Delays,
     /// The number of consecutive heartbeats received since the peer was declared dead.
     proof: u32,
     flaps: u32,
@@ -94,7 +96,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    pub(super) const fn new(now: Instant) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         Self {
             near: false,
             incarnation: 0,
@@ -106,6 +108,7 @@ impl Peer {
             awaited_since: Some(now),
             is_stale: false,
             rtt: None,
+delays: Delays::default(),
             proof: 0,
             flaps: 0,
             died_at: Instant::ORIGIN,
@@ -118,8 +121,12 @@ impl Peer {
         self.state
     }
 
-    /// The state, unless the peer has not been monitored closely enough to tell others.
-    pub(super) fn opinion(&self) -> Option<State> {
+    /// The state, unless the peer has not been monitored closely enough to tell others. A late peer is suspect
+    /// to them even before it is here, so that this node does not vouch for it.
+    pub(super) fn opinion(&self, now: Instant) -> Option<State> {
+        if self.state == State::Up && self.overdue(now) >= self.late_after() {
+            return Some(State::Suspect);
+        }
         Some(self.state).filter(|state| *state != State::Up || !self.is_stale)
     }
 
@@ -137,7 +144,7 @@ impl Peer {
             incarnation: self.incarnation,
             silent: now.since(self.heard_at),
             overdue: self.overdue(now),
-            opinion: self.opinion().unwrap_or(State::Suspect),
+            opinion: self.opinion(now).unwrap_or(State::Suspect),
             rtt: self.rtt,
             flaps: if now.since(self.died_at) > REMEMBERED { 0 } else { self.flaps },
         }
@@ -145,6 +152,16 @@ impl Peer {
 
     const fn pace(&self) -> Pace {
         if self.near { NEAR } else { FAR }
+    }
+
+    /// The silence after which a peer that has responded before can be dead.
+    fn dead_after(&self) -> Duration {
+        if self.near { NEAR.dead } else { self.delays.timeout().min(FAR.dead) }
+    }
+
+    /// The silence after which third nodes are asked, early enough for two rounds of probes.
+    fn late_after(&self) -> Duration {
+        self.dead_after() * (PROBES - 2) / PROBES
     }
 
     pub(super) fn on_member(&mut self, now: Instant, near: bool, incarnation: u64) {
@@ -170,6 +187,9 @@ impl Peer {
         let gap = now.since(self.heard_at);
         if incarnation > self.incarnation {
             self.begin_incarnation(now, incarnation);
+        }
+        if let Some(rtt) = rtt {
+            self.delays.record(now, rtt);
         }
         self.rtt = match (self.rtt, rtt) {
             (Some(smoothed), Some(rtt)) => Some((smoothed * 7 + rtt) / 8),
@@ -224,7 +244,7 @@ impl Peer {
 
     /// Whether the peer is in another site and has been silent for long enough to ask third nodes about it.
     pub(super) fn needs_observers(&self, now: Instant) -> bool {
-        !self.near && self.state != State::Dead && self.overdue(now) >= self.pace().suspect
+        !self.near && self.state != State::Dead && self.overdue(now) >= self.late_after()
     }
 
     /// The number of the next probe round, if it is time to ask third nodes whether they reach this peer.
@@ -234,7 +254,9 @@ impl Peer {
         }
         let fresh =
             || Inquiry { ask_at: now, asked: Vec::new(), answers: BTreeMap::new(), answered: None, vetoed: false };
-        self.inquiry.get_or_insert_with(fresh).ask_at = now + PROBE;
+        // The rounds slow down, or the answers of a distant observer would always be outdated.
+        let interval = self.overdue(now).clamp(self.dead_after(), FAR.dead) / PROBES;
+        self.inquiry.get_or_insert_with(fresh).ask_at = now + interval;
         self.round = self.round.wrapping_add(1);
         Some(self.round)
     }
@@ -261,7 +283,7 @@ impl Peer {
 
     /// How long the peer may be silent before it is declared dead.
     fn timeout(&self) -> Duration {
-        if self.met { self.pace().dead } else { FIRST_CONTACT }
+        if self.met { self.dead_after() } else { FIRST_CONTACT }
     }
 
     /// Updates the state from the duration of the silence. Returns whether an observer or a SIP response has just
@@ -271,7 +293,7 @@ impl Peer {
         if self.state == State::Up && silent >= self.pace().suspect {
             self.state = State::Suspect;
         }
-        if self.state != State::Suspect || silent < self.timeout() {
+        if self.state == State::Dead || silent < self.timeout() {
             return false;
         }
         if self.near || self.is_agreed(now, silent) {
@@ -303,7 +325,7 @@ impl Peer {
 
     /// The next timer deadline.
     pub(super) fn due(&self, now: Instant) -> Instant {
-        let marks = self.awaited_since.map(|since| [self.pace().suspect, self.timeout()].map(|mark| since + mark));
+        let marks = self.awaited_since.map(|since| [self.late_after(), self.pace().suspect, self.timeout()].map(|mark| since + mark));
         let ahead = marks.into_iter().flatten().filter(|at| self.state != State::Dead && *at > now);
         // A heartbeat can be overdue when slow heartbeats have just ended, and a deadline in the past would look like a stall.
         let beat_at = self.next_beat().max(now);

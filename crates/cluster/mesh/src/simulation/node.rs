@@ -5,7 +5,7 @@ use crate::handover::{self, Handover};
 use crate::leader::{self, Duties, Duty};
 use crate::lease::{self, Answer, Holder};
 use crate::liveness::{self, Liveness};
-use crate::times::{LEASE, Waits};
+use crate::times::Waits;
 use placement::{Cluster, NodeId};
 use primitives::clock::Instant;
 use std::sync::Arc;
@@ -117,27 +117,28 @@ impl Node {
     pub(super) fn take(&mut self, now: u64, from: NodeId, message: Message) -> Option<NodeAction> {
         let mono = self.mono(now);
         match message {
-            Message::Beat { incarnation, reaches } => {
+            Message::Beat { sent, incarnation, reaches } => {
                 self.liveness.note_reach(mono, from, &reaches);
                 self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: None });
-                return Some(NodeAction::Send(from, Message::Echo { incarnation: self.holder.incarnation() }));
+                return Some(NodeAction::Send(from, Message::Echo { sent, incarnation: self.holder.incarnation() }));
             }
-            Message::Echo { incarnation } => {
-                self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: None });
+            Message::Echo { sent, incarnation } => {
+self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: Some(mono.since(sent)) });
             }
             Message::Ask { about, round } => {
                 self.liveness.handle_input(mono, liveness::Input::Asked { from, about, round });
             }
             Message::ProbeReply { about, round, heard } => {
+if !heard { let state = liveness::State::Suspect; self.duties.handle_input(mono, leader::Input::Opinion { observer: from, about, state }); }
                 self.liveness.handle_input(mono, liveness::Input::Answered { via: from, about, round, heard });
             }
             Message::SipAnswered { about } => {
                 self.liveness.handle_input(mono, liveness::Input::SipProbed { about, answered: true });
             }
-            Message::Renew { stamp, incarnation } => return self.grant(now, from, stamp, incarnation),
-            Message::Grant { stamp, incarnation, version, sent } => {
-                self.lease_truth = self.lease_truth.max(sent + micros(LEASE));
-                self.holder.handle_input(mono, lease::Input::Granted { stamp, incarnation, version });
+            Message::Renew { stamp, incarnation, lease } => return self.grant(now, from, stamp, incarnation, lease),
+            Message::Grant { stamp, incarnation, version, lease, sent } => {
+                self.lease_truth = self.lease_truth.max(sent + micros(lease));
+                self.holder.handle_input(mono, lease::Input::Granted { stamp, incarnation, version, lease });
             }
             Message::Opinions(opinions) => {
                 for (about, state) in opinions {
@@ -168,14 +169,14 @@ impl Node {
     }
 
     /// Grants a lease only if a quorum confirmed the leadership so recently that no other leader can have been elected.
-    fn grant(&mut self, now: u64, to: NodeId, stamp: Instant, incarnation: u64) -> Option<NodeAction> {
+    fn grant(&mut self, now: u64, to: NodeId, stamp: Instant, incarnation: u64, lease: Duration) -> Option<NodeAction> {
         if self.leads.is_none() || now > self.confirmed + 500_000 {
             return None;
         }
-        match self.duties.renew(self.mono(now), to, incarnation) {
+        match self.duties.renew(self.mono(now), to, incarnation, lease) {
             // `sent` is filled in by the world, which knows the sender's clock.
             Answer::Granted { version } => {
-                Some(NodeAction::Send(to, Message::Grant { stamp, incarnation, version, sent: 0 }))
+                Some(NodeAction::Send(to, Message::Grant { stamp, incarnation, version, lease, sent: 0 }))
             }
             Answer::Refused(_) => None,
         }
@@ -190,6 +191,7 @@ impl Node {
                     actions.push(NodeAction::Send(
                         to,
                         Message::Beat {
+sent: self.mono(now),
                             incarnation: self.holder.incarnation(),
                             reaches: Vec::from_iter(self.liveness.live()),
                         },
@@ -211,7 +213,7 @@ impl Node {
         while let Some(effect) = self.holder.poll_effect() {
             match effect {
                 lease::Effect::Renew { to, stamp, incarnation } => {
-                    actions.push(NodeAction::Send(to, Message::Renew { stamp, incarnation }));
+                    actions.push(NodeAction::Send(to, Message::Renew { stamp, incarnation, lease: self.holder.wanted() }));
                 }
                 lease::Effect::Start => actions.push(NodeAction::Start),
                 lease::Effect::Begun(_) | lease::Effect::Held(_) => {}

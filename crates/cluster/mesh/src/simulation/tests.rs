@@ -1,4 +1,5 @@
 use super::node::Status;
+use super::tcp::Tcp;
 use super::world::World;
 use crate::liveness::State;
 use placement::{ClusterChange, Liveness, NodeId, balance};
@@ -192,6 +193,41 @@ fn a_restarted_node_takes_up_its_shards_in_a_new_incarnation() {
     }
 }
 
+/// Three sites with a round trip of 20 ms, which have shortened their timeouts.
+fn nearby_sites(seed: u64) -> World {
+    let mut world = World::new(seed, &["a", "b", "c"], true);
+    (world.tcp, world.edges) = (Some(Tcp::new(20)), true);
+    world.run(15_000 + seed * 37 % 200);
+    world
+}
+
+#[test]
+fn a_nearby_site_is_fenced_in_about_half_a_second() {
+    let fence_ms = |seed| {
+        let mut world = nearby_sites(seed);
+        world.kill(world.oracle.leader.expect("a leader") % 3 + 1);
+        world.run_until(800, |world| fences(world) == 1).expect("it is fenced")
+    };
+    let mut times: Vec<u64> = (0..15).map(fence_ms).collect();
+    times.sort_unstable();
+    assert!(times[7] <= 550, "{times:?}");
+}
+
+#[test]
+fn half_an_hour_of_three_percent_loss_fences_no_node() {
+    // The second run has losses only now and then, so that they meet the shortest timeouts.
+    for (seed, calm_ms) in seeds().step_by(8).flat_map(|seed| [(seed, 0), (seed, 12_000)]) {
+        let mut world = nearby_sites(seed);
+        for _ in 0..120 {
+            world.loss_percent = 3;
+            world.run(15_000 - calm_ms);
+            world.loss_percent = 0;
+            world.run(calm_ms);
+        }
+        assert_eq!(fences(&world), 0, "seed {seed}");
+    }
+}
+
 /// Something goes wrong.
 fn fault(world: &mut World) {
     let ids = world.ids();
@@ -237,7 +273,8 @@ fn heal(world: &mut World) {
 fn chaos(seed: u64, sites: &[&'static str]) {
     let balanced = !seed.is_multiple_of(4);
     let mut world = World::new(seed, sites, balanced);
-    world.run(3000);
+    // Half of the runs start with short leases.
+    world.run(if seed.is_multiple_of(2) { 3000 } else { 13_000 });
     for _ in 0..14 {
         let pause = world.rng.between(50, 2500);
         world.run(pause);

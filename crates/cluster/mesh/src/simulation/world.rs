@@ -2,6 +2,7 @@
 
 use super::node::{Node, NodeAction, Status};
 use super::oracle::{Client, Oracle, Proposal};
+use super::tcp::Tcp;
 use super::{Message, SeededRng};
 use crate::leader::{self, Duty};
 use crate::testing::{balanced, founded, member};
@@ -32,6 +33,8 @@ pub(super) struct World {
     /// Whether SIP addresses stay reachable across broken links.
     pub(super) edges: bool,
     pub(super) loss_percent: u64,
+    /// Replaces the links that drop and reorder messages.
+    pub(super) tcp: Option<Tcp>,
     /// Changes that were made, for the tests to read.
     pub(super) made: Vec<(u64, ClusterChange)>,
 }
@@ -63,7 +66,7 @@ impl World {
             oracle,
             cut: BTreeSet::new(),
             edges: false,
-            loss_percent: 0,
+            loss_percent: 0, tcp: None,
             made: Vec::new(),
         };
         for id in world.ids() {
@@ -238,7 +241,8 @@ impl World {
         match action {
             NodeAction::Send(to, message) => self.send(by, to, message),
             NodeAction::ProbeSip(about) => {
-                if self.edges && self.nodes.get(&about).is_some_and(|node| node.status == Status::Running) {
+                let is_lost = self.tcp.is_some() && self.rng.percent(2 * self.loss_percent);
+if self.edges && !is_lost && self.nodes.get(&about).is_some_and(|node| node.status == Status::Running) {
                     let delay = self.rng.between(20_000, 90_000);
                     self.post(by, about, Message::SipAnswered { about }, delay);
                 }
@@ -299,6 +303,11 @@ impl World {
     fn send(&mut self, from: NodeId, to: NodeId, mut message: Message) {
         if let Message::Grant { stamp, sent, .. } = &mut message {
             *sent = self.nodes[&to].true_time(*stamp);
+        }
+        if let Some(tcp) = self.tcp.as_mut().filter(|_| from != to && !self.cut.contains(&(from, to))) {
+            let arrival = self.now + tcp.transit(&mut self.rng, self.loss_percent);
+            let delay = tcp.in_order(from, to, &message, arrival) - self.now;
+            return self.post(to, from, message, delay);
         }
         let lost = self.rng.percent(self.loss_percent) || self.cut.contains(&(from, to));
         if lost && from != to || !self.nodes.contains_key(&to) {

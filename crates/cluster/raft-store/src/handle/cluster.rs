@@ -114,6 +114,20 @@ impl Handle {
         self.shared.running().ok()?.quorum_age()
     }
 
+    /// Stands for election as soon as the voters may vote, unless a leader sends a message first. The pre-vote keeps
+    /// this from deposing a leader that a quorum still follows.
+    pub async fn campaign(&self) {
+        if let Ok(running) = self.shared.running() {
+            running.campaign().await;
+        }
+    }
+
+    /// Whether another node has acted as this node's leader within [`NO_VOTE`](crate::NO_VOTE).
+    #[must_use]
+    pub fn was_just_led(&self) -> bool {
+        self.shared.running().is_ok_and(|running| running.was_just_led())
+    }
+
     /// The node that was Raft leader before the latest leader, according to the log entries applied here. No other
     /// leader committed an entry between those two.
     #[must_use]

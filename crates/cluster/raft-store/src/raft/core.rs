@@ -257,6 +257,14 @@ impl Running {
         Box::pin(async move { self.raft.get_read_log_id(ReadPolicy::LeaseRead).await.is_ok() })
     }
 
+    pub(crate) fn campaign(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.inbox.campaign(&self.raft))
+    }
+
+    pub(crate) fn was_just_led(&self) -> bool {
+        self.inbox.was_just_led()
+    }
+
     pub(crate) fn add_learner(&self, node: NodeId, address: String) -> BoxFuture<'_, Result<u64, Error>> {
         Box::pin(async move {
             let added = self.raft.add_learner(node, BasicNode::new(address), false).await;

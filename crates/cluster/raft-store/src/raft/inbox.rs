@@ -3,7 +3,7 @@
 use super::log::Log;
 use super::machine::{Data, on_blocking};
 use super::messages::{self, Ballot, Piece, Progress};
-use super::times::NO_VOTE;
+use super::times::{ELECTION_MS, NO_VOTE};
 use super::{Entry, Id, Raft, Types};
 use crate::Error;
 use crate::RaftCall;
@@ -17,11 +17,14 @@ use placement::NodeId;
 use proto::Encoding;
 use std::io::{self, Write};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// After this long without a leader, a node that would otherwise abstain votes and stands for election.
 const LEADERLESS: Duration = Duration::from_secs(8);
+/// How much later than this node the other voters may have received the leader's last message.
+const SKEW: Duration = Duration::from_millis(20);
 
 /// Receives Raft messages, and buffers an incoming snapshot until it is complete.
 pub(super) struct Inbox {
@@ -30,6 +33,8 @@ pub(super) struct Inbox {
     began: Instant,
     /// When the last message from a leader arrived.
     led: Mutex<Instant>,
+    /// Whether this node is known to be allowed to stand for election. Raft checks that only for its own timeouts.
+    may_stand: AtomicBool,
     incoming: Arc<Mutex<Option<Incoming>>>,
 }
 
@@ -55,15 +60,37 @@ enum Taken {
 impl Inbox {
     pub(super) fn new(replica: Arc<Replica>, log: Log) -> Self {
         let now = Instant::now();
-        Self { replica, log, began: now, led: Mutex::new(now), incoming: Arc::default() }
+        Self { replica, log, began: now, led: Mutex::new(now), may_stand: AtomicBool::new(false), incoming: Arc::default() }
     }
 
     /// Allows this node to stand for election although its Raft log is incomplete, if there are other voters and there
     /// has been no leader for a long time. Without a leader, the node could never catch up.
     pub(super) fn look(&self, raft: &Raft) {
         if self.led.lock().elapsed() >= LEADERLESS && raft.voter_ids().nth(1).is_some() {
-            raft.runtime_config().elect(true);
+            self.allow_election(raft, true);
         }
+    }
+
+    fn allow_election(&self, raft: &Raft, is_allowed: bool) {
+        self.may_stand.store(is_allowed, Ordering::Relaxed);
+        raft.runtime_config().elect(is_allowed);
+    }
+
+    /// See [`crate::Handle::campaign`].
+    pub(super) async fn campaign(&self, raft: &Raft) {
+        let led = *self.led.lock();
+        tokio::time::sleep_until(led + NO_VOTE + SKEW).await;
+        // Later, Raft may have started an election itself, which another would disturb.
+        let is_first = led.elapsed() < NO_VOTE + Duration::from_millis(ELECTION_MS.0);
+        if is_first && !self.was_just_led() && self.may_stand.load(Ordering::Relaxed) {
+            // If Raft has failed, the next request reports it.
+            let _ = raft.trigger().elect(true).await;
+        }
+    }
+
+    /// See [`crate::Handle::was_just_led`].
+    pub(super) fn was_just_led(&self) -> bool {
+        self.led.lock().elapsed() < NO_VOTE
     }
 
     pub(super) async fn take(&self, raft: &Raft, from: NodeId, call: RaftCall, body: Bytes) -> Result<Bytes, Error> {
@@ -80,7 +107,7 @@ impl Inbox {
                 let (before, newest) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
                 let is_complete = is_complete(last, before, newest, request.leader_commit);
                 if !is_complete {
-                    raft.runtime_config().elect(false);
+                    self.allow_election(raft, false);
                 }
                 if let Some(committed) = request.leader_commit.filter(|_| !is_complete) {
                     self.await_entries(raft, &request.entries, last.max(newest), committed).await?;
@@ -88,7 +115,7 @@ impl Inbox {
                 let response = raft.append_entries(request).await;
                 // The log is complete only once these entries are in it.
                 if is_complete {
-                    raft.runtime_config().elect(true);
+                    self.allow_election(raft, true);
                 }
                 messages::write(&answer(response)?, encoding)
             }
@@ -98,7 +125,7 @@ impl Inbox {
                 Ballot::PreVote(request) => messages::write(&answer(raft.pre_vote(request).await)?, encoding),
             },
             RaftCall::Snapshot => {
-                raft.runtime_config().elect(false);
+                self.allow_election(raft, false);
                 let piece: Piece = messages::read(body).map_err(garbled)?;
                 if let Some(end) = piece.meta.last_log_id {
                     self.await_entries(raft, &[], self.log.end().0, end).await?;
@@ -106,6 +133,7 @@ impl Inbox {
                 messages::write(&self.snapshot(raft, from, piece).await?, encoding)
             }
             RaftCall::Transfer => {
+*self.led.lock() = Instant::now();
                 let request: TransferLeaderRequest<Types> = messages::read(body).map_err(garbled)?;
                 messages::write(&answer(raft.handle_transfer_leader(request).await)?, encoding)
             }
