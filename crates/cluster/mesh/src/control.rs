@@ -132,7 +132,7 @@ impl Control {
             deferred_renewal: None,
             leader: None,
             former_leader: FormerLeader::default(),
-extensions: BTreeMap::new(),
+            extensions: BTreeMap::new(),
             settled_term: 0,
             settling: None,
             replies: BTreeMap::new(),
@@ -212,7 +212,7 @@ extensions: BTreeMap::new(),
     fn on_cluster(&mut self) {
         let (cluster, now) = (self.core.tables.cluster(), self.core.now());
         self.replies.retain(|node, _| cluster.member(*node).is_some());
-self.extensions.retain(|node, _| cluster.member(*node).is_some());
+        self.extensions.retain(|node, _| cluster.member(*node).is_some());
         self.clocks.retain(|node| cluster.member(node).is_some());
         self.liveness.handle_input(now, LivenessInput::Cluster(Arc::clone(&cluster)));
         self.holder.handle_input(now, LeaseInput::Cluster(&cluster));
@@ -333,7 +333,7 @@ self.extensions.retain(|node, _| cluster.member(*node).is_some());
                 self.replies.insert(node, replies);
             }
             Event::Answered { node, incarnation, frame } => self.on_answered(node, incarnation, frame),
-Event::Resign(successors) => self.resign(&successors),
+            Event::Resign(successors) => self.resign(&successors),
             Event::Disowned => self.holder.handle_input(self.core.now(), LeaseInput::Disowned),
         }
     }
@@ -358,7 +358,7 @@ Event::Resign(successors) => self.resign(&successors),
                 self.liveness.handle_input(now, asked);
             }
             control_request::Frame::Release(release) => self.on_release(node, &release),
-control_request::Frame::Extend(extension) => {
+            control_request::Frame::Extend(extension) => {
                 self.former_leader.extend(now);
                 // If this is lost, the leader will ask again.
                 let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Extended(extension)) }, 0);
@@ -450,7 +450,8 @@ control_request::Frame::Extend(extension) => {
             control_reply::Frame::Grant(Grant { sent_us, incarnation, version, lease_ms }) => {
                 let stamp = Instant::from_micros(sent_us);
                 self.diverged = false;
-                self.holder.handle_input(now, LeaseInput::Granted { stamp, incarnation, version, lease: lease_of(lease_ms) });
+                self.holder
+                    .handle_input(now, LeaseInput::Granted { stamp, incarnation, version, lease: lease_of(lease_ms) });
             }
             control_reply::Frame::Astray(Astray { incarnation }) => {
                 if incarnation == self.core.connections.incarnation() {
@@ -461,11 +462,12 @@ control_request::Frame::Extend(extension) => {
             control_reply::Frame::Probe(ProbeAnswer { node: about, round, heard }) => {
                 if !heard {
                     // The observer's last renewal may still vouch for the node.
-                    self.duties.handle_input(now, LeaderInput::Opinion { observer: node, about, state: State::Suspect });
+                    self.duties
+                        .handle_input(now, LeaderInput::Opinion { observer: node, about, state: State::Suspect });
                 }
                 self.liveness.handle_input(now, LivenessInput::Answered { via: node, about, round, heard });
             }
-control_reply::Frame::Extended(extension) => {
+            control_reply::Frame::Extended(extension) => {
                 self.extensions.insert(node, Instant::from_micros(extension.sent_us).min(now));
             }
             control_reply::Frame::Opening(_) => count_refused("unknown_frame"),
@@ -482,7 +484,7 @@ control_reply::Frame::Extended(extension) => {
             tracing::warn!(
                 "cluster: the other nodes' clocks jumped ahead, so this machine was probably paused; it stops acting as a shard owner until the leader renews its lease"
             );
-self.extensions.clear();
+            self.extensions.clear();
             self.lead(None);
             self.holder.handle_input(now, LeaseInput::Waived);
         }

@@ -414,7 +414,7 @@ impl Handle {
     }
 
     /// Tries port pairs until one binds. A pair in use elsewhere goes to the back of the pool.
-    fn bind_endpoint(&self, peer: IpAddr) -> Result<Endpoint, Error> {
+    pub(crate) fn bind_endpoint(&self, peer: IpAddr) -> Result<Endpoint, Error> {
         let options = &self.shared.options;
         for _ in 0..BIND_ATTEMPTS {
             let pair = self.shared.take(peer).ok_or(Error::PortsExhausted)?;

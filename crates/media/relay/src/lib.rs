@@ -23,6 +23,7 @@ mod media;
 mod null_relay;
 mod options;
 mod port_pool;
+mod probe;
 mod reason;
 pub mod session;
 mod shard;
@@ -45,6 +46,7 @@ pub use media::{
 pub use null_relay::StillSession;
 pub use options::{AUDIO_DSCP, Options, VIDEO_DSCP, monotonic};
 pub use primitives::ip::Network;
+pub use probe::ProbePort;
 pub use reason::{Drops, Reason};
 pub use shard::{ShardMessage, spawn_shard};
 pub use start::Relay;

@@ -45,6 +45,11 @@ impl PortPool {
         interfaces.routed(peer).iter().any(|addresses| self.has_spare_at(addresses))
     }
 
+    /// The number of free pairs besides the reserved ones.
+    pub(crate) fn spare(&self) -> usize {
+        self.free.iter().map(|row| row.len().saturating_sub(self.reserved)).sum()
+    }
+
     fn has_spare_at(&self, addresses: &[u8]) -> bool {
         addresses.iter().any(|address| self.free[usize::from(*address)].len() > self.reserved)
     }

@@ -14,7 +14,7 @@ mod isolation;
 mod message_receiver;
 mod minting;
 pub(crate) mod reach;
-mod sip_probe;
+pub(crate) mod sip_probe;
 mod time;
 
 pub(crate) use body::Wire;
@@ -320,8 +320,8 @@ impl Cluster {
         reached.filter(|node| replicated.member(*node).is_some_and(Member::carries)).collect()
     }
 
-    /// Whether this node is out of service because it receives no traffic from its SIP peers, or has only just started
-    /// to again.
+    /// Whether this node is out of service because SIP or media does not pass between it and its peers, or has only
+    /// just started to again.
     #[must_use]
     pub fn has_lost_uplink(&self) -> bool {
         self.reach.report_matches(self.me(), |report| report.is_lost)

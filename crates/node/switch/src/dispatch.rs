@@ -440,7 +440,7 @@ impl Inbox for Dispatcher {
             // Messages from the network must not use the internal call-to-call flow.
             return counters::reject("malformed");
         }
-        self.calls.cluster.reach.hear(|| self.sender(bytes, flow));
+        self.calls.cluster.reach.hear(bytes, || self.sender(bytes, flow));
         if !flow.transport.is_reliable() && self.calls.stall.is_stale(supervise::now().mono) {
             return counters::reject("stalled");
         }

@@ -193,7 +193,7 @@ impl CallEffects {
             }
             Effect::Anchor { ports } => {
                 let tap = || self.traces.hep().and_then(|hep| hep.tap(id, trace.correlation()));
-                let given = me(slot, actor).and_then(|me| self.media.anchor(&me, &ports, call.is_emergency(), tap));
+                let given = me(slot, actor).and_then(|me| self.media.anchor(id, &me, &ports, call.is_emergency(), tap));
                 Performed::Answer(Input::Anchored(given))
             }
             Effect::UpdateMedia(update) => self.done(|| self.media.update_media(slot, &update)),

@@ -108,7 +108,7 @@ impl InviteForwarder {
 }
 
 /// The nodes that can take a call, preferring this site. The call's trunks are not known yet, so a node comes last if
-/// it cannot reach a trunk that another one can.
+/// it has no ports, or cannot reach a trunk that another one can.
 fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
     let replicated = cluster.replicated();
     let site = replicated.member(cluster.me()).map(|member| &*member.site);
@@ -120,7 +120,8 @@ fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
         .filter(|peer| !tried.contains(&peer.id))
         .collect();
     let (reports, all): (_, Vec<NodeId>) = (cluster.reach.reports(), takers.iter().map(|peer| peer.id).collect());
-    let rank = |peer: &mesh::Peer| (reports.is_shut_out(peer.id, &all), site != Some(&*peer.site));
+    let is_full = |node| cluster.reach.report_matches(node, |report| report.is_full);
+    let rank = |peer: &mesh::Peer| (is_full(peer.id), reports.is_shut_out(peer.id, &all), site != Some(&*peer.site));
     let best = takers.iter().map(|peer| rank(peer)).min();
     takers.retain(|peer| Some(rank(peer)) == best);
     takers.into_iter().map(|peer| peer.id).collect()

@@ -1,5 +1,7 @@
 //! Manages the relay sessions of calls, and converts between call and relay types.
 
+mod reservations;
+
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
@@ -38,6 +40,7 @@ pub(crate) struct Media {
     pub(crate) recordings: Arc<tokio::sync::SetOnce<Arc<recordings::Store>>>,
     /// The second in which a failed allocation was last logged. Under a flood every call fails the same way.
     refusal_logged: Arc<AtomicU64>,
+    reservations: Arc<reservations::Reservations>,
 }
 
 /// The engine's clip of each sound that has been played, so that all calls share its encoded frames.
@@ -62,7 +65,7 @@ impl Media {
     /// Creates the interface. The store for recordings is set later, once it is open.
     pub(crate) fn new(relay: relay::Handle, resolver: Resolver, guard: Arc<Guard>, clear_keys: bool) -> Self {
         let (clips, recordings, refusal_logged) = Default::default();
-        Self { relay, resolver, guard, clear_keys, clips, recordings, refusal_logged }
+        Self { relay, resolver, guard, clear_keys, clips, recordings, refusal_logged, reservations: Arc::default() }
     }
 
     /// Allocates the `wanted` relay ports for a call, in its existing relay session or in a new one. `tap` supplies the
@@ -70,6 +73,7 @@ impl Media {
     /// allocation fails.
     pub(crate) fn anchor(
         &self,
+        id: ::call::CallId,
         me: &CallRef,
         wanted: &Wanted,
         is_emergency: bool,
@@ -78,7 +82,9 @@ impl Media {
         let ports = ports(wanted);
         let holds_some = ports.iter().flatten().any(|port| port.held.is_some());
         let given = match me.slot.media().filter(|_| holds_some) {
-            _ if !is_emergency && !self.relay.has_spare(&ports) => Err(relay::Error::PortsExhausted),
+            _ if !is_emergency && !(self.relay.has_spare(&ports) && self.may_allocate(id, wanted)) => {
+                Err(relay::Error::PortsExhausted)
+            }
             Some(session) => self.relay.reallocate(session, &ports),
             None => {
                 let allocated = self.relay.allocate_for(&ports, events(me.clone()), tap());
@@ -88,6 +94,7 @@ impl Media {
                 })
             }
         };
+        self.end_reservation(id);
         match given {
             Ok(local) => Some(local),
             Err(error) => {

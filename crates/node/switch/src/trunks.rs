@@ -6,9 +6,11 @@ mod fencings;
 mod leading;
 mod lines;
 mod measuring;
+mod media_probe;
 mod outages;
 mod probe;
 pub(crate) mod reach;
+mod registrant;
 mod service_route;
 mod share;
 mod supervisor;
@@ -43,7 +45,7 @@ use schema::{Trunk, User};
 pub(crate) use share::{Acquired, Waiter};
 use share::{Share, Todo};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 pub(crate) use supervisor::spawn;
 use tokio::task::JoinSet;
@@ -68,6 +70,8 @@ pub(crate) struct Gate {
     /// Since when we have been registered with the carrier, if we are.
     pub(crate) registered: Mutex<Option<Instant>>,
     binding: Mutex<service_route::Binding>,
+    /// How many of this node's attempts to register have gone unanswered.
+    unanswered: AtomicU32,
     followed: Followed,
 }
 
@@ -190,6 +194,7 @@ impl Trunks {
             mailbox: ActorHandle::default(),
             registered: Mutex::new(None),
             binding: Mutex::default(),
+            unanswered: AtomicU32::new(0),
             followed: Followed::default(),
         });
         configure(&gate, trunk);

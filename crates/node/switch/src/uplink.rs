@@ -1,17 +1,20 @@
-//! Monitors whether SIP peers can reach this node, reports that to the other nodes, and drains the node while they
-//! cannot.
+//! Monitors whether this node can serve its peers, reports that to the other nodes, and drains the node while its SIP or
+//! media does not pass or it is starved of CPU time.
 //!
-//! The decision is made by [`::trunk::uplink`]. This module supplies its inputs, runs its checks and acts on the
-//! result.
+//! The decisions are made by [`::trunk::uplink`] and [`::trunk::starvation`]. This module supplies their inputs and acts
+//! on the results.
+
+mod checks;
 
 use crate::calls::Calls;
 use crate::shutdown;
-use crate::trunks::reach::{MAX_TARGETS, Target};
+use crate::trunks::reach::{HEALTH_PROTOCOL, Plane, Target};
 use ::trunk::reach::Report;
-use ::trunk::uplink::{CHECK_TIMEOUT, Check, Finding, LossImpact, Uplink};
+use ::trunk::starvation::Starvation;
+use ::trunk::uplink::{QUIET, Uplink};
 use parking_lot::Mutex;
 use placement::NodeId;
-use schema::Transport;
+use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -19,7 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use supervise::Service;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 /// How often the monitor checks for received traffic.
 const TICK: Duration = Duration::from_millis(250);
@@ -30,91 +34,166 @@ const REPORT: Duration = Duration::from_secs(1);
 const REPEAT: Duration = Duration::from_secs(4);
 /// How many recent SIP source addresses are kept as targets for probing this node's connectivity.
 const RECENT: usize = 8;
-/// How many other nodes are asked to probe the same SIP peers, to find out whether only this node cannot reach them.
-const COMPARED: usize = 3;
+/// The interval between a starved node's attempts to give up Raft leadership.
+const RESIGN: Duration = Duration::from_secs(3);
 
-/// The monitor's state, shared with the reporting and draining loops.
+/// What the monitor's loops have observed.
 struct Observed {
-    uplink: Uplink,
+    sip: Uplink,
+    media: Uplink,
+    starvation: Starvation,
+    /// When any SIP or media last arrived.
+    traffic_at: Instant,
+    /// The relay's packet count at the last sample.
+    packets: u64,
+    has_sessions: bool,
+    /// While the node has calls, the gateways that answered pings when SIP last worked. With these, only responses show
+    /// that it works. Without them, peers may just ignore OPTIONS, so any traffic does.
+    pinged: Vec<Target>,
     /// Recent UDP source addresses, latest first. They cover phones, and trunks without gateways.
     recent: VecDeque<SocketAddr>,
+    health: Health,
 }
 
-/// Monitors whether SIP peers can reach this node, until the node stops. A standalone node and a witness have nothing
-/// to watch.
-pub(crate) fn service(here: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> Service {
-    metrics::gauge!("tandem_uplink_lost").set(0.0);
-    let observed = Mutex::new(Observed { uplink: Uplink::new(supervise::now().mono), recent: VecDeque::new() });
-    // The uplink's state and `is_own_drain` survive a panic, because the node would otherwise stay drained.
-    let state = (Arc::clone(here), data_dir.to_owned(), is_witness, observed, false);
-    Service::new("uplink", state, |mut state| async move {
-        let (here, data_dir, is_witness, observed, is_own_drain) = &mut *state;
-        if here.cluster.mesh().is_some() && !*is_witness {
-            let monitor = Monitor { here, observed, packets: here.effects.media.relay.gauges().packets, checks: 0 };
-            tokio::join!(biased; monitor.run(), report(here, observed), drain_while_lost(here, data_dir, is_own_drain));
-        }
-    })
+/// The conclusions that other nodes need at once; see the fields of [`Report`].
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+struct Health {
+    is_lost: bool,
+    is_unreachable: bool,
+    is_starved: bool,
 }
 
-struct Monitor<'a> {
-    here: &'a Calls,
-    observed: &'a Mutex<Observed>,
-    /// The relay's packet count at the last check.
-    packets: u64,
-    /// The number of checks so far, which rotates the choice of gateways and of other nodes.
-    checks: usize,
-}
-
-impl Monitor<'_> {
-    async fn run(mut self) {
-        loop {
-            sleep(supervise::until_tick(TICK)).await;
-            if self.has_heard() {
-                self.update(|uplink| uplink.handle_heard(supervise::now().mono));
-            }
-            let impact = self.impact();
-            let check = self.observed.lock().uplink.poll_check(supervise::now().mono, impact);
-            if let Some(check) = check {
-                let finding = self.check(check).await;
-                let result = match finding {
-                    Finding::Heard => "heard",
-                    Finding::Silent => "silent",
-                    Finding::SilentOnlyHere => "silent_only_here",
-                };
-                metrics::counter!("tandem_uplink_checks_total", "result" => result).increment(1);
-                self.update(|uplink| uplink.handle_finding(supervise::now().mono, finding));
-            }
+impl Observed {
+    fn new(now: Instant) -> Self {
+        Self {
+            sip: Uplink::new(now),
+            media: Uplink::new(now),
+            starvation: Starvation::default(),
+            traffic_at: now,
+            packets: 0,
+            has_sessions: false,
+            pinged: Vec::new(),
+            recent: VecDeque::new(),
+            health: Health::default(),
         }
     }
 
-    fn update(&self, change: impl FnOnce(&mut Uplink)) {
-        let uplink = &mut self.observed.lock().uplink;
-        let (was_lost, was_unreachable) = (uplink.is_lost(), uplink.is_unreachable());
-        change(uplink);
-        if (was_lost, was_unreachable) != (uplink.is_lost(), uplink.is_unreachable()) {
-            metrics::gauge!("tandem_uplink_lost").set(f64::from(u8::from(uplink.is_lost())));
-            self.here.cluster.reach.changed.notify_one();
+    const fn uplink(&mut self, plane: Plane) -> &mut Uplink {
+        match plane {
+            Plane::Sip => &mut self.sip,
+            Plane::Media => &mut self.media,
         }
-        match (was_lost, uplink.is_lost()) {
+    }
+
+    /// Updates [`Self::health`], and returns whether it has changed.
+    fn conclude(&mut self, now: Instant) -> bool {
+        let health = Health {
+            is_lost: self.sip.is_lost() || self.media.is_lost(),
+            is_unreachable: self.sip.is_unreachable() && now.since(self.traffic_at) >= QUIET,
+            is_starved: self.starvation.is_starved(now),
+        };
+        let before = std::mem::replace(&mut self.health, health);
+        match (before.is_lost, health.is_lost) {
             (false, true) => tracing::error!(
+                ports = if self.sip.is_lost() { "SIP" } else { "media" },
                 "uplink lost: SIP peers answer other nodes but not this one; moving this node's calls to other nodes"
             ),
             (true, false) => tracing::info!("uplink restored: SIP peers answer again; returning this node to service"),
             _ => {}
         }
+        match (before.is_starved, health.is_starved) {
+            (false, true) => tracing::warn!(
+                "starvation: this node keeps waiting for a CPU; it drains and gives up leadership if another node is healthy"
+            ),
+            (true, false) => tracing::info!("starvation: ended; this node can carry calls again"),
+            _ => {}
+        }
+        health != before
+    }
+}
+
+impl Health {
+    fn publish(self) {
+        metrics::gauge!("tandem_uplink_lost").set(f64::from(u8::from(self.is_lost)));
+        metrics::gauge!("tandem_starved").set(f64::from(u8::from(self.is_starved)));
+    }
+}
+
+/// Monitors this node until it stops. A standalone node and a witness have no calls to hand over.
+pub(crate) fn service(here: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> Service {
+    Health::default().publish();
+    let observed = Mutex::new(Observed::new(supervise::now().mono));
+    // The observations and `is_own_drain` survive a panic, because the node would otherwise stay drained.
+    let monitor = Monitor { here: Arc::clone(here), observed, reported: Notify::new() };
+    Service::new("uplink", (monitor, data_dir.to_owned(), is_witness, false), |mut state| async move {
+        let (monitor, data_dir, is_witness, is_own_drain) = &mut *state;
+        let monitor = &*monitor;
+        if monitor.here.cluster.mesh().is_some() && !*is_witness {
+            let drain = monitor.drain_while_unfit(data_dir, is_own_drain);
+            tokio::join!(biased; monitor.observe(), monitor.watch_sip(), monitor.watch_media(), monitor.report(), drain);
+        }
+    })
+}
+
+struct Monitor {
+    here: Arc<Calls>,
+    observed: Mutex<Observed>,
+    /// Signalled after each report, so that a drain starts only when the other nodes know its reason.
+    reported: Notify,
+}
+
+impl Monitor {
+    /// Samples the traffic, and measures how late it gets to do so.
+    async fn observe(&self) {
+        let mut resign_at = Instant::ORIGIN;
+        loop {
+            let (began, pause) = (supervise::now().mono, supervise::until_tick(TICK));
+            sleep(pause).await;
+            self.update(|it, now| it.starvation.handle_timer(now, pause, now.since(began)));
+            self.sample();
+            let is_starved = self.observed.lock().health.is_starved;
+            if let Some(mesh) = self.here.cluster.mesh().filter(|_| is_starved && began >= resign_at) {
+                resign_at = began + RESIGN;
+                mesh.resign(self.relief(false));
+            }
+        }
     }
 
-    /// Whether SIP or media has arrived since the last check.
-    fn has_heard(&mut self) -> bool {
-        let (has_sip, sample) = self.here.cluster.reach.take_heard();
-        if let Some(flow) = sample.filter(|flow| !flow.transport.is_reliable()) {
-            let recent = &mut self.observed.lock().recent;
-            recent.retain(|address| *address != flow.remote);
-            recent.push_front(flow.remote);
-            recent.truncate(RECENT);
+    fn update<R>(&self, change: impl FnOnce(&mut Observed, Instant) -> R) -> R {
+        let (now, mut observed) = (supervise::now().mono, self.observed.lock());
+        let result = change(&mut observed, now);
+        if observed.conclude(now) {
+            observed.health.publish();
+            self.here.cluster.reach.changed.notify_one();
         }
-        let packets = self.here.effects.media.relay.gauges().packets;
-        std::mem::replace(&mut self.packets, packets) != packets || has_sip
+        result
+    }
+
+    /// Records the SIP and media that have arrived since the last sample.
+    fn sample(&self) {
+        let (reach, gauges) = (&self.here.cluster.reach, self.here.effects.media.relay.gauges());
+        let ((has_sip, sender), is_answered) = (reach.take_heard(), reach.take_answered());
+        self.update(|it, now| {
+            if let Some(flow) = sender.filter(|flow| !flow.transport.is_reliable()) {
+                it.recent.retain(|address| *address != flow.remote);
+                it.recent.push_front(flow.remote);
+                it.recent.truncate(RECENT);
+            }
+            it.has_sessions = gauges.sessions > 0;
+            let has_media = std::mem::replace(&mut it.packets, gauges.packets) != gauges.packets;
+            if has_media {
+                it.media.handle_steady(now);
+            }
+            if has_media || has_sip {
+                it.traffic_at = now;
+            }
+            match it.pinged.is_empty() {
+                false if is_answered => it.sip.handle_steady(now),
+                true if has_media => it.sip.handle_steady(now),
+                true if has_sip => it.sip.handle_heard(now),
+                true | false => {}
+            }
+        });
     }
 
     /// The other nodes in service that can probe SIP peers on this node's behalf.
@@ -125,127 +204,94 @@ impl Monitor<'_> {
         cluster.in_service().into_iter().filter(is_fit).collect()
     }
 
-    fn impact(&self) -> LossImpact {
-        let (cluster, others) = (&self.here.cluster, self.others());
-        let has_calls = |node: NodeId| cluster.reach.report_matches(node, |report| report.has_calls);
-        if others.is_empty() {
-            LossImpact::Nothing
-        } else if has_calls(cluster.me()) || cluster.reach.reports().is_shut_out(cluster.me(), &others) {
-            LossImpact::Calls
-        } else if others.into_iter().any(has_calls) {
-            LossImpact::Standby
-        } else {
-            LossImpact::Nothing
-        }
+    /// Those of [`Self::others`] that can probe from a media port.
+    fn upgraded_others(&self) -> Vec<NodeId> {
+        let (mut nodes, replicated) = (self.others(), self.here.cluster.replicated());
+        nodes.retain(|node| replicated.member(*node).is_some_and(|member| member.protocol >= HEALTH_PROTOCOL));
+        nodes
     }
 
-    async fn check(&mut self, check: Check) -> Finding {
-        self.checks += 1;
-        let (trunks, targets) = (&self.here.effects.trunks, self.targets());
-        let others = if check == Check::Compared { rotated(self.others(), self.checks, COMPARED) } else { Vec::new() };
-        let end = Instant::now() + CHECK_TIMEOUT;
-        let (here, there) = tokio::join!(biased; trunks.probe(targets.clone()), trunks.probe_from(&others, targets));
-        if !here {
-            // Wait for the whole period even if the probes fail at once, because other traffic may still arrive.
-            sleep_until(end).await;
-        }
-        match (self.has_heard() || here, there) {
-            (true, _) => Finding::Heard,
-            (false, true) => Finding::SilentOnlyHere,
-            (false, false) => Finding::Silent,
-        }
+    /// The nodes that can relieve this one if it is starved. A drain starts only towards a node without any recent
+    /// stall, because nodes that share a machine starve at slightly different times.
+    fn relief(&self, has_started: bool) -> Vec<NodeId> {
+        let is_fit = |report: &Report| !report.is_lost && !report.is_starved && (has_started || !report.is_slow);
+        let (cluster, replicated) = (&self.here.cluster, self.here.cluster.replicated());
+        // A starved node's own view of its links is unreliable, so a recent report has to do.
+        let members = replicated.members().values().filter(|it| it.carries() && it.protocol >= HEALTH_PROTOCOL);
+        let others = members.map(|member| member.id).filter(|node| *node != cluster.me());
+        others.filter(|node| cluster.reach.report_matches(*node, is_fit)).collect()
     }
 
-    /// The probe targets: peers that recently sent traffic to any node, then gateways that another node can reach.
-    fn targets(&self) -> Vec<Target> {
-        let (reports, others) = (self.here.cluster.reach.reports(), self.others());
-        let theirs = others.iter().filter_map(|node| reports.0.get(node)).flat_map(|report| &report.partners);
-        let own = self.observed.lock().recent.clone();
-        let heard = own.iter().chain(theirs.take(RECENT));
-        let heard = heard.map(|address| Target { address: address.to_string().into(), transport: Transport::Udp });
-        let view = self.here.effects.trunks.view();
-        let is_alive = |name: &str| others.is_empty() || others.iter().any(|node| !reports.misses(*node, name));
-        let gateways =
-            view.trunks().filter(|trunk| is_alive(&trunk.name)).flat_map(|trunk| crate::hops::first_hops(trunk));
-        let gateways = gateways.map(|row| Target { address: row.address, transport: row.transport });
-        let mut targets = Vec::new();
-        for target in heard.chain(rotated(gateways.collect(), self.checks * RECENT, MAX_TARGETS)) {
-            if targets.len() < MAX_TARGETS && !targets.contains(&target) {
-                targets.push(target);
-            }
+    fn describe(&self, now: Instant) -> Report {
+        let here = &*self.here;
+        let (trunks, has_calls) = (&here.effects.trunks, here.directory.some(1).len() == 1);
+        let (view, mut observed) = (trunks.view(), self.observed.lock());
+        if observed.sip.is_up() {
+            observed.pinged = if has_calls { trunks.pinged() } else { Vec::new() };
         }
-        targets
-    }
-}
-
-/// At most `limit` items, starting at `offset` and wrapping around.
-fn rotated<T>(mut items: Vec<T>, offset: usize, limit: usize) -> Vec<T> {
-    let start = offset.checked_rem(items.len()).unwrap_or(0);
-    items.rotate_left(start);
-    items.truncate(limit);
-    items
-}
-
-async fn report(here: &Calls, observed: &Mutex<Observed>) {
-    let (reach, trunks) = (&here.cluster.reach, &here.effects.trunks);
-    let mut sent: Option<(primitives::clock::Instant, Report)> = None;
-    loop {
-        let (now, view) = (supervise::now().mono, trunks.view());
-        let (is_lost, is_unreachable, quiet, recent) = {
-            let observed = observed.lock();
-            (
-                observed.uplink.is_lost(),
-                observed.uplink.is_unreachable(),
-                observed.uplink.quiet(now),
-                observed.recent.clone(),
-            )
-        };
-        let report = Report {
+        let Health { is_lost, is_unreachable, is_starved } = observed.health;
+        let is_here = |call| here.takeover.may_have(here, call) || here.directory.find(call).is_some();
+        Report {
             is_lost,
             is_unreachable,
-            quiet_ms: u32::try_from(quiet.as_millis()).unwrap_or(u32::MAX),
-            has_calls: here.directory.some(1).len() == 1,
-            has_guests: reach
-                .has_guests(|call| here.takeover.may_have(here, call) || here.directory.find(call).is_some()),
+            quiet_ms: u32::try_from(now.since(observed.traffic_at).as_millis()).unwrap_or(u32::MAX),
+            has_calls,
+            has_guests: here.cluster.reach.has_guests(is_here),
             unreachable: trunks.unreachable(now),
-            partners: recent.into_iter().filter(|address| !view.trunks_from(address.ip()).is_empty()).collect(),
-        };
-        let is_large = here.cluster.replicated().members().len() > mesh::times::LARGE_ABOVE;
-        if !is_large
-            || !sent
-                .as_ref()
-                .is_some_and(|(at, last)| now.since(*at) + REPORT / 2 < REPEAT && report.is_routine_after(last))
-        {
-            trunks.send_report(&report);
-            sent = Some((now, report.clone()));
+            partners: observed.recent.iter().copied().filter(|it| !view.trunks_from(it.ip()).is_empty()).collect(),
+            is_full: here.effects.media.is_full(),
+            is_slow: observed.starvation.is_slow(),
+            is_starved,
+            registrar_penalties: trunks.registrar_penalties(),
         }
-        reach.store(now, here.cluster.me(), Arc::new(report));
-        let _ = timeout(supervise::until_tick(REPORT), reach.changed.notified()).await;
     }
-}
 
-/// Drains the node while SIP peers cannot reach it. Compares the wanted with the actual state on every tick, because
-/// rejoining the cluster ends a drain.
-async fn drain_while_lost(here: &Calls, data_dir: &Path, is_own_drain: &mut bool) {
-    let is_kept_drained = &here.cluster.reach.is_kept_drained;
-    loop {
-        sleep(supervise::until_tick(TICK)).await;
-        if here.stopping.load(Ordering::Relaxed) {
-            return;
+    async fn report(&self) {
+        let (cluster, trunks) = (&self.here.cluster, &self.here.effects.trunks);
+        let mut sent: Option<(Instant, Report)> = None;
+        loop {
+            let now = supervise::now().mono;
+            let report = self.describe(now);
+            let is_large = cluster.replicated().members().len() > mesh::times::LARGE_ABOVE;
+            let is_known = sent
+                .as_ref()
+                .is_some_and(|(at, last)| now.since(*at) + REPORT / 2 < REPEAT && report.is_routine_after(last));
+            if !is_large || !is_known {
+                trunks.send_report(&report);
+                sent = Some((now, report.clone()));
+            }
+            trunks.store_report(cluster.me(), report);
+            self.reported.notify_one();
+            let _ = timeout(supervise::until_tick(REPORT), cluster.reach.changed.notified()).await;
         }
-        let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
-        // Never drain the last node in service: its uplink may come back, and no other node could take the calls.
-        let has_relief = replicated.members().values().any(|member| member.id != me && member.carries());
-        let is_wanted = here.cluster.has_lost_uplink() && has_relief;
-        if is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(is_own_drain) {
-            shutdown::keep_drained(data_dir);
-        } else if is_wanted && !shutdown::is_draining(here) && here.cluster.holds_lease(supervise::now().mono) {
-            // Set this first, because a request that times out may still be committed.
-            *is_own_drain = true;
-            shutdown::begin(here, data_dir).await;
-        } else if !is_wanted && *is_own_drain && here.effects.records.stores() {
-            shutdown::end_drain(here, data_dir).await;
-            *is_own_drain = false;
+    }
+
+    /// Drains the node while it has no uplink or is starved. Compares the wanted with the actual state on every tick,
+    /// because rejoining the cluster ends a drain.
+    async fn drain_while_unfit(&self, data_dir: &Path, is_own_drain: &mut bool) {
+        let (here, cluster) = (&*self.here, &self.here.cluster);
+        loop {
+            let _ = timeout(supervise::until_tick(TICK), self.reported.notified()).await;
+            if here.stopping.load(Ordering::Relaxed) {
+                return;
+            }
+            let (me, replicated) = (cluster.me(), cluster.replicated());
+            // Never drain the last node in service: its uplink may come back, and no other node could take the calls.
+            let has_others = replicated.members().values().any(|member| member.id != me && member.carries());
+            let is_starved = self.observed.lock().health.is_starved && !self.relief(*is_own_drain).is_empty();
+            let is_wanted = is_starved || cluster.has_lost_uplink() && has_others;
+            // A starved node's lease has often just expired when it gets to run.
+            let has_quorum = is_starved || cluster.holds_lease(supervise::now().mono);
+            if cluster.reach.is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(is_own_drain) {
+                shutdown::keep_drained(data_dir);
+            } else if is_wanted && !shutdown::is_draining(here) && has_quorum {
+                // Set this first, because a request that times out may still be committed.
+                *is_own_drain = true;
+                shutdown::begin(here, data_dir).await;
+            } else if !is_wanted && *is_own_drain && here.effects.records.stores() {
+                shutdown::end_drain(here, data_dir).await;
+                *is_own_drain = false;
+            }
         }
     }
 }

@@ -96,6 +96,12 @@ impl Call {
         Some(path.legs.each_ref().map(|leg| leg.dialog.call_id()))
     }
 
+    /// The number of RTP/RTCP port pairs that the call needs on a node that takes it over.
+    #[must_use]
+    pub fn port_pairs(&self) -> usize {
+        self.core.media.ports.len() * 2
+    }
+
     /// How many times the call has been taken over by another node.
     #[must_use]
     pub const fn takeovers(&self) -> u32 {

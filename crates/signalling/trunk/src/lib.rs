@@ -15,6 +15,7 @@ pub mod reach;
 pub mod registration;
 pub mod screening;
 mod seed;
+pub mod starvation;
 pub mod translate;
 pub mod uplink;
 

@@ -28,6 +28,18 @@ pub struct Report {
     pub unreachable: BTreeSet<Name>,
     /// Trunk addresses from which the node has recently received UDP traffic.
     pub partners: Vec<SocketAddr>,
+    /// The node has no media ports for another call.
+    #[serde(skip)]
+    pub is_full: bool,
+    /// See [`crate::starvation::Starvation::is_slow`].
+    #[serde(skip)]
+    pub is_slow: bool,
+    /// See [`crate::starvation::Starvation::is_starved`].
+    #[serde(skip)]
+    pub is_starved: bool,
+    /// By trunk, how badly the node reaches the carrier's registrar. Trunks without a penalty are omitted.
+    #[serde(skip)]
+    pub registrar_penalties: BTreeMap<Name, u32>,
 }
 
 impl Report {
@@ -36,7 +48,9 @@ impl Report {
     pub fn is_routine_after(&self, last: &Self) -> bool {
         let is_fine = |it: &Self| !it.is_lost && !it.is_unreachable && !it.has_guests && it.unreachable.is_empty();
         let has_same_partners = self.partners.iter().all(|partner| last.partners.contains(partner));
-        is_fine(self) && is_fine(last) && self.has_calls == last.has_calls && has_same_partners
+        let flags = |it: &Self| [it.has_calls, it.is_full, it.is_slow, it.is_starved];
+        let is_same = flags(self) == flags(last) && self.registrar_penalties == last.registrar_penalties;
+        is_fine(self) && is_fine(last) && is_same && has_same_partners
     }
 }
 
@@ -45,11 +59,11 @@ impl Report {
 pub struct Reports(pub BTreeMap<u64, Arc<Report>>);
 
 impl Reports {
-    /// Whether these nodes differ in which trunks they reach, so that the choice of node matters.
+    /// Whether these nodes differ in the trunks that they reach or in having ports, so that the choice of node matters.
     #[must_use]
     pub fn differ(&self, nodes: &[u64]) -> bool {
         let reports = || nodes.iter().filter_map(|node| self.0.get(node));
-        reports().any(|report| report.is_lost)
+        reports().any(|report| report.is_lost || report.is_full)
             || reports().zip(reports().skip(1)).any(|(one, next)| one.unreachable != next.unreachable)
     }
 
@@ -67,13 +81,26 @@ impl Reports {
         others.any(|other| !other.is_lost && !own.unreachable.is_subset(&other.unreachable))
     }
 
-    /// The candidate that reaches most of a call's `trunks`, if it reaches more of them than `default` does. `seed`
-    /// spreads calls over equal candidates; all nodes choose alike for the same seed.
+    /// The node that should register with a trunk's carrier: the `owner` of the trunk's shard, unless a candidate has a
+    /// lower penalty.
+    #[must_use]
+    pub fn registrant(&self, trunk: &str, owner: u64, candidates: &[u64]) -> u64 {
+        let penalty = |node: &u64| self.0.get(node).and_then(|it| it.registrar_penalties.get(trunk)).copied();
+        let nodes = candidates.iter().copied().chain([owner]);
+        nodes.min_by_key(|node| (penalty(node), *node != owner, *node)).unwrap_or(owner)
+    }
+
+    /// The candidate that reaches most of a call's `trunks`, if it reaches more of them than `default` does. Free ports
+    /// break a tie. `seed` spreads calls over equal candidates; all nodes choose alike for the same seed.
     #[must_use]
     pub fn better_than(&self, default: u64, candidates: &[u64], trunks: &[&str], seed: u64) -> Option<u64> {
         let missed = |node: u64| {
             let report = self.0.get(&node)?;
-            Some((report.is_lost, trunks.iter().filter(|trunk| report.unreachable.contains(**trunk)).count()))
+            Some((
+                report.is_lost,
+                trunks.iter().filter(|trunk| report.unreachable.contains(**trunk)).count(),
+                report.is_full,
+            ))
         };
         let (own, least) = (missed(default)?, candidates.iter().filter_map(|node| missed(*node)).min()?);
         if least >= own || least.0 {
@@ -122,6 +149,27 @@ mod tests {
         let reports = reports(&[&["north"], &["north"]]);
         assert_eq!(reports.better_than(1, &[2], &["north"], 0), None);
         assert!(!reports.differ(&[1, 2]) && !reports.is_shut_out(1, &[2]));
+    }
+
+    #[test]
+    fn a_node_with_ports_is_preferred_if_it_reaches_the_trunks() {
+        let mut reports = reports(&[&[], &["north"]]);
+        reports.0.insert(3, Arc::new(Report { is_full: true, ..Report::default() }));
+        assert!(reports.differ(&[1, 3]));
+        assert_eq!(reports.better_than(3, &[1, 2, 3], &["north"], 1), Some(1));
+        assert_eq!(reports.better_than(3, &[2, 3], &["north"], 1), None);
+    }
+
+    #[test]
+    fn the_owner_registers_unless_another_node_has_a_lower_penalty() {
+        let registrant = |penalties: [u32; 3]| {
+            let report = |penalty| Report {
+                registrar_penalties: (penalty > 0).then(|| ("north".into(), penalty)).into_iter().collect(),
+                ..Report::default()
+            };
+            Reports((1..).zip(penalties.map(report).map(Arc::new)).collect()).registrant("north", 2, &[3, 2, 1])
+        };
+        assert_eq!([[0, 0, 0], [0, 1, 0], [1, 1, 0], [1, 1, 1], [1, 2, 1]].map(registrant), [2, 1, 3, 2, 1]);
     }
 
     #[test]

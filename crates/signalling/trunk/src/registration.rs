@@ -163,11 +163,10 @@ impl Registration {
         self.effects.pop_front()
     }
 
-    /// Re-registers immediately, because our contact address changed or an incoming call shows that the carrier lost
-    /// our binding.
-    pub fn refresh(&mut self, now: Instant) {
-        if let Phase::Waiting(_) = self.phase {
-            self.phase = Phase::Waiting(now);
+    /// Re-registers by `at`, because our contact address changed or the carrier may have lost our binding.
+    pub fn refresh(&mut self, at: Instant) {
+        if let Phase::Waiting(due) = self.phase {
+            self.phase = Phase::Waiting(due.min(at));
         }
     }
 

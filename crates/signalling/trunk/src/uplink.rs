@@ -1,5 +1,5 @@
-//! Decides whether a node has lost its uplink: it receives nothing from its SIP peers, although they answer other
-//! nodes.
+//! Decides whether a node has lost its uplink: its SIP peers answer other nodes, but not this one. A node judges its
+//! SIP ports and its media ports separately.
 //!
 //! Silence alone proves nothing, because the node may be idle or the carrier may be down. It only starts a check, in
 //! which the node sends OPTIONS to its peers. If none answers, the check is repeated while other nodes probe the same
@@ -8,10 +8,12 @@
 use primitives::clock::Instant;
 use std::time::Duration;
 
-/// How long a check waits for answers: three transmissions of an OPTIONS over UDP (RFC 3261 §17.1.2.2).
+/// The least that a check waits for answers: two transmissions of an OPTIONS over UDP.
+pub const CHECK_WAIT: Duration = Duration::from_millis(600);
+/// The timeout of a probe: three transmissions of an OPTIONS over UDP (RFC 3261 §17.1.2.2).
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The period without SIP or media after which a node with [`LossImpact::Calls`] probes its peers to check its uplink.
-const QUIET: Duration = Duration::from_secs(2);
+pub const QUIET: Duration = Duration::from_millis(1200);
 /// The period without SIP or media after which a node with [`LossImpact::Standby`] probes its peers to check its uplink.
 const QUIET_STANDBY: Duration = Duration::from_secs(15);
 /// The pause after an uplink check that found no fault on this node. It limits the OPTIONS that an idle node sends.
@@ -91,6 +93,12 @@ impl Uplink {
         Self { state: State::Up, heard_at: now, next_check: now, hold: HOLD, returned_at: None }
     }
 
+    /// Whether the uplink is neither lost nor under suspicion.
+    #[must_use]
+    pub fn is_up(&self) -> bool {
+        self.state == State::Up
+    }
+
     /// Whether the node has lost its uplink and should be out of service.
     #[must_use]
     pub const fn is_lost(&self) -> bool {
@@ -118,6 +126,14 @@ impl Uplink {
             State::Lost => State::Recovering { since: now },
             recovering @ State::Recovering { .. } => recovering,
         };
+    }
+
+    /// Like [`Self::handle_heard`], for traffic that should continue. Its end starts a check even just after another.
+    pub fn handle_steady(&mut self, now: Instant) {
+        self.handle_heard(now);
+        if self.is_up() {
+            self.next_check = now;
+        }
     }
 
     /// The check to run now, if any. Its result goes to [`Self::handle_finding`].
@@ -215,7 +231,7 @@ mod tests {
     #[test]
     fn a_node_that_alone_gets_no_answer_leaves_and_returns_after_the_hold_time() {
         let mut node = Node::new(LossImpact::Calls);
-        assert!(!node.run(6, NO_UPLINK));
+        assert!(!node.run(5, NO_UPLINK));
         assert!(node.run(2, NO_UPLINK) && node.uplink.is_unreachable());
         assert!(node.run(14, HEALTHY) && !node.uplink.is_unreachable());
         assert!(!node.run(6, HEALTHY));
@@ -234,10 +250,19 @@ mod tests {
     }
 
     #[test]
+    fn the_end_of_steady_traffic_is_checked_without_a_pause() {
+        let (mut uplink, now) = (Uplink::new(Instant::ORIGIN), Instant::ORIGIN);
+        uplink.handle_finding(now, Finding::Heard);
+        assert_eq!(uplink.poll_check(now + QUIET, LossImpact::Calls), None);
+        uplink.handle_steady(now);
+        assert_eq!(uplink.poll_check(now + QUIET, LossImpact::Calls), Some(Check::Alone));
+    }
+
+    #[test]
     fn any_packet_ends_the_suspicion() {
         let mut node = Node::new(LossImpact::Calls);
         for _ in 0..20 {
-            assert!(!node.run(6, NO_UPLINK));
+            assert!(!node.run(5, NO_UPLINK));
             node.uplink.handle_heard(node.now);
         }
     }

@@ -70,7 +70,9 @@ impl Control {
                 tracing::info!(node, name = %self.core.name(node), ?state, incarnation, "cluster: the liveness state of another node changed");
                 let opinion = leader::Input::Opinion { observer: self.me, about: node, state };
                 self.duties.handle_input(now, opinion);
-if state == State::Dead && self.leader == Some(node) { self.replace_leader(); }
+                if state == State::Dead && self.leader == Some(node) {
+                    self.replace_leader();
+                }
                 self.changed = true;
             }
         }
@@ -92,13 +94,16 @@ if state == State::Dead && self.leader == Some(node) { self.replace_leader(); }
         match effect {
             // A node that is resynchronising its tables must not get a lease meanwhile.
             lease::Effect::Renew { .. } if !self.core.tables.is_whole() => {}
-            lease::Effect::Renew { to, stamp, incarnation } if to == self.me => { self.request_extension(stamp); self.renew_here(incarnation); }
+            lease::Effect::Renew { to, stamp, incarnation } if to == self.me => {
+                self.request_extension(stamp);
+                self.renew_here(incarnation);
+            }
             lease::Effect::Renew { to, stamp, incarnation } => {
                 let opinions = self.opinions(stamp);
                 let raft_store::Content { entry, revision, cluster, digest } = self.core.tables.content();
                 let content = Some(Content { protocol: PROTOCOL, entry, revision, cluster, digest });
                 let lease_ms = u32::try_from(self.holder.wanted().as_millis()).unwrap_or(0);
-let renew = Renew { sent_us: stamp.as_micros(), incarnation, opinions, content, lease_ms };
+                let renew = Renew { sent_us: stamp.as_micros(), incarnation, opinions, content, lease_ms };
                 self.send(to, control_request::Frame::Renew(renew));
             }
             lease::Effect::Start => {
@@ -185,7 +190,7 @@ let renew = Renew { sent_us: stamp.as_micros(), incarnation, opinions, content, 
         if self.changed || now >= self.publish_at {
             self.publish_at = now + PUBLISH;
             metrics::gauge!("tandem_lease_remaining_seconds").set(remaining.as_secs_f64());
-metrics::gauge!("tandem_lease_requested_seconds").set(self.holder.wanted().as_secs_f64());
+            metrics::gauge!("tandem_lease_requested_seconds").set(self.holder.wanted().as_secs_f64());
             let is_diverged = self.diverged || !self.core.tables.is_whole();
             metrics::gauge!("tandem_tables_astray").set(if is_diverged { 1.0 } else { 0.0 });
             self.publish_peers(now);

@@ -89,7 +89,14 @@ impl Grantor {
     }
 
     /// Handles a request for a lease that lasts for `lease`, but no longer than [`LEASE`].
-    pub fn renew(&mut self, now: Instant, cluster: &Cluster, node: NodeId, incarnation: u64, lease: Duration) -> Answer {
+    pub fn renew(
+        &mut self,
+        now: Instant,
+        cluster: &Cluster,
+        node: NodeId,
+        incarnation: u64,
+        lease: Duration,
+    ) -> Answer {
         let denial = match cluster.member(node) {
             _ if self.leading_since.is_none() => Denial::NotLeading,
             None => Denial::Unknown,
@@ -122,7 +129,8 @@ impl Grantor {
     /// leader.
     #[must_use]
     pub fn unleased(&self, node: NodeId, now: Instant) -> Duration {
-        let last = self.leading_since.map(|since| self.granted.get(&node).map_or(since, |granted| since.max(granted.last_at)));
+        let last =
+            self.leading_since.map(|since| self.granted.get(&node).map_or(since, |granted| since.max(granted.last_at)));
         last.map_or(Duration::ZERO, |last| now.since(last))
     }
 

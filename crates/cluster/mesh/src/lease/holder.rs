@@ -122,7 +122,8 @@ impl Holder {
             known: 0,
             until: Instant::ORIGIN,
             waiting: VecDeque::new(),
-renewed: None, delays: Delays::default(),
+            renewed: None,
+            delays: Delays::default(),
             renew_at: now,
             reported: false,
             effects: VecDeque::new(),
@@ -166,7 +167,9 @@ renewed: None, delays: Delays::default(),
                 self.leader = leader;
             }
             Input::Cluster(cluster) => self.on_cluster(now, cluster),
-            Input::Granted { stamp, incarnation, version, lease } => self.on_grant(now, stamp, incarnation, version, lease),
+            Input::Granted { stamp, incarnation, version, lease } => {
+                self.on_grant(now, stamp, incarnation, version, lease)
+            }
             Input::Started(incarnation) => {
                 self.asked = self.asked.saturating_sub(1);
                 // The result of an older start may arrive last, when its incarnation is already over.

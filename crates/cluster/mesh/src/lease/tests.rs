@@ -203,7 +203,8 @@ fn who_is_being_fenced_or_unknown_gets_no_lease() {
         at(10),
         cluster,
         node,
-        incarnation, LEASE,
+        incarnation,
+        LEASE,
     ) {
         Answer::Granted { .. } => None,
         Answer::Refused(denial) => Some(denial),

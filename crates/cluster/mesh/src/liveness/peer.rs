@@ -108,7 +108,7 @@ impl Peer {
             awaited_since: Some(now),
             is_stale: false,
             rtt: None,
-delays: Delays::default(),
+            delays: Delays::default(),
             proof: 0,
             flaps: 0,
             died_at: Instant::ORIGIN,
@@ -325,7 +325,9 @@ delays: Delays::default(),
 
     /// The next timer deadline.
     pub(super) fn due(&self, now: Instant) -> Instant {
-        let marks = self.awaited_since.map(|since| [self.late_after(), self.pace().suspect, self.timeout()].map(|mark| since + mark));
+        let marks = self
+            .awaited_since
+            .map(|since| [self.late_after(), self.pace().suspect, self.timeout()].map(|mark| since + mark));
         let ahead = marks.into_iter().flatten().filter(|at| self.state != State::Dead && *at > now);
         // A heartbeat can be overdue when slow heartbeats have just ended, and a deadline in the past would look like a stall.
         let beat_at = self.next_beat().max(now);

@@ -123,13 +123,17 @@ impl Node {
                 return Some(NodeAction::Send(from, Message::Echo { sent, incarnation: self.holder.incarnation() }));
             }
             Message::Echo { sent, incarnation } => {
-self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: Some(mono.since(sent)) });
+                self.liveness
+                    .handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: Some(mono.since(sent)) });
             }
             Message::Ask { about, round } => {
                 self.liveness.handle_input(mono, liveness::Input::Asked { from, about, round });
             }
             Message::ProbeReply { about, round, heard } => {
-if !heard { let state = liveness::State::Suspect; self.duties.handle_input(mono, leader::Input::Opinion { observer: from, about, state }); }
+                if !heard {
+                    let state = liveness::State::Suspect;
+                    self.duties.handle_input(mono, leader::Input::Opinion { observer: from, about, state });
+                }
                 self.liveness.handle_input(mono, liveness::Input::Answered { via: from, about, round, heard });
             }
             Message::SipAnswered { about } => {
@@ -191,7 +195,7 @@ if !heard { let state = liveness::State::Suspect; self.duties.handle_input(mono,
                     actions.push(NodeAction::Send(
                         to,
                         Message::Beat {
-sent: self.mono(now),
+                            sent: self.mono(now),
                             incarnation: self.holder.incarnation(),
                             reaches: Vec::from_iter(self.liveness.live()),
                         },
@@ -213,7 +217,8 @@ sent: self.mono(now),
         while let Some(effect) = self.holder.poll_effect() {
             match effect {
                 lease::Effect::Renew { to, stamp, incarnation } => {
-                    actions.push(NodeAction::Send(to, Message::Renew { stamp, incarnation, lease: self.holder.wanted() }));
+                    actions
+                        .push(NodeAction::Send(to, Message::Renew { stamp, incarnation, lease: self.holder.wanted() }));
                 }
                 lease::Effect::Start => actions.push(NodeAction::Start),
                 lease::Effect::Begun(_) | lease::Effect::Held(_) => {}

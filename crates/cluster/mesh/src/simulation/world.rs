@@ -66,7 +66,8 @@ impl World {
             oracle,
             cut: BTreeSet::new(),
             edges: false,
-            loss_percent: 0, tcp: None,
+            loss_percent: 0,
+            tcp: None,
             made: Vec::new(),
         };
         for id in world.ids() {
@@ -242,7 +243,7 @@ impl World {
             NodeAction::Send(to, message) => self.send(by, to, message),
             NodeAction::ProbeSip(about) => {
                 let is_lost = self.tcp.is_some() && self.rng.percent(2 * self.loss_percent);
-if self.edges && !is_lost && self.nodes.get(&about).is_some_and(|node| node.status == Status::Running) {
+                if self.edges && !is_lost && self.nodes.get(&about).is_some_and(|node| node.status == Status::Running) {
                     let delay = self.rng.between(20_000, 90_000);
                     self.post(by, about, Message::SipAnswered { about }, delay);
                 }

@@ -60,7 +60,14 @@ enum Taken {
 impl Inbox {
     pub(super) fn new(replica: Arc<Replica>, log: Log) -> Self {
         let now = Instant::now();
-        Self { replica, log, began: now, led: Mutex::new(now), may_stand: AtomicBool::new(false), incoming: Arc::default() }
+        Self {
+            replica,
+            log,
+            began: now,
+            led: Mutex::new(now),
+            may_stand: AtomicBool::new(false),
+            incoming: Arc::default(),
+        }
     }
 
     /// Allows this node to stand for election although its Raft log is incomplete, if there are other voters and there
@@ -133,7 +140,7 @@ impl Inbox {
                 messages::write(&self.snapshot(raft, from, piece).await?, encoding)
             }
             RaftCall::Transfer => {
-*self.led.lock() = Instant::now();
+                *self.led.lock() = Instant::now();
                 let request: TransferLeaderRequest<Types> = messages::read(body).map_err(garbled)?;
                 messages::write(&answer(raft.handle_transfer_leader(request).await)?, encoding)
             }

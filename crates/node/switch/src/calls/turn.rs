@@ -384,9 +384,7 @@ impl Turn<'_> {
             Move::Pack(reply) => {
                 let free = self.permission(now) == SendPermission::Free && self.slot.held_until().is_none();
                 // Without an uplink, pending transactions cannot finish here, so move the call as after a crash.
-                let is_stranded = || {
-                    self.here.cluster.reach.is_unreachable(self.here.cluster.me()) && self.call.snapshot(now).is_some()
-                };
+                let is_stranded = || self.here.cluster.has_lost_uplink() && self.call.snapshot(now).is_some();
                 let packed =
                     (free && self.memory.stash.is_none() && (self.call.is_quiet() || is_stranded())).then(|| {
                         // The new owner does this too, unless it runs a release before protocol 8.

@@ -56,7 +56,9 @@ impl Receiver for MessageReceiver {
             Kind::Sip => inside.sip(&message),
             Kind::SipReply => inside.send(&message),
             Kind::Trunk => inside.calls.effects.trunks.receive(&message.body),
-            Kind::Reach => inside.calls.effects.trunks.receive_reach(from, &message.body, reply),
+            Kind::Reach => {
+                inside.calls.effects.trunks.receive_reach(&inside.calls.effects.media.relay, from, &message.body, reply)
+            }
             Kind::Registration => inside.registrations.receive(from, &message.body, reply),
             Kind::Query => {
                 if let (Some(handler), Some(reply)) = (self.handler.get(), reply) {

@@ -22,6 +22,8 @@ const REPORT_TTL: Duration = Duration::from_secs(6);
 #[derive(Default)]
 pub(crate) struct Reach {
     is_heard: AtomicBool,
+    /// A response or an ACK has arrived, so SIP passes in both directions.
+    is_answered: AtomicBool,
     /// The flow of the SIP message that set `is_heard`, if its sender may be probed with OPTIONS.
     sample: Mutex<Option<Flow>>,
     reports: ArcSwap<Reports>,
@@ -37,8 +39,11 @@ pub(crate) struct Reach {
 
 impl Reach {
     /// Records that a SIP message arrived, as evidence that SIP peers can reach this node. After one has been recorded,
-    /// further ones cost a single atomic load until the next [`Self::take_heard`].
-    pub(crate) fn hear(&self, classify: impl FnOnce() -> Sender) {
+    /// further ones cost two atomic loads until the next [`Self::take_heard`].
+    pub(crate) fn hear(&self, bytes: &[u8], classify: impl FnOnce() -> Sender) {
+        if !self.is_answered.load(Ordering::Relaxed) && (bytes.starts_with(b"SIP/2.0 ") || bytes.starts_with(b"ACK ")) {
+            self.is_answered.store(true, Ordering::Relaxed);
+        }
         if self.is_heard.load(Ordering::Relaxed) {
             return;
         }
@@ -54,6 +59,11 @@ impl Reach {
     pub(crate) fn take_heard(&self) -> (bool, Option<Flow>) {
         let sample = self.sample.lock().take();
         (self.is_heard.swap(false, Ordering::Relaxed), sample)
+    }
+
+    /// Whether a response or an ACK has arrived since this method last ran.
+    pub(crate) fn take_answered(&self) -> bool {
+        self.is_answered.swap(false, Ordering::Relaxed)
     }
 
     /// The current reachability reports of all nodes, including this node's.

@@ -56,7 +56,8 @@ async fn receive(socket: &dyn Datagrams, buffer: &mut [u8]) -> io::Result<usize>
     }
 }
 
-fn request(to: SocketAddr, local: SocketAddr) -> bytes::Bytes {
+/// An OPTIONS request from a socket that is used for nothing else.
+pub(crate) fn request(to: SocketAddr, local: SocketAddr) -> bytes::Bytes {
     // Each probe has its own port, which therefore serves as a unique ID.
     let own = local.port();
     Builder::request(Method::Options, &format!("sip:{to}"))

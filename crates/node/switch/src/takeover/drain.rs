@@ -14,7 +14,7 @@ use crate::replication::wire::{Kept, Message, NodeIncarnation, Piece, Timed, Upd
 use ::call::CallId;
 use bytes::Bytes;
 use mesh::Kind;
-use placement::Liveness;
+use placement::{Liveness, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// The number of calls that a draining node moves per batch.
 const AT_ONCE: usize = 20;
+/// The same for a node that has lost its uplink. The checkpoints must fit into one message.
+const URGENT_BATCH: usize = 50;
 /// Pause between batches, which limits the rate to 200 calls per second.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -52,17 +54,28 @@ fn is_draining(here: &Calls) -> bool {
 
 /// Makes one pass over this node's calls and moves those that can move to other nodes.
 async fn move_all(here: &Arc<Calls>) {
-    for part in 0..here.directory.parts() {
-        let calls = here.directory.part(part);
-        for calls in calls.chunks(AT_ONCE) {
-            if !is_draining(here) {
-                return;
-            }
-            if move_some(here, calls).await {
-                tokio::time::sleep(PAUSE).await;
-            }
+    let calls: Vec<_> = (0..here.directory.parts()).flat_map(|part| here.directory.part(part)).collect();
+    // Calls without an uplink are silent, so only the nodes that take them over set the pace.
+    let (batch, pause) = if here.cluster.has_lost_uplink() { (URGENT_BATCH, Duration::ZERO) } else { (AT_ONCE, PAUSE) };
+    for calls in calls.chunks(batch) {
+        if !is_draining(here) {
+            return;
+        }
+        if move_some(here, calls).await {
+            tokio::time::sleep(pause).await;
         }
     }
+}
+
+/// Reserves this node's ports for a call that a draining node offers. Returns `false` if there are too few.
+pub(super) fn reserve_ports(here: &Calls, id: CallId, state: &[u8]) -> bool {
+    // An unreadable checkpoint is reported by the takeover.
+    let pairs = here.contexts.restore(state, Duration::ZERO, supervise::now()).map_or(0, |call| call.port_pairs());
+    let fits = here.effects.media.reserve(id, pairs);
+    if !fits {
+        here.cluster.reach.changed.notify_one();
+    }
+    fits
 }
 
 /// Moves those of the given calls that can move now. Returns whether there were any.
@@ -70,11 +83,18 @@ async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
     let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
     let chooser = Chooser::new(here);
     let mut by_owner: BTreeMap<Successor, Vec<(CallId, CallRef, Bytes)>> = BTreeMap::new();
-    for (id, call) in calls {
-        let owner = replicated.shard(id.shard).owner.filter(|owner| *owner != me && here.cluster.is_up(*owner));
-        let Some(owner) = owner else { continue };
-        if let Some(state) = pack(call).await {
-            by_owner.entry(chooser.successor(owner, *id, &state)).or_default().push((*id, call.clone(), state));
+    let is_full = |node| here.cluster.reach.report_matches(node, |report| report.is_full);
+    let (are_all_full, is_lost) = (here.cluster.in_service().into_iter().all(is_full), here.cluster.has_lost_uplink());
+    for (id, call) in calls.iter().filter(|(_, call)| !are_all_full || call.slot.media().is_none()) {
+        // Shards move in paced steps. A silent call does not wait for its own, but goes to a substitute.
+        let is_fit = |owner: &NodeId| if *owner == me { is_lost } else { here.cluster.is_up(*owner) };
+        let Some(owner) = replicated.shard(id.shard).owner.filter(is_fit) else { continue };
+        let Some(state) = pack(call).await else { continue };
+        let successor = chooser.successor(owner, *id, &state);
+        if successor.node == me {
+            call.cast(CallMessage::Move(Move::Stay));
+        } else {
+            by_owner.entry(successor).or_default().push((*id, call.clone(), state));
         }
     }
     let moved = !by_owner.is_empty();

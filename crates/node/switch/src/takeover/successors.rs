@@ -1,4 +1,4 @@
-//! Chooses a substitute for the shard's owner when that owner cannot reach a call's trunks.
+//! Chooses a substitute for the shard's owner when that owner cannot reach a call's trunks, or has no ports.
 //!
 //! Normally the shard's epoch ensures that only one node takes a call over. Here the node that holds the checkpoint
 //! ensures it: it chooses once, and keeps that choice until the chosen node has the call or is fenced.
@@ -31,7 +31,8 @@ pub(super) struct Chooser<'a> {
 impl<'a> Chooser<'a> {
     pub(super) fn new(here: &'a Calls) -> Self {
         let nodes = here.cluster.in_service();
-        Self { here, candidates: if here.cluster.reach.reports().differ(&nodes) { nodes } else { Vec::new() } }
+        let matters = here.cluster.has_lost_uplink() || here.cluster.reach.reports().differ(&nodes);
+        Self { here, candidates: if matters { nodes } else { Vec::new() } }
     }
 
     /// The node that should take over a call with this checkpoint, whose shard belongs to `owner`.

@@ -8,7 +8,7 @@ use crate::{hops, random};
 use ::call::input::Hop;
 use ::call::rewrite_probe;
 use ::trunk::gateway::Outcome;
-use ::trunk::registration::Answer;
+use ::trunk::registration::{Answer, MAX_CHALLENGES};
 use bytes::Bytes;
 use schema::{Gateway, Registration, Trunk};
 use sip::addr::NameAddr;
@@ -35,11 +35,24 @@ pub(crate) struct Credentials {
     way: Option<Arc<str>>,
     /// The flow of the last successful REGISTER.
     pub(super) flow: Option<Flow>,
+    /// Our Contact URI in the last REGISTER, before the trunk's rules.
+    contact: Option<Arc<str>>,
+    /// Another node's Contact URI, to remove before the next REGISTER.
+    pub(super) replaces: Option<Arc<str>>,
 }
 
 impl Credentials {
     pub(super) fn new(seed: u64) -> Self {
-        Self { call_id: format!("r{seed:016x}"), cseq: 0, challenges: Vec::new(), seed, way: None, flow: None }
+        Self {
+            call_id: format!("r{seed:016x}"),
+            cseq: 0,
+            challenges: Vec::new(),
+            seed,
+            way: None,
+            flow: None,
+            contact: None,
+            replaces: None,
+        }
     }
 
     pub(super) fn binding(&self, node: placement::NodeId) -> Binding {
@@ -47,6 +60,7 @@ impl Credentials {
             route: self.way.clone(),
             server: self.flow.map(|flow| flow.remote),
             source: self.flow.map(|flow| (node, flow.local)),
+            contact: self.contact.clone(),
         }
     }
 }
@@ -191,6 +205,8 @@ impl Prober {
         last
     }
 
+    /// Removes the replaced binding first (RFC 3261 §10.2.2), because a carrier may admit only one. That takes a request
+    /// of its own, because many reject two Contacts.
     async fn register_at(
         &self,
         trunk: &Trunk,
@@ -199,10 +215,31 @@ impl Prober {
         expires: u32,
         way: &RequestPath,
     ) -> (Answer, u16) {
+        if let Some(contact) = credentials.replaces.clone().filter(|_| expires > 0) {
+            for _ in 0..=MAX_CHALLENGES {
+                if self.bind(trunk, row, credentials, (&contact, 0), way).await.0 != Answer::Challenged {
+                    break;
+                }
+            }
+            credentials.replaces = None;
+        }
+        let contact = format!("sip:{}@{}{}", trunk.name, way.contact, way.uri_parameter());
+        credentials.contact = Some(contact.as_str().into());
+        self.bind(trunk, row, credentials, (&contact, expires), way).await
+    }
+
+    /// Sends one REGISTER, and returns the answer with its status code.
+    async fn bind(
+        &self,
+        trunk: &Trunk,
+        row: &Registration,
+        credentials: &mut Credentials,
+        (contact, expires): (&str, u32),
+        way: &RequestPath,
+    ) -> (Answer, u16) {
         let branch = self.clients.branch(random::seed());
         let uri = format!("sip:{}", row.registrar);
         let us = format!("<sip:{}@{}>", row.user().replace('@', "%40"), row.domain());
-        let contact = format!("sip:{}@{}{}", trunk.name, way.contact, way.uri_parameter());
         credentials.cseq += 1;
         let builder = head(Method::Register, &uri, way, &branch)
             .header(Name::From, format_args!("{us};tag={:x}", random::seed()))
@@ -216,7 +253,7 @@ impl Prober {
         let Ok(request) = Message::parse(rewrite_probe(Some(trunk), builder.finish())) else {
             return (Answer::Silence, 0);
         };
-        let contact = request.contact().map_or(&*contact, |contact| contact.uri);
+        let contact = request.contact().map_or(contact, |contact| contact.uri);
         let mut builder = Builder::reopen(&request, &[]);
         // Once challenged, send credentials pre-emptively, to save a round trip on every refresh.
         for challenge in &mut credentials.challenges {

@@ -1,9 +1,11 @@
 //! Probes SIP peers for the uplink check, and exchanges reachability reports with the other nodes.
 
 use super::Trunks;
+use super::media_probe;
 use super::probe::Prober;
 use crate::cluster::Wire;
-use ::trunk::gateway::Outcome;
+use crate::hops;
+use ::trunk::gateway::{Outcome, State};
 use ::trunk::reach::Report;
 use ::trunk::uplink::CHECK_TIMEOUT;
 use bytes::Bytes;
@@ -21,10 +23,12 @@ use tokio::task::JoinSet;
 
 /// The first inter-node protocol version with [`Kind::Reach`].
 const PROTOCOL: u32 = 8;
+/// The first version with probes from media ports, and with reports of ports, starvation and registrars.
+pub(crate) const HEALTH_PROTOCOL: u32 = 20;
 /// The most SIP peers probed in one check of this node's connectivity.
 pub(crate) const MAX_TARGETS: usize = 24;
 /// The most trunks in one reachability report, which keeps it well below the size limit of an inter-node message.
-const MAX_UNREACHABLE: usize = 4096;
+pub(super) const MAX_UNREACHABLE: usize = 4096;
 
 /// A SIP peer to send OPTIONS to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -32,6 +36,13 @@ pub(crate) struct Target {
     /// Host and optional port, as in a gateway.
     pub(crate) address: Name,
     pub(crate) transport: Transport,
+}
+
+/// The local ports from which a probe is sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Plane {
+    Sip,
+    Media,
 }
 
 /// The body of a [`Kind::Reach`] message.
@@ -42,6 +53,8 @@ enum Message {
     Probe(Vec<Target>),
     /// An operator has drained the node.
     KeepDrained,
+    /// Like `Probe`, from a media port.
+    ProbeMedia(Vec<Target>),
 }
 
 impl Wire for Message {
@@ -49,20 +62,24 @@ impl Wire for Message {
 
     fn into_protobuf(self) -> Self::Protobuf {
         let content = match self {
-            Self::Report(report) => {
-                let Report { is_lost, is_unreachable, quiet_ms, has_calls, has_guests, unreachable, partners } = report;
-                let unreachable = unreachable.iter().map(ToString::to_string).collect();
-                let partners = partners.iter().map(ToString::to_string).collect();
-                Content::Report(ReachReport {
-                    is_lost,
-                    is_unreachable,
-                    quiet_ms,
-                    has_calls,
-                    has_guests,
-                    unreachable,
-                    partners,
-                })
-            }
+            Self::Report(report) => Content::Report(ReachReport {
+                is_lost: report.is_lost,
+                is_unreachable: report.is_unreachable,
+                quiet_ms: report.quiet_ms,
+                has_calls: report.has_calls,
+                has_guests: report.has_guests,
+                is_full: report.is_full,
+                is_slow: report.is_slow,
+                is_starved: report.is_starved,
+                unreachable: report.unreachable.iter().map(ToString::to_string).collect(),
+                partners: report.partners.iter().map(ToString::to_string).collect(),
+                registrar_penalties: report
+                    .registrar_penalties
+                    .iter()
+                    .map(|(trunk, penalty)| (trunk.to_string(), *penalty))
+                    .collect(),
+            }),
+            Self::ProbeMedia(targets) => Content::ProbeMedia(ProbePeers { peers: targets.into_wire() }),
             Self::Probe(targets) => Content::Probe(ProbePeers { peers: targets.into_wire() }),
             Self::KeepDrained => Content::KeepDrained(KeepDrained {}),
         };
@@ -71,12 +88,24 @@ impl Wire for Message {
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
         Some(match message.content? {
-            Content::Report(report) => {
-                let ReachReport { is_lost, is_unreachable, quiet_ms, has_calls, has_guests, .. } = report;
-                let unreachable = report.unreachable.into_iter().map(Name::from).collect();
-                let partners = report.partners.iter().filter_map(|address| address.parse().ok()).collect();
-                Self::Report(Report { is_lost, is_unreachable, quiet_ms, has_calls, has_guests, unreachable, partners })
-            }
+            Content::Report(report) => Self::Report(Report {
+                is_lost: report.is_lost,
+                is_unreachable: report.is_unreachable,
+                quiet_ms: report.quiet_ms,
+                has_calls: report.has_calls,
+                has_guests: report.has_guests,
+                is_full: report.is_full,
+                is_slow: report.is_slow,
+                is_starved: report.is_starved,
+                unreachable: report.unreachable.into_iter().map(Name::from).collect(),
+                partners: report.partners.iter().filter_map(|address| address.parse().ok()).collect(),
+                registrar_penalties: report
+                    .registrar_penalties
+                    .into_iter()
+                    .map(|(trunk, penalty)| (trunk.into(), penalty))
+                    .collect(),
+            }),
+            Content::ProbeMedia(ProbePeers { peers }) => Self::ProbeMedia(Convert::from_wire(peers)?),
             Content::Probe(ProbePeers { peers }) => Self::Probe(Convert::from_wire(peers)?),
             Content::KeepDrained(_) => Self::KeepDrained,
         })
@@ -106,23 +135,35 @@ impl Convert<ProbedPeer> for Target {
 
 impl Trunks {
     /// Handles a [`Kind::Reach`] message; `false` if it cannot be decoded.
-    pub(crate) fn receive_reach(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
+    pub(crate) fn receive_reach(&self, relay: &relay::Handle, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
+        let probe = |plane, targets, reply: Reply| {
+            let (prober, relay) = (self.prober.clone(), relay.clone());
+            supervise::spawn(async move {
+                if any_answers(&prober, &relay, plane, targets).await {
+                    reply.send(Bytes::new());
+                }
+            });
+        };
         match (Message::decode(body), reply) {
-            (Some(Message::Report(report)), _) => {
-                self.cluster.reach.store(supervise::now().mono, from, Arc::new(report))
-            }
+            (Some(Message::Report(report)), _) => self.store_report(from, report),
             (Some(Message::KeepDrained), _) => self.cluster.reach.is_kept_drained.store(true, Ordering::Relaxed),
-            (Some(Message::Probe(targets)), Some(reply)) => {
-                let prober = self.prober.clone();
-                supervise::spawn(async move {
-                    if any_answers(&prober, targets).await {
-                        reply.send(Bytes::new());
-                    }
-                });
-            }
-            (Some(Message::Probe(_)), None) | (None, _) => return false,
+            (Some(Message::Probe(targets)), Some(reply)) => probe(Plane::Sip, targets, reply),
+            (Some(Message::ProbeMedia(targets)), Some(reply)) => probe(Plane::Media, targets, reply),
+            (Some(Message::Probe(_) | Message::ProbeMedia(_)), None) | (None, _) => return false,
         }
         true
+    }
+
+    /// Stores a node's report, and notifies the trunks whose registration it may move.
+    pub(crate) fn store_report(&self, node: NodeId, report: Report) {
+        let (reach, report) = (&self.cluster.reach, Arc::new(report));
+        let last = reach.reports().0.get(&node).cloned().unwrap_or_default();
+        reach.store(supervise::now().mono, node, Arc::clone(&report));
+        let (old, new) = (&last.registrar_penalties, &report.registrar_penalties);
+        let changed = old.keys().chain(new.keys()).filter(|trunk| old.get(*trunk) != new.get(*trunk));
+        for gate in changed.filter_map(|trunk| self.known(trunk)) {
+            gate.mailbox.cast(super::Ask::Follow);
+        }
     }
 
     /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
@@ -152,16 +193,35 @@ impl Trunks {
         down.map(|trunk| Arc::clone(&trunk.name)).take(MAX_UNREACHABLE).collect()
     }
 
+    /// Gateways that answer this node's pings, and so should answer its probes.
+    pub(crate) fn pinged(&self) -> Vec<Target> {
+        let view = self.view();
+        // A probe belongs to no trunk, and would not use its address.
+        let trunks = view.trunks().filter(|trunk| trunk.local_address.is_empty());
+        let targets = trunks.filter_map(|trunk| {
+            let gate = self.known(&trunk.name)?;
+            let gateways = gate.gateways.lock();
+            let gateway = gateways.gateways().iter().find(|it| it.row().ping_seconds > 0 && it.state() == State::Up)?;
+            let Gateway { address, transport, .. } = hops::first_hop(gateway.row(), hops::proxy_of(trunk));
+            Some(Target { address, transport })
+        });
+        targets.take(MAX_TARGETS / 3).collect()
+    }
+
     /// Whether any of these peers responds to this node within [`CHECK_TIMEOUT`].
-    pub(crate) async fn probe(&self, targets: Vec<Target>) -> bool {
-        any_answers(&self.prober, targets).await
+    pub(crate) async fn probe(&self, relay: &relay::Handle, plane: Plane, targets: Vec<Target>) -> bool {
+        any_answers(&self.prober, relay, plane, targets).await
     }
 
     /// Whether any of these peers responds to any of these other nodes.
-    pub(crate) async fn probe_from(&self, nodes: &[NodeId], targets: Vec<Target>) -> bool {
+    pub(crate) async fn probe_from(&self, nodes: &[NodeId], plane: Plane, targets: Vec<Target>) -> bool {
         let mut asked = JoinSet::new();
         for &node in nodes {
-            let (cluster, probe) = (Arc::clone(&self.cluster), Message::Probe(targets.clone()));
+            let probe = match plane {
+                Plane::Sip => Message::Probe(targets.clone()),
+                Plane::Media => Message::ProbeMedia(targets.clone()),
+            };
+            let cluster = Arc::clone(&self.cluster);
             asked.spawn(async move { cluster.ask(node, Kind::Reach, probe, CHECK_TIMEOUT).await.is_some() });
         }
         any(asked).await
@@ -169,12 +229,18 @@ impl Trunks {
 }
 
 /// Whether any peer responds. Even a 503 counts, because only connectivity matters here.
-async fn any_answers(prober: &Prober, targets: Vec<Target>) -> bool {
+async fn any_answers(prober: &Prober, relay: &relay::Handle, plane: Plane, targets: Vec<Target>) -> bool {
     let mut pings = JoinSet::new();
     for Target { address, transport } in targets.into_iter().take(MAX_TARGETS) {
         let (prober, gateway) =
             (prober.clone(), Gateway { address, transport, priority: 0, weight: 0, ping_seconds: 0 });
-        pings.spawn(async move { prober.ping(None, &gateway).await.0 != Outcome::Silence });
+        let relay = relay.clone();
+        pings.spawn(async move {
+            match plane {
+                Plane::Sip => prober.ping(None, &gateway).await.0 != Outcome::Silence,
+                Plane::Media => media_probe::ping(&prober.resolver, &relay, gateway).await.is_some(),
+            }
+        });
     }
     tokio::time::timeout(CHECK_TIMEOUT, any(pings)).await.unwrap_or(false)
 }

@@ -27,6 +27,8 @@ pub(super) struct Binding {
     pub(super) server: Option<SocketAddr>,
     /// The node that sent the REGISTER, and its listener.
     pub(super) source: Option<(NodeId, SocketAddr)>,
+    /// The registered Contact URI, before the trunk's rules.
+    pub(super) contact: Option<Arc<str>>,
 }
 
 /// The Service-Route of a REGISTER response, as a Route header value.
@@ -48,12 +50,13 @@ impl Gate {
 
     /// Sends the service route to the other nodes, including newly joined ones.
     pub(super) fn send_service_route(&self, cluster: &Cluster) {
-        let Binding { route, server, source } = self.binding.lock().clone();
+        let Binding { route, server, source, contact } = self.binding.lock().clone();
         let message = wire::Message::ServiceRoute {
             trunk: Arc::clone(&self.name),
             way: route.as_deref().map(Box::from),
             server,
             source,
+            contact,
         };
         let replicated = cluster.replicated();
         let others = replicated.members().values().filter(|member| member.id != cluster.me() && !member.witness);
@@ -72,7 +75,11 @@ impl Trunks {
     /// Stores a service route received from the node that registered with the carrier.
     pub(super) fn store_binding(&self, trunk: &str, binding: Binding) {
         if let Some(gate) = self.known(trunk) {
+            let is_bound = binding.source.is_some();
             *gate.binding.lock() = binding;
+            if is_bound {
+                gate.mailbox.cast(super::Ask::RegisteredElsewhere);
+            }
         }
     }
 
@@ -81,7 +88,7 @@ impl Trunks {
     pub(crate) fn guide(&self, trunk: &Trunk, mut hops: Hops) -> Hops {
         let registers = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref());
         let Some(gate) = registers.and_then(|_| self.known(&trunk.name)) else { return hops };
-        let Binding { route, server, source } = gate.binding.lock().clone();
+        let Binding { route, server, source, .. } = gate.binding.lock().clone();
         for servers in hops.chunk_by_mut(|one, next| one.gateway == next.gateway) {
             servers.sort_by_key(|hop| Some(hop.remote) != server);
         }

@@ -316,8 +316,11 @@ impl Trunks {
                 }
                 true
             }
-            Some(Message::ServiceRoute { trunk, way, server, source }) => {
-                self.store_binding(&trunk, super::service_route::Binding { route: way.map(Arc::from), server, source });
+            Some(Message::ServiceRoute { trunk, way, server, source, contact }) => {
+                self.store_binding(
+                    &trunk,
+                    super::service_route::Binding { route: way.map(Arc::from), server, source, contact },
+                );
                 true
             }
             Some(Message::Quality { node, counts }) => {

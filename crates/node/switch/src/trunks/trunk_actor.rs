@@ -1,6 +1,7 @@
 //! The actor of one trunk: pings its gateways and keeps our registration with the carrier.
 
 use super::probe::{self, Credentials};
+use super::registrant::registers;
 use super::service_route::Binding;
 use super::trouble::Trouble;
 use super::{Gate, Trunks};
@@ -8,11 +9,11 @@ use crate::{hops, random};
 use ::trunk::gateway::{self, State as Health};
 use ::trunk::quota;
 use ::trunk::registration::{self, Registration};
-use placement::shard_of;
 use primitives::clock::Instant;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use schema::Trunk;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
@@ -26,6 +27,8 @@ pub(crate) enum Ask {
     Pinged(Arc<str>, probe::Shown),
     /// A REGISTER has completed. The [`Trouble`] applies only if it failed.
     Registered(registration::Answer, Trouble, Box<Credentials>),
+    /// Another node holds a registration with the carrier.
+    RegisteredElsewhere,
     /// The connection over which we registered has closed.
     Disconnected,
     /// Members, shards or liveness have changed.
@@ -40,15 +43,20 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The least time between registrations that a closed connection causes, for servers that close idle ones.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The time for another node to withdraw its registration before this one renews its own. A carrier that keeps only
+/// the latest binding would otherwise be left with none.
+const WITHDRAWAL: Duration = Duration::from_secs(3);
+
 pub(super) struct TrunkActor;
 
 pub(super) struct State {
     trunks: Arc<Trunks>,
     trunk: Arc<Trunk>,
     gate: Arc<Gate>,
-    /// Whether this node owns the trunk's shard, and therefore allocates the trunk's quota and registers with the
-    /// carrier.
+    /// Whether this node is the one that registers with the carrier.
     leads: bool,
+    /// The sum of the members' incarnations, which changes when one returns from a partition.
+    incarnations: u64,
     registration: Option<Registration>,
     credentials: Box<Credentials>,
     timer: Option<(Instant, JoinHandle<()>)>,
@@ -76,6 +84,7 @@ impl Actor for TrunkActor {
             trunk,
             gate,
             leads: false,
+            incarnations: 0,
             registration: None,
             credentials,
             timer: None,
@@ -105,6 +114,7 @@ impl Actor for TrunkActor {
                 let moves = path(&state.trunk) != path(&trunk);
                 if moves {
                     state.leave().await;
+                    state.gate.unanswered.store(0, Relaxed);
                     if state.leads && state.gate.is_guided() {
                         state.gate.guided(&state.trunks.cluster, Binding::default());
                     }
@@ -117,7 +127,7 @@ impl Actor for TrunkActor {
             }
             Ask::Follow => {
                 state.follow().await;
-                if state.leads && state.gate.is_guided() {
+                if state.is_registered(now) {
                     state.gate.send_service_route(&state.trunks.cluster);
                 }
             }
@@ -128,8 +138,13 @@ impl Actor for TrunkActor {
                 state.answered(now, answer, trouble);
                 if let registration::Answer::Accepted { .. } = answer {
                     state.watch_connection(myself.clone());
+                    if state.is_registered(now) {
+                        // After a turn of another node, the state machine may never have seen the binding end.
+                        state.gate.registered.lock().get_or_insert(now);
+                    }
                 }
             }
+            Ask::RegisteredElsewhere => state.registered_elsewhere(now).await,
             Ask::Disconnected => {
                 state.reconnects_at = now + RECONNECT_INTERVAL;
                 // After a failure, the backoff decides.
@@ -152,8 +167,7 @@ impl Actor for TrunkActor {
 }
 
 impl State {
-    /// Starts, changes or ends our registration with the carrier according to the trunk's configuration. Only one node
-    /// registers, since the carrier would fork calls to all registered nodes.
+    /// Starts, changes or ends our registration with the carrier according to the trunk's configuration.
     fn configure(&mut self) {
         let row = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()).filter(|_| self.leads);
         self.registration = row.map(|row| Registration::new(row.expires, supervise::now().mono, random::seed()));
@@ -187,29 +201,61 @@ impl State {
             // The registration is still in progress.
             _ => return,
         };
+        // A rejection would be the same on every node, and repeating it there could get the account locked.
+        if answer == registration::Answer::Silence {
+            self.gate.unanswered.fetch_add(1, Relaxed);
+        } else {
+            self.gate.unanswered.store(0, Relaxed);
+        }
         let before = std::mem::replace(&mut self.gate.troubles.lock().registration, now_wrong);
         if let Some(why) = now_wrong.filter(|_| before != now_wrong) {
             tracing::warn!(trunk = %self.trunk.name, "{}", why.of_registration());
         }
     }
 
-    /// Checks whether this node owns the trunk's shard, and accordingly starts or stops allocating the trunk's quota
-    /// and registering with the carrier.
+    /// Starts or stops allocating the trunk's quota and registering with the carrier, as the cluster's state requires.
     async fn follow(&mut self) {
         // Use the limits from the tables, which may be newer than this actor's row.
         let row = self.trunks.view().limited(&self.trunk.name).map(Arc::clone);
         self.gate.lead(row.as_ref().unwrap_or(&self.trunk), &self.trunks);
-        let cluster = &self.trunks.cluster;
-        let leads = cluster.acts_for(shard_of(&self.trunk.name), supervise::now().mono);
-        if leads == self.leads {
+        let (now, cluster) = (supervise::now().mono, &self.trunks.cluster);
+        let leads = registers(&self.trunk) && self.gate.should_register(cluster, self.leads);
+        let incarnations = cluster.replicated().members().values().map(|member| member.incarnation).sum();
+        if std::mem::replace(&mut self.incarnations, incarnations) != incarnations {
+            self.reassert(now);
+        }
+        self.lead(leads).await;
+    }
+
+    async fn lead(&mut self, leads: bool) {
+        if std::mem::replace(&mut self.leads, leads) == leads {
             return;
         }
-        if !leads && cluster.holds_lease(supervise::now().mono) {
-            // The shard has moved. A partitioned node does not unregister: its binding expires or is replaced.
+        if !leads {
             self.leave().await;
         }
-        self.leads = leads;
-        self.configure();
+        // While the nodes take turns at a failing registrar, each keeps its backoff.
+        if self.registration.as_ref().is_none_or(|it| it.failures() == 0) {
+            self.configure();
+        }
+    }
+
+    fn is_registered(&self, now: Instant) -> bool {
+        self.leads && self.registration.as_ref().is_some_and(|it| it.failures() == 0 && it.is_registered(now))
+    }
+
+    /// Registers again soon, because another node may have displaced our binding.
+    fn reassert(&mut self, now: Instant) {
+        if let Some(registration) = &mut self.registration {
+            registration.refresh(now + WITHDRAWAL);
+        }
+    }
+
+    async fn registered_elsewhere(&mut self, now: Instant) {
+        // A small penalty remains, so that the registration stays where it works.
+        self.gate.unanswered.fetch_min(1, Relaxed);
+        self.lead(self.leads && self.gate.should_register(&self.trunks.cluster, false)).await;
+        if self.leads { self.reassert(now) } else { self.configure() }
     }
 
     fn pinged(&mut self, now: Instant, address: &Arc<str>, (outcome, trouble): probe::Shown) {
@@ -276,13 +322,14 @@ impl State {
     }
 
     fn settle_registration(&mut self, now: Instant, myself: &ActorRef<Ask>) -> Option<Instant> {
-        let registration = self.registration.as_mut()?;
+        let registration = self.registration.as_mut().filter(|_| self.leads)?;
         registration.handle_timeout(now);
         while let Some(effect) = registration.poll_effect() {
             match effect {
-                registration::Effect::Register { expires, .. } => {
+                registration::Effect::Register { expires, challenged } => {
                     let (trunks, trunk, myself) = (Arc::clone(&self.trunks), Arc::clone(&self.trunk), myself.clone());
                     let (gate, mut credentials) = (Arc::clone(&self.gate), self.credentials.clone());
+                    credentials.replaces = gate.replaced_contact(&trunks.cluster).filter(|_| !challenged);
                     supervise::spawn(async move {
                         let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
                         if let registration::Answer::Accepted { .. } = answer {

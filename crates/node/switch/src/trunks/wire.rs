@@ -42,6 +42,9 @@ pub(super) enum Message {
         /// The node that has registered, and its listener.
         #[serde(skip)]
         source: Option<(NodeId, SocketAddr)>,
+        /// The registered Contact URI.
+        #[serde(skip)]
+        contact: Option<Name>,
     },
     /// One node's trunk quality statistics. Requires protocol 5.
     Quality {
@@ -70,13 +73,11 @@ impl Wire for Message {
             Self::Reply { trunk, version, reply } => {
                 TrunkMessage { version, ..message(&trunk, Content::Reply(reply.into_wire())) }
             }
-            Self::ServiceRoute { trunk, way, server, source } => {
+            Self::ServiceRoute { trunk, way, server, source, contact } => {
+                let (route, contact) = (way.map(String::from), contact.as_deref().map(String::from));
                 let (node, listener) = source.map_or((0, None), |(node, listener)| (node, Some(listener.to_string())));
                 let server = server.map(|server| server.to_string());
-                message(
-                    &trunk,
-                    Content::ServiceRoute(ServiceRoute { route: way.map(String::from), server, node, listener }),
-                )
+                message(&trunk, Content::ServiceRoute(ServiceRoute { route, server, node, listener, contact }))
             }
             Self::Quality { node, counts } => {
                 message("", Content::Quality(QualityReport { node, counts: counts.into_wire() }))
@@ -89,8 +90,9 @@ impl Wire for Message {
         Some(match content? {
             Content::Request(request) => Self::Request { trunk, request: Convert::from_wire(request)? },
             Content::Reply(reply) => Self::Reply { trunk, version, reply: Convert::from_wire(reply)? },
-            Content::ServiceRoute(ServiceRoute { route, server, node, listener }) => Self::ServiceRoute {
+            Content::ServiceRoute(ServiceRoute { route, server, node, listener, contact }) => Self::ServiceRoute {
                 trunk,
+                contact: contact.map(Name::from),
                 way: route.map(Box::from),
                 server: server.and_then(|server| server.parse().ok()),
                 source: listener.and_then(|listener| Some((node, listener.parse().ok()?))),

@@ -9,7 +9,7 @@ use ratatui::text::{Line, Span, Text};
 const BAR: usize = 24;
 /// The width of the bar that shows a node's remaining lease time.
 const LEASE: usize = 6;
-/// The duration of a node's lease in milliseconds, which is the full scale of its bar.
+/// The longest lease in milliseconds, which is the full scale of its bar.
 const LEASE_MS: u64 = 1_000;
 /// Minimum full scale of the call bars.
 const CALLS: u64 = 40;
@@ -62,7 +62,7 @@ fn of_site(site: &Site, most: u64) -> Line<'static> {
     spans.push(Span::from(format!("{:>4} legs  {:>6}  ", site.legs, site.shards)));
     match site.lease_ms {
         Some(left) => {
-            let colour = if left > LEASE_MS / 3 { Color::Cyan } else { Color::Red };
+            let colour = if left > LEASE_MS / 10 { Color::Cyan } else { Color::Red };
             spans.extend(bar(left, LEASE_MS, LEASE, colour));
             spans.push(Span::from(format!(" {:.1} s", std::time::Duration::from_millis(left).as_secs_f64())));
         }

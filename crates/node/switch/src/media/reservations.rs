@@ -1,0 +1,68 @@
+//! Reserves ports for the calls that a draining node hands over, from their acceptance until they have moved. A call
+//! without a reservation is refused and stays where it is.
+
+use super::Media;
+use ::call::CallId;
+use ::call::effect::Wanted;
+use parking_lot::Mutex;
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+/// How long ports stay reserved for a call that never asks for them, because it ended on the way.
+const EXPIRY: Duration = Duration::from_secs(10);
+/// The port pairs of a call with one stream.
+const PLAIN_CALL: usize = 2;
+
+/// The port pairs reserved for each call, and since when.
+#[derive(Default)]
+pub(super) struct Reservations {
+    calls: Mutex<FxHashMap<CallId, (usize, Instant)>>,
+    /// Their sum, so that other calls normally take no lock.
+    pairs: AtomicUsize,
+}
+
+impl Media {
+    /// Reserves port pairs for a call. Returns `false` if there are too few.
+    pub(crate) fn reserve(&self, id: CallId, pairs: usize) -> bool {
+        let mut calls = self.reservations.calls.lock();
+        if pairs == 0 || calls.contains_key(&id) {
+            return true;
+        }
+        let fits = pairs <= self.unreserved();
+        if fits {
+            calls.insert(id, (pairs, supervise::now().mono));
+            self.reservations.pairs.fetch_add(pairs, Relaxed);
+        }
+        fits
+    }
+
+    /// Ends a call's reservation, if it has one.
+    pub(crate) fn end_reservation(&self, id: CallId) {
+        if self.reservations.pairs.load(Relaxed) > 0
+            && let Some((pairs, _)) = self.reservations.calls.lock().remove(&id)
+        {
+            self.reservations.pairs.fetch_sub(pairs, Relaxed);
+        }
+    }
+
+    /// Whether a call can have these ports without taking those reserved for others.
+    pub(crate) fn may_allocate(&self, id: CallId, wanted: &Wanted) -> bool {
+        self.reservations.pairs.load(Relaxed) == 0
+            || wanted.iter().flatten().filter(|port| port.held.is_none()).count() <= self.unreserved()
+            || self.reservations.calls.lock().contains_key(&id)
+    }
+
+    /// Drops expired reservations, and returns whether another call would find no ports.
+    pub(crate) fn is_full(&self) -> bool {
+        let (now, mut calls) = (supervise::now().mono, self.reservations.calls.lock());
+        calls.retain(|_, (_, since)| now.since(*since) < EXPIRY);
+        self.reservations.pairs.store(calls.values().map(|(pairs, _)| pairs).sum(), Relaxed);
+        self.unreserved() < PLAIN_CALL
+    }
+
+    fn unreserved(&self) -> usize {
+        self.relay.spare_pairs().saturating_sub(self.reservations.pairs.load(Relaxed))
+    }
+}
