@@ -134,3 +134,16 @@ fn three_sites_that_are_far_apart_are_one_switch() {
     timing::within("writable after the death of the leader", took, WRITABLE + TRIP);
     assert!(taken, "no change was taken within {took:?}: {output:?}\n{}", cluster.logs());
 }
+
+#[test]
+fn a_leader_that_is_far_from_its_quorum_gets_a_longer_lease() {
+    if !tests::has(Tool::Nft) {
+        return;
+    }
+    let lab = Lab::shared();
+    let cluster = Cluster::serving_apart(&lab, Duration::from_millis(140));
+    // Without an extension, at most 500 ms less the round trip remain.
+    wait_until("the leader's lease is extended", WAIT, || {
+        cluster.members().iter().all(|node| node.metric("tandem_lease_remaining_seconds", "") > 0.3)
+    });
+}

@@ -10,6 +10,7 @@ mod bans;
 mod bridges;
 mod buckets;
 mod calls;
+mod carrier_registration;
 mod changes;
 mod clocks;
 mod closing;

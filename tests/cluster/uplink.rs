@@ -1,14 +1,14 @@
-//! Sites that cannot reach their partners, or each other.
+//! Sites that cannot reach their partners or each other, or lack CPU time or ports.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use local_cluster::{Link, Target};
 use tests::cluster::{ALPHA, CARRIER_PORT, Links, Member};
-use tests::process::{holds_within, report, wait_until};
+use tests::process::{holds_within, report, sleep_until, wait_until};
 use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab, Tool};
 
-use crate::calls::wide;
+use crate::calls::{wide, wide_of};
 use crate::faults::WIDE;
 use crate::runbooks::answered;
 
@@ -51,7 +51,7 @@ fn a_site_without_uplink_hands_its_calls_over_and_reports_why() {
     let (mut links, lost, other) = (Links::new(&lab), cluster.member("lon-1"), cluster.member("fra-1"));
     let calls = answered(&cluster, &pbx, "lon-1");
     set_uplink(&lab, &mut links, lost, true);
-    let cut = std::time::Instant::now();
+    let cut = Instant::now();
     assert!(eventually(DETECTION, || calls_at(lost) == 0), "{}", cluster.logs());
     report(&format!("the site was empty {:?} after it lost its uplink", cut.elapsed()));
     all_go_on(&cluster, &pbx, &calls, other);
@@ -175,4 +175,61 @@ fn with_one_link_cut_its_ends_share_their_phones() {
     assert!(cluster.member(&leader).metric("tandem_mesh_forwarded_total", "") > 0.0);
     let (_, status) = ends[0].cli(&["cluster", "status"]);
     assert!(status.contains(&format!("to {} is down; traffic goes through {leader}", ends[1].name())), "{status}");
+}
+
+/// Lets these nodes run for only a tenth of half a second.
+fn starve(nodes: &[&Member]) {
+    for (signal, ms) in [("STOP", 450), ("CONT", 50)] {
+        nodes.iter().for_each(|node| node.signal(signal));
+        sleep_until(Instant::now() + Duration::from_millis(ms));
+    }
+}
+
+#[test]
+fn a_starved_leader_gives_up_its_leadership_and_its_calls() {
+    let lab = Lab::shared();
+    let (cluster, pbx, carrier) = wide(&lab);
+    let name = cluster.leader().expect("a leader");
+    let (starved, other, calls) = (cluster.member(&name), cluster.other_than(&name), answered(&cluster, &pbx, &name));
+    let has_left = eventually(DETECTION * 2, || {
+        (0..6).for_each(|_| starve(&[starved]));
+        state_of(&cluster, &name).0 == "draining" && cluster.leader().is_some_and(|leader| leader != name)
+    });
+    assert!(has_left && eventually(WAIT, || calls_at(starved) == 0), "{}", cluster.logs());
+    assert!(starved.metric("tandem_starved", "") > 0.0 && !starved.is_ready());
+    all_go_on(&cluster, &pbx, &calls, other);
+    assert!(pbx.hang_up_all(WAIT) && carrier.talks(0, WAIT));
+}
+
+#[test]
+fn all_nodes_stay_in_service_if_all_are_starved() {
+    let lab = Lab::shared();
+    let cluster = Cluster::serving(&lab);
+    let nodes: Vec<&Member> = cluster.members().iter().collect();
+    wait_until("all are starved", DETECTION * 2, || {
+        (0..20).for_each(|_| starve(&nodes));
+        nodes.iter().all(|node| node.metric("tandem_starved", "") > 0.0)
+    });
+    let drains = || nodes.iter().any(|node| state_of(&cluster, node.name()).0 == "draining");
+    assert!(!holds_within(WAIT / 4, drains), "{}", cluster.logs());
+}
+
+#[test]
+fn a_drain_moves_only_the_calls_for_which_other_nodes_have_ports() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
+    let capacities = [("fra-1", 1_u16), ("ams-1", 6)];
+    for (name, calls) in capacities {
+        let ports = vec![20_000, 20_000 + i64::from(calls) * 4 - 1];
+        let node = cluster.member(name).node().clone().with("media", "ports", ports.into());
+        cluster.reinstall(name, node.expect("a valid key"));
+    }
+    cluster.serve();
+    let (cluster, pbx, carrier) = wide_of(&lab, cluster);
+    let (calls, drained) = (answered(&cluster, &pbx, "lon-1"), cluster.member("lon-1"));
+    assert_ne!(drained.cli(&["cluster", "drain", "lon-1", "--patience-seconds", "4"]).0, Some(0), "calls remain");
+    let are_full = || capacities.iter().all(|(name, calls)| calls_at(cluster.member(name)) == usize::from(*calls));
+    assert!(eventually(WAIT, || are_full() && calls_at(drained) == calls.len() - 7), "{}", cluster.logs());
+    all_go_on(&cluster, &pbx, &calls, drained);
+    assert_eq!(carrier.talking(), calls.len());
 }

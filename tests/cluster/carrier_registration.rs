@@ -1,0 +1,99 @@
+//! The registration with a carrier follows failures of sites and routes.
+
+use std::net::{IpAddr, UdpSocket};
+use std::time::Duration;
+
+use tests::cluster::{BETA, CARRIER_PORT};
+use tests::timing::eventually;
+use tests::{Cluster, Lab, Tool};
+
+/// A refresh, its timeout, and the next node's turn.
+const WAIT: Duration = Duration::from_secs(40);
+
+/// A registrar that challenges, and answers only while a test waits for it.
+struct Carrier {
+    socket: UdpSocket,
+    /// Contacts with their source, the latest last. They never expire.
+    bindings: Vec<(String, IpAddr)>,
+    max_bindings: usize,
+}
+
+impl Carrier {
+    fn new(lab: &Lab, cluster: &Cluster<'_>, max_bindings: usize) -> Self {
+        let at = format!("{}:{CARRIER_PORT}", lab.host(BETA));
+        let socket = UdpSocket::bind(&at).expect("a free address");
+        socket.set_nonblocking(true).expect("a socket");
+        let register = format!("{{ registrar = '{at}', username = 'us', password = 'our-secret' }}");
+        let gateways = format!("[{{ address = '{at}', ping_seconds = 0 }}]");
+        let trunk = format!("[[trunk]]\nname = 'itsp'\n[trunk.egress]\ngateways = {gateways}\nregister = {register}\n");
+        cluster.wait_revision(cluster.apply("fra-1", &trunk), WAIT);
+        Self { socket, bindings: Vec::new(), max_bindings }
+    }
+
+    /// Answers the waiting requests. Returns the source of the last that has added or refreshed a binding.
+    fn serve(&mut self) -> Option<IpAddr> {
+        let (mut buffer, mut bound) = ([0; 2048], None);
+        while let Ok((length, from)) = self.socket.recv_from(&mut buffer) {
+            let request = tests::datagram::parse(&buffer[..length]);
+            let contact = request.header("Contact");
+            let head = if request.header("Authorization").is_empty() {
+                "401 Unauthorized\r\nWWW-Authenticate: Digest realm=\"itsp\", nonce=\"1\""
+            } else {
+                self.bindings.retain(|(known, _)| known != contact);
+                match request.header("Expires") {
+                    "0" => "200 OK",
+                    _ if self.bindings.len() == self.max_bindings => "403 Too Many Contacts",
+                    _ => {
+                        self.bindings.push((contact.to_owned(), from.ip()));
+                        bound = Some(from.ip());
+                        "200 OK\r\nExpires: 4"
+                    }
+                }
+            };
+            // A cut link makes this fail.
+            let _ = self.socket.send_to(request.response(head, "r", "").as_bytes(), from);
+        }
+        bound
+    }
+
+    /// Waits until a node other than `former` has registered and refreshed, and returns its name.
+    #[track_caller]
+    fn wait_holder(&mut self, cluster: &Cluster<'_>, former: &str) -> String {
+        let mut seen = Vec::new();
+        let is_steady = eventually(WAIT, || {
+            let source = self.serve();
+            seen.extend(cluster.members().iter().filter(|it| Some(it.node().ip()) == source).map(|it| it.name()));
+            matches!(seen[..], [.., one, other] if one == other && one != former)
+        });
+        assert!(is_steady, "{seen:?}, {:?}\n{}", self.bindings, cluster.logs());
+        seen[seen.len() - 1].to_owned()
+    }
+}
+
+#[test]
+fn a_dead_site_s_binding_is_replaced_and_the_last_site_registers_without_quorum() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let mut carrier = Carrier::new(&lab, &cluster, 1);
+    let first = carrier.wait_holder(&cluster, "");
+    cluster.kill(&first);
+    let second = carrier.wait_holder(&cluster, &first);
+    carrier.max_bindings = 2;
+    cluster.kill(&second);
+    carrier.wait_holder(&cluster, &second);
+    assert_eq!(carrier.bindings.len(), 2, "without a quorum, the other binding may be the majority's");
+}
+
+#[test]
+fn another_site_registers_when_one_loses_its_route_to_the_carrier() {
+    if !tests::has(Tool::Nft) {
+        return;
+    }
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let mut carrier = Carrier::new(&lab, &cluster, 1);
+    let first = carrier.wait_holder(&cluster, "");
+    cluster.cut_from(&first, lab.host(BETA));
+    carrier.wait_holder(&cluster, &first);
+    assert!(cluster.member(&first).is_ready(), "one carrier is no reason to drain");
+}
