@@ -18,6 +18,7 @@ const BOXED: &[&str] = &[
     "CheckpointExtension.onward",
     "CheckpointExtension.siprec",
     "CheckpointExtension.transfer",
+    "CheckpointExtension.actions",
     "CheckpointExtension.waiting",
     "CheckpointExtension.waiting_phone",
     "CheckpointExtension.services",

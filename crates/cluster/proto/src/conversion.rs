@@ -1,6 +1,7 @@
 //! Conversions between messages and the types that also have another form, such as the API's JSON or a stored one.
 
 use crate::messages::{AccessHistoryReply, AccessHistoryRequest, CdrRow, DimensionValue};
+use crate::messages::{CallControlReply, ControlCallRequest, PlaceCallRequest};
 use bytes::Bytes;
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
@@ -103,6 +104,7 @@ macro_rules! unchanged {
 }
 
 unchanged!(bool, u32, u64, i64, f64, String, Bytes, AccessHistoryRequest, AccessHistoryReply);
+unchanged!(CallControlReply, ControlCallRequest, PlaceCallRequest);
 convert_with!(u8, u32, |number| number.into(), |number| number.try_into().ok());
 convert_with!(u16, u32, |number| number.into(), |number| number.try_into().ok());
 convert_with!(usize, u64, |number| number as u64, |number| number.try_into().ok());

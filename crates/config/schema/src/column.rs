@@ -140,6 +140,8 @@ pub enum Right {
     Phones,
     /// Manage ring groups, menus, queues, rooms and announcements.
     CallFlows,
+    /// Place and control calls.
+    CallControl,
     /// Restrict the countries that can be called.
     Countries,
     /// Choose who gets mail, and when.

@@ -241,6 +241,9 @@ impl Rules<'_> {
             if let Some(to) = &row.on_disconnect {
                 self.destination(&RowKey::Stream(row.name.clone()), "on_disconnect", to);
             }
+            for to in &row.transfer_to {
+                self.destination(&RowKey::Stream(row.name.clone()), "transfer_to", to);
+            }
         }
     }
 

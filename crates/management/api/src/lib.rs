@@ -8,6 +8,7 @@ mod actors;
 mod backups;
 mod bans;
 mod billing;
+mod call_control;
 mod cdr;
 mod cluster;
 mod code;
@@ -53,6 +54,7 @@ pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments, VendorBalanc
 pub use actors::{Actor, Actors};
 pub use backups::{Backup, BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, NextInvoices, ResumeInvoices};
 pub use bans::{Ban, Bans};
+pub use call_control::{CallAction, CallActionKind, CallActionState, CallActions, CallParty, NewCall, NewCallAction};
 pub use cluster::{Cluster, DataCount, Drain, Member, Rescue, SipAddress, SipAddresses, StorageWarning};
 pub use code::Code;
 pub use decks::{

@@ -19,7 +19,7 @@ pub enum Scope {
     Tables,
     /// Export, back up and restore the tables, including their secrets, and erase numbers from the CDR history.
     Secrets,
-    /// End calls and remove registrations.
+    /// Place, control and end calls, and remove registrations.
     Calls,
     /// Fetch metrics.
     Metrics,

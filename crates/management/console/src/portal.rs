@@ -3,6 +3,7 @@
 //! Its pages have no access rules of their own. They read through `control` and `Tables::to_json` with the customer's
 //! principal or audience, and write through `Change`, exactly as the REST API does for a token of the account.
 
+mod call_control;
 mod calls;
 mod colleagues;
 mod equipment;
@@ -26,6 +27,14 @@ pub(crate) fn pages() -> Vec<Page> {
     let pages = [
         Page::get("/portal", overview).menu(Menu::Calls, "Overview", icon::HOME),
         Page::get("/portal/live", calls::live).menu(Menu::Calls, "Live calls", icon::PULSE),
+        Page::get("/portal/dial", call_control::dial_form).right(Right::CallControl).menu(
+            Menu::Calls,
+            "Place a call",
+            icon::ROUTE,
+        ),
+        Page::post("/portal/dial", call_control::dial).right(Right::CallControl),
+        Page::get("/portal/live/{id}", call_control::show).right(Right::CallControl),
+        Page::post("/portal/live/{id}", call_control::act).right(Right::CallControl),
         Page::get("/portal/calls", calls::history).menu(Menu::Calls, "Call history", icon::PHONE),
         Page::get("/portal/reports", crate::reports::page).menu(Menu::Calls, "Reports", icon::CHART),
         Page::get("/portal/calls/{id}", calls::show),

@@ -8,6 +8,7 @@ pub mod advice;
 pub mod announcements;
 mod backup_jobs;
 mod balances;
+pub mod call_control;
 pub mod cdr_search;
 mod clock;
 pub mod decks;

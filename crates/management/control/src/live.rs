@@ -4,6 +4,7 @@ mod actors;
 mod aors;
 mod backup;
 mod bans;
+mod call_control;
 mod cluster;
 mod copies;
 mod doctor;
@@ -341,6 +342,14 @@ impl ControlPlane for Control {
         account: Option<String>,
     ) -> Answer<'_, Option<switch::PauseOutcome>> {
         Box::pin(self.pause_anywhere(id, paused, account))
+    }
+
+    fn place_call(&self, request: proto::PlaceCallRequest) -> Answer<'_, proto::CallControlReply> {
+        Box::pin(self.place_anywhere(request))
+    }
+
+    fn control_call(&self, request: proto::ControlCallRequest) -> Answer<'_, Option<proto::CallControlReply>> {
+        Box::pin(self.control_anywhere(request))
     }
 
     fn hangup(&self, id: String) -> Answer<'_, bool> {

@@ -56,6 +56,16 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`ControlPlane::call`].
     fn hangup(&self, id: String) -> Answer<'_, bool>;
 
+    /// Places a call from this node, or from another if this one takes none.
+    fn place_call(&self, _request: proto::PlaceCallRequest) -> Answer<'_, proto::CallControlReply> {
+        Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
+    }
+
+    /// Reads the actions of a live call, or adds one. Otherwise as [`ControlPlane::call`].
+    fn control_call(&self, _request: proto::ControlCallRequest) -> Answer<'_, Option<proto::CallControlReply>> {
+        Box::pin(async { Ok(None) })
+    }
+
     /// The recording of a live or ended call. Otherwise as [`ControlPlane::call`].
     fn recording(&self, _id: String) -> Answer<'_, Option<Recording>> {
         Box::pin(async { Ok(None) })

@@ -73,7 +73,7 @@ pub async fn pause(
     result
 }
 
-async fn audit(auditor: Auditor, action: String) {
+pub(crate) async fn audit(auditor: Auditor, action: String) {
     // The task continues after the timeout, and if the client disconnects.
     let _ = timeout(AUDIT_WAIT, supervise::spawn(async move { auditor.record(&action).await })).await;
 }

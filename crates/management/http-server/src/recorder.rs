@@ -48,7 +48,11 @@ pub(crate) const COUNTERS: &[(&str, &str, &str)] = &[
         "stream result",
         "Connections to the services of streams: opened, failed or lost",
     ),
-    ("tandem_stream_dropped_total", "stream reason", "Dropped messages of streams: invalid, overflow or unsent"),
+    (
+        "tandem_stream_dropped_total",
+        "stream reason",
+        "Dropped messages of streams: invalid, overflow, transfer or unsent",
+    ),
     ("tandem_cdr_sink_rows_total", "sink", "CDR rows that a sink has accepted"),
     ("tandem_cdr_sink_rejected_total", "sink", "CDR rows that a sink rejected and that were set aside"),
     ("tandem_cdr_sink_failures_total", "sink", "Failed attempts to write a batch to a sink"),

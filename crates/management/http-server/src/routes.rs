@@ -3,6 +3,7 @@
 mod accounts;
 mod backups;
 mod bans;
+mod call_control;
 mod calls;
 mod cluster;
 mod decks;
@@ -72,6 +73,7 @@ type Route = crate::route::Route<AppState>;
 pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     let mut routes = health::routes();
     routes.extend(calls::routes());
+    routes.extend(call_control::routes());
     routes.extend(recordings::routes());
     routes.extend(live::routes());
     routes.extend(operations::routes());

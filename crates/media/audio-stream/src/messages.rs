@@ -88,6 +88,8 @@ pub(crate) enum Request {
     Media(Vec<u8>),
     Mark(String),
     Clear,
+    /// Hand the caller to this destination. It is our extension of the protocol.
+    Transfer(schema::Destination),
 }
 
 impl Request {
@@ -98,6 +100,7 @@ impl Request {
             event: String,
             media: Option<Media>,
             mark: Option<Mark>,
+            transfer: Option<Transfer>,
         }
         #[derive(Deserialize)]
         struct Media {
@@ -107,11 +110,16 @@ impl Request {
         struct Mark {
             name: String,
         }
-        let Message { event, media, mark } = serde_json::from_str(text).ok()?;
+        #[derive(Deserialize)]
+        struct Transfer {
+            to: String,
+        }
+        let Message { event, media, mark, transfer } = serde_json::from_str(text).ok()?;
         match event.as_str() {
             "media" => BASE64_STANDARD.decode(media?.payload).ok().map(Self::Media),
             "mark" => mark.filter(|mark| mark.name.len() <= MAX_MARK).map(|mark| Self::Mark(mark.name)),
             "clear" => Some(Self::Clear),
+            "transfer" => transfer?.to.parse().ok().map(Self::Transfer),
             _ => None,
         }
     }

@@ -32,6 +32,8 @@ const MARGIN: Duration = Duration::from_millis(300);
 pub enum Outcome {
     /// The service has closed the connection normally, and its audio has been played.
     Finished,
+    /// The service has asked for a transfer to one of the stream's `transfer_to`, and its audio has been played.
+    Transfer(Destination),
     /// The service has rejected the call, keeps failing or has been unreachable for `reconnect_seconds`. This is the
     /// stream's `on_disconnect`.
     Unreachable(Option<Destination>),
@@ -114,7 +116,10 @@ impl Session {
         let outcome = loop {
             let Some(connection) = self.connect().await else { return unreachable };
             let opened = Instant::now();
-            let Err(error) = self.exchange(connection).await else { break Outcome::Finished };
+            let error = match self.exchange(connection).await {
+                Ok(outcome) => break outcome,
+                Err(error) => error,
+            };
             self.link = None;
             count_connection(&self.stream, "lost");
             if opened.elapsed() >= STABLE {
@@ -129,7 +134,8 @@ impl Session {
         };
         let played = sleep(self.playout.buffered() + MARGIN);
         self.audio.close();
-        if let Some(link) = self.link.take() {
+        // After a transfer, the service gets `stop` from `close`.
+        if let Some(link) = self.link.take_if(|_| outcome == Outcome::Finished) {
             link.connection.close(true).await;
         }
         played.await;
@@ -166,8 +172,8 @@ impl Session {
         timeout_at(*since + timeout, attempts).await.ok()
     }
 
-    /// Starts the stream on a connection, and runs it until the service closes it normally.
-    async fn exchange(&mut self, connection: Connection) -> Result<(), Error> {
+    /// Starts the stream on a connection, and runs it until the service closes it normally or transfers the call.
+    async fn exchange(&mut self, connection: Connection) -> Result<Outcome, Error> {
         let (writer, start) = Writer::start(&self.identity);
         let Self { stream, playout, audio, digits, link, .. } = self;
         let Link { connection, writer } = link.insert(Link { connection, writer });
@@ -182,9 +188,13 @@ impl Session {
         loop {
             let outgoing: Option<Message> = tokio::select! {
                 message = connection.receive() => {
-                    let Some(message) = message? else { return Ok(()) };
+                    let Some(message) = message? else { return Ok(Outcome::Finished) };
                     unanswered = 0;
-                    apply(&message, playout).unwrap_or_else(|reason| count_dropped(stream, reason));
+                    match apply(&message, stream, playout) {
+                        Ok(Some(outcome)) => return Ok(outcome),
+                        Ok(None) => {}
+                        Err(reason) => count_dropped(stream, reason),
+                    }
                     None
                 }
                 Some((frame, samples)) = audio.recv() => {
@@ -204,7 +214,7 @@ impl Session {
             let marks = std::iter::from_fn(|| playout.poll_mark()).map(|name| writer.mark(&name).into());
             for message in outgoing.into_iter().chain(marks) {
                 if let Err(error) = connection.send(message).await {
-                    return closure_or(error, connection, playout).await;
+                    return closure_or(error, connection, stream, playout).await;
                 }
             }
         }
@@ -213,30 +223,39 @@ impl Session {
 
 /// Handles a failed send. A service that sends its last audio, closes and leaves at once resets the connection, while
 /// its Close frame is still waiting to be read.
-async fn closure_or(error: Error, connection: &mut Connection, playout: &Playout) -> Result<(), Error> {
+async fn closure_or(
+    error: Error,
+    connection: &mut Connection,
+    stream: &Stream,
+    playout: &Playout,
+) -> Result<Outcome, Error> {
     let deadline = Instant::now() + FRAME;
     while let Ok(message @ (Ok(_) | Err(Error::Closed(_)))) = timeout_at(deadline, connection.receive()).await {
-        let Some(message) = message? else { return Ok(()) };
+        let Some(message) = message? else { return Ok(Outcome::Finished) };
         // The connection is over, so a dropped message is not worth an alert.
-        let _ = apply(&message, playout);
+        if let Ok(Some(outcome)) = apply(&message, stream, playout) {
+            return Ok(outcome);
+        }
     }
     Err(error)
 }
 
-/// Applies a message from the service. The error is the reason why it was dropped.
-fn apply(message: &Message, playout: &Playout) -> Result<(), &'static str> {
+/// Applies a message from the service, which may end the session. The error is the reason why it was dropped.
+fn apply(message: &Message, stream: &Stream, playout: &Playout) -> Result<Option<Outcome>, &'static str> {
     let request = match message {
         Message::Text(text) => Request::parse(text),
         Message::Binary(_) => None,
-        Message::Ping(_) | Message::Pong(_) | Message::Close(_) | Message::Frame(_) => return Ok(()),
+        Message::Ping(_) | Message::Pong(_) | Message::Close(_) | Message::Frame(_) => return Ok(None),
     };
     let fits = match request.ok_or("invalid")? {
         Request::Media(ulaw) => playout.push(&ulaw),
         Request::Mark(name) => playout.mark(name),
+        Request::Transfer(to) if stream.transfer_to.contains(&to) => return Ok(Some(Outcome::Transfer(to))),
+        Request::Transfer(_) => return Err("transfer"),
         Request::Clear => {
             playout.clear();
             true
         }
     };
-    fits.then_some(()).ok_or("overflow")
+    fits.then_some(None).ok_or("overflow")
 }

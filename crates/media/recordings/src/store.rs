@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::{Mutex, RwLock};
 use primitives::clock::Wall;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -43,8 +43,32 @@ pub struct Store {
     threads: Semaphore,
     /// See [`Store::take_written`].
     written: Mutex<Option<BTreeSet<String>>>,
+    /// The number of [`Writer`]s of each call that has any.
+    writers: Mutex<BTreeMap<String, usize>>,
     /// When the last warning was logged.
     warned: AtomicU64,
+}
+
+/// Lives as long as a recorder, or any of its objects that is not stored yet.
+struct Writer {
+    store: Arc<Store>,
+    call: String,
+}
+
+impl Writer {
+    fn new(store: Arc<Store>, call: String) -> Arc<Self> {
+        *store.writers.lock().entry(call.clone()).or_default() += 1;
+        Arc::new(Self { store, call })
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        let mut writers = self.store.writers.lock();
+        if let Some((call, count @ 2..)) = writers.remove_entry(&self.call) {
+            writers.insert(call, count - 1);
+        }
+    }
 }
 
 impl Config {
@@ -77,6 +101,7 @@ impl Store {
             waiting: Arc::new(Semaphore::new(WAITING)),
             threads: Semaphore::new(CONNECTIONS),
             written: Mutex::default(),
+            writers: Mutex::default(),
             warned: AtomicU64::new(0),
         }))
     }
@@ -108,13 +133,13 @@ impl Store {
         accounts: Vec<String>,
         on_loss: Arc<dyn Fn() + Send + Sync>,
     ) -> Recorder {
-        let runtime = tokio::runtime::Handle::current();
+        let (runtime, writer) = (tokio::runtime::Handle::current(), Writer::new(self, call.clone()));
         let emit = move |object: Object| {
-            let (store, on_loss) = (Arc::clone(&self), Arc::clone(&on_loss));
-            let place = Arc::clone(&self.waiting).try_acquire_owned();
+            let (writer, on_loss) = (Arc::clone(&writer), Arc::clone(&on_loss));
+            let place = Arc::clone(&writer.store.waiting).try_acquire_owned();
             runtime.spawn(async move {
                 let ms = object.name.audio_ms();
-                if place.is_err() || !store.put(object).await {
+                if place.is_err() || !writer.store.put(object).await {
                     metrics::counter!("tandem_recording_lost_seconds_total").increment(ms.div_ceil(1000).into());
                     on_loss();
                 }
@@ -122,6 +147,11 @@ impl Store {
             });
         };
         Recorder::new(call, accounts, Box::new(emit))
+    }
+
+    /// Whether this node is recording a call, or is still storing its audio.
+    pub fn is_writing(&self, call: &str) -> bool {
+        self.writers.lock().contains_key(call)
     }
 
     /// Stores an object in the bucket or on two nodes. Returns whether it was stored anywhere.

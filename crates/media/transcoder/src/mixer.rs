@@ -85,7 +85,8 @@ impl Mixer {
 
     pub(crate) fn set_plan(&mut self, plan: &Plan) {
         let mut former = std::mem::take(&mut self.buffers);
-        self.buffers.extend(plan.links.iter().map(|link| (link.call, former.remove(&link.call).unwrap_or_default())));
+        let heard = plan.links.iter().filter(|link| !link.is_listener);
+        self.buffers.extend(heard.map(|link| (link.call, former.remove(&link.call).unwrap_or_default())));
     }
 
     pub(crate) fn handle_frame(&mut self, frame: &LinkFrame) {

@@ -33,6 +33,8 @@ pub struct Link {
     pub call: u128,
     /// The leg, 0 or 1, in whose channel listeners receive the other call's audio.
     pub leg: usize,
+    /// The other call's audio is discarded.
+    pub is_listener: bool,
 }
 
 /// The recordings that continue while another account has paused its own.

@@ -14,7 +14,7 @@ const LEVELS: [i16; 4] = [1000, 2000, 4000, 8000];
 fn engines() -> [Engine; 3] {
     let encoding = Some(Encoding { codec: Codec::Pcmu, number: 0, ptime_ms: 20, max_bitrate: None });
     [(0, &[1, 2][..]), (1, &[0]), (2, &[0])].map(|(own_call, others)| {
-        let links = others.iter().map(|call| Link { own_call, call: *call, leg: 1 }).collect();
+        let links = others.iter().map(|call| Link { own_call, call: *call, leg: 1, is_listener: false }).collect();
         let plan = Plan { legs: [(); 2].map(|()| Leg { encoding, ..Leg::default() }), links, ..Plan::default() };
         Engine::new(Now { mono: Instant::ORIGIN, wall: Wall(0) }, 7, plan)
     })
@@ -74,6 +74,15 @@ fn echo_returns_each_party_its_own_audio() {
 fn each_party_hears_the_sum_of_the_others() {
     assert_eq!(heard(&talk(engines(), LEVELS).0), [14, 13, 11, 7]);
     assert_eq!(heard(&talk(engines(), [30_000; 4]).0), [32; 4], "a loud sum is clipped");
+}
+
+#[test]
+fn call_that_only_listens_is_heard_by_nobody() {
+    let mut engines = engines();
+    let mut plan = engines[0].plan().clone();
+    plan.links[1].is_listener = true;
+    engines[0].set_plan(plan);
+    assert_eq!(heard(&talk(engines, LEVELS).0), [6, 5, 3, 7]);
 }
 
 #[test]

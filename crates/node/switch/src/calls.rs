@@ -4,6 +4,7 @@
 //! A call is never restarted in place. If its actor panics, its supervisor restores the last checkpoint only to clear
 //! both legs, free its resources and close its CDR with `internal_error`.
 
+pub mod actions;
 mod actor;
 pub(crate) mod bridges;
 pub mod call_ref;
@@ -227,14 +228,14 @@ impl Calls {
         }
         let (id, call) = place.begin::<NoCall>(request, |keys| {
             let id = random::with(|random| self.cluster.mint(random)).ok_or(NoCall::NoShard)?;
-            Ok((id, self.spawn(id, keys)?))
+            Ok((id, self.spawn(id, Some(keys))?))
         })?;
         // A dropped message is retransmitted.
         call.hand(self, id, CallMessage::Sip { bytes, flow }, handling);
         Ok(())
     }
 
-    fn spawn(self: &Arc<Self>, id: CallId, keys: Keys) -> Result<CallRef, NoCall> {
+    fn spawn(self: &Arc<Self>, id: CallId, keys: Option<Keys>) -> Result<CallRef, NoCall> {
         let supervisor = self.shards[shard_of(id)].lock().clone().ok_or(NoCall::NoSupervisor)?;
         let call = ::call::Call::new(id, random::seed(), supervise::now());
         let slot = Arc::new(CallSlot::beginning(keys, call));

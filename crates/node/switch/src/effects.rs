@@ -217,6 +217,7 @@ impl CallEffects {
                 Performed::Done
             }
             Effect::Event(event) => self.done(|| self.on_call_event(slot, &event)),
+            Effect::ActionEnded(action) => self.done(|| self.feed.report(|| [Report::Action(id, action, now.wall)])),
             Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
             // These are handled by the calling code.
             Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Ended => Performed::Done,

@@ -17,6 +17,8 @@ pub enum Report {
     Offered(Box<Row>),
     /// A call was answered, or an answered call was transferred or taken over.
     Answered(Box<Row>),
+    /// An action of this call ended at this time.
+    Action(::call::CallId, Box<proto::CallAction>, Wall),
     /// A binding of an address of record was added or lost.
     Binding {
         /// The address of record.

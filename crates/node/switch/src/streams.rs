@@ -106,6 +106,7 @@ impl Streams {
             let run = async {
                 let end = match supervise::catch_panic("stream", session.run()).await {
                     Some(Outcome::Finished) => StreamEnd::Finished,
+                    Some(Outcome::Transfer(to)) => StreamEnd::Transfer(to),
                     Some(Outcome::Unreachable(fallback)) => fallback.map_or(StreamEnd::Lost, StreamEnd::Unreachable),
                     None => StreamEnd::Lost,
                 };

@@ -14,7 +14,7 @@ use crate::core::requester::Requester;
 use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::id::CallId;
 use crate::inquiry::Reply;
-use crate::media::{Member, dismissal};
+use crate::media::{ANY_PARTY, Member, dismissal};
 use crate::records::answered::Connected;
 use crate::records::linked_calls;
 use crate::transfer::refer;
@@ -58,7 +58,8 @@ pub(crate) fn plan(core: &Core) -> Option<Plan> {
 /// The route that puts the bridge in place of a party that leaves `side`, if the other party has company there.
 pub(crate) fn stand_in(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Route> {
     let (plan, other) = (plan(core)?, core.paths.first()?.leg(side.other()));
-    let caller = core.caller.as_deref().filter(|_| !other.is_local() && !other.gone)?.clone();
+    let caller =
+        core.caller.as_deref().filter(|_| !other.is_local() && !other.gone && core.media.has_company())?.clone();
     let caller = Caller { emergency: false, ..caller };
     let requester = Some(Arc::new(Requester { side, caller, payer: None, origin: None, referred_by: None }));
     Some(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
@@ -95,14 +96,8 @@ fn admit(
     from: CallId,
     request: &BridgeReport,
 ) -> Result<(), (u16, &'static str)> {
-    let Replaces { call_id, to_tag, from_tag, .. } = Replaces::parse(&request.join).ok_or(UNKNOWN)?;
-    let is_named = |Leg { dialog, gone, .. }: &Leg| {
-        !gone && (dialog.call_id(), dialog.local_tag(), dialog.remote_tag()) == (call_id, to_tag, from_tag)
-    };
-    let path = core.paths.first().filter(|_| core.media.is_agreed()).ok_or(UNKNOWN)?;
-    let side = SIDES[path.legs.iter().position(is_named).ok_or(UNKNOWN)?];
-    core.party(side).filter(|party| *party.account() == request.account).ok_or((403, "not allowed to join"))?;
-    call.filter(|_| is_stable(core)).ok_or((491, "joined call is changing"))?;
+    let side = if request.join == ANY_PARTY { any_party(core, call, request) } else { named_party(core, request) }?;
+    call.filter(|_| is_stable(core) && core.join_action().is_none()).ok_or((491, "joined call is changing"))?;
     let is_full = core.media.members().len() >= MAX_MEMBERS || linked_calls::of(core).len() >= MAX_LINKED;
     if is_full || env.settings.engine_budget.is_spent() {
         return Err((486, "no capacity to mix"));
@@ -113,6 +108,25 @@ fn admit(
     core.reinvite = core.media.held_party().map(|side| TransferReinvite::news(side, env.now.mono));
     core.out.push_back(Effect::Checkpoint(Point::C4));
     Ok(())
+}
+
+/// The side of the dialog that a Join header names.
+fn named_party(core: &Core, request: &BridgeReport) -> Result<MediaSide, (u16, &'static str)> {
+    let Replaces { call_id, to_tag, from_tag, .. } = Replaces::parse(&request.join).ok_or(UNKNOWN)?;
+    let is_named = |Leg { dialog, gone, .. }: &Leg| {
+        !gone && (dialog.call_id(), dialog.local_tag(), dialog.remote_tag()) == (call_id, to_tag, from_tag)
+    };
+    let path = core.paths.first().filter(|_| core.media.is_agreed()).ok_or(UNKNOWN)?;
+    let side = SIDES[path.legs.iter().position(is_named).ok_or(UNKNOWN)?];
+    core.party(side).filter(|party| *party.account() == request.account).ok_or((403, "not allowed to join"))?;
+    Ok(side)
+}
+
+/// The side of a party of the requesting account. Staff need none.
+fn any_party(core: &Core, call: Option<&Connected>, request: &BridgeReport) -> Result<MediaSide, (u16, &'static str)> {
+    let call = call.ok_or(UNKNOWN)?;
+    let own = SIDES.into_iter().find(|side| *call.account_at(core, *side) == *request.account);
+    own.or(request.is_by_staff.then_some(MediaSide::B)).ok_or(UNKNOWN)
 }
 
 /// Whether no transfer or negotiation is under way, so that the relay can be configured from the stored SDP.
@@ -128,6 +142,6 @@ pub(crate) fn update(core: &mut Core, env: &Env<'_>, call: Option<&Connected>) -
     }
     let (is_stable, is_sos) = (call.is_some() && is_stable(core), core.has_own_emergency_service());
     core.media.update_members(&mut core.out, env.now.mono, is_stable, is_sos);
-    let is_alone = core.media.members().is_empty() && call?.callees().any(|it| *it.trunk == *Trunk::BRIDGE);
+    let is_alone = !core.media.has_company() && call?.callees().any(|it| *it.trunk == *Trunk::BRIDGE);
     is_alone.then_some(Event::Hangup { reason: "bridge ended" })
 }

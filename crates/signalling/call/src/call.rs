@@ -15,7 +15,7 @@ use crate::records::answered::Connected;
 use crate::records::audio::Parties;
 use crate::records::charging::Ending;
 use crate::records::linked_calls;
-use crate::state::{Clearing, State, Transferring};
+use crate::state::{Clearing, State, Transferring, placing};
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
 use crate::takeover::moving::Moving;
@@ -115,6 +115,9 @@ impl Call {
             Input::MediaDigit { to, digit } => steps::on_digit(core, &env, to, digit),
             Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
             Input::PauseAccountRecording { account, is_paused } => self.pause_recording(Some(&account), is_paused),
+            Input::Place(request) => self.state = placing::place(core, &env, *request),
+            Input::Action(action) => self.add_action(*action),
+            Input::Bridge(it) if steps::action::on_admission(core, &env, &it) => {}
             Input::Bridge(it) => {
                 event = bridge::on_report(core, &env, self.state.connected().filter(|_| self.moving.is_none()), *it);
             }
@@ -143,6 +146,12 @@ impl Call {
             if let Some(payer) = [MediaSide::A, MediaSide::B].into_iter().find(pays) {
                 core.media.warn_of_low_balance(&mut core.out, env, payer);
             }
+        }
+    }
+
+    fn add_action(&mut self, action: proto::CallAction) {
+        if self.action_refusal().is_none() {
+            steps::action::add(&mut self.core, action);
         }
     }
 
@@ -375,6 +384,7 @@ impl Call {
             .chain(own)
             .chain(pays)
             .chain(self.core.reliability.as_ref().and_then(|own| own.poll_timeout()))
+            .chain(self.core.actions.as_ref().and_then(|actions| actions.until).filter(|_| self.is_ready()))
             .chain(steps::poll_timeout(&self.core).filter(|_| self.is_ready()))
             .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
             .chain(self.state.answered().and_then(|_| linked_pause::poll_timeout(&self.core)))

@@ -1,5 +1,6 @@
 //! State shared by all call states: ID, transactions, pairs of legs (paths), media and the effect queue.
 
+pub(crate) mod actions;
 pub(crate) mod attempt;
 pub(crate) mod audio_log;
 pub(crate) mod caller;
@@ -123,6 +124,8 @@ pub(crate) struct Core {
     pub(crate) transfer: Option<Box<Transfer>>,
     /// The programs of the menus and streams on sides A and B.
     pub(crate) programs: Option<Box<[Option<Program>; 2]>>,
+    /// What the API has requested. A placed call always has it.
+    pub(crate) actions: Option<Box<actions::Actions>>,
     /// The session with an external recorder.
     pub(crate) siprec: siprec::Sessions,
     /// The INVITE with Replaces in progress.
@@ -303,6 +306,7 @@ impl Core {
         self.forget_invite();
         self.route = None;
         self.held = None;
+        self.abandon_actions();
         self.programs = None;
         self.media.set_stream(&mut self.out, None);
         self.media.leave_bridge(&mut self.out);

@@ -135,6 +135,8 @@ pub enum Effect {
     Bridge(Box<(crate::id::CallId, proto::BridgeReport)>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
+    /// Publish the result of an action. It may repeat one from before a takeover.
+    ActionEnded(Box<proto::CallAction>),
     /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
     Record(Record),
     /// Replicated state has changed. The driver calls [`crate::Call::checkpoint`] if it has a standby.

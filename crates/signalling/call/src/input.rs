@@ -131,6 +131,10 @@ pub enum Input {
     Bridge(Box<(crate::id::CallId, proto::BridgeReport)>),
     /// A part of the recording could not be stored.
     RecordingLost,
+    /// Begins a call for the API, instead of an INVITE.
+    Place(Box<proto::PlaceCallRequest>),
+    /// Queues an action, unless [`crate::Call::action_refusal`] has a reason against it.
+    Action(Box<proto::CallAction>),
     /// A fraud incident ends the call, unless an emergency service is a party to it.
     FraudBlock,
     /// Answers [`crate::Effect::Siprec`].
@@ -168,6 +172,8 @@ pub enum Input {
 pub enum StreamEnd {
     /// The service has closed the connection normally.
     Finished,
+    /// The service hands its caller to this destination.
+    Transfer(schema::Destination),
     /// The connection to the service cannot be restored. This is the stream's `on_disconnect`.
     Unreachable(schema::Destination),
     /// The same for a stream without `on_disconnect`.

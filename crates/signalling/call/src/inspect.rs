@@ -59,6 +59,18 @@ impl Call {
         pending.filter_map(|client| client.abandoned.as_ref()?.holds_credit.then_some(client.attempt))
     }
 
+    /// The latest actions that the API has requested, the oldest first.
+    #[must_use]
+    pub fn actions(&self) -> &[proto::CallAction] {
+        self.core.actions.as_ref().map_or(&[], |actions| &actions.all)
+    }
+
+    /// Why the call would ignore [`crate::Input::Action`].
+    #[must_use]
+    pub fn action_refusal(&self) -> Option<&'static str> {
+        if self.has_ended() { Some("it has ended") } else { self.core.actions.as_ref()?.refusal() }
+    }
+
     /// Whether this is an emergency call.
     #[must_use]
     pub fn is_emergency(&self) -> bool {
@@ -143,7 +155,8 @@ impl Call {
             }
             None => {
                 let invites = self.undone.iter().flat_map(|undone| &undone.invites).map(|out| out.flow.remote);
-                self.core.caller.iter().map(|caller| caller.flow.remote).chain(invites).collect()
+                let caller = self.core.caller.iter().filter(|caller| !caller.flow.is_between_calls());
+                caller.map(|caller| caller.flow.remote).chain(invites).collect()
             }
         }
     }

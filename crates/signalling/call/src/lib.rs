@@ -47,6 +47,7 @@ mod tcp_support;
 mod test_calls;
 mod transfer;
 
+pub use self::core::actions::MAX_ACTIONS;
 pub use call::Call;
 pub use callbacks::Callbacks;
 pub use context::{Context, Local, Locals};

@@ -43,8 +43,11 @@ impl Call {
             let line = of(&attempt.callee(), Engaged::Rings).filter(|_| attempt.ringing.is_some())?;
             Some(Line { pickup: Some([attempt.call_id.clone(), attempt.tag.clone()]), ..line })
         };
-        let calls = self.core.caller.iter().filter_map(|caller| of(&caller.source, Engaged::Calls));
-        let present = SIDES.into_iter().filter(|side| !self.core.paths[0].leg(*side).gone);
+        // The phone of a placed call's user is not involved.
+        let caller = self.core.caller.iter().filter(|_| !self.core.is_placed());
+        let calls = caller.filter_map(|caller| of(&caller.source, Engaged::Calls));
+        let present =
+            SIDES.into_iter().filter(|side| self.core.leg(*side).is_some_and(|leg| !leg.gone && !leg.is_local()));
         let talk = present.filter_map(|side| of(&self.core.party(side)?, Engaged::Talks));
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => Lines::new(),

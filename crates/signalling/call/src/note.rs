@@ -117,6 +117,8 @@ pub enum By {
     Digest,
     /// The sender was identified by a name in its TLS certificate.
     Certificate,
+    /// The API has placed the call for it.
+    Api,
 }
 
 impl Party {

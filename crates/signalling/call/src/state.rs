@@ -10,6 +10,7 @@ mod clearing;
 mod connected;
 mod join;
 mod pager_message;
+pub(crate) mod placing;
 mod transferring;
 
 pub(crate) use admitting::Admitting;

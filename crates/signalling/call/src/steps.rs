@@ -4,6 +4,7 @@
 //! the tables, so a node that takes over continues with the same step. [`run`] executes it, and [`finish`] passes its
 //! [`Outcome`] to the side's program, which moves to the next one.
 
+pub(crate) mod action;
 mod menu;
 
 use crate::context::Env;
@@ -51,6 +52,8 @@ pub(crate) enum Dialled {
     Destination(Destination),
     /// The target of this REFER, at the cost of its sender.
     Referred(Arc<Message>),
+    /// What the party that is replaced would dial, at its cost.
+    Number(String),
 }
 
 /// How a step has ended. A successful dial or join has no outcome, because it ends the program.
@@ -69,6 +72,7 @@ pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Ste
     Some(match (refer, core.program(side)) {
         (Some(refer), _) if replaces::names_dialog(&refer) => Step::Join(refer),
         (Some(refer), _) => Step::Dial(Dialled::Referred(refer)),
+        _ if let Some(step) = action::step(core, side) => step,
         (_, Some(Program { next: Some(to), .. })) => Step::Dial(Dialled::Destination(to.clone())),
         (_, Some(Program { menu: Some(position), .. })) => menu::step(env, position)?,
         _ if let Some(name) = core.trunk_at(side)?.stream() => Step::Stream(name.into()),
@@ -88,6 +92,9 @@ pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try) {
 
 /// Ends the step of `side`, and begins the next one.
 pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: Outcome) {
+    if action::has_floor(core, side) {
+        return action::next(core, env, side, &outcome);
+    }
     let mut program = core.program_mut(side);
     program.iter_mut().for_each(|program| (program.next, program.until) = (None, None));
     let moved = match (program, outcome) {
@@ -117,6 +124,9 @@ fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, moved: Result<(), &'st
 /// Executes the call's steps, and returns an event if one has ended. `call` is `None` unless the call is established.
 /// Steps that need the listener's attention or a new leg wait until the call `is_ready`.
 pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_ready: bool) -> Option<Event> {
+    if let Some(event) = call.filter(|_| is_ready).and_then(|call| action::advance(core, env, call)) {
+        return Some(event);
+    }
     core.media.services.as_ref()?;
     let recording = core.media.has_recording().then_some((MediaSide::A, Step::Record));
     let sides = [MediaSide::B, MediaSide::A].map(|side| Some((side, call.and(current(core, env, side))?)));
@@ -125,7 +135,7 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
         let is_done = match step {
             Step::Collect(_) | Step::Wait(_) | Step::Dial(_) if !is_ready || core.transfer.is_some() => false,
             Step::Play(_) | Step::Collect(_) => !core.media.has_prompt(side),
-            Step::Wait(time) => *core.program_mut(side)?.until.get_or_insert(env.now.mono + time) <= env.now.mono,
+            Step::Wait(time) => *timer(core, side)?.get_or_insert(env.now.mono + time) <= env.now.mono,
             Step::Stream(name) => {
                 // A call has one stream at a time.
                 is_streaming = is_streaming || stream(core, call?, side, name);
@@ -156,6 +166,15 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
     core.media.update_playback(&mut core.out, env, call.is_some()).then_some(Event::Timer)
 }
 
+/// The end of the [`Step::Wait`] on `side`, once that has begun.
+fn timer(core: &mut Core, side: MediaSide) -> Option<&mut Option<Instant>> {
+    Some(if action::has_floor(core, side) {
+        &mut core.actions.as_mut()?.until
+    } else {
+        &mut core.program_mut(side)?.until
+    })
+}
+
 /// When the next [`Step::Wait`] ends.
 pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
     core.programs.as_ref()?.iter().flatten().filter_map(|program| program.until).min()
@@ -169,6 +188,7 @@ pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Dig
         (_, Some(key)) if core.media.stream().is_some_and(|(side, _)| side == to) => {
             core.out.push_back(Effect::Stream(Box::new(StreamRequest::Digit(key))));
         }
+        _ if action::has_floor(core, to) => {}
         _ => digits::queue(core, to, digit),
     }
 }
@@ -195,7 +215,8 @@ fn stream(core: &mut Core, call: &Connected, side: MediaSide, name: Name) -> boo
 pub(crate) fn on_stream_end(core: &mut Core, env: &Env<'_>, attempt: u32, end: StreamEnd) {
     let Some((side, _)) = core.media.stream().filter(|(_, running)| *running == attempt) else { return };
     let outcome = match end {
-        StreamEnd::Finished => Outcome::Failed("stream ended"),
+        StreamEnd::Transfer(to) if action::hand_over(core, side, &to) => return,
+        StreamEnd::Finished | StreamEnd::Transfer(_) => Outcome::Failed("stream ended"),
         StreamEnd::Deleted => Outcome::Failed("stream deleted"),
         StreamEnd::Unreachable(fallback) if core.program(side).is_some() => Outcome::Diverted(fallback),
         StreamEnd::Unreachable(_) | StreamEnd::Lost => Outcome::Failed("stream unreachable"),

@@ -7,5 +7,6 @@ pub(crate) mod onward;
 pub(crate) mod passing;
 pub(crate) mod progress;
 pub(crate) mod refer;
+pub(crate) mod refused;
 pub(crate) mod reinvite;
 pub(crate) mod transferor;

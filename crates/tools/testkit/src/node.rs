@@ -239,6 +239,19 @@ impl Node {
         self.perform(now, net, at);
     }
 
+    /// Creates a call without an INVITE, and passes it its first input.
+    pub fn begin(&mut self, now: Now, net: &mut Net, input: Input) {
+        self.create(now);
+        self.input(now, net, self.calls.len() - 1, input);
+    }
+
+    fn create(&mut self, now: Now) -> CallId {
+        self.made += 1;
+        let id = CallId { shard: 1, epoch: 1, call: self.made };
+        self.calls.push(Call::new(id, self.seed.wrapping_add(self.made), now));
+        id
+    }
+
     fn call_of(&mut self, now: Now, message: &Message) -> Option<usize> {
         let ours = if message.is_request() {
             message.to_tag().and_then(|tag| CallId::in_tag(tag.as_bytes()))
@@ -264,10 +277,8 @@ impl Node {
         if !matches!(message.method(), sip::Method::Invite | sip::Method::Message) {
             return None;
         }
-        self.made += 1;
-        let id = CallId { shard: 1, epoch: 1, call: self.made };
+        let id = self.create(now);
         self.known.push((key, id));
-        self.calls.push(Call::new(id, self.seed.wrapping_add(self.made), now));
         Some(self.calls.len() - 1)
     }
 
@@ -448,7 +459,11 @@ impl Node {
                 self.settings.callbacks.expect(now.mono, [(number, period)]);
             }
             Effect::StartRecording { accounts } => self.recordings.push(accounts),
-            Effect::Watch { .. } | Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Note(_) => {}
+            Effect::ActionEnded(_)
+            | Effect::Watch { .. }
+            | Effect::Checkpoint(_)
+            | Effect::Bridge(_)
+            | Effect::Note(_) => {}
             Effect::Ended => *ended = true,
         }
         None

@@ -23,6 +23,9 @@ table! {
         phones: u32 = number(0..=10_000).or(0),
         /// Manage its ring groups, menus, queues, conference rooms, opening hours and announcements.
         call_flows: bool = FLAG.or(false),
+        /// Place calls, and [control](../integrate/call-control.md) and listen to its live calls.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        call_control: bool = FLAG.or(false).since(20),
         /// Restrict the countries that it and its SIP users can call.
         allowed_countries: bool = FLAG.or(false),
         /// Change its mail addresses and low-balance threshold.
@@ -43,6 +46,7 @@ impl Default for SelfService {
             recordings: None,
             phones: 0,
             call_flows: false,
+            call_control: false,
             allowed_countries: false,
             notifications: false,
             api_keys: false,
@@ -62,6 +66,7 @@ impl SelfService {
             Right::Recordings => matches!(self.recordings, Some(true)),
             Right::Phones => self.phones > 0,
             Right::CallFlows => self.call_flows,
+            Right::CallControl => self.call_control,
             Right::Countries => self.allowed_countries,
             Right::Notifications => self.notifications,
             Right::ApiKeys => self.api_keys,

@@ -30,6 +30,9 @@ table! {
         reconnect_seconds: u32 = seconds(1..=300).or(10),
         /// Where such a call goes. Without it, the call ends.
         on_disconnect: Option<Destination> = DESTINATION.optional(),
+        /// Where the service may [transfer](../media/audio-streams.md#hand-the-caller-to-a-person) its caller.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        transfer_to: Vec<Destination> = DESTINATION.list().since(20),
     }
 }
 

@@ -38,6 +38,10 @@ words! {
         CallEmergency = "call.emergency",
         /// A port order was created or changed.
         PortChanged = "port.changed",
+        /// An action that the API requested of a call is done or has failed.
+        CallAction = "call.action",
+        /// The recording of an ended call is stored.
+        RecordingStored = "recording.stored",
     }
 }
 
@@ -62,6 +66,8 @@ table! {
         events: Vec<EventType> = linked_keyword("[event types](../integrate/events.md#event-types)")
             .set()
             .value_since("fraud.", 10)
+            .value_since("call.action", 20)
+            .value_since("recording.", 20)
             .value_since("port.", 19)
             .value_since("call.emergency", 12),
         /// Deliver only this account's events, with the fields that it may see.

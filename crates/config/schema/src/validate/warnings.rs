@@ -370,9 +370,10 @@ impl WarningKinds<'_> {
         self.location(row);
         let stream = if let crate::Destination::Stream(name) = &row.to { self.after.streams().get(name) } else { None };
         let last = stream.and_then(|stream| stream.on_disconnect.as_ref()).unwrap_or(&row.to);
-        if let (None, crate::Destination::Number(to)) = (&row.account, last)
-            && self.after.did(*to).is_none()
-        {
+        let is_outside =
+            |to: &&crate::Destination| matches!(to, crate::Destination::Number(to) if self.after.did(*to).is_none());
+        let outside = stream.into_iter().flat_map(|stream| &stream.transfer_to).chain([last]).find(is_outside);
+        if let (None, Some(crate::Destination::Number(to))) = (&row.account, outside) {
             self.doubt("unpaid forward", &RowKey::Number(row.number), "to", || {
                 format!("no account pays for its calls to {to}; set `account`")
             });

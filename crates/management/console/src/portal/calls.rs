@@ -265,7 +265,12 @@ pub(super) async fn show(cx: Cx) -> Reply {
         @if with("answered").is_some() && cx.has(Right::Recordings) { (recording::card(&cx, id).await) }
         (ui::card_with("SIP messages of your equipment", pcap, trace))
     };
-    cx.page(title, body)
+    let is_live = call.is_some_and(|call| call.ended.is_none()) && cx.has(Right::CallControl);
+    cx.page_with(
+        title,
+        html! { @if is_live { (ui::primary_link(page_url(&cx, "live", id), "Control this call")) } },
+        body,
+    )
 }
 
 /// A definition list without the facts that are unknown.
@@ -311,7 +316,7 @@ fn cdr_facts(cx: &Cx, cdr: &Cdr) -> Markup {
     ])
 }
 
-fn call_facts(cx: &Cx, call: &api::Call) -> Markup {
+pub(super) fn call_facts(cx: &Cx, call: &api::Call) -> Markup {
     let (tone, state) = match call.sip_code {
         Some(code) => result(call.answered.is_some(), &code.to_string()),
         None => (Tone::Info, ui::capitalised(&call.state)),

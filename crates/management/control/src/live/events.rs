@@ -2,6 +2,7 @@
 
 mod calls;
 mod collector;
+mod recordings;
 mod trunks;
 
 use super::Control;
@@ -33,7 +34,7 @@ pub(super) fn open(
 pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
     [
         control.events().service(),
-        collector::service(&control.local),
+        collector::service(control),
         Service::new("trunk_events", Arc::clone(control), |control| async move { trunks::watch(&control).await }),
     ]
 }

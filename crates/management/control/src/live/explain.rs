@@ -274,6 +274,7 @@ fn words(note: &Note) -> (String, &'static str, String) {
                 By::TechPrefix => "by its address and tech prefix",
                 By::Digest => "by its digest",
                 By::Certificate => "by its certificate",
+                By::Api => "by an API request",
             };
             ("a".to_owned(), "source", format!("from {}, known {by}", party(from)))
         }

@@ -109,6 +109,8 @@ impl Local {
             }
             Question::Call { id, messages } => Answer::Call { call: self.call(&id, messages).await.map(Box::new) },
             Question::Hangup { id } => Answer::Hangup { found: self.hangup(&id) },
+            Question::PlaceCall(request) => self.place_call(*request).await,
+            Question::ControlCall(request) => self.control_call(*request).await,
             Question::Records { which, limit } => match self.records(which, limit).await {
                 Ok(page) => Answer::Records(page),
                 Err(why) => Answer::refused(&why),

@@ -39,6 +39,9 @@ pub(super) const SETTINGS: u32 = 15;
 /// The first inter-node protocol version with the queries of `copies.proto`.
 pub(super) const COPIES: u32 = 15;
 
+/// The first inter-node protocol version with the queries of `control.proto`.
+pub(super) const CALL_CONTROL: u32 = 20;
+
 /// The first inter-node protocol version with [`Question::Diagnose`].
 pub(super) const DIAGNOSE: u32 = 15;
 
@@ -177,6 +180,12 @@ pub(super) enum Question {
         #[serde(with = "proto::legacy::query::as_base64")]
         content: Bytes,
     },
+    /// Place a call.
+    #[serde(skip)]
+    PlaceCall(Box<proto::PlaceCallRequest>),
+    /// Read the actions of a call, or add one.
+    #[serde(skip)]
+    ControlCall(Box<proto::ControlCallRequest>),
     /// Pause or resume a call's recording. Requires protocol [`RECORDINGS`].
     PauseRecording {
         /// The call ID.
@@ -220,6 +229,7 @@ impl Question {
         match self {
             Self::Unbilled { .. } => UNBILLED,
             Self::Fraud { .. } => FRAUD,
+            Self::PlaceCall(_) | Self::ControlCall(_) => CALL_CONTROL,
             Self::Rejections => REJECTIONS,
             Self::RecordingNames { .. }
             | Self::ReadRecording { .. }
@@ -380,6 +390,12 @@ pub(super) enum Answer {
     },
     /// The reply to [`Question::StoreRecording`].
     StoreRecording,
+    /// The reply to [`Question::PlaceCall`].
+    #[serde(skip)]
+    PlaceCall(proto::CallControlReply),
+    /// The reply to [`Question::ControlCall`].
+    #[serde(skip)]
+    ControlCall(proto::CallControlReply),
     /// The reply to [`Question::PauseRecording`].
     PauseRecording {
         /// The result, if the node has the call.

@@ -172,7 +172,7 @@ impl Directory {
         queued
     }
 
-    /// Adds a call that was taken over from another node, running `spawn` to create its actor. Returns `None` if the
+    /// Adds a call that was taken over or placed by the API, running `spawn` to create its actor. Returns `None` if the
     /// call is already in the directory.
     ///
     /// # Errors

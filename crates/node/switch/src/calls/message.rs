@@ -21,6 +21,8 @@ pub enum CallMessage {
     Input(Box<Input>),
     /// From this node: a request for the call's summary.
     Show(RpcReplyPort<Summary>),
+    /// From this node: a request to place the call, or to add an action.
+    Api(Box<super::actions::ApiRequest>),
     /// From a trunk's or account's limits: the result of waiting for a channel.
     Channel(Box<Waited>),
     /// From the standby node: it has stored the call's checkpoint, so the effects that were held back may proceed.

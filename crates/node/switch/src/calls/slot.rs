@@ -179,9 +179,10 @@ impl CallSlot {
     }
 
     /// Creates the per-call state for a new call that is about to receive the INVITE with these keys.
-    pub(super) fn beginning(keys: Keys, call: Call) -> Self {
+    pub(super) fn beginning(keys: Option<Keys>, call: Call) -> Self {
         let turn = TurnState { call: Some(Box::new(call)), ..TurnState::default() };
-        Self { key: Some(keys.invite), request: Some(keys.request), turn: Mutex::new(turn), ..Self::default() }
+        let (key, request) = keys.map(|keys| (keys.invite, keys.request)).unzip();
+        Self { key, request, turn: Mutex::new(turn), ..Self::default() }
     }
 
     /// The call's lifecycle stage on this node.

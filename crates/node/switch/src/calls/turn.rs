@@ -5,6 +5,7 @@
 //! passed to the call's actor, which then fails, so supervision works as usual. Log lines within a turn carry the
 //! call's ID ([`super::span`]).
 
+mod api;
 mod storing;
 
 use super::Calls;
@@ -228,6 +229,7 @@ impl Turn<'_> {
             CallMessage::Show(reply) => {
                 let _ = reply.send(self.call.summary(now));
             }
+            CallMessage::Api(request) => return self.on_api(now, *request),
             CallMessage::Channel(waited) => self.channel(now, *waited),
             // The held effects resume below.
             CallMessage::Kept => {}
@@ -512,6 +514,7 @@ impl Turn<'_> {
                 | Effect::Stream(_)
                 | Effect::FreeMedia
                 | Effect::Record(_)
+                | Effect::ActionEnded(_)
                 | Effect::Event(_)
                 | Effect::Note(_)) => match self.perform(now, other) {
                     Performed::Done => {}

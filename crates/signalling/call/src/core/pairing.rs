@@ -8,7 +8,7 @@ use crate::core::encryption::{key_maker, link_of, srtp_policy_of};
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
 use crate::media::{Codecs, LinkSecurity, Media, Recording, Services, codecs_of, is_keyed, is_shaken};
-use schema::{Number, Srtp};
+use schema::{Number, Srtp, Trunk};
 use std::sync::Arc;
 
 /// A party that is about to enter the call.
@@ -35,6 +35,9 @@ impl Core {
 
     /// The party that a new one on `side` would meet.
     pub(crate) fn opposite(&self, side: MediaSide) -> Option<Source> {
+        if side == MediaSide::B && self.is_placed() {
+            return Some(stand_in(&self.caller.as_ref()?.source));
+        }
         if self.invite.is_some() { Some(self.caller.as_ref()?.source.clone()) } else { self.party(side.other()) }
     }
 
@@ -106,6 +109,19 @@ impl Core {
         }
         (policies[1], recording)
     }
+}
+
+/// The caller of a placed call. Its media is that of a menu, but it is recorded like the calls of its `source`.
+fn stand_in(source: &Source) -> Source {
+    let recording = match source {
+        Source::Trunk(trunk) => trunk.recording.clone(),
+        Source::User(user) => user.recording.clone(),
+    };
+    Source::Trunk(Arc::new(Trunk {
+        account: source.origin().account().cloned(),
+        recording,
+        ..Trunk::named(Trunk::MENU)
+    }))
 }
 
 /// Orders the values for the present party and for the new one on `side` by leg.

@@ -77,7 +77,7 @@ pub(crate) struct PortCheck {
 pub(crate) struct Transfer {
     /// The side of the party that is replaced.
     pub(crate) by: MediaSide,
-    /// That party's request; `None` for a local party, which has chosen a destination.
+    /// That party's request; `None` if a program or an action has chosen the target.
     pub(crate) refer: Option<Arc<Message>>,
     pub(crate) subscription: Option<Subscription>,
     /// The new party is ringing, or has been.

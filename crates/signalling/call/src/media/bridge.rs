@@ -76,6 +76,8 @@ pub(crate) struct Member {
     pub(super) side: MediaSide,
     /// The account whose party has linked the two calls.
     pub(crate) account: String,
+    /// Its audio is left out of the mix.
+    pub(super) is_listener: bool,
     /// The latest report in each direction, with its time.
     pub(crate) received: (BridgeReport, Instant),
     pub(super) sent: (BridgeReport, Instant),
@@ -85,7 +87,14 @@ impl Member {
     pub(crate) fn new(calls: [CallId; 2], side: MediaSide, report: BridgeReport, now: Instant) -> Self {
         // No report of a member has a status, so the first one differs from this and is sent at once.
         let sent = (BridgeReport { status: 100, ..BridgeReport::default() }, now);
-        Self { calls, side, account: report.account.clone(), received: (report, now), sent }
+        Self {
+            calls,
+            side,
+            account: report.account.clone(),
+            is_listener: report.is_listener,
+            received: (report, now),
+            sent,
+        }
     }
 }
 

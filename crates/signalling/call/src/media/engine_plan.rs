@@ -124,6 +124,8 @@ impl<'a> Negotiation<'a> {
     fn digits(&self) -> DigitMethod {
         let events = self.received.payloads().filter(is_event).min_by_key(|events| events.clock != self.codec().clock);
         match (self.profile.method(), events) {
+            // The engine hands the call those digits that it would send in INFO.
+            _ if self.profile.is_interrupted => DigitMethod::Info,
             (Some(Dtmf::Info), _) => DigitMethod::Info,
             (Some(Dtmf::Inband), _) => DigitMethod::Tones,
             (Some(Dtmf::Rfc4733) | None, Some(Payload { number, clock, .. })) => {
@@ -149,7 +151,8 @@ impl Media {
         let [of_a, of_b] = &services.profiles;
         let legs = [Negotiation::new(of_a, to_a?, a)?, Negotiation::new(of_b, to_b?, b)?];
         let digits = legs.each_ref().map(Negotiation::digits);
-        let converts = services.converts_digits() && discriminant(&digits[0]) != discriminant(&digits[1]);
+        let converts = (services.converts_digits() || services.interrupts())
+            && discriminant(&digits[0]) != discriminant(&digits[1]);
         let leg = |index: usize| Leg {
             formats: legs[index].formats(&legs[1 - index]),
             encoding: legs[index].encoding(&legs[1 - index]),
@@ -166,12 +169,16 @@ impl Media {
             let is_held = listener.received.direction().receives() && !holder.received.direction().receives();
             is_held && holder.profile.hold.is_some() && listener.encoding(holder).is_some()
         };
-        let link =
-            |it: &Member| Link { own_call: it.calls[0].to_bits(), call: it.calls[1].to_bits(), leg: it.side.index() };
+        let link = |it: &Member| Link {
+            own_call: it.calls[0].to_bits(),
+            call: it.calls[1].to_bits(),
+            leg: it.side.index(),
+            is_listener: it.is_listener,
+        };
         let (bridge, links) = (&services.bridge, Vec::from_iter(services.bridge.members.iter().map(link)));
         let held = SIDES.into_iter().find(hears_music).filter(|_| links.is_empty());
         let warns = SIDES.into_iter().any(|to| bridge.cue(to) == Some(Cue::Warning));
-        let plays = held.is_some() || services.has_local_party() || warns || !links.is_empty();
+        let plays = held.is_some() || services.has_local_party() || services.interrupts() || warns || !links.is_empty();
         let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));
         let (needs_engine, pause) = (!is_passive || bridge.is_shared(), bridge.pause());
         let (stream, is_paused, unpaused) = (u8::try_from(stream).ok()?, pause.is_some(), pause.unwrap_or_default());
@@ -205,7 +212,11 @@ impl Media {
         digit: Digit,
         was_rejected: bool,
     ) -> bool {
-        let is_configured = |services: &Services| services.converts_digits() || services.profile(from).sends_info;
+        let is_configured = |services: &Services| {
+            services.converts_digits()
+                || services.profile(from).sends_info
+                || services.profile(from.other()).is_interrupted
+        };
         if !was_rejected && !self.services.as_deref().is_some_and(is_configured) {
             return false;
         }

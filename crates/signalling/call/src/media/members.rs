@@ -13,6 +13,8 @@ use sip::sdp::Session;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+/// In place of a Join header: any party of the account that asks.
+pub(crate) const ANY_PARTY: &str = "*";
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A member that is silent for this long is lost. It covers a takeover.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,6 +37,22 @@ impl Media {
     /// This media with a further member; `None` if the engine could not read and write the audio of both parties.
     pub(crate) fn with_member(mut self, member: Member, maker: Option<KeyMaker>) -> Option<Self> {
         self.add_member(member);
+        self.decrypted(maker)
+    }
+
+    /// Adds a member to a call whose audio the engine already reads. It is mixed once the call is stable.
+    pub(crate) fn link_with(&mut self, member: Member) {
+        self.add_member(member);
+        self.services.get_or_insert_default().bridge.is_outdated = true;
+    }
+
+    /// Whether another call of the bridge does more than listen.
+    pub(crate) fn has_company(&self) -> bool {
+        self.members().iter().any(|member| !member.is_listener)
+    }
+
+    /// This media with any SRTP terminated here; `None` if the engine still could not decode the audio.
+    pub(super) fn decrypted(mut self, maker: Option<KeyMaker>) -> Option<Self> {
         let (sent, received) = (self.sent(MediaSide::A)?, self.received(MediaSide::A)?);
         if self.security.is_none() && key_lines::agreed(&sent.live_audio()?.1, &received.live_audio()?.1).is_some() {
             // The keys have passed end to end. The relay continues with them, so the parties notice nothing.
@@ -103,8 +121,10 @@ impl Media {
 
     /// Links each account's members to its first. Different accounts part, because this call had their charges.
     pub(crate) fn leave_bridge(&self, out: &mut VecDeque<Effect>) {
-        for Member { calls: [_, to], account, .. } in self.members() {
-            let group = Vec::from_iter(self.members().iter().filter(|it| it.account == *account).map(|it| it.calls[1]));
+        for Member { calls: [_, to], account, is_listener, .. } in self.members() {
+            let stays_with =
+                |it: &&Member| it.calls[1] == *to || (it.account == *account && !it.is_listener && !is_listener);
+            let group = Vec::from_iter(self.members().iter().filter(stays_with).map(|it| it.calls[1]));
             let successors = if group[0] == *to { &group[1..] } else { &group[..1] }.iter().map(CallId::to_string);
             out.push_back(dismissal(*to, (603, "joined call has ended"), successors.collect()));
         }

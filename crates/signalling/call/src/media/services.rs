@@ -65,7 +65,7 @@ impl Profile {
 
     /// Whether the local party answers for this party.
     pub(super) const fn is_local(&self) -> bool {
-        self.announcement.is_some() || self.is_menu || self.is_stream
+        (self.announcement.is_some() && !self.is_interrupted) || self.is_menu || self.is_stream
     }
 
     /// Whether the party is a menu or a stream, which takes digits however the other party sends them.
@@ -165,6 +165,11 @@ impl Services {
         self.profiles.iter().any(|profile| profile.dtmf.is_some())
     }
 
+    /// Whether the switch plays and takes digits in place of a real party.
+    pub(super) fn interrupts(&self) -> bool {
+        self.profiles.iter().any(|profile| profile.is_interrupted)
+    }
+
     /// Whether each leg negotiates its own formats.
     pub(super) fn recodes(&self) -> bool {
         self.transcodes || self.converts_digits()
@@ -173,9 +178,10 @@ impl Services {
     /// Converts the services to their form in a checkpoint.
     pub(crate) fn stored(&self, now: Instant) -> StoredServices {
         let (bridge, is_paused) = (&self.bridge, self.bridge.pause().is_some());
-        let member = |Member { calls, side, account, received, .. }: &Member| StoredMember {
+        let member = |Member { calls, side, account, received, is_listener, .. }: &Member| StoredMember {
             call: calls[1].to_string(),
             is_with_b: *side == MediaSide::B,
+            is_listener: *is_listener,
             paused: received.0.paused.clone(),
             is_emergency: received.0.is_emergency,
             account: account.clone(),
@@ -193,8 +199,8 @@ impl Services {
 
     /// The reverse of [`Self::stored`], for a checkpoint of the call `id` that is `age` old.
     pub(crate) fn restored(stored: StoredServices, id: CallId, now: Instant, age: Duration) -> Self {
-        let member = |StoredMember { call, is_with_b, paused, is_emergency, account }| {
-            let report = proto::BridgeReport { paused, is_emergency, account, ..Default::default() };
+        let member = |StoredMember { call, is_with_b, is_listener, paused, is_emergency, account }| {
+            let report = proto::BridgeReport { is_listener, paused, is_emergency, account, ..Default::default() };
             Some(Member::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], report, now))
         };
         let bridge = Bridge {

@@ -39,6 +39,12 @@ impl Connected {
         if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
     }
 
+    /// The account of the party on `side`; empty if it has none. After a takeover, only the CDR row has a local party's.
+    pub(crate) fn account_at(&self, core: &Core, side: MediaSide) -> Arc<str> {
+        let local = self.callee_of(side).filter(|_| core.leg(side).is_some_and(Leg::is_local));
+        local.map(|row| row.account.clone()).or_else(|| Some(core.party(side)?.account())).unwrap_or_default()
+    }
+
     /// Starts the CDR row, the charges and the duration limit of an answered attempt. Unless this is the first answer,
     /// `former` is the call so far.
     pub(crate) fn open(core: &mut Core, env: &Env<'_>, attempt: &Try, former: Option<&Self>) -> Self {

@@ -148,7 +148,7 @@ pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &Connected, side:
 
 fn role(core: &Core, env: &Env<'_>, call: &Connected, side: MediaSide) -> Role {
     let row = call.callee_of(side);
-    if row.is_some_and(|row| Trunk::names_local_party(&row.trunk)) {
+    if row.is_some_and(|row| Trunk::names_local_party(&row.trunk)) || (side == MediaSide::A && core.is_placed()) {
         return Role::Local;
     }
     let is_link = core.paths.first().is_some_and(|path| path.leg(side).flow.is_between_calls());

@@ -37,7 +37,9 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Opti
     let (media, stays) = (attempt.media.as_deref().unwrap_or(&core.media), attempt.side().other());
     let kept = media.hosts().filter(|_| core.invite.is_none()).map(|hosts| hosts[stays.index()]);
     let heard = core.host_of(stays).unwrap_or(hop.remote.ip());
-    let mut peers = [kept.unwrap_or_else(|| env.locals.media_peer(heard, place(heard, offer.as_deref()))); 2];
+    // The address in a placed call's offer is a placeholder.
+    let declared = offer.as_deref().filter(|_| !core.is_placed() || heard.is_unspecified());
+    let mut peers = [kept.unwrap_or_else(|| env.locals.media_peer(heard, place(heard, declared))); 2];
     peers[attempt.side().index()] = hop.media_peer(peers[0]);
     let ports = media.wanted(offer.map_or(1, |offer| offer.media_count()), peers);
     // Only the relay can tell whether a port is on the route to its party.
@@ -62,11 +64,15 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: New
     let needs_relay = !may_bypass || attempt.is_parallel || negotiates || makes_offer(core, attempt);
     let party = Newcomer { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
     let (srtp, recording) = core.pair(env, &party, attempt.media.as_deref_mut());
+    let has_only_answered = attempt
+        .requester
+        .as_ref()
+        .is_some_and(|it| core.is_placed() || it.origin.as_ref().is_some_and(|origin| origin.is_late_offer));
     let is_relayed = needs_relay || recording.is_some() || core.resources.is_anchored();
     let media = attempt.media.as_deref_mut().unwrap_or(&mut core.media);
     media.add_recording(recording);
     media.preconditions = preconditions;
-    if attempt.requester.as_ref().and_then(|it| it.origin.as_ref()).is_some_and(|origin| origin.is_late_offer) {
+    if has_only_answered {
         // Its other codecs are unknown, so the destination need not share the one that it chose for the menu.
         media.allow_transcoding(env);
     }

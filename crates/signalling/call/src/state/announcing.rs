@@ -108,5 +108,5 @@ fn sound_for(core: &Core, env: &Env<'_>, rejection: &Rejection) -> Option<Sound>
         Rejection::Failed(_) | Rejection::Unrouted(_) => return None,
     };
     let sound = env.view.tables().sound(name.as_ref()?)?;
-    (reliability::has_offer(core) && !env.settings.engine_budget.is_spent()).then_some(sound)
+    (reliability::has_offer(core) && !core.is_placed() && !env.settings.engine_budget.is_spent()).then_some(sound)
 }

@@ -74,6 +74,12 @@ impl Answering {
             call.left = Some((MediaSide::A, env.now));
             return Ok(State::Connected(call));
         }
+        if core.is_placed() {
+            core.forget_invite();
+            core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+            return Ok(State::Connected(call));
+        }
         let doubt = AckCheck::begin(core, env, late.is_some());
         Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), doubt }))
     }

@@ -50,6 +50,18 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
     }
     let server = core.serve(env, MediaSide::A, flow, invite);
     core.refuse(env, server, 100);
+    begin(core, env, source, server, invite, flow)
+}
+
+/// Begins the call of an authenticated `source`. `server` is the transaction of its INVITE, or 0 without one.
+pub(super) fn begin(
+    core: &mut Core,
+    env: &Env<'_>,
+    source: Source,
+    server: u32,
+    invite: &Arc<Message>,
+    flow: &Flow,
+) -> State {
     core.out.push_back(Effect::Event(Count::Attempt { trunk: source.metric(), direction: Direction::Ingress }));
     let Ok(invite) = &adopt(core, env, source, server, invite, flow) else {
         return Clearing::refused(core, env, 513, 127, "too large for the trunk's rules");
@@ -122,7 +134,7 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, server: u32, invite: &Message) -
     if invite.contact().is_none() {
         return Some(Clearing::refused(core, env, 400, 127, "no contact"));
     }
-    if lacks_keys(core, env) {
+    if !core.is_placed() && lacks_keys(core, env) {
         let unfit = Unfit::BadSdp(sip::sdp::Error::NoKeys);
         core.unfit = Some(unfit);
         return Some(Clearing::refused(core, env, 488, 65, unfit.reason()));

@@ -13,7 +13,7 @@ use crate::records::charging::{Callee, Ending};
 use crate::setup::caller_probe;
 use crate::state::join::{Party, join};
 use crate::state::{Clearing, State, Transferring};
-use crate::transfer::{passing, refer, reinvite, transferor};
+use crate::transfer::{passing, refer, refused, reinvite, transferor};
 use primitives::clock::Instant;
 use schema::Referral;
 use sip::{Message, Method};
@@ -143,7 +143,8 @@ impl Connected {
                 if (policy == Referral::Refuse || self.callees().any(Callee::has_most_charges))
                     && !refer::is_emergency(core, env, side, message) =>
             {
-                core.refuse(env, server, 603);
+                let reason = if policy == Referral::Refuse { "not allowed on the trunk" } else { "too many transfers" };
+                refused::reject(core, env, request, &refused::because(603, reason));
             }
             // Allow one transfer at a time.
             (Method::Refer, _) if core.transfer.is_some() => core.refuse(env, server, 491),

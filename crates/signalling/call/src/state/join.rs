@@ -47,6 +47,7 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Optio
         let checks_both = core.invite.as_ref().is_some_and(|invite| !invite.has_sdp());
         core.port_check = Some(PortCheck { side, is_requested: false, checks_both });
     }
+    steps::action::on_new_party(core, env, side);
     match attempt.filter(|attempt| attempt.plan.target.is_local_party()) {
         Some(attempt) => steps::start(core, env, attempt),
         None => core.set_program(side, None),

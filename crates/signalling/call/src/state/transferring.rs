@@ -15,10 +15,10 @@ use crate::records::charging::Ending;
 use crate::setup::dialling::{Dialling, Progress};
 use crate::state::State;
 use crate::state::join::{Party, join};
-use crate::steps::{self, Dialled, Outcome, Step};
+use crate::steps::{self, Dialled, Outcome, Step, action};
 use crate::transfer::attended::{self, Link};
 use crate::transfer::refer;
-use crate::transfer::{blind, onward, progress, reinvite};
+use crate::transfer::{blind, onward, progress, refused, reinvite};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::Message;
@@ -40,19 +40,29 @@ enum NewParty {
 }
 
 impl NewParty {
-    /// Begins the new leg of the call's transfer. Fails with the status to report.
-    fn call(core: &mut Core, env: &Env<'_>, call: &Connected) -> Result<Self, u16> {
-        let by = core.transfer.as_ref().ok_or(500_u16)?.by;
-        core.media.received(by.other()).ok_or(488_u16)?;
+    /// Begins the new leg of the call's transfer.
+    fn call(core: &mut Core, env: &Env<'_>, call: &Connected) -> Result<Self, Ending> {
+        let no_target = || refused::because(500, "no target");
+        let by = core.transfer.as_ref().ok_or_else(no_target)?.by;
+        core.media.received(by.other()).ok_or_else(|| refused::because(488, "the other party has sent no SDP"))?;
         let route = match steps::current(core, env, by) {
-            Some(Step::Join(refer)) => return attended::link(core, env, by, &refer::read(&refer)?).map(Self::Linked),
-            Some(Step::Dial(Dialled::Referred(refer))) => blind::plan(core, env, by, &refer::read(&refer)?, &refer)?,
-            Some(Step::Dial(Dialled::Destination(to))) => onward::plan(core, env, call, by, &to).ok_or(404_u16)?,
-            _ => crate::bridge::stand_in(core, env, by).ok_or(500_u16)?,
+            Some(Step::Join(refer)) => {
+                let asked = refer::read(&refer).map_err(refused::unreadable)?;
+                return attended::link(core, env, by, &asked).map(Self::Linked).map_err(not_linked);
+            }
+            Some(Step::Dial(Dialled::Referred(refer))) => {
+                let asked = refer::read(&refer).map_err(refused::unreadable)?;
+                blind::plan(core, env, by, &asked.number, asked.referred_by)?
+            }
+            Some(Step::Dial(Dialled::Number(number))) => blind::plan(core, env, by, &number, None)?,
+            Some(Step::Dial(Dialled::Destination(to))) => {
+                onward::plan(core, env, call, by, &to).map_err(refused::by_gate)?
+            }
+            _ => crate::bridge::stand_in(core, env, by).ok_or_else(no_target)?,
         };
         core.route = Some(Box::new(route));
         core.out.push_back(Effect::Event(Count::Transferring));
-        Dialling::begin(core, env).map(Box::new).map(Self::Dialled).ok_or(404)
+        Dialling::begin(core, env).map(Box::new).map(Self::Dialled).ok_or_else(|| refused::because(404, "no route"))
     }
 }
 
@@ -62,10 +72,15 @@ impl Transferring {
         if local::refuse_unknown(core, env, request.server, &request.message, &["norefersub"]) {
             return State::Connected(call);
         }
+        // Its sender tries again, so this is not worth a CDR.
+        if refer::is_busy(core) || core.transfer.is_some() {
+            core.refuse(env, request.server, 491);
+            return State::Connected(call);
+        }
         match accept(core, env, &call, request) {
             Ok(target) => State::Transferring(Box::new(Self { call, target })),
-            Err(code) => {
-                core.refuse(env, request.server, code);
+            Err(why) => {
+                refused::reject(core, env, request, &why);
                 State::Connected(call)
             }
         }
@@ -75,7 +90,7 @@ impl Transferring {
     pub(crate) fn begin(call: Box<Connected>, core: &mut Core, env: &Env<'_>) -> State {
         match NewParty::call(core, env, &call) {
             Ok(target) => State::Transferring(Box::new(Self { call, target })),
-            Err(code) => fail(call, core, env, code),
+            Err(why) => refuse(call, core, env, &why),
         }
     }
 
@@ -113,17 +128,17 @@ impl Transferring {
                         let party = Party { side: link.side, invite: Some(link.client), attempt: None };
                         let (leg, answer) = (attended::new_leg(core, env, link.client, message), message.sdp());
                         connect(core, env, &self.call, party, (leg, Some(link.media.clone()), answer), Some(message))
-                            .unwrap_or_else(|_| fail(self.call, core, env, 488))
+                            .unwrap_or_else(|_| refuse(self.call, core, env, &not_linked(488)))
                     }
-                    code => fail(self.call, core, env, code),
+                    code => refuse(self.call, core, env, &not_linked(code)),
                 }
             }
             (NewParty::Linked(link), Event::Lost { about, .. }) if about.client == link.client => {
-                fail(self.call, core, env, 408)
+                refuse(self.call, core, env, &not_linked(408))
             }
             (NewParty::Linked(link), _) if is_due(link.until) => {
                 abandoned_invite::give_up(core, env, link.client, None);
-                fail(self.call, core, env, 408)
+                refuse(self.call, core, env, &not_linked(408))
             }
             _ => self.pass(core, env, event),
         }
@@ -187,12 +202,9 @@ impl Transferring {
     }
 }
 
-fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) -> Result<NewParty, u16> {
+fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) -> Result<NewParty, Ending> {
     let Incoming { server, side, ref message, .. } = *request;
-    let asked = refer::read(message)?;
-    if refer::is_busy(core) || core.transfer.is_some() {
-        return Err(491);
-    }
+    let asked = refer::read(message).map_err(refused::unreadable)?;
     let id = message.cseq().map_or(0, |cseq| cseq.number);
     let subscription = asked.subscribes.then_some(Subscription { side, id, notified: 0 });
     core.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));
@@ -202,17 +214,37 @@ fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) 
     Ok(target)
 }
 
+fn not_linked(code: u16) -> Ending {
+    refused::because(code, if code == 488 { "incompatible media" } else { "the other call is not available" })
+}
+
+/// Like [`fail`], for a transfer that has no attempt whose CDR row would give the reason.
+fn refuse(call: Box<Connected>, core: &mut Core, env: &Env<'_>, why: &Ending) -> State {
+    let by = core.transfer.as_ref().map(|transfer| transfer.by).unwrap_or_default();
+    match steps::current(core, env, by) {
+        Some(Step::Join(refer) | Step::Dial(Dialled::Referred(refer))) => {
+            refused::record_refer(core, env, by, &refer, why)
+        }
+        Some(Step::Dial(Dialled::Number(number))) => refused::record(core, env, by, &number, why),
+        Some(Step::Dial(Dialled::Destination(to))) => refused::record_onward(core, env, (&call, by), &to, why),
+        _ => {}
+    }
+    fail(call, core, env, why.code)
+}
+
 /// Ends a failed transfer and notifies the transferor. The call continues unless the transferor has hung up.
 fn fail(call: Box<Connected>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
     core.route = None;
     core.free_spare_ports();
     progress::report(core, env, code);
+    let is_requested =
+        action::on_failed_transfer(core, env, code) || core.transfer.as_ref().is_some_and(|it| it.refer.is_some());
     // If others have joined, the bridge replaces a transferor that has left.
-    let has_company = call.left.is_some() && !core.media.members().is_empty();
-    if let Some(transfer) = core.transfer.as_mut().filter(|it| has_company && it.refer.is_some()) {
+    let has_company = call.left.is_some() && core.media.has_company();
+    if let Some(transfer) = core.transfer.as_mut().filter(|_| has_company && is_requested) {
         (transfer.refer, transfer.subscription, transfer.early) = (None, None, None);
     } else if let Some(transfer) = core.transfer.take().filter(|_| call.left.is_none()) {
-        if transfer.refer.is_none() {
+        if !is_requested {
             steps::finish(core, env, transfer.by, Outcome::Failed("onward leg failed"));
         }
         progress::restore_relay(core, env, *transfer);

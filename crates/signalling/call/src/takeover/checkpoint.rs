@@ -164,6 +164,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             signed: callee.and_then(|callee| callee.signed.clone()),
             other_signed: other.and_then(|other| other.signed.clone()),
             transfer: state.connected().and_then(|call| StoredTransfer::of(core, call, now)),
+            actions: core.actions.as_ref().map(|actions| actions.stored()),
             waiting: WaitingCall::of(core, false),
             waiting_phone: WaitingCall::of(core, true),
             guests: SIDES.iter().filter_map(|side| StoredGuest::of(core, *side, core.leg(*side)?)).collect(),

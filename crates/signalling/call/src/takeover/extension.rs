@@ -106,16 +106,16 @@ impl StoredLegPayers {
 impl StoredTransfer {
     pub(crate) fn of(core: &Core, call: &Connected, now: Now) -> Option<Box<Self>> {
         let Transfer { by, ref refer, rings, .. } = **core.transfer.as_ref()?;
-        let refer = refer.as_ref()?.bytes().to_vec();
+        let refer = refer.as_ref().map(|it| it.bytes().to_vec()).or(core.has_transfer_action().then(Vec::new))?;
         let left_ms = call.left.map(|(_, at)| now.mono.since(at.mono).as_millis() as u64);
         Some(Box::new(Self { refer, is_by_b: by == MediaSide::B, left_ms, rings }))
     }
 
     /// The reverse of [`Self::of`], for a checkpoint that was `written` then.
     pub(crate) fn restore(self, call: &mut Connected, written: Now) -> Option<Box<Transfer>> {
-        let (by, refer) = (SIDES[usize::from(self.is_by_b)], Message::parse(Bytes::from(self.refer)).ok()?);
+        let (by, refer) = (SIDES[usize::from(self.is_by_b)], Message::parse(Bytes::from(self.refer)).ok());
         call.left = self.left_ms.map(|ms| (by, ago(written, Duration::from_millis(ms))));
-        Some(Box::new(Transfer { rings: self.rings, ..*Transfer::new(by, Some(Arc::new(refer)), None) }))
+        Some(Box::new(Transfer { rings: self.rings, ..*Transfer::new(by, refer.map(Arc::new), None) }))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::context::{Env, past};
 use crate::core::Core;
+use crate::core::actions::Actions;
 use crate::core::audio_log::AudioLog;
 use crate::core::caller::Caller;
 use crate::core::leg::{Leg, Path};
@@ -40,6 +41,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     core.takeovers = snapshot.takeovers;
     core.note_age(age);
     core.attempts = snapshot.attempts;
+    core.actions = snapshot.extension.actions.as_deref().map(Actions::restored);
     core.rules = RuleState::restored(env, &mut snapshot.extension);
     core.siprec = snapshot.extension.siprec.take().and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
@@ -60,12 +62,7 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
         Progress::Setup(mut setup) => {
             setup.grow_older(age);
             core.media = Media::new([core.rng.next(), core.rng.next()]);
-            if let Ok(invite) = Message::parse(setup.invite.clone()) {
-                let invite = Arc::new(invite.from_source(caller.flow.remote));
-                caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
-                core.isup = crate::core::sip_i::Status::restored(&invite, snapshot.extension.isup_acm);
-                core.invite = Some(invite);
-            }
+            restore_invite(&mut core, env, &mut caller, &setup.invite, snapshot.extension.isup_acm);
             setup.complete(&snapshot.extension);
             undone.setup = Some(Box::new((*setup, snapshot.signatures, snapshot.extension.clone())));
             // Use the wall clock, which is comparable across nodes.
@@ -103,8 +100,20 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     let parties = SIDES.map(|side| core.party(side).filter(|_| !core.is_emergency()));
     core.media.allow(codecs_between(parties.each_ref().map(Option::as_ref)));
     // This also gives a program its first turn, in which it sets its timer.
-    let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty() || core.programs.is_some());
+    let undone =
+        Some(Box::new(undone)).filter(|undone| !undone.is_empty() || core.programs.is_some() || core.actions.is_some());
     (core, state, undone)
+}
+
+/// Restores the INVITE of an unanswered call, with its transaction unless the API has placed the call.
+fn restore_invite(core: &mut Core, env: &Env<'_>, caller: &mut Caller, bytes: &bytes::Bytes, isup_acm: u32) {
+    let Ok(invite) = Message::parse(bytes.clone()) else { return };
+    let invite = Arc::new(invite.from_source(caller.flow.remote));
+    if caller.flow != LOCAL_FLOW {
+        caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
+    }
+    core.isup = crate::core::sip_i::Status::restored(&invite, isup_acm);
+    core.invite = Some(invite);
 }
 
 /// Adds the media state that is in the extension block, or is derived from the rest.

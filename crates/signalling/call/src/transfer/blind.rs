@@ -8,27 +8,24 @@ use crate::core::leg::Leg;
 use crate::core::requester::{Payer, Requester};
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::numbers;
+use crate::records::charging::Ending;
 use crate::setup::{emergency, gate};
-use crate::transfer::refer::Asked;
-use sip::Message;
+use crate::transfer::refused;
 use std::sync::Arc;
 use trunk::caller::Presented;
 
 /// Routes the new leg as a call by the transferor on `by`, so that it can transfer only to numbers that it may call.
-/// Fails with the status that rejects the REFER.
 pub(crate) fn plan(
     core: &mut Core,
     env: &Env<'_>,
     by: MediaSide,
-    asked: &Asked,
-    refer: &Message,
-) -> Result<Route, u16> {
-    let mut caller = payer(core, env, by, asked, refer).ok_or(403_u16)?;
-    let plan = gate::plan(env, &caller, core.rng.next()).map_err(|refusal| refusal.sip_code())?;
+    number: &str,
+    referred_by: Option<Box<str>>,
+) -> Result<Route, Ending> {
+    let mut caller = transferor(core, env, by, number).ok_or_else(|| refused::because(403, "no party pays"))?;
+    let plan = gate::plan(env, &caller, core.rng.next()).map_err(refused::by_gate)?;
     caller.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
-    // The transferor's account sees this leg's CDR as that of its own call.
-    let caller_in = if caller.hidden { "anonymous".into() } else { caller.caller_in.clone() };
-    let (payer, referred_by) = (Some(Box::new(Payer { caller_in, ..Payer::of(&caller) })), asked.referred_by.clone());
+    let payer = Some(payer(&caller));
     caller.emergency = plan.emergency;
     if plan.emergency {
         let known_as = SIDES.map(|side| number_of(core, env, side));
@@ -38,9 +35,15 @@ pub(crate) fn plan(
     Ok(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
 }
 
+/// The transferor's account sees the new leg's CDR as that of its own call.
+pub(super) fn payer(transferor: &Caller) -> Box<Payer> {
+    let caller_in = if transferor.hidden { "anonymous".into() } else { transferor.caller_in.clone() };
+    Box::new(Payer { caller_in, ..Payer::of(transferor) })
+}
+
 /// Builds the `Caller` for the new leg of a transfer from the transferor, which pays for that leg. The caller ID is the
 /// remaining party's number, if the transferor's policy allows it.
-fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Message) -> Option<Caller> {
+pub(super) fn transferor(core: &Core, env: &Env<'_>, by: MediaSide, target: &str) -> Option<Caller> {
     let source = core.party(by)?;
     let caller = core.caller.as_ref()?;
     let stays = core.paths.first()?.leg(by.other());
@@ -58,18 +61,18 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     };
     identity.extension = number.filter(|number| !hidden && number.starts_with('+')).map(Box::from);
     Some(Caller {
-        called: gate::target(env, &source, &asked.number).unwrap_or_default().into(),
+        called: gate::target(env, &source, target).unwrap_or_default().into(),
         source,
         flow: stays.flow,
         started: env.now.wall,
         caller_in: shown.into(),
-        called_in: asked.number.as_str().into(),
+        called_in: target.into(),
         identity,
         lrn: Arc::default(),
         is_late_offer: false,
         stir: None,
         findings: None,
-        call_id: message.call_id().into(),
+        call_id: core.leg(by)?.dialog.call_id().into(),
         emergency: false,
         hidden,
         ..Caller::clone(caller)

@@ -13,6 +13,7 @@ use crate::effect::MediaSide;
 use crate::identity::asserted::CallerDetails;
 use crate::records::answered::Connected;
 use crate::setup::{gate, lookups};
+use routing::Refusal;
 use schema::{Destination, Name};
 use sip::Message;
 use std::sync::Arc;
@@ -51,16 +52,22 @@ pub(crate) fn ringback(env: &Env<'_>, program: &Program) -> Name {
     owner.and_then(|owner| owner.announcements.as_ref()?.ringback.clone()).unwrap_or_else(|| "ringback".into())
 }
 
-/// Routes the leg to the chosen destination; `None` if it cannot be called.
-pub(crate) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected, by: MediaSide, to: &Destination) -> Option<Route> {
+/// Routes the leg to the chosen destination.
+pub(crate) fn plan(
+    core: &mut Core,
+    env: &Env<'_>,
+    call: &Connected,
+    by: MediaSide,
+    to: &Destination,
+) -> Result<Route, Refusal> {
     let seed = core.rng.next();
-    let Program { source, origin, answered, .. } = core.program(by)?;
+    let Program { source, origin, answered, .. } = core.program(by).ok_or(Refusal::NoRoute)?;
     let Origin { from, asserted, extension, privacy, shows_all_names, .. } = origin.clone();
     let names = shows_all_names.map_or(Names::None, |all| if all { Names::All } else { Names::WithoutNumbers });
     let identity = Identity { from, asserted, privacy, names, extension: extension.map(Box::from) };
     let did = answered.number.to_string();
     let query = gate::query(env, source.origin(), &did, seed);
-    let plan = env.view.plan_onward(identity.caller_id(), &query, answered, to).ok()?;
+    let plan = env.view.plan_onward(identity.caller_id(), &query, answered, to)?;
     let caller = Caller {
         source: source.clone(),
         identity,
@@ -70,9 +77,9 @@ pub(crate) fn plan(core: &mut Core, env: &Env<'_>, call: &Connected, by: MediaSi
         is_late_offer: false,
         stir: None,
         findings: None,
-        ..Caller::clone(core.caller.as_ref()?)
+        ..Caller::clone(core.caller.as_ref().ok_or(Refusal::NoRoute)?)
     };
-    let (payer, origin) = (call.callee_of(by)?.payer.clone(), Some(origin.clone()));
+    let (payer, origin) = (call.callee_of(by).ok_or(Refusal::NoRoute)?.payer.clone(), Some(origin.clone()));
     let requester = Some(Arc::new(Requester { side: by, caller, payer, origin, referred_by: None }));
-    Some(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
+    Ok(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
 }

@@ -9,18 +9,19 @@ use crate::core::Core;
 use crate::core::event::Incoming;
 use crate::dialog::{forward, replaces};
 use crate::identity::numbers;
+use crate::records::charging::Ending;
 use crate::setup::gate::{dials_through_us, is_metered, plan_target};
-use crate::transfer::refer;
+use crate::transfer::{refer, refused};
 use routing::Refusal;
 
 /// Forwards the REFER to the other leg or rejects it. Returns `false`, with nothing done, if the switch must perform
 /// the transfer itself.
 #[must_use]
 pub(crate) fn pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
-    try_pass(core, env, request).inspect_err(|code| core.refuse(env, request.server, *code)).unwrap_or(true)
+    try_pass(core, env, request).inspect_err(|why| refused::reject(core, env, request, why)).unwrap_or(true)
 }
 
-fn try_pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Result<bool, u16> {
+fn try_pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Result<bool, Ending> {
     let Incoming { side, path, ref message, .. } = *request;
     let forward = |core: &mut Core, refer_to| {
         forward::request(core, env, request, refer_to);
@@ -41,9 +42,10 @@ fn try_pass(core: &mut Core, env: &Env<'_>, request: &Incoming) -> Result<bool, 
             return Ok(false);
         }
         let forbidden = planned.and_then(Result::err).filter(Refusal::is_forbidden);
-        return forbidden.map_or_else(|| forward(core, None), |refusal| Err(refusal.sip_code()));
+        return forbidden.map_or_else(|| forward(core, None), |refusal| Err(refused::by_gate(refusal)));
     }
-    let (called, plan) = plan_target(core, env, &sender, &refer::read(message)?.number).map_err(|it| it.sip_code())?;
+    let asked = refer::read(message).map_err(refused::unreadable)?;
+    let (called, plan) = plan_target(core, env, &sender, &asked.number).map_err(refused::by_gate)?;
     // A carrier would misinterpret an extension or a user name.
     let is_internal = !called.starts_with('+') && plan.attempts.iter().any(|attempt| attempt.plan.is_none());
     if is_metered(env, &sender) || is_internal || is_shared || plan.emergency {

@@ -53,7 +53,8 @@ pub(crate) fn play(core: &mut Core, env: &Env<'_>, target: Option<&Try>) {
         core.out.extend(effects);
         (transfer.early, transfer.ports) = (early, Some(media.ports.clone()));
     }
-    if transfer.early.is_none() && (transfer.refer.is_none() || core.paths[0].leg(transfer.by).gone) {
+    let replaced = core.paths[0].leg(transfer.by);
+    if transfer.early.is_none() && (replaced.is_local() || replaced.gone) {
         let (by, stays) = (transfer.by, transfer.by.other());
         // The keys that passed end to end have left with the transferor, so the tone needs one of ours.
         if !core.media.is_secured()

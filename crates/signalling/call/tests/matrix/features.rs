@@ -30,6 +30,7 @@ const SERVICES: &[Feature] = &[
     ("transcoding", |it| it.key(TargetTrunk, "transcode = true").party(CALLER, pcma_only).party(TARGET, pcmu_only)),
     ("DTMF in INFO", |it| it.key(TargetTrunk, "dtmf = 'info'").expect(Digits, "INFO 112")),
     ("ringback", |it| it.key(BothAccounts, "announcements.ringback = 'ringback'").expect(Ringback, "audible")),
+    ("collect by API", |it| it.then(super::actions::collect)),
     ("third party", |it| it.then(barge_in).expect(Colleague, "joined")),
     ("hold music", |it| on_hold(it).key(BothAccounts, "announcements.hold = 'ringback'")),
 ];

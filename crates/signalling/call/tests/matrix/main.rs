@@ -3,6 +3,7 @@
 //!
 //! It is a program of its own, because the allocator of the other call tests counts every block.
 
+mod actions;
 mod checks;
 mod features;
 mod media;

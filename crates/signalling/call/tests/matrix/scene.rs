@@ -32,7 +32,7 @@ pub(super) type Step = fn(&mut Scene);
 pub(super) struct Scene {
     pub(super) world: World,
     /// The target's number.
-    number: &'static str,
+    pub(super) number: &'static str,
     /// For how long each party has been in an answered call.
     pub(super) talk_seconds: [u64; PARTIES],
     /// The number of effects that failed nodes executed.

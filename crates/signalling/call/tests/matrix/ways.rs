@@ -1,5 +1,6 @@
 //! The ways in which the target joins the caller.
 
+use super::actions;
 use super::features::Feature;
 use super::scene::{
     CALLER, DID, MOBILE, PBX, RIVAL, consult, dial_did, dial_target, join_lines, join_lines_and_leave, lose_stream,
@@ -24,6 +25,10 @@ pub(super) const WAYS: &[Feature] = &[
     ("stream fallback", |it| did(it, "to = 'stream:agent'").step(lose_stream)),
     ("blind transfer", |it| dialled(did(it, TO_PBX)).step(refer)),
     ("transfer after menu", |it| dialled(did(it, TO_MENU)).step(press::<3>).step(refer)),
+    ("API transfer", |it| dialled(did(it, TO_PBX)).step(actions::transfer).ignore(Check::Ringback)),
+    ("API transfer, phone leaves", |it| dialled(did(it, TO_PBX)).step(actions::transfer_and_leave)),
+    ("API transfer from menu", |it| did(it, TO_MENU).step(actions::transfer)),
+    ("agent transfer", |it| did(it, "to = 'stream:agent'").step(actions::hand_over)),
     ("attended transfer", |it| dialled(did(it, TO_PBX)).step(consult::<5>).step(join_lines).ignore(Check::Ringback)),
     ("transfer while ringing", |it| dialled(did(it, TO_PBX)).step(consult::<0>).step(join_lines_and_leave)),
     ("Replaces", |it| target_calls(did(it, TO_PBX)).step(replace)),

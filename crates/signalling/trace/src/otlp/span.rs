@@ -224,6 +224,7 @@ const fn by_of(by: By) -> &'static str {
         By::TechPrefix => "tech_prefix",
         By::Digest => "digest",
         By::Certificate => "certificate",
+        By::Api => "api",
     }
 }
 

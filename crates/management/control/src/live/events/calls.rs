@@ -92,6 +92,14 @@ fn written(row: &Columns) -> Event {
     })
 }
 
+/// The `call.action` event, which only the account that has requested the action sees.
+pub(super) fn of_action(call: &str, action: &proto::CallAction, at: primitives::clock::Wall) -> Event {
+    let mut data = json!(crate::call_control::shown(action));
+    data["call_id"] = call.into();
+    let event = Event::new(EventType::CallAction, (call, &action.id.to_string()), api::show_time(at), &data);
+    event.visible_to(action.account(), &data)
+}
+
 fn column<'r>(row: &'r Columns, name: &str) -> &'r str {
     row.get(name).map_or("", String::as_str)
 }

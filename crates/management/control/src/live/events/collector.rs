@@ -5,7 +5,9 @@
 //! events, so that they survive the loss of this node's disk.
 
 use super::calls::{self, Stage};
+use super::recordings::Unannounced;
 use super::reports_for_cluster;
+use crate::live::Control;
 use crate::live::local::Local;
 use api::show_time;
 use cdr_log::Consumer;
@@ -33,14 +35,15 @@ const SEARCHED: u64 = 20_000;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-pub(super) fn service(local: &Arc<Local>) -> Service {
-    let (state, feed) = ((Collector::new(Arc::clone(local)), Backlog::default()), Arc::clone(&local.parts.feed));
+pub(super) fn service(control: &Arc<Control>) -> Service {
+    let (state, feed) = ((Collector::new(control), Backlog::default()), Arc::clone(&control.parts.feed));
     Service::new("event_collector", state, run).with_queue(move || feed.queued() as u64)
 }
 
 async fn run(mut state: State<(Collector, Backlog<Report>)>) {
     let local = Arc::clone(&state.0.local);
     loop {
+        state.0.recordings.poll();
         let collect = move || {
             let (collector, reports) = &mut *state;
             (collector.collect(reports), state)
@@ -62,6 +65,9 @@ async fn run(mut state: State<(Collector, Backlog<Report>)>) {
 struct Collector {
     local: Arc<Local>,
     cdrs: Consumer,
+    recordings: Unannounced,
+    /// A position in the CDR log that waits for the events of the recordings below this number.
+    unannounced: Option<(u64, u64)>,
     /// A position in the CDR log, and the sequence number of the event that must be replicated before it is committed.
     uncommitted: Option<(u64, u64)>,
     /// The position of the next CDR row, as of the last check at which events were not being recorded. Recording starts
@@ -74,10 +80,20 @@ struct Collector {
 }
 
 impl Collector {
-    fn new(local: Arc<Local>) -> Self {
+    fn new(control: &Arc<Control>) -> Self {
+        let (local, recordings) = (Arc::clone(&control.local), Unannounced::new(Arc::clone(control)));
         let (cdrs, first_row) = (local.parts.cdr.event_consumer(), local.parts.cdr.next_row());
         let idle_revision = (!local.events.is_recording()).then(|| local.parts.tables.revision());
-        Self { local, cdrs, uncommitted: None, first_row, idle_revision, unpublished: Vec::new() }
+        Self {
+            local,
+            cdrs,
+            recordings,
+            unannounced: None,
+            uncommitted: None,
+            first_row,
+            idle_revision,
+            unpublished: Vec::new(),
+        }
     }
 
     fn collect(&mut self, reports: &mut Backlog<Report>) -> Result<(), Failure> {
@@ -90,6 +106,8 @@ impl Collector {
         }
         if !events.is_recording() {
             (self.first_row, self.idle_revision, self.uncommitted) = (next_row, Some(view.revision), None);
+            self.unannounced = None;
+            self.recordings.forget_located();
             return Ok(self.cdrs.close()?);
         }
         self.cdrs.open(self.first_row)?;
@@ -108,11 +126,15 @@ impl Collector {
             self.unpublished.extend(found);
         };
         reports.process(|| parts.feed.take(), convert);
-        self.unpublished.extend(written);
+        self.unpublished.extend(written.into_iter().chain(self.recordings.located()));
         let published = events.publish(&self.unpublished);
         self.unpublished = Vec::new();
         published.inspect_err(|_| metrics::counter!("tandem_events_lost_total").increment(bindings))?;
-        let advanced = self.cdrs.advance().map(|position| (position, events.head()));
+        self.recordings.forget_located();
+        rows.iter().for_each(|row| self.recordings.add(row));
+        self.unannounced = self.unannounced.or(self.cdrs.advance().map(|position| (position, self.recordings.next)));
+        let announced = self.unannounced.take_if(|(_, next)| self.recordings.has_none_before(*next));
+        let advanced = announced.map(|(position, _)| (position, events.head()));
         // The older position stays, because under load the latest event is never replicated yet.
         self.uncommitted = self.uncommitted.or(advanced);
         if let Some((position, _)) = self.uncommitted.take_if(|(_, head)| events.is_replicated(*head)) {
@@ -125,6 +147,7 @@ impl Collector {
         match report {
             Report::Offered(row) => calls::implied(&self.cdrs.columns(*row), Stage::Offered),
             Report::Answered(row) => calls::implied(&self.cdrs.columns(*row), Stage::Answered),
+            Report::Action(call, action, at) => vec![calls::of_action(&call.to_string(), &action, at)],
             Report::Binding { aor, change, at } => vec![self.binding(&aor, &change, at)],
         }
     }

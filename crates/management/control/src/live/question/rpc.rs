@@ -70,6 +70,8 @@ messages! {
     }
     whole {
         Mirror[0] = UpdateMirror,
+        PlaceCall[0] = PlaceCall,
+        ControlCall[0] = ControlCall,
         Events[request] = PollEvents,
         History[0] = AccessHistory,
     }
@@ -105,6 +107,8 @@ messages! {
         Trunks[0] = ListTrunks,
         Registrations[0] = ListRegistrations,
         Records[0] = ListCdrs,
+        PlaceCall[0] = PlaceCall,
+        ControlCall[0] = ControlCall,
         Events[reply] = PollEvents,
         Deliveries[0] = ListDeliveries,
         History[0] = AccessHistory,

@@ -1,0 +1,53 @@
+//! Routes that place and control calls.
+
+use super::{AppState, Route};
+use crate::request::Body;
+use api::{CallActions, NewCall, NewCallAction, Principal, Problem, Scope};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::{Method, StatusCode};
+use control::call_control;
+use control::logins::Auditor;
+
+const ACTIONS: &str = "/api/v1/calls/{id}/actions";
+
+type Accepted = Result<(StatusCode, Json<CallActions>), Problem>;
+
+pub(super) fn routes() -> Vec<Route> {
+    let common = |route: Route| route.scope(Scope::Calls).for_accounts().response::<CallActions>();
+    let change = |route: Route| Route { statuses: vec![StatusCode::ACCEPTED], ..common(route) };
+    vec![
+        change(Route::new(Method::POST, "/api/v1/calls", "Places a call", place).body::<NewCall>()),
+        change(Route::new(Method::POST, ACTIONS, "Adds an action to an active call", act).body::<NewCallAction>()),
+        common(Route::new(Method::GET, ACTIONS, "The actions of an active call, with their results", actions)),
+    ]
+}
+
+async fn place(
+    State(state): State<AppState>,
+    principal: Principal,
+    auditor: Auditor,
+    Body(call): Body<NewCall>,
+) -> Accepted {
+    let placed = call_control::place(&*state.control, &state.tables.view(), (&principal, auditor), &call).await?;
+    Ok((StatusCode::ACCEPTED, Json(placed)))
+}
+
+async fn act(
+    State(state): State<AppState>,
+    principal: Principal,
+    auditor: Auditor,
+    Path(id): Path<String>,
+    Body(action): Body<NewCallAction>,
+) -> Accepted {
+    let all = call_control::act(&*state.control, &state.tables.view(), (&principal, auditor), &id, &action).await?;
+    Ok((StatusCode::ACCEPTED, Json(all)))
+}
+
+async fn actions(
+    State(state): State<AppState>,
+    principal: Principal,
+    Path(id): Path<String>,
+) -> Result<Json<CallActions>, Problem> {
+    call_control::actions(&*state.control, &state.tables.view(), &principal, &id).await.map(Json)
+}

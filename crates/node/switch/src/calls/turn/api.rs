@@ -1,0 +1,20 @@
+//! The turn of a request from the API.
+
+use super::Turn;
+use crate::calls::actions::{ApiRequest, reply_of};
+use crate::calls::send_permission::SendPermission;
+use primitives::clock::Now;
+
+impl Turn<'_> {
+    /// Handles the request unless another node may have the call, which would handle it too.
+    pub(super) fn on_api(&mut self, now: Now, ApiRequest { input, reply }: ApiRequest) {
+        if self.permission(now) != SendPermission::Free {
+            return self.settle(now);
+        }
+        let refusal = self.call.action_refusal();
+        self.input(now, input);
+        // The reply follows the checkpoint, whose confirmation the requester waits for.
+        self.settle(now);
+        let _ = reply.send(reply_of(self.call, refusal));
+    }
+}

@@ -1,0 +1,20 @@
+//! Lets the switch play and take digits in place of a real party, without a re-INVITE.
+
+use crate::effect::{Effect, MediaSide};
+use crate::media::{KeyMaker, Media};
+use std::collections::VecDeque;
+
+impl Media {
+    /// This media with the party on `side` interrupted; `None` if the engine could not read and write the audio.
+    pub(crate) fn interrupted(mut self, side: MediaSide, maker: Option<KeyMaker>) -> Option<Self> {
+        self.services.get_or_insert_default().profiles[side.index()].is_interrupted = true;
+        self.decrypted(maker)
+    }
+
+    /// Ends any interruption of that party.
+    pub(crate) fn end_interruption(&mut self, out: &mut VecDeque<Effect>, side: MediaSide) {
+        if self.services.as_mut().is_some_and(|it| std::mem::take(&mut it.profiles[side.index()].is_interrupted)) {
+            self.reconfigure_engine(out);
+        }
+    }
+}

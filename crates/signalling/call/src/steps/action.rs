@@ -1,0 +1,285 @@
+//! The actions that the API requests, as steps. An action is for one party, and takes precedence over the program of the
+//! other side. It is authorised when it starts, because an earlier action may have changed the parties.
+
+use super::{Dialled, Outcome, Step, begin};
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::event::Event;
+use crate::core::pending::Transfer;
+use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::id::CallId;
+use crate::media::{ANY_PARTY, Member};
+use crate::records::answered::Connected;
+use crate::records::charging::Callee;
+use proto::{ActionKind, ActionState, BridgeReport, CallAction};
+use schema::Destination;
+use std::time::Duration;
+
+/// How long a placed call waits for its next action. Its client may have failed, and the call is being charged.
+const IDLE: Duration = Duration::from_secs(60);
+/// The same after a failed action, such as the transfer that the call was placed for.
+const IDLE_AFTER_FAILURE: Duration = Duration::from_secs(5);
+/// How long another call may take to admit this one.
+const ADMISSION: Duration = Duration::from_secs(5);
+
+/// Queues an action; `false` if the call has too many.
+pub(crate) fn add(core: &mut Core, action: CallAction) -> bool {
+    core.out.push_back(Effect::Checkpoint(if core.invite.is_some() { Point::C1 } else { Point::C4 }));
+    core.actions.get_or_insert_default().add(action)
+}
+
+/// Queues the transfer that the service of the stream on `side` asks for; `false` if the call has too many actions.
+pub(super) fn hand_over(core: &mut Core, side: MediaSide, to: &Destination) -> bool {
+    let (kind, is_for_caller) = (ActionKind::Transfer.into(), Some(side == MediaSide::B));
+    // Its session is over, so the stream must start again if the transfer fails.
+    core.media.set_stream(&mut core.out, None);
+    add(core, CallAction { kind, is_for_caller, argument: to.to_string(), ..CallAction::default() })
+}
+
+/// The step of the action that runs in place of `side`.
+pub(super) fn step(core: &Core, side: MediaSide) -> Option<Step> {
+    let (_, action) = core.action().filter(|(own, _)| *own == side)?;
+    let argument = action.argument.as_str();
+    Some(match action.kind() {
+        ActionKind::Play => Step::Play(argument.into()),
+        ActionKind::Collect if action.state() == ActionState::Running && !argument.is_empty() => {
+            Step::Collect(argument.into())
+        }
+        ActionKind::Collect => Step::Wait(Duration::from_secs(action.timeout_seconds.into())),
+        ActionKind::Transfer if core.program(side).is_some() => {
+            Step::Dial(Dialled::Destination(destination(argument)?))
+        }
+        ActionKind::Transfer => Step::Dial(Dialled::Number(dialled(argument)?.to_owned())),
+        ActionKind::Join | ActionKind::Listen | ActionKind::Hangup => return None,
+    })
+}
+
+/// A transfer's target as a program needs it, which has no dial plan.
+fn destination(target: &str) -> Option<Destination> {
+    if target.starts_with('+') { target.parse().ok().map(Destination::Number) } else { target.parse().ok() }
+}
+
+/// What a party dials to reach `target`; `None` for a destination that only a DID can lead to.
+pub(crate) fn dialled(target: &str) -> Option<&str> {
+    match target.split_once(':') {
+        Some(("user" | "number", name)) => name.split('@').next(),
+        Some(_) => None,
+        None => Some(target),
+    }
+}
+
+/// Whether an action plays or collects in place of `side`, so that it gets the outcomes of that side's steps.
+pub(super) fn has_floor(core: &Core, side: MediaSide) -> bool {
+    core.action().is_some_and(|(own, it)| own == side && matches!(it.kind(), ActionKind::Play | ActionKind::Collect))
+}
+
+/// Moves that action past a step's `outcome`.
+pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: &Outcome) {
+    let has_prompted = matches!(step(core, side), Some(Step::Collect(_)));
+    let Some(actions) = &mut core.actions else { return };
+    actions.until = None;
+    let Some(action) = actions.pending() else { return };
+    let continues = if let Outcome::Digit(key) = *outcome {
+        action.digits.extend((key != '#').then_some(key));
+        key != '#' && action.digits.len() < action.max_digits as usize
+    } else {
+        has_prompted
+    };
+    if continues {
+        action.set_state(ActionState::Collecting);
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+        begin(core, env, side, Ok(()));
+    } else {
+        end(core, Ok(()));
+        resume(core, env, side);
+    }
+}
+
+fn end(core: &mut Core, result: Result<(), (u16, &str)>) {
+    core.end_action(result);
+    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.report_actions();
+}
+
+/// Gives `side` back to its party or program.
+fn resume(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+    begin(core, env, side, Ok(()));
+    core.media.end_interruption(&mut core.out, side);
+}
+
+/// Starts the next action of a call that is ready for a step, and ends a placed call that has nothing left to do.
+pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<Event> {
+    core.actions.as_ref()?;
+    core.report_actions();
+    if core.action().is_some() {
+        return await_admission(core, env);
+    }
+    // A placed call that has reached a menu or a queue waits for a person.
+    let has_party = core.paths[0].legs.iter().any(|leg| !leg.is_local());
+    let can_start = has_party && core.transfer.is_none() && core.media.open_offer().is_none();
+    let is_idle = core.is_placed() && !core.media.has_company() && !core.has_emergency_service();
+    let actions = core.actions.as_mut()?;
+    if let Some(action) = actions.pending().filter(|_| can_start).cloned() {
+        actions.until = None;
+        if let Err(reason) = start(core, env, call, &action) {
+            end(core, Err((0, reason)));
+        }
+        return Some(Event::Timer);
+    }
+    let has_failed = actions.all.last().is_some_and(|last| last.state() == ActionState::Failed);
+    let wait = if has_failed { IDLE_AFTER_FAILURE } else { IDLE };
+    actions.until = is_idle.then(|| actions.until.unwrap_or(env.now.mono + wait));
+    let was_for_bridge = actions.all.last().is_some_and(|last| {
+        matches!(last.kind(), ActionKind::Join | ActionKind::Listen) && last.state() == ActionState::Done
+    });
+    if is_idle && was_for_bridge {
+        return Some(Event::Hangup { reason: "bridge ended" });
+    }
+    (actions.until? <= env.now.mono).then_some(Event::Hangup { reason: "no further action" })
+}
+
+/// Fails with the reason for the action's result.
+fn start(core: &mut Core, env: &Env<'_>, call: &Connected, action: &CallAction) -> Result<(), &'static str> {
+    if (core.is_emergency() || core.has_emergency_service()) && !core.is_placed() {
+        return Err("an emergency call takes no actions");
+    }
+    let side = acting_side(core, call, action);
+    match action.kind() {
+        ActionKind::Play | ActionKind::Collect => take_floor(core, env, side?)?,
+        ActionKind::Transfer => {
+            check_transfer(core, env, call, side?, action)?;
+            core.transfer = Some(Transfer::new(side?, None, None));
+        }
+        // The links between calls must form a tree.
+        ActionKind::Join | ActionKind::Listen if core.is_placed() && core.media.members().is_empty() => {}
+        ActionKind::Join | ActionKind::Listen => {
+            return Err("only a placed call that has not been transferred or joined can join another");
+        }
+        ActionKind::Hangup => {
+            end(core, Ok(()));
+            core.events.push_back(Event::Hangup { reason: "hangup action" });
+            return Ok(());
+        }
+    }
+    let side = side?;
+    if let Some(action) = core.actions.as_mut().and_then(|actions| actions.pending()) {
+        action.is_for_caller = Some(side == MediaSide::B);
+        action.set_state(ActionState::Running);
+    }
+    core.out.push_back(Effect::Checkpoint(Point::C4));
+    begin(core, env, side, Ok(()));
+    Ok(())
+}
+
+/// The side opposite the party that an action is for. An account acts only in place of its own party, which pays for a
+/// transfer, but it may also play to that party.
+fn acting_side(core: &Core, call: &Connected, action: &CallAction) -> Result<MediaSide, &'static str> {
+    let local = SIDES.into_iter().find(|side| core.paths[0].leg(*side).is_local());
+    let is_own = SIDES.map(|side| action.account.as_deref() == Some(&*call.account_at(core, side)));
+    let own = (is_own[0] != is_own[1]).then(|| SIDES[usize::from(is_own[1])]);
+    let named = action.is_for_caller.map(|is_for_caller| SIDES[usize::from(is_for_caller)]);
+    let side = named.or(local).or(own).ok_or("the call has two parties; choose one with `party`")?;
+    if local == Some(side.other()) {
+        return Err("that side has no real party");
+    }
+    let is_audio = matches!(action.kind(), ActionKind::Play | ActionKind::Collect);
+    let is_allowed = action.account.is_none() || is_own[side.index()] || (is_audio && is_own[side.other().index()]);
+    if is_allowed { Ok(side) } else { Err("the party's peer does not belong to the account") }
+}
+
+/// Lets the switch play and take digits in place of `side`.
+fn take_floor(core: &mut Core, env: &Env<'_>, side: MediaSide) -> Result<(), &'static str> {
+    if core.paths[0].leg(side).is_local() {
+        let is_free = matches!(super::current(core, env, side), Some(Step::Stream(_))) || core.is_placed();
+        return if is_free { Ok(()) } else { Err("the party is using a menu or another service") };
+    }
+    if env.settings.engine_budget.is_spent() {
+        return Err("the node has no capacity to play audio");
+    }
+    let maker = core.key_maker(env);
+    let interrupted = core.media.clone().interrupted(side, maker);
+    core.media = interrupted.ok_or("the call's media is bypassed, a fax, or cannot be decoded")?;
+    core.media.move_to(&mut core.out, core.media.ports.clone());
+    Ok(())
+}
+
+/// Checks what the gate does not: that `side` can be replaced, and that an account names only its own rows.
+fn check_transfer(
+    core: &Core,
+    env: &Env<'_>,
+    call: &Connected,
+    side: MediaSide,
+    action: &CallAction,
+) -> Result<(), &'static str> {
+    if call.callees().any(Callee::has_most_charges) {
+        return Err("the call has been transferred too often");
+    }
+    let Some(program) = core.program(side) else {
+        if core.paths[0].leg(side).is_local() && !core.is_placed() {
+            return Err("the party is using a service that cannot transfer it");
+        }
+        return dialled(&action.argument).map(drop).ok_or("that destination cannot be dialled; name a DID of it");
+    };
+    let to = destination(&action.argument).ok_or("from a stream or menu, `to` is an E.164 number or a destination")?;
+    // The DID's account pays for an outside number.
+    let payer = env.view.number(program.answered.number).and_then(|did| did.account.as_ref());
+    let owner = if let Destination::Number(_) = to { payer } else { env.view.tables().owner_of(&to) };
+    let is_allowed = action.account.as_deref().is_none_or(|own| owner.is_some_and(|owner| **owner == *own));
+    if is_allowed { Ok(()) } else { Err("the destination does not belong to the account") }
+}
+
+/// Ends the action that a new party on `side` completes or cuts short.
+pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+    let Some((own, _)) = core.action().filter(|_| core.join_action().is_none()) else { return };
+    end(core, if core.has_transfer_action() { Ok(()) } else { Err((0, "a party has been replaced")) });
+    if own != side {
+        resume(core, env, own);
+    }
+}
+
+/// Handles the failure of the call's transfer, and returns whether it was that of an action.
+pub(crate) fn on_failed_transfer(core: &mut Core, env: &Env<'_>, code: u16) -> bool {
+    let Some((side, _)) = core.action().filter(|_| core.has_transfer_action()) else { return false };
+    end(core, Err((code, sip::status::reason(code))));
+    resume(core, env, side);
+    true
+}
+
+/// Asks the call that the running action names to admit this one, once on each node, and times the request out.
+fn await_admission(core: &mut Core, env: &Env<'_>) -> Option<Event> {
+    let action = core.join_action()?;
+    let other = CallId::parse(action.argument.as_bytes()).filter(|other| *other != core.id);
+    let request = BridgeReport {
+        join: ANY_PARTY.to_owned(),
+        account: core.caller.as_ref()?.source.account().to_string(),
+        is_by_staff: action.account.is_none(),
+        is_listener: action.kind() == ActionKind::Listen,
+        ..BridgeReport::default()
+    };
+    let until = &mut core.actions.as_mut()?.until;
+    let failure = match (other, *until) {
+        (None, _) => (481, "no call to join"),
+        (Some(other), None) => {
+            *until = Some(env.now.mono + ADMISSION);
+            core.out.push_back(Effect::Bridge(Box::new((other, request))));
+            return None;
+        }
+        (_, Some(until)) if env.now.mono < until => return None,
+        (_, Some(_)) => (408, "joined call does not answer"),
+    };
+    end(core, Err(failure));
+    Some(Event::Timer)
+}
+
+/// Handles the report of the call `from`, if it is the reply to that request. Returns whether it was.
+pub(crate) fn on_admission(core: &mut Core, env: &Env<'_>, (from, report): &(CallId, BridgeReport)) -> bool {
+    let asked = core.join_action().and_then(|action| CallId::parse(action.argument.as_bytes()));
+    if asked != Some(*from) || !report.join.is_empty() {
+        return false;
+    }
+    if report.status == 0 {
+        core.media.link_with(Member::new([core.id, *from], MediaSide::A, report.clone(), env.now.mono));
+    }
+    end(core, if report.status == 0 { Ok(()) } else { Err((report.status as u16, report.reason.as_str())) });
+    true
+}

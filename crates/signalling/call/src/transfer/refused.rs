@@ -1,0 +1,76 @@
+//! The CDR row of a transfer that fails without an attempt, and would otherwise leave no record of its reason.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::event::Incoming;
+use crate::effect::{Effect, MediaSide, Point};
+use crate::record::{CallDirection, Destination, EndedBy};
+use crate::records::answered::Connected;
+use crate::records::charging::{Callee, Ending};
+use crate::transfer::{blind, refer};
+use routing::Refusal;
+use sip::Message;
+
+/// Beyond this many rows a refusal adds none, so that a party which repeats its REFER cannot fill the CDR log.
+const MAX_ROWS: u32 = 100;
+
+/// A refusal with this SIP status.
+pub(crate) fn because(code: u16, reason: &str) -> Ending {
+    Ending::new(code, 21, EndedBy::Switch, &format!("transfer refused: {reason}"))
+}
+
+/// A refusal by the gate.
+pub(crate) fn by_gate(refusal: Refusal) -> Ending {
+    Ending { q850: refusal.q850().into(), ..because(refusal.sip_code(), &refusal.to_string()) }
+}
+
+/// The refusal of a REFER that [`refer::read`] rejects with this status.
+pub(crate) fn unreadable(code: u16) -> Ending {
+    because(code, "unusable Refer-To")
+}
+
+/// Rejects a REFER, and records why if the call is answered.
+pub(crate) fn reject(core: &mut Core, env: &Env<'_>, request: &Incoming, why: &Ending) {
+    core.refuse(env, request.server, why.code);
+    if core.invite.is_none() {
+        record_refer(core, env, request.side, &request.message, why);
+    }
+}
+
+/// Like [`record`], for the target of a REFER.
+pub(crate) fn record_refer(core: &mut Core, env: &Env<'_>, by: MediaSide, message: &Message, why: &Ending) {
+    record(core, env, by, &refer::read(message).map(|asked| asked.number).unwrap_or_default(), why);
+}
+
+/// Writes the row as that of a rejected call to `number` by the party on `by`.
+pub(crate) fn record(core: &mut Core, env: &Env<'_>, by: MediaSide, number: &str, why: &Ending) {
+    let Some(caller) = blind::transferor(core, env, by, number) else { return };
+    let destination = Destination::new(&caller.called, CallDirection::Outbound);
+    write(core, env, Callee { payer: Some(blind::payer(&caller)), destination, ..Callee::default() }, why);
+}
+
+/// Writes the row for a destination that the local party on `by` has chosen.
+pub(crate) fn record_onward(
+    core: &mut Core,
+    env: &Env<'_>,
+    (call, by): (&Connected, MediaSide),
+    to: &schema::Destination,
+    why: &Ending,
+) {
+    let Some(Callee { payer, account, destination, .. }) = call.callee_of(by).cloned() else { return };
+    write(
+        core,
+        env,
+        Callee { payer, account, destination, called_out: to.to_string().into(), ..Callee::default() },
+        why,
+    );
+}
+
+fn write(core: &mut Core, env: &Env<'_>, callee: Callee, why: &Ending) {
+    if core.attempts < MAX_ROWS {
+        core.attempts += 1;
+        // A node that takes the call over must not reuse the row's number.
+        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.close_row(env, &Callee { attempt: core.attempts, started: env.now.wall, ..callee }, why);
+    }
+}

@@ -1,0 +1,37 @@
+//! The requests of acme's software and of its voice agent.
+
+use super::scene::{MOBILE, PBX, Scene};
+use call::Input;
+use call::input::StreamEnd;
+use proto::{ActionKind, ActionState, CallAction};
+use testkit::Agent;
+
+pub(super) fn transfer(scene: &mut Scene) {
+    let (kind, argument, account) = (ActionKind::Transfer.into(), scene.number.into(), Some("acme".into()));
+    scene.input(Input::Action(Box::new(CallAction { kind, argument, account, ..CallAction::default() })));
+}
+
+/// Like [`transfer`], but the PBX hangs up without waiting for the result.
+pub(super) fn transfer_and_leave(scene: &mut Scene) {
+    transfer(scene);
+    scene.world.run_for(std::time::Duration::from_millis(20));
+    scene.world.act(PBX, Agent::hang_up);
+}
+
+pub(super) fn hand_over(scene: &mut Scene) {
+    let person = schema::Destination::Number(MOBILE.parse().expect("a number"));
+    scene.input(Input::Stream { attempt: 1, end: StreamEnd::Transfer(person) });
+}
+
+/// Starts to collect a digit that the caller never sends. Afterwards the call must be as it was.
+pub(super) fn collect(scene: &mut Scene) {
+    let (kind, argument, is_for_caller) = (ActionKind::Collect.into(), "no-credit".into(), Some(true));
+    let action =
+        CallAction { kind, argument, is_for_caller, max_digits: 1, timeout_seconds: 2, ..CallAction::default() };
+    scene.input(Input::Action(Box::new(action)));
+    scene.wait(1);
+    for call in scene.world.node.calls.iter().take(1).filter(|call| !call.has_ended()) {
+        let expected = if call.is_emergency() { ActionState::Failed } else { ActionState::Running };
+        assert_eq!(call.actions().last().map(CallAction::state), Some(expected), "{:?}", call.actions());
+    }
+}
