@@ -1,10 +1,11 @@
-//! The kernel fast path stops when its node is fenced, paused or killed.
+//! The kernel fast path stops when its node is fenced or paused, and outlives a killed node for a bounded time.
 //!
 //! The parties cannot reach the other nodes, so no takeover moves them and they keep sending to the failed node.
 
 use std::time::{Duration, Instant};
 
 use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
+use fastpath::AFTER_CRASH;
 use local_cluster::{Link, Target};
 use tests::audio::G711::Pcma;
 use tests::need::{self, Tool};
@@ -60,10 +61,25 @@ fn assert_silence(cluster: &Cluster<'_>, parties: [&Handset; 2], failed: Instant
 }
 
 #[test]
-fn a_killed_node_forwards_nothing() {
+fn the_audio_of_a_killed_node_continues_for_a_bounded_time() {
     with_call(|cluster, parties| {
+        let before = parties.map(|party| party.packets().len() - 1);
         cluster.kill(OWNER);
-        assert_silence(cluster, parties, Instant::now());
+        let killed = Instant::now();
+        wait_fenced(cluster);
+        let last = |party: &Handset| party.packets().last().expect("it heard the call").at;
+        wait_until("the audio has ended", AFTER_CRASH + WAIT, || {
+            killed.elapsed() > AFTER_CRASH && parties.iter().all(|party| last(party).elapsed() > LEASE_AND_MARGIN)
+        });
+        for (party, before) in parties.into_iter().zip(before) {
+            let (lasted, packets) = (last(party).saturating_duration_since(killed), party.packets());
+            let steps = packets[before..].windows(2).map(|pair| pair[1].sequence.wrapping_sub(pair[0].sequence));
+            let lost = steps.max().unwrap_or(1) - 1;
+            report(&format!("the audio lasted {lasted:.2?}; at most {lost} packets in a row were lost"));
+            assert!(lasted.abs_diff(AFTER_CRASH) < Duration::from_secs(2), "{lasted:?}");
+            assert!(lost < 50, "{lost} packets in a row were lost");
+            testenv::timing::target(lost < 5, &format!("{lost} packets in a row were lost"));
+        }
     });
 }
 

@@ -4,6 +4,8 @@
 // neighbour resolution. `forward` puts those headers on the stream's next packets, for one second. Then a packet takes
 // the socket again, so the kernel's own stack remains the only authority on whether and where a stream may be sent.
 //
+// When the node has died, src/keeper.rs extends the deadline, and the last headers stay in use until then.
+//
 // Any packet that is not forwarded continues unchanged to the socket. The structs are mirrored in src/layout.rs.
 
 #include <linux/bpf.h>
@@ -21,7 +23,7 @@
 #define NEXT (-1)
 #define DROP 2
 
-// How long learnt headers are used, in nanoseconds.
+// The longest that learnt headers are used, in nanoseconds.
 #define RELEARN_NS 1000000000ULL
 // The largest IP packet that is forwarded: the lowest path MTU that Linux accepts by default. It holds 60 ms of G.711.
 #define LARGEST 552
@@ -60,7 +62,9 @@ struct flow {
     // Written by the relay.
     __u64 cookie[2];
     __u64 payload_types[2];
-    __u32 worker;
+    __u16 worker;
+    // The millisecond within each second at which the headers expire.
+    __u16 phase;
     // Written by `learn`.
     __u32 ifindex, priority, mark;
     __u64 valid_until;
@@ -81,6 +85,8 @@ struct record {
 struct settings {
     // The end of the node's lease, in nanoseconds of CLOCK_MONOTONIC.
     __u64 deadline;
+    // When the node died, or 0 while it runs.
+    __u64 died;
     __u32 first_port, last_port;
 };
 
@@ -232,6 +238,40 @@ static __always_inline long rewrite(struct __sk_buff *skb, int is_v6, struct hea
            bpf_skb_store_bytes(skb, 0, new->ethernet, udp_at + sizeof new_ports, 0);
 }
 
+// Whether a socket would receive the packet.
+static __always_inline int has_socket(struct __sk_buff *skb, int is_v6, struct headers *got)
+{
+    // The addresses and ports are adjacent in the headers, and in the order of a `bpf_sock_tuple`.
+    struct bpf_sock_tuple *ends = is_v6 ? (void *)&got->v6.ip.saddr : (void *)&got->v4.ip.saddr;
+    struct bpf_sock *socket =
+        bpf_sk_lookup_udp(skb, ends, is_v6 ? sizeof ends->ipv6 : sizeof ends->ipv4, BPF_F_CURRENT_NETNS, 0);
+    if (!socket)
+        return 0;
+    bpf_sk_release(socket);
+    return 1;
+}
+
+// Reports a packet to its worker. Returns 0 if the ring is full, which means that the worker is behind.
+static __always_inline int report(struct flow *flow, struct tuple *tuple, __u64 now, __u8 *rtp, __u32 length)
+{
+    __u32 worker = flow->worker;
+    void *ring = bpf_map_lookup_elem(&rings, &worker);
+    struct record *record = ring ? bpf_ringbuf_reserve(ring, sizeof *record, 0) : NULL;
+    if (!record)
+        return 0;
+    *record = (struct record){
+        .time = now,
+        .cookie = {flow->cookie[0], flow->cookie[1]},
+        .source_port = tuple->remote_port,
+        .length = length,
+    };
+    __builtin_memcpy(record->source, tuple->remote, sizeof tuple->remote);
+    __builtin_memcpy(record->rtp, rtp, RTP_PREFIX);
+    // The worker polls, because waking it would cost more than forwarding the packet.
+    bpf_ringbuf_submit(record, BPF_RB_NO_WAKEUP);
+    return 1;
+}
+
 static __always_inline int forward_packet(struct __sk_buff *skb, int is_v6)
 {
     struct headers old __attribute__((aligned(8))) = {};
@@ -240,8 +280,9 @@ static __always_inline int forward_packet(struct __sk_buff *skb, int is_v6)
     struct flow *flow = set ? bpf_map_lookup_elem(&flows, &tuple) : NULL;
     if (!flow)
         return NEXT;
-    __u64 now = bpf_ktime_get_ns();
-    if (now >= set->deadline || now >= flow->valid_until)
+    __u64 now = bpf_ktime_get_ns(), died = set->died;
+    // Headers that expired while the process was exiting are still good, but not those from before a long stall.
+    if (now >= set->deadline || (died ? died - RELEARN_NS : now) >= flow->valid_until)
         return NEXT;
 
     // Without CAP_PERFMON, the verifier requires this to be initialised.
@@ -254,21 +295,10 @@ static __always_inline int forward_packet(struct __sk_buff *skb, int is_v6)
     if (rtp[0] != RTP_PLAIN || !(types >> (rtp[1] & 63) & 1) || !is_intact(skb, is_v6, &old))
         return NEXT;
 
-    // A full ring means that the worker is behind. The socket then applies its own limit and counts any loss.
-    void *ring = bpf_map_lookup_elem(&rings, &flow->worker);
-    struct record *record = ring ? bpf_ringbuf_reserve(ring, sizeof *record, 0) : NULL;
-    if (!record)
+    // A port that a restarted node has bound may belong to another call. With a full ring, the socket applies its own
+    // limit and counts any loss.
+    if (died ? has_socket(skb, is_v6, &old) : !report(flow, &tuple, now, rtp, length))
         return NEXT;
-    *record = (struct record){
-        .time = now,
-        .cookie = {flow->cookie[0], flow->cookie[1]},
-        .source_port = tuple.remote_port,
-        .length = length,
-    };
-    __builtin_memcpy(record->source, tuple.remote, sizeof tuple.remote);
-    __builtin_memcpy(record->rtp, rtp, sizeof rtp);
-    // The worker polls, because waking it would cost more than forwarding the packet.
-    bpf_ringbuf_submit(record, BPF_RB_NO_WAKEUP);
 
     struct headers new __attribute__((aligned(8))) = flow->headers;
     // The RTP sequence number serves as the IPv4 identification, since it differs for each packet of the tuple.
@@ -292,7 +322,8 @@ static __always_inline void learn_packet(struct __sk_buff *skb, int is_v6)
     flow->ifindex = skb->ifindex;
     flow->priority = skb->priority;
     flow->mark = skb->mark;
-    flow->valid_until = bpf_ktime_get_ns() + RELEARN_NS;
+    __u64 latest = bpf_ktime_get_ns() + RELEARN_NS;
+    flow->valid_until = latest - (latest - flow->phase * 1000000ULL) % RELEARN_NS;
 }
 
 SEC("classifier")

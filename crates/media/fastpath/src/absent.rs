@@ -11,6 +11,11 @@ pub enum Flow {}
 
 pub const fn drop_capabilities() {}
 
+#[must_use]
+pub const fn run_if_keeper() -> Option<std::process::ExitCode> {
+    None
+}
+
 impl FastPath {
     pub fn load(_: &Settings<'_>) -> Result<Self, Error> {
         Err(Error::NotBuilt)
@@ -22,6 +27,10 @@ impl FastPath {
     }
 
     pub fn attach(&self) -> Result<Vec<String>, Error> {
+        match *self {}
+    }
+
+    pub fn ensure_keeper(&self) -> std::io::Result<()> {
         match *self {}
     }
 

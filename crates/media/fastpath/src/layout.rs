@@ -18,7 +18,8 @@ pub(crate) struct Tuple {
 pub(crate) struct Flow {
     cookie: [u64; 2],
     payload_types: [u64; 2],
-    worker: u32,
+    worker: u16,
+    phase_ms: u16,
     learnt: [u8; 84],
 }
 
@@ -27,6 +28,7 @@ pub(crate) struct Flow {
 #[repr(C)]
 pub(crate) struct Settings {
     pub(crate) deadline_ns: u64,
+    pub(crate) died_ns: u64,
     pub(crate) ports: [u32; 2],
 }
 
@@ -51,10 +53,15 @@ impl From<Ends> for Tuple {
 }
 
 impl Flow {
-    pub(crate) const fn new(rule: &Rule, worker: u32, cookie: [u64; 2]) -> Self {
+    pub(crate) const fn new(rule: &Rule, worker: u16, cookie: [u64; 2]) -> Self {
         let payload_types = [rule.payload_types as u64, (rule.payload_types >> 64) as u64];
-        Self { cookie, payload_types, worker, learnt: [0; 84] }
+        Self { cookie, payload_types, worker, phase_ms: rule.phase_ms, learnt: [0; 84] }
     }
+}
+
+/// A time of [`crate::now`] as the program reads it.
+pub(crate) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(0)
 }
 
 /// Reads a `struct record`.

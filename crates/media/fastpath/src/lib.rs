@@ -2,8 +2,9 @@
 //! relay.
 //!
 //! The relay installs a [`Rule`] per direction and later reads a [`Forwarded`] record for every packet, from which it
-//! derives the same statistics as for packets that it forwards itself. Nothing is forwarded after the deadline, and the
-//! kernel detaches the program when the process ends. This crate knows nothing about sessions or calls.
+//! derives the same statistics as for packets that it forwards itself. Nothing is forwarded after the deadline. The
+//! kernel detaches the program when the process ends, or [`AFTER_CRASH`] later with [`FastPath::ensure_keeper`]. This
+//! crate knows nothing about sessions or calls.
 //!
 //! Without the `ebpf` feature, [`FastPath::load`] always fails.
 
@@ -14,14 +15,18 @@ mod capabilities;
 #[cfg(feature = "ebpf")]
 mod interfaces;
 #[cfg(feature = "ebpf")]
+mod keeper;
+#[cfg(feature = "ebpf")]
 mod layout;
 #[cfg(feature = "ebpf")]
 mod loaded;
 
 #[cfg(not(feature = "ebpf"))]
-pub use absent::{FastPath, Flow, drop_capabilities};
+pub use absent::{FastPath, Flow, drop_capabilities, run_if_keeper};
 #[cfg(feature = "ebpf")]
 pub use capabilities::drop_capabilities;
+#[cfg(feature = "ebpf")]
+pub use keeper::run_if_keeper;
 #[cfg(feature = "ebpf")]
 pub use loaded::{FastPath, Flow};
 
@@ -33,6 +38,9 @@ use std::time::Duration;
 /// The longest that a worker with flows should wait between calls of [`FastPath::drain`]. Its ring then holds the
 /// records of more than a million packets per second.
 pub const DRAIN_EVERY: Duration = Duration::from_millis(25);
+
+/// How long the flows of a dead process are forwarded, so that its calls have audio until they have moved.
+pub const AFTER_CRASH: Duration = Duration::from_secs(10);
 
 /// The scope and size of the fast path.
 #[derive(Clone, Debug)]
@@ -65,6 +73,8 @@ pub struct Rule {
     pub to: Ends,
     /// The RTP payload types that are forwarded, one bit each.
     pub payload_types: u128,
+    /// The millisecond of each second, below 1,000, after which one packet takes the socket to check the route.
+    pub phase_ms: u16,
 }
 
 /// A packet that the kernel has forwarded.

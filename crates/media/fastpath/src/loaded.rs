@@ -1,17 +1,20 @@
 //! Loads and attaches the program, and keeps its maps.
 
+use crate::keeper::Keeper;
 use crate::layout::{self, Tuple};
 use crate::{Error, Forwarded, Rule, Settings, capabilities, interfaces};
-use aya::maps::{Array, ArrayOfMaps, HashMap, Map, MapData, MapError, RingBuf};
-use aya::programs::tc::{SchedClassifierLink, TcAttachOptions};
-use aya::programs::{LinkOrder, SchedClassifier, TcAttachType};
+use aya::maps::{Array, ArrayOfMaps, HashMap, IterableMap, Map, MapData, MapError, RingBuf};
+use aya::programs::{SchedClassifier, TcAttachType};
 use aya::util::KernelVersion;
 use aya::{Ebpf, EbpfLoader, VerifierLogLevel};
+use aya_obj::generated::bpf_attach_type::{self, BPF_TCX_EGRESS, BPF_TCX_INGRESS};
 use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
+use aya_obj::generated::{BPF_F_BEFORE, bpf_cmd};
 use nix::net::if_::if_nametoindex;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -32,12 +35,13 @@ pub struct FastPath {
 }
 
 /// The programs' names and hooks.
-const PROGRAMS: [(&str, TcAttachType); 2] = [("learn", TcAttachType::Egress), ("forward", TcAttachType::Ingress)];
+const PROGRAMS: [(&str, bpf_attach_type); 2] = [("learn", BPF_TCX_EGRESS), ("forward", BPF_TCX_INGRESS)];
 
 struct Programs {
     ebpf: Ebpf,
     /// By interface name: its index, and the links that keep the programs attached.
-    attached: BTreeMap<String, (u32, Vec<SchedClassifierLink>)>,
+    attached: BTreeMap<String, (u32, Vec<OwnedFd>)>,
+    keeper: Option<Keeper>,
 }
 
 struct Tables {
@@ -96,7 +100,7 @@ impl FastPath {
             settings: Mutex::new(take(&mut programs, "settings")?),
             tables: Mutex::new(tables),
             workers: workers.map_err(explain)?,
-            programs: Mutex::new(Programs { ebpf: programs, attached: BTreeMap::new() }),
+            programs: Mutex::new(Programs { ebpf: programs, attached: BTreeMap::new(), keeper: None }),
         };
         path.attach()?;
         Ok(path)
@@ -110,16 +114,37 @@ impl FastPath {
     /// The kernel refuses. Packets on that interface go to the sockets.
     pub fn attach(&self) -> Result<Vec<String>, Error> {
         let (mut programs, mut added) = (self.programs.lock(), Vec::new());
-        let Programs { ebpf, attached } = &mut *programs;
+        let Programs { ebpf, attached, keeper } = &mut *programs;
         for interface in &self.interfaces {
             let Ok(index) = if_nametoindex(interface.as_str()) else { continue };
             if attached.get(interface).is_none_or(|(known, _)| *known != index) {
-                let links = PROGRAMS.into_iter().map(|(name, hook)| link(classifier(ebpf, name)?, hook, interface));
+                let links = PROGRAMS.into_iter().map(|(name, hook)| link(classifier(ebpf, name)?, hook, index));
                 attached.insert(interface.clone(), (index, links.collect::<Result<_, Error>>()?));
                 added.push(interface.clone());
+                // It lacks the new links.
+                *keeper = None;
             }
         }
         Ok(added)
+    }
+
+    /// Starts the process that lets the flows outlive this one by [`crate::AFTER_CRASH`], unless it is running. Call
+    /// this again after [`Self::attach`]. The executable must call [`crate::run_if_keeper`].
+    ///
+    /// # Errors
+    ///
+    /// The process cannot be started. Forwarding then ends with this one.
+    pub fn ensure_keeper(&self) -> io::Result<()> {
+        let mut programs = self.programs.lock();
+        let Programs { attached, keeper, .. } = &mut *programs;
+        if !keeper.as_mut().is_some_and(Keeper::is_running) {
+            // Copies, so that no worker waits for a lock while the process starts.
+            let settings = self.settings.lock().map().fd().as_fd().try_clone_to_owned()?;
+            let flows = self.tables.lock().flows.map().fd().as_fd().try_clone_to_owned()?;
+            let links = attached.values().flat_map(|(_, links)| links);
+            *keeper = Some(Keeper::start([&settings, &flows].into_iter().chain(links).map(AsFd::as_fd))?);
+        }
+        Ok(())
     }
 
     /// The names of the interfaces that the program is attached to.
@@ -130,9 +155,9 @@ impl FastPath {
 
     /// Lets all flows forward until `deadline`, by [`crate::now`]. Later packets go to the sockets.
     pub fn set_deadline(&self, deadline: Duration) {
-        let deadline_ns = u64::try_from(deadline.as_nanos()).unwrap_or(0);
+        let settings = layout::Settings { deadline_ns: layout::nanos(deadline), died_ns: 0, ports: self.ports };
         // Writing an existing array element cannot fail.
-        let _ = self.settings.lock().set(0, layout::Settings { deadline_ns, ports: self.ports }, 0);
+        let _ = self.settings.lock().set(0, settings, 0);
     }
 
     /// Installs a rule, whose records `worker` gets with `cookie`. No other flow may have the same `from` or `to`.
@@ -142,7 +167,7 @@ impl FastPath {
         self.workers[worker].flows.fetch_add(1, Ordering::Relaxed);
         let flow = Flow { path: Arc::clone(self), from: rule.from.into(), to: rule.to.into(), worker };
         let mut tables = self.tables.lock();
-        let is_in = tables.flows.insert(flow.from, layout::Flow::new(rule, worker as u32, cookie), 0).is_ok()
+        let is_in = tables.flows.insert(flow.from, layout::Flow::new(rule, worker as u16, cookie), 0).is_ok()
             && tables.exits.insert(flow.to, flow.from, 0).is_ok();
         drop(tables);
         is_in.then_some(flow)
@@ -199,11 +224,20 @@ fn check_support() -> Result<(), Error> {
     Ok(())
 }
 
-/// Attaches with tcx only. The older tc filters would outlive a killed process.
-fn link(program: &mut SchedClassifier, hook: TcAttachType, interface: &str) -> Result<SchedClassifierLink, Error> {
+/// Attaches a program to the interface with this index, for as long as any process has the returned link open.
+#[allow(unsafe_code, reason = "aya does not expose a link's descriptor, which the keeper needs")]
+fn link(program: &SchedClassifier, hook: bpf_attach_type, interface: u32) -> Result<OwnedFd, Error> {
+    let program = program.fd().map_err(explain)?.as_fd().as_raw_fd();
     // First, because a container network's own programs may give a final verdict.
-    let id = program.attach_with_options(interface, hook, TcAttachOptions::TcxOrder(LinkOrder::first()));
-    program.take_link(id.map_err(explain)?).map_err(explain)
+    let request = [program as u32, interface, hook as u32, BPF_F_BEFORE];
+    let command = bpf_cmd::BPF_LINK_CREATE as libc::c_long;
+    // SAFETY: the kernel only reads the request, which is the start of `bpf_attr.link_create`.
+    let link = unsafe { libc::syscall(libc::SYS_bpf, command, request.as_ptr(), size_of_val(&request)) };
+    if link < 0 {
+        return Err(explain(io::Error::last_os_error()));
+    }
+    // SAFETY: the descriptor is new, so nothing else owns it.
+    Ok(unsafe { OwnedFd::from_raw_fd(link as RawFd) })
 }
 
 fn classifier<'e>(programs: &'e mut Ebpf, name: &str) -> Result<&'e mut SchedClassifier, Error> {

@@ -11,6 +11,9 @@ use std::net::SocketAddr;
 
 /// The number of media ports that are checked for stray packets at once. Each needs a file descriptor.
 const AT_ONCE: usize = 2_048;
+/// How often they are read meanwhile. A port is closed at its first packet, because the kernel forwards the calls of a
+/// crashed process only on ports without a socket.
+const READS: u32 = 6;
 
 /// The port pairs whose RTP port receives a packet within [`Options::listens`].
 pub(crate) fn find(options: &Options, pairs: &[Pair]) -> HashSet<Pair> {
@@ -21,10 +24,12 @@ pub(crate) fn find(options: &Options, pairs: &[Pair]) -> HashSet<Pair> {
             let address = options.addresses[usize::from(pair.address)];
             Some((*pair, open(SocketAddr::new(address, pair.port), options.dscp).ok()?))
         };
-        let sockets: Vec<_> = some.iter().filter_map(opened).collect();
-        std::thread::sleep(options.listens);
-        found
-            .extend(sockets.iter().filter(|(_, socket)| socket.recv_from(&mut [0; 16]).is_ok()).map(|(pair, _)| *pair));
+        let mut sockets: Vec<_> = some.iter().filter_map(opened).collect();
+        for _ in 0..READS {
+            std::thread::sleep(options.listens / READS);
+            let heard = sockets.extract_if(.., |(_, socket)| socket.recv_from(&mut [0; 16]).is_ok());
+            found.extend(heard.map(|(pair, _)| pair));
+        }
     }
     found
 }

@@ -58,21 +58,25 @@ impl Outcome {
     }
 }
 
-/// The service that restores forwarding after a bridge, bond or VLAN was deleted and created again.
+/// The service that restores forwarding after a bridge, bond or VLAN was deleted and created again, and restarts the
+/// process that continues it after a crash.
 pub(crate) fn service(path: Arc<FastPath>) -> Service {
     Service::new("kernel_forwarding", path, |path| async move {
-        let mut had_failed = false;
+        let (mut was_attached, mut was_kept) = (true, true);
         loop {
-            tokio::time::sleep(supervise::until_tick(REATTACH)).await;
             let path = Arc::clone(&*path);
-            let attached = supervise::blocking(move || path.attach()).await;
+            let (attached, kept) = supervise::blocking(move || (path.attach(), path.ensure_keeper())).await;
             for interface in attached.iter().flatten() {
                 tracing::info!(interface, "media: kernel forwarding resumes on an interface that was created again");
             }
-            if let Some(error) = attached.as_ref().err().filter(|_| !had_failed) {
+            if let Some(error) = attached.as_ref().err().filter(|_| was_attached) {
                 tracing::error!(%error, "media: failed to attach to an interface; its RTP is forwarded in userspace");
             }
-            had_failed = attached.is_err();
+            if let Some(error) = kept.as_ref().err().filter(|_| was_kept) {
+                tracing::error!(%error, "media: failed to start rtp-keeper; a crash would interrupt the calls' audio");
+            }
+            (was_attached, was_kept) = (attached.is_ok(), kept.is_ok());
+            tokio::time::sleep(supervise::until_tick(REATTACH)).await;
         }
     })
 }

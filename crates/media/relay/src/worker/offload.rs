@@ -13,6 +13,11 @@ use primitives::clock::Instant;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+/// The sessions whose routes are checked within the same packet interval, so that their packets share the worker's
+/// wakeups. More would make them wait for each other.
+const CHECKED_TOGETHER: u32 = 128;
+const PACKET_INTERVAL_MS: u32 = 20;
+
 impl Worker {
     /// When the kernel's records must next be read; `None` if it forwards nothing for this worker.
     pub(super) fn next_drain(&self, now: Instant) -> Option<Instant> {
@@ -52,7 +57,7 @@ impl Slot {
     pub(super) fn offload(&mut self, shared: &Shared, worker: usize, token: Token) {
         let Some(kernel) = &shared.options.kernel else { return };
         for side in Side::BOTH {
-            let rule = self.rule(shared, token.stream, side);
+            let rule = self.rule(shared, Token { side, ..token });
             let Some(sides) = self.endpoints.get_mut(usize::from(token.stream)) else { return };
             let offloaded = &mut sides[side.index()].offloaded;
             if offloaded.as_ref().map(|offloaded| &offloaded.rule) != rule.as_ref() {
@@ -64,8 +69,8 @@ impl Slot {
         }
     }
 
-    /// How the kernel may forward the RTP from `side`, if at all.
-    fn rule(&self, shared: &Shared, stream: u8, side: Side) -> Option<Rule> {
+    /// How the kernel may forward the RTP that arrives at a socket, if at all.
+    fn rule(&self, shared: &Shared, Token { slot, stream, side, .. }: Token) -> Option<Rule> {
         let direct = self.session.direct(side, stream).filter(|_| self.service.is_none())?;
         let ends = |Endpoint { rtp, pair, .. }: &Endpoint, remote| {
             let bound = shared.options.addresses[usize::from(pair.address)];
@@ -74,6 +79,12 @@ impl Slot {
         };
         let sides = self.endpoints.get(usize::from(stream))?;
         let (from, to) = (ends(&sides[side.index()], direct.source)?, ends(&sides[side.other().index()], direct.to)?);
-        (from.local.is_ipv4() == to.local.is_ipv4()).then_some(Rule { from, to, payload_types: direct.payload_types })
+        let phase_ms = (slot / CHECKED_TOGETHER * PACKET_INTERVAL_MS % 1000) as u16;
+        (from.local.is_ipv4() == to.local.is_ipv4()).then_some(Rule {
+            from,
+            to,
+            payload_types: direct.payload_types,
+            phase_ms,
+        })
     }
 }

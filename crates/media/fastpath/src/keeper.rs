@@ -1,0 +1,105 @@
+//! The keeper: a child process that keeps the program attached for [`AFTER_CRASH`] when the node has died.
+//!
+//! The kernel detaches a program with the last descriptor of its link. A pinned link or a tc filter would survive too,
+//! but would stay forever unless a privileged process removed it.
+
+use crate::layout::{self, Tuple};
+use crate::{AFTER_CRASH, drop_capabilities, now};
+use aya::maps::{Array, HashMap, Map, MapData};
+use rustix::io::retry_on_intr;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
+    recvmsg, sendmsg,
+};
+use std::ffi::{CStr, OsStr};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, ExitCode, Stdio};
+
+/// The keeper's `argv[0]` and process name.
+const NAME: &CStr = c"rtp-keeper";
+
+/// A running keeper. Dropping it ends the process.
+pub(crate) struct Keeper {
+    child: Child,
+    /// The other end is the keeper's standard input, which therefore ends with this process.
+    socket: UnixStream,
+}
+
+impl Keeper {
+    /// Starts this executable as a keeper of `descriptors`: the maps `settings` and `flows`, and then the links.
+    pub(crate) fn start<'d>(descriptors: impl Iterator<Item = BorrowedFd<'d>>) -> io::Result<Self> {
+        let (socket, input) = UnixStream::pair()?;
+        // This path still works after an upgrade has replaced the file.
+        let child = Command::new("/proc/self/exe")
+            .arg0(OsStr::from_bytes(NAME.to_bytes()))
+            .stdin(OwnedFd::from(input))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .current_dir("/")
+            .process_group(0)
+            .spawn()?;
+        let keeper = Self { child, socket };
+        for descriptor in descriptors {
+            let (rights, mut space) = ([descriptor], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
+            let mut control = SendAncillaryBuffer::new(&mut space);
+            control.push(SendAncillaryMessage::ScmRights(&rights));
+            sendmsg(&keeper.socket, &[IoSlice::new(&[0])], &mut control, SendFlags::NOSIGNAL)?;
+        }
+        Ok(keeper)
+    }
+
+    pub(crate) fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+}
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        // These fail only if it has already ended.
+        let _ = (self.child.kill(), self.child.wait());
+    }
+}
+
+/// Runs the keeper and returns its exit code, if this process was started as one. Call it first in `main`.
+#[must_use]
+pub fn run_if_keeper() -> Option<ExitCode> {
+    let is_keeper = std::env::args_os().next()?.as_bytes() == NAME.to_bytes();
+    is_keeper.then(|| keep().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+}
+
+fn keep() -> Result<(), Box<dyn std::error::Error>> {
+    // Root and an executable with file capabilities regain them on exec.
+    drop_capabilities();
+    rustix::thread::set_name(NAME)?;
+    let (Some(settings), Some(flows)) = (receive()?, receive()?) else { return Ok(()) };
+    let mut settings: Array<_, layout::Settings> = Map::Array(MapData::from_fd(settings)?).try_into()?;
+    let flows: HashMap<_, Tuple, layout::Flow> = Map::HashMap(MapData::from_fd(flows)?).try_into()?;
+    let _links = std::iter::from_fn(|| receive().transpose()).collect::<io::Result<Vec<_>>>()?;
+    // A node that stops in order leaves no flows.
+    if flows.keys().next().is_some() {
+        let (died, last) = (now(), settings.get(&0, 0)?);
+        let [died_ns, deadline_ns] = [died, died + AFTER_CRASH].map(layout::nanos);
+        settings.set(0, layout::Settings { deadline_ns, died_ns, ..last }, 0)?;
+        std::thread::sleep(AFTER_CRASH);
+    }
+    Ok(())
+}
+
+/// Waits for the node's next descriptor. Returns `None` when the node has ended.
+fn receive() -> io::Result<Option<OwnedFd>> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let read = || recvmsg(io::stdin(), &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::empty());
+    if retry_on_intr(read)?.bytes == 0 {
+        return Ok(None);
+    }
+    let Some(RecvAncillaryMessage::ScmRights(mut rights)) = control.drain().next() else {
+        return Err(io::ErrorKind::InvalidData.into());
+    };
+    Ok(rights.next())
+}
