@@ -102,8 +102,8 @@ impl Takeover {
     }
 
     /// Records the outcome of moving one leg of a taken-over call.
-    pub(crate) fn moved(&self, slot: &CallSlot, now: Instant, remote: SocketAddr, outcome: Moved) {
-        self.claims.on_response(now, remote, outcome);
+    pub(crate) fn moved(&self, id: CallId, slot: &CallSlot, now: Instant, remote: SocketAddr, outcome: Moved) {
+        self.claims.on_response(now, id, remote, outcome);
         match outcome {
             Moved::Answered => {
                 if let Some(took) = slot.replica(|replica| replica.moved(now)) {

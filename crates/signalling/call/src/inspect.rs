@@ -71,6 +71,12 @@ impl Call {
         if self.has_ended() { Some("it has ended") } else { self.core.actions.as_ref()?.refusal() }
     }
 
+    /// Whether the call's media passes through its node.
+    #[must_use]
+    pub const fn is_relayed(&self) -> bool {
+        self.core.resources.is_anchored()
+    }
+
     /// Whether this is an emergency call.
     #[must_use]
     pub fn is_emergency(&self) -> bool {

@@ -1,8 +1,8 @@
 //! Paces the takeover of a failed node's calls. Each call sends to two peers, and 10,000 re-INVITEs at once would harm
 //! a peer that has just lost a site's worth of calls itself.
 //!
-//! Each peer has a rate that grows while it answers and is halved on 503 or timeout. A node-wide rate leaves capacity
-//! for new calls. Emergency calls go first. Pure: the caller polls for due calls.
+//! The responses set the pace, as in TCP. Each peer has a window of unanswered requests, which grows with every response
+//! and is halved by a 503 or a retransmission. The node's own window keeps its queues short for new calls.
 
 use primitives::clock::Instant;
 use rustc_hash::FxHashMap;
@@ -10,23 +10,18 @@ use smallvec::SmallVec;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Initial takeover rate per peer, in calls per second.
-const FIRST: f64 = 100.0;
-/// Minimum takeover rate per peer, in calls per second.
-const LEAST: f64 = 5.0;
-/// Maximum takeover rate per peer, in calls per second.
-const MOST: f64 = 1_000.0;
-/// The increase of a peer's takeover rate, in calls per second, for each normal response. While the peer keeps
-/// answering, the rate doubles in about half a second.
-const GROWTH: f64 = 2.0;
-/// The largest burst of takeovers, in seconds' worth of the takeover rate.
-const BURST: f64 = 0.5;
-/// Minimum interval between two halvings of a peer's takeover rate, since an overloaded peer fails every call.
-const HALVING: Duration = Duration::from_millis(500);
-/// The node-wide takeover rate, in calls per second.
-const NODE: f64 = 500.0;
-/// The polling interval while calls are waiting to be taken over.
-const AGAIN: Duration = Duration::from_millis(10);
+/// A peer's initial window, in requests.
+const FIRST: usize = 50;
+/// A peer's smallest window.
+const LEAST: usize = 4;
+/// A peer's largest window.
+const MOST: usize = 400;
+/// The window of all peers together.
+const NODE: usize = 1_000;
+/// When a request counts as lost: T1 (RFC 3261 §17.1.1.1). A window is halved at most once in this time.
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a ringing call occupies the windows. It sends no re-INVITE whose response would free them.
+const SETUP: Duration = Duration::from_millis(100);
 
 /// A peer's response to a takeover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,120 +32,135 @@ pub enum PeerResponse {
     Badly,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Rate {
-    per_second: f64,
-    level: f64,
-    at: Instant,
+/// The order in which calls move.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Priority {
+    /// An emergency call.
+    Emergency,
+    /// The parties hear nothing until the call has moved.
+    Silent,
+    /// The call has audio meanwhile.
+    Audible,
+}
+
+/// What the takeover of one call sends.
+#[derive(Clone, Debug)]
+pub struct Requests {
+    /// Identifies the call in [`Pacer::on_response`].
+    pub call: u64,
+    /// The recipients.
+    pub peers: SmallVec<[SocketAddr; 2]>,
+    /// The call is unanswered, so no response will be reported.
+    pub is_ringing: bool,
+    /// The earliest time. Jitter keeps the first requests of several nodes from reaching a peer together.
+    pub not_before: Instant,
+}
+
+#[derive(Debug)]
+struct Window {
+    size: usize,
+    used: usize,
     halved: Option<Instant>,
 }
 
-impl Rate {
-    fn new(per_second: f64, now: Instant) -> Self {
-        Self { per_second, level: per_second * BURST, at: now, halved: None }
-    }
-
-    fn has(&mut self, now: Instant) -> bool {
-        let gained = now.since(self.at).as_secs_f64() * self.per_second;
-        self.level = (self.level + gained).min((self.per_second * BURST).max(1.0));
-        self.at = now;
-        self.level >= 1.0
-    }
-
-    fn on_response(&mut self, now: Instant, response: PeerResponse) {
-        match response {
-            PeerResponse::Well => self.per_second = (self.per_second + GROWTH).min(MOST),
-            PeerResponse::Badly if self.halved.is_none_or(|at| now.since(at) >= HALVING) => {
-                self.per_second = (self.per_second / 2.0).max(LEAST);
-                self.level = self.level.min(1.0);
-                self.halved = Some(now);
-            }
-            PeerResponse::Badly => {}
+impl Window {
+    fn halve(&mut self, now: Instant) {
+        if self.halved.is_none_or(|at| now.since(at) >= TIMEOUT) {
+            (self.size, self.halved) = ((self.size / 2).max(LEAST), Some(now));
         }
     }
 }
 
 #[derive(Debug)]
-struct Waiting<T> {
-    what: T,
-    peers: SmallVec<[SocketAddr; 2]>,
-    not_before: Instant,
+struct Unanswered {
+    call: u64,
+    peer: SocketAddr,
+    is_ringing: bool,
+    sent: Instant,
 }
 
 /// The queue of calls waiting to be taken over.
 #[derive(Debug)]
 pub struct Pacer<T> {
-    urgent: Vec<Waiting<T>>,
-    waiting: Vec<Waiting<T>>,
-    peers: FxHashMap<SocketAddr, Rate>,
-    node: Rate,
+    /// One queue per [`Priority`].
+    queues: [Vec<(T, Requests)>; 3],
+    windows: FxHashMap<SocketAddr, Window>,
+    unanswered: Vec<Unanswered>,
+    polled: Instant,
 }
 
 impl<T> Pacer<T> {
     /// Creates an empty pacer.
     #[must_use]
     pub fn new(now: Instant) -> Self {
-        Self { urgent: Vec::new(), waiting: Vec::new(), peers: FxHashMap::default(), node: Rate::new(NODE, now) }
+        Self { queues: Default::default(), windows: FxHashMap::default(), unanswered: Vec::new(), polled: now }
     }
 
-    /// Queues a call that will send to `peers`, no earlier than `not_before`. The jitter keeps several nodes' first
-    /// takeover requests from reaching a peer together.
-    pub fn push(&mut self, what: T, peers: SmallVec<[SocketAddr; 2]>, is_emergency: bool, not_before: Instant) {
-        let queue = if is_emergency { &mut self.urgent } else { &mut self.waiting };
-        queue.push(Waiting { what, peers, not_before });
+    /// Queues a call.
+    pub fn push(&mut self, what: T, priority: Priority, requests: Requests) {
+        self.queues[priority as usize].push((what, requests));
     }
 
-    /// Removes and returns the calls that may proceed now.
+    /// Removes and returns the calls that may proceed now. Poll it every few milliseconds while any call waits.
     pub fn due(&mut self, now: Instant) -> Vec<T> {
-        let mut due = Vec::new();
-        for queue in [&mut self.urgent, &mut self.waiting] {
-            for entry in std::mem::take(queue) {
-                let peers = &mut self.peers;
-                let mut may = entry.not_before <= now && self.node.has(now);
-                for peer in &entry.peers {
-                    may &= peers.entry(*peer).or_insert_with(|| Rate::new(FIRST, now)).has(now);
-                }
-                if !may {
-                    queue.push(entry);
-                    continue;
-                }
-                self.node.level -= 1.0;
-                for peer in &entry.peers {
-                    if let Some(rate) = peers.get_mut(peer) {
-                        rate.level -= 1.0;
-                    }
-                }
-                due.push(entry.what);
+        self.expire(now);
+        let Self { queues, windows, unanswered, .. } = self;
+        let mut admit = |Requests { call, peers, is_ringing, not_before }: &Requests| {
+            let has_room = |peer: &SocketAddr| windows.get(peer).is_none_or(|window| window.used < window.size);
+            if unanswered.len() >= NODE || now < *not_before || !peers.iter().all(has_room) {
+                return false;
             }
-        }
-        if self.is_empty() && due.is_empty() {
-            self.peers.clear();
+            for peer in peers {
+                windows.entry(*peer).or_insert(Window { size: FIRST, used: 0, halved: None }).used += 1;
+                unanswered.push(Unanswered { call: *call, peer: *peer, is_ringing: *is_ringing, sent: now });
+            }
+            true
+        };
+        let mut due = Vec::new();
+        for queue in queues {
+            due.extend(queue.extract_if(.., |(_, requests)| admit(requests)).map(|(what, _)| what));
         }
         due
     }
 
-    /// When to call [`Self::due`] again; `None` if no call is waiting.
-    #[must_use]
-    pub fn poll_timeout(&self, now: Instant) -> Option<Instant> {
-        (!self.is_empty()).then(|| now + AGAIN)
+    fn expire(&mut self, now: Instant) {
+        // After a pause, the windows belong to an earlier failure.
+        if now.since(std::mem::replace(&mut self.polled, now)) > 2 * TIMEOUT {
+            self.windows.clear();
+            self.unanswered.clear();
+        }
+        let is_over = |it: &mut Unanswered| now.since(it.sent) >= if it.is_ringing { SETUP } else { TIMEOUT };
+        for request in self.unanswered.extract_if(.., is_over) {
+            let Some(window) = self.windows.get_mut(&request.peer) else { continue };
+            window.used -= 1;
+            if !request.is_ringing {
+                window.halve(now);
+            }
+        }
     }
 
-    /// Raises or lowers the rate of takeovers towards a peer, according to its response to one.
-    pub fn on_response(&mut self, now: Instant, peer: SocketAddr, response: PeerResponse) {
-        if let Some(rate) = self.peers.get_mut(&peer) {
-            rate.on_response(now, response);
+    /// Adapts a peer's window to its response. A rejected request stays in the window until its timeout.
+    pub fn on_response(&mut self, now: Instant, call: u64, peer: SocketAddr, response: PeerResponse) {
+        let Some(window) = self.windows.get_mut(&peer) else { return };
+        if response == PeerResponse::Badly {
+            return window.halve(now);
+        }
+        window.size = (window.size + 1).min(MOST);
+        if let Some(at) = self.unanswered.iter().position(|it| it.call == call && it.peer == peer) {
+            self.unanswered.swap_remove(at);
+            window.used -= 1;
         }
     }
 
     /// The waiting calls.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.urgent.iter().chain(&self.waiting).map(|entry| &entry.what)
+        self.queues.iter().flatten().map(|(what, _)| what)
     }
 
     /// The number of waiting calls.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.urgent.len() + self.waiting.len()
+        self.queues.iter().map(Vec::len).sum()
     }
 
     /// Whether no call is waiting.
@@ -168,71 +178,65 @@ mod tests {
         Instant::from_micros(1_000_000 + ms * 1_000)
     }
 
-    fn peer(last: u8) -> SocketAddr {
-        ([127, 0, 9, last], 5060).into()
+    fn peer(port: u16) -> SocketAddr {
+        ([127, 0, 9, 1], port).into()
     }
 
-    /// The number of calls released within `until` ms if each gets the response `on_response`.
-    fn sent(pacer: &mut Pacer<u32>, until: u64, response: PeerResponse) -> Vec<u32> {
-        let mut all = Vec::new();
-        for at in (0..until).step_by(10) {
-            let due = pacer.due(ms(at));
-            due.iter().for_each(|_| pacer.on_response(ms(at), peer(1), response));
-            all.extend(due);
-        }
-        all
+    fn requests(call: u64, port: u16) -> Requests {
+        Requests { call, peers: SmallVec::from_slice(&[peer(port)]), is_ringing: false, not_before: ms(0) }
     }
 
-    fn filled(count: u32) -> Pacer<u32> {
+    fn filled(count: u64) -> Pacer<u64> {
         let mut pacer = Pacer::new(ms(0));
-        for call in 0..count {
-            pacer.push(call, SmallVec::from_slice(&[peer(1)]), false, ms(0));
-        }
+        (0..count).for_each(|call| pacer.push(call, Priority::Silent, requests(call, 1)));
         pacer
+    }
+
+    /// The number of calls released in a period, if each gets `response` after 50 ms.
+    fn sent(pacer: &mut Pacer<u64>, period_ms: std::ops::Range<u64>, response: Option<PeerResponse>) -> usize {
+        let before = pacer.len();
+        for at in period_ms.step_by(50) {
+            for call in pacer.due(ms(at)) {
+                response.into_iter().for_each(|it| pacer.on_response(ms(at + 50), call, peer(1), it));
+            }
+        }
+        before - pacer.len()
     }
 
     #[test]
     fn a_peer_that_answers_gets_more_and_one_in_trouble_less() {
-        let well = sent(&mut filled(10_000), 1_000, PeerResponse::Well).len();
-        assert!((200..=700).contains(&well), "{well} in the first second");
-        let badly = sent(&mut filled(10_000), 1_000, PeerResponse::Badly).len();
-        assert!(badly <= 100, "{badly} in the first second");
-        let mut pacer = filled(10_000);
-        sent(&mut pacer, 5_000, PeerResponse::Badly);
-        let before = pacer.len();
-        let later: usize = (500..600).map(|at| pacer.due(ms(at * 10)).len()).sum();
-        assert!((4..=8).contains(&later), "never none, and no more than the least: {later} of {before}");
+        assert_eq!(sent(&mut filled(10_000), 0..1_500, Some(PeerResponse::Well)), 10_000);
+        for response in [Some(PeerResponse::Badly), None] {
+            let mut pacer = filled(10_000);
+            assert!(sent(&mut pacer, 0..1_000, response) <= 100);
+            sent(&mut pacer, 1_000..5_000, response);
+            assert_eq!(sent(&mut pacer, 5_000..6_000, response), 2 * LEAST);
+        }
     }
 
     #[test]
     fn the_node_keeps_room_for_new_calls_whatever_the_peers_take() {
         let mut pacer = Pacer::new(ms(0));
-        for call in 0..10_000 {
-            let peers = (1..=100).map(|last| peer(u8::try_from(last * 2).expect("small")));
-            let peers: Vec<_> = peers.collect();
-            pacer.push(call, SmallVec::from_slice(&[peers[call as usize % 100]]), false, ms(0));
-        }
-        let out: usize = (0..100).map(|at| pacer.due(ms(at * 10)).len()).sum();
-        assert!((700..=760).contains(&out), "a burst and a second: {out}");
+        (0..10_000_u16).for_each(|port| pacer.push(0, Priority::Silent, requests(port.into(), port)));
+        assert_eq!(sent(&mut pacer, 0..500, None), NODE);
     }
 
     #[test]
-    fn emergency_calls_go_first_and_one_blocked_peer_blocks_no_other() {
+    fn emergency_and_silent_calls_go_first_and_one_blocked_peer_blocks_no_other() {
         let mut pacer = filled(1_000);
-        pacer.push(5_000, SmallVec::from_slice(&[peer(1)]), true, ms(0));
-        pacer.push(6_000, SmallVec::from_slice(&[peer(2)]), false, ms(0));
+        pacer.push(7_000, Priority::Audible, requests(7_000, 2));
+        pacer.push(6_000, Priority::Silent, requests(6_000, 2));
+        pacer.push(5_000, Priority::Emergency, requests(5_000, 1));
         let first = pacer.due(ms(0));
-        assert_eq!(first.first(), Some(&5_000));
-        assert!(first.contains(&6_000) && first.len() < 100, "{}", first.len());
+        assert_eq!((first[0], &first[FIRST..]), (5_000, &[6_000, 7_000][..]));
     }
 
     #[test]
-    fn every_entry_is_released_and_none_early() {
-        let mut pacer = filled(300);
-        pacer.push(7_000, SmallVec::from_slice(&[peer(2)]), false, ms(200));
-        assert!(!pacer.due(ms(190)).contains(&7_000));
-        assert!(pacer.due(ms(200)).contains(&7_000));
-        let rest = sent(&mut pacer, 5_000, PeerResponse::Well);
-        assert!(pacer.is_empty() && pacer.poll_timeout(ms(0)).is_none() && !rest.is_empty());
+    fn ringing_calls_need_no_response_and_none_starts_early() {
+        let mut pacer = Pacer::new(ms(0));
+        for call in 0..500 {
+            pacer.push(call, Priority::Silent, Requests { is_ringing: true, not_before: ms(200), ..requests(call, 1) });
+        }
+        assert_eq!([0..200, 200..1_200].map(|period| sent(&mut pacer, period, None)), [0, 500]);
     }
 }

@@ -491,7 +491,7 @@ impl Turn<'_> {
                 Effect::Event(Event::Moved { remote, outcome }) => {
                     self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
                     self.call.note_moved(now);
-                    self.here.takeover.moved(self.slot, now.mono, remote, outcome);
+                    self.here.takeover.moved(self.id, self.slot, now.mono, remote, outcome);
                 }
                 other @ (Effect::Send { .. }
                 | Effect::AcquireIngress { .. }

@@ -17,7 +17,7 @@ use crate::replication::wire::{Kept, Known, Message, NodeIncarnation, Piece, Tim
 use crate::transport::Handling;
 use ::call::effect::Moved;
 use ::call::{Call, CallId};
-use ::trunk::pacing::{self, Pacer};
+use ::trunk::pacing::{self, Pacer, Priority, Requests};
 use mesh::Kind;
 use parking_lot::Mutex;
 use placement::{Cluster as Replicated, NodeId};
@@ -329,9 +329,15 @@ impl Claims {
         here.replication.renew(here, id, &slot, entry, alive);
         slot.replica(|replica| replica.came(alive));
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
-        let (peers, is_emergency) = (call.peers(), call.is_emergency());
+        let requests = Requests { call: id.call, peers: call.peers(), is_ringing: !call.is_answered(), not_before };
+        let is_silent = is_ringing || call.is_relayed() && (has_failed || unreachable.is_some());
+        let priority = match (call.is_emergency(), is_silent) {
+            (true, _) => Priority::Emergency,
+            (false, true) => Priority::Silent,
+            (false, false) => Priority::Audible,
+        };
         self.names.lock().insert(id);
-        self.waiting.lock().push(Orphan { id, call, slot, alive, is_ringing }, peers, is_emergency, not_before);
+        self.waiting.lock().push(Orphan { id, call, slot, alive, is_ringing }, priority, requests);
         self.pace(here);
     }
 
@@ -396,12 +402,12 @@ impl Claims {
     }
 
     /// Reports a peer's response to a takeover re-INVITE to the pacer, which adapts the rate of further takeovers.
-    pub(super) fn on_response(&self, now: Instant, peer: SocketAddr, outcome: Moved) {
+    pub(super) fn on_response(&self, now: Instant, id: CallId, peer: SocketAddr, outcome: Moved) {
         let response = match outcome {
             Moved::Answered | Moved::Gone => pacing::PeerResponse::Well,
             Moved::Busy | Moved::Silent => pacing::PeerResponse::Badly,
         };
-        self.waiting.lock().on_response(now, peer, response);
+        self.waiting.lock().on_response(now, id.call, peer, response);
     }
 
     /// The number of taken-over calls that are queued to send their re-INVITEs.
