@@ -231,6 +231,12 @@ impl Handle {
         self.outbox.state().waiting_takeovers(call)
     }
 
+    /// The duration in the call's undecided final CDR row, if this node has one.
+    #[must_use]
+    pub fn waiting_duration_ms(&self, call: call::CallId) -> Option<u64> {
+        self.outbox.state().waiting_duration_ms(call)
+    }
+
     /// Applies the decision on which node closes a call's waiting CDR rows: another node if `is_taken`; otherwise they
     /// are closed here.
     ///

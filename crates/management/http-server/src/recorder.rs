@@ -158,7 +158,7 @@ pub(crate) const GAUGES: &[(&str, &str, &str)] = &[
     ("tandem_queue_delay_seconds", "", "Longest time that new requests waited for processing in the last half second"),
     ("tandem_calls_unprotected", "", "Calls that are not replicated to another site"),
     ("tandem_checkpoints_kept", "", "Calls of other nodes that are replicated to this node"),
-    ("tandem_takeover_waiting", "", "Calls queued for takeover on this node"),
+    ("tandem_takeover_waiting", "", "Calls queued for takeover on this node, or postponed until a party is reachable"),
     ("tandem_cdr_storing", "", "1 if CDRs can be stored; while it is 0, the node accepts no new calls"),
     ("tandem_cdr_undecided", "", "Calls whose CDR is held until the cluster agrees on which node writes it"),
     ("tandem_cdr_unreplicated", "", "CDR rows that are not replicated to another node"),

@@ -168,11 +168,12 @@ impl Dispatcher {
     fn in_dialog(&self, method: Method, tag: &[u8], bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
         let flow = arrival.flow;
         let id = CallId::in_tag(tag);
+        let takes_over = |id| self.calls.takeover.postponed.on_request(&self.calls, id, bytes, flow);
         if let Some(id) = id
             && let Some(call) = self.here(id)
         {
             self.hand(id, &call, bytes, arrival);
-        } else if !id.is_some_and(|id| self.pass_on(id, bytes, flow, tried)) {
+        } else if !id.is_some_and(|id| takes_over(id) || self.pass_on(id, bytes, flow, tried)) {
             let calls = &self.calls;
             match id.is_some_and(|id| calls.takeover.may_have(calls, id) || calls.cluster.may_be_somewhere(id)) {
                 true => self.early(method, bytes, flow),

@@ -46,6 +46,7 @@ pub(crate) struct CallEffects {
     pub(crate) feed: Arc<Feed>,
     pub(crate) fraud: Arc<FraudFeed>,
     pub(crate) deliveries: Deliveries,
+    pub(crate) probes: crate::takeover::Probes,
     pub(crate) lookups: crate::lookups::Lookups,
     pub(crate) streams: Arc<crate::streams::Streams>,
     pub(crate) repositories: Arc<crate::repositories::Repositories>,

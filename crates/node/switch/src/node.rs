@@ -434,6 +434,7 @@ fn assemble(
         records: cdr.clone(),
         feed: Arc::clone(&contacts.feed),
         fraud: Arc::new(crate::fraud_feed::FraudFeed::new(tables.clone())),
+        probes: crate::takeover::Probes::new(&clients, &options.environment.net),
         deliveries: crate::cluster::deliveries::Deliveries::default(),
         repositories: crate::repositories::Repositories::new(options.stir.clone()),
         traces: Arc::clone(&traces),

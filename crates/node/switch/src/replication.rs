@@ -180,7 +180,8 @@ impl Replication {
         let bytes = Checkpoint::unconfirmed(&state, entry.written, alive).map_or(state, Bytes::from);
         let (backup, now) = (self.backup(id), supervise::now().mono);
         let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
-        let put = |Written { number, .. }| {
+        let put = |Written { number, former, .. }| {
+            self.forget_at(here, id, former);
             if let Some(Backup { node, .. }) = backup {
                 let what = Sent::State { number, written: entry.written, bytes: Some(bytes) };
                 self.put(here, node, id, Item { waiter: None, what, since: now, urgency: Urgency::Awaited });
@@ -196,6 +197,7 @@ impl Replication {
         let (now, incarnation) = (supervise::now().mono, here.cluster.incarnation());
         if std::mem::replace(&mut *self.incarnation.lock(), incarnation) != incarnation {
             self.kept.clear();
+            here.takeover.postponed.clear(here);
         }
         let peers = mesh.peers();
         self.releases.follow(here, &peers);

@@ -7,6 +7,8 @@
 mod claim;
 mod drain;
 mod overdue;
+mod postponed;
+mod probes;
 pub(crate) mod reclaim;
 mod records;
 mod secondary_replicas;
@@ -28,6 +30,8 @@ use overdue::Overdue;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
+use postponed::Postponed;
+pub(crate) use probes::Probes;
 use reclaim::Reclaim;
 use records::Records;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +51,7 @@ const REPORT_AGE: Duration = Duration::from_millis(100);
 pub(crate) struct Takeover {
     claims: Claims,
     overdue: Overdue,
+    pub(crate) postponed: Postponed,
     records: Records,
     drain: Drain,
     pub(crate) reclaim: Reclaim,
@@ -93,7 +98,7 @@ impl Takeover {
     pub(crate) fn unsure(&self, here: &Calls, trunk: &str) -> usize {
         let calls = here.directory.some(usize::MAX).into_iter().map(|(_, call)| call.slot);
         let unsure = calls.filter(|slot| slot.replica(|replica| replica.is_unsure()));
-        unsure.map(|slot| slot.holds(trunk)).sum::<usize>() + self.claims.holds(trunk)
+        unsure.map(|slot| slot.holds(trunk)).sum::<usize>() + self.claims.holds(trunk) + self.postponed.holds(trunk)
     }
 
     /// The number of other nodes' calls that are queued for takeover on this node.
@@ -171,6 +176,10 @@ impl Takeover {
         let (mut known, replicated) = (self.known(here, asker, calls), here.cluster.replicated());
         known.undecided.extend(calls.iter().filter(|call| here.effects.records.is_undecided(&replicated, **call)));
         known.owes = if calls.is_empty() { settling::owes(here) } else { overdue::may_have_rows(here, calls) };
+        let is_present = |call: &CallId| here.directory.find(*call).is_some_and(|it| !it.slot().has_left());
+        known.present = calls.iter().copied().filter(is_present).collect();
+        let duration_ms = |call: &CallId| here.effects.records.waiting_duration_ms(*call).unwrap_or(0);
+        known.durations_ms = calls.iter().map(duration_ms).collect();
         known
     }
 
@@ -196,7 +205,7 @@ impl Takeover {
     /// Whether a call may be about to be taken over, here or from here: it is queued for takeover, or its checkpoint is
     /// stored.
     pub(crate) fn may_have(&self, here: &Calls, call: CallId) -> bool {
-        self.claims.has(call) || here.replication.kept.has(call)
+        self.postponed.has(call) || self.claims.has(call) || here.replication.kept.has(call)
     }
 
     /// Whether this node again has a call whose earlier CDR rows are pending here, so that new rows will replace them.
@@ -215,7 +224,10 @@ impl Takeover {
         let in_doubt =
             |call| here.directory.find(call).is_some_and(|it| it.slot().is_in_doubt(here.cluster.incarnation()));
         for call in calls.iter().copied() {
-            if self.claims.has(call) || has(call) || records.has_taken(call) {
+            if self.postponed.has(call) {
+                known.postponed.push(call);
+                known.undecided.push(call);
+            } else if self.claims.has(call) || has(call) || records.has_taken(call) {
                 known.taken.push(call);
             } else if here.replication.kept.knows(call, asker) || in_doubt(call) {
                 known.undecided.push(call);
@@ -233,6 +245,7 @@ impl Takeover {
             // A fenced node may have missed the end of the calls whose checkpoints it holds.
             if NodeIncarnation::of(&here.cluster).is_over(&here.cluster.replicated()) {
                 self.overdue.clear();
+                self.postponed.clear(here);
             } else {
                 self.claims.follow(here);
                 self.overdue.follow(here);
@@ -242,7 +255,7 @@ impl Takeover {
         }
         // A standalone node also abandons calls.
         self.records.follow(here, now);
-        let waiting = u32::try_from(self.claims.len()).unwrap_or(u32::MAX);
+        let waiting = u32::try_from(self.claims.len() + self.postponed.len()).unwrap_or(u32::MAX);
         metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
     }
 

@@ -203,6 +203,17 @@ impl Call {
         self.undone.iter_mut().for_each(|undone| undone.is_overdue = true);
     }
 
+    /// Notes for [`Self::take_over`] that the node has been looking for the [`Self::tied_parties`] since then.
+    pub fn mark_postponed(&mut self, since: Instant) {
+        self.undone.get_or_insert_default().postponed = Some(since);
+    }
+
+    /// Delays the session refreshes that are due, for a node that may originate no request. Call it before each
+    /// [`Self::handle_timeout`], so that the call keeps forwarding requests and metering credit.
+    pub fn delay_refreshes(&mut self, now: Now) {
+        crate::dialog::session_timers::delay(&mut self.core, now.mono);
+    }
+
     /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels
     /// in [`Self::channels`] must already be acquired here. `silent_for` is the time since the previous owner was last
     /// known to relay the call's media.

@@ -5,7 +5,10 @@
 //! Media always moves: the party opens its NAT for the new relay by sending to it.
 
 use crate::call::Call;
-use crate::effect::MediaSide;
+use crate::context::Locals;
+use crate::effect::{MediaSide, SIDES};
+use crate::identity::source::Source;
+use routing::Target;
 use crate::state::State;
 use sip::{Flow, Transport};
 
@@ -19,7 +22,45 @@ pub enum Dependence {
     InProgress,
 }
 
+/// A party that other nodes may be unable to reach, because it is behind NAT or accepts no connections.
+#[derive(Clone, Debug)]
+pub struct TiedParty {
+    /// Its flow on the call's previous node.
+    pub flow: Flow,
+    /// The flow that might reach it from this node.
+    pub direct: Option<Flow>,
+    /// Its Contact in the call.
+    pub contact: Box<str>,
+    /// Its SIP user or trunk, if it registers.
+    pub registrant: Option<Target>,
+}
+
 impl Call {
+    /// The parties that this node should reach before it takes over a restored, answered call. A call that is linked to
+    /// others has none, because their takeovers need its responses.
+    #[must_use]
+    pub fn tied_parties(&self, locals: &Locals) -> Vec<TiedParty> {
+        let core = &self.core;
+        let mut legs = core.paths.iter().flat_map(|path| &path.legs);
+        let is_linked = legs.any(|leg| leg.flow.is_between_calls() && !leg.is_local()) || !core.media.members().is_empty();
+        if is_linked || !self.is_answered() {
+            return Vec::new();
+        }
+        let tied = |side| {
+            let (leg, is_certified) = (core.leg(side).filter(|leg| !leg.gone && !leg.is_local())?, core.is_certified(side));
+            (leg.pinned || !leg.accepts_connections(is_certified)).then(|| TiedParty {
+                flow: leg.flow,
+                direct: leg.direct_flow(&locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk)), is_certified),
+                contact: leg.dialog.remote_target().into(),
+                registrant: core.registrant(0, side).map(|party| match party {
+                    Source::User(user) => Target::User(user),
+                    Source::Trunk(trunk) => Target::Registered(trunk),
+                }),
+            })
+        };
+        SIDES.into_iter().filter_map(tied).collect()
+    }
+
     /// Prepares an answered call for moving off `node`: legs that need that node's sockets keep signalling through it,
     /// depending on whether it `is_running`. Call it before [`Self::take_over`] on another node, or before writing the
     /// checkpoint for a hand-over.

@@ -5,6 +5,7 @@ use crate::effect::Event;
 use crate::records::answered::{Connected, answered_legs};
 use crate::state::State;
 use ledger::credit::Money;
+use primitives::clock::Instant;
 use schema::{Name, Trunk};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
@@ -75,6 +76,12 @@ impl Call {
     #[must_use]
     pub const fn is_relayed(&self) -> bool {
         self.core.resources.is_anchored()
+    }
+
+    /// When the leg of the call's final CDR row was answered.
+    #[must_use]
+    pub fn answered_at(&self) -> Option<Instant> {
+        self.state.answered()?.callee.answered_mono
     }
 
     /// Whether this is an emergency call.

@@ -51,7 +51,7 @@ pub use self::core::actions::MAX_ACTIONS;
 pub use call::Call;
 pub use callbacks::Callbacks;
 pub use context::{Context, Local, Locals};
-pub use edge::Dependence;
+pub use edge::{Dependence, TiedParty};
 pub use effect::Effect;
 pub use error::Error;
 pub use id::CallId;

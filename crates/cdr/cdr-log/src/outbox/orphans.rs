@@ -172,6 +172,12 @@ impl State {
         open.map(|row| row.takeovers).max()
     }
 
+    /// See [`crate::Handle::waiting_duration_ms`].
+    pub(crate) fn waiting_duration_ms(&self, call: CallId) -> Option<u64> {
+        let open = self.orphans.get(&call)?.iter().filter_map(|orphan| row_of(self.log.get(&orphan.key)?).ok());
+        open.filter(|row| row.is_final).map(|row| row.duration_ms).max()
+    }
+
     /// Records that another node may have taken over a call, and may therefore be the one to finalise its CDR. Deletes
     /// the call's rows from before this process took it over, because newer rows replace them.
     pub(crate) fn doubt(&mut self, call: CallId) -> Result<(), Error> {

@@ -406,6 +406,11 @@ impl CallSlot {
         place.map(|place| shared.channels.swap_remove(place)).is_some()
     }
 
+    /// Returns all channels of a call that may acquire them again, for the caller to release.
+    pub(crate) fn take_channels(&self) -> SmallVec<[Arc<str>; 2]> {
+        std::mem::take(&mut self.shared.lock().channels)
+    }
+
     /// Returns all channels that the call still holds, for the caller to release, and marks the call as removed.
     #[must_use]
     pub(crate) fn gave_all(&self) -> SmallVec<[Arc<str>; 2]> {

@@ -431,6 +431,9 @@ impl Turn<'_> {
         if self.slot.stop_waiting(now.mono) {
             metrics::counter!("tandem_checkpoints_late_total").increment(1);
         }
+        if self.permission(now) == SendPermission::Restricted {
+            self.call.delay_refreshes(now);
+        }
         let is_set_up = self.call.is_set_up();
         self.here.contexts.with_pinned(&mut self.memory.view, is_set_up, |cx| self.call.handle_timeout(cx, now));
     }

@@ -21,26 +21,30 @@ pub(crate) struct Probe(pub(crate) Arc<dyn Net>);
 
 impl SipProbe for Probe {
     fn answers<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>> {
-        Box::pin(
-            async move { tokio::time::timeout(TIMEOUT, ask(&*self.0, address)).await.is_ok_and(|answered| answered) },
-        )
+        Box::pin(async move { self.is_running(address).await == Some(true) })
     }
 }
 
-async fn ask(net: &dyn Net, address: &str) -> bool {
-    let Some(to) = lookup_host(address).await.ok().and_then(|mut found| found.next()) else { return false };
-    let Ok(socket) = net.connect(to) else { return false };
-    let Ok(local) = socket.local() else { return false };
-    let request = request(to, local);
+impl Probe {
+    /// Whether a node responds at `address` or its port is closed; `None` if neither is known.
+    pub(crate) async fn is_running(&self, address: &str) -> Option<bool> {
+        tokio::time::timeout(TIMEOUT, ask(&*self.0, address)).await.ok()?
+    }
+}
+
+async fn ask(net: &dyn Net, address: &str) -> Option<bool> {
+    let to = lookup_host(address).await.ok()?.next()?;
+    let socket = net.connect(to).ok()?;
+    let request = request(to, socket.local().ok()?);
     let mut buffer = [0; 2048];
+    let failed = |error: io::Error| (error.kind() == io::ErrorKind::ConnectionRefused).then_some(false);
     loop {
-        if socket.try_send(&request, to).is_err() {
-            return false;
+        if let Err(error) = socket.try_send(&request, to) {
+            return failed(error);
         }
         match tokio::time::timeout(AGAIN, receive(&*socket, &mut buffer)).await {
-            Ok(Ok(length)) => return buffer[..length].starts_with(b"SIP/2.0 "),
-            // The port is closed, so the node is not running.
-            Ok(Err(_)) => return false,
+            Ok(Ok(length)) => return buffer[..length].starts_with(b"SIP/2.0 ").then_some(true),
+            Ok(Err(error)) => return failed(error),
             Err(_) => {}
         }
     }

@@ -222,7 +222,20 @@ pub(crate) struct Known {
     /// read this field. If the query lists calls, from protocol 14: the node may have a pending CDR row of one of them.
     #[serde(deserialize_with = "or_no")]
     pub(crate) owes: bool,
+    /// The undecided calls that the node will take over once it reaches their parties. Since [`POSTPONES`], like the
+    /// rest.
+    #[serde(skip)]
+    pub(crate) postponed: Vec<CallId>,
+    /// Calls that the node still has in memory, possibly from before it was fenced.
+    #[serde(skip)]
+    pub(crate) present: Vec<CallId>,
+    /// For each call of the query: the duration in the node's undecided CDR, or 0.
+    #[serde(skip)]
+    pub(crate) durations_ms: Vec<u64>,
 }
+
+/// The first inter-node protocol version with [`Known::postponed`].
+pub(crate) const POSTPONES: u32 = 20;
 
 fn or_no<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
     Ok(bool::deserialize(from).unwrap_or(false))
@@ -276,7 +289,7 @@ mod tests {
     #[test]
     fn older_nodes_report_calls_but_no_credit() {
         let calls = |call| vec![CallId { shard: 1, epoch: 2, call }];
-        let known = Known { taken: calls(3), undecided: calls(4), owes: true };
+        let known = Known { taken: calls(3), undecided: calls(4), owes: true, ..Known::default() };
         assert_eq!(parcel::decode(&parcel::encode(&known)), Some((calls(3), calls(4))), "they read what they know");
         let message = parcel::encode(&(calls(3), calls(4)));
         assert_eq!(Known::decode(&message), Some(Known { owes: false, ..known }));

@@ -61,11 +61,39 @@ enum ClaimOutcome {
     Never,
 }
 
+/// A call that is about to be taken over.
+pub(super) struct Restored {
+    pub(super) call: Box<Call>,
+    pub(super) slot: Arc<CallSlot>,
+    /// A message that the call gets right after its takeover.
+    pub(super) first: Option<CallMessage>,
+}
+
+impl Restored {
+    pub(super) fn new(here: &Calls, call: Box<Call>) -> Self {
+        let key = call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek.whole()));
+        Self { call, slot: Arc::new(CallSlot::new(key)), first: None }
+    }
+}
+
+/// Counts the channels of a restored call, even above their limits, unless it holds them already.
+pub(super) fn count_channels(here: &Calls, slot: &CallSlot, call: &Call) {
+    if slot.holds_any() {
+        return;
+    }
+    for trunk in call.channels() {
+        slot.took(&trunk.name);
+        here.effects.trunks.adopt(trunk);
+    }
+    here.effects.adopt_pools(slot, call);
+}
+
 /// A taken-over call that is queued until the pacer lets it send its re-INVITEs.
 struct Orphan {
     id: CallId,
     call: Box<Call>,
     slot: Arc<CallSlot>,
+    first: Option<CallMessage>,
     alive: Instant,
     /// The call is unanswered, and will be routed again.
     is_ringing: bool,
@@ -263,7 +291,7 @@ impl Claims {
         }
         // A call that has left the directory without being abandoned has ended here, so the checkpoint is outdated.
         let records = &here.effects.records;
-        if self.has(id) || records.is_deferred(id) || records.has_retaken(id) {
+        if here.takeover.postponed.has(id) || self.has(id) || records.is_deferred(id) || records.has_retaken(id) {
             return ClaimOutcome::Before;
         }
         let call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
@@ -284,7 +312,9 @@ impl Claims {
             return ClaimOutcome::Never;
         }
         let is_ringing = !call.is_answered();
-        self.enqueue(here, incarnation, call, entry, is_ringing);
+        if !here.takeover.postponed.insert(here, incarnation, &call, entry) {
+            self.enqueue(here, incarnation, Restored::new(here, call), entry, is_ringing);
+        }
         ClaimOutcome::Now
     }
 
@@ -294,26 +324,20 @@ impl Claims {
         // The checkpoint was readable when it became overdue.
         let Ok(mut call) = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) else { return };
         call.mark_overdue();
-        self.enqueue(here, incarnation, Box::new(call), entry, false);
+        self.enqueue(here, incarnation, Restored::new(here, Box::new(call)), entry, false);
     }
 
     /// Counts a restored call's channels, replicates it, and queues it for the pacer.
-    fn enqueue(
+    pub(super) fn enqueue(
         &self,
         here: &Arc<Calls>,
         incarnation: NodeIncarnation,
-        mut call: Box<Call>,
+        Restored { mut call, slot, first }: Restored,
         entry: &Entry,
         is_ringing: bool,
     ) {
         let (id, now) = (call.id(), supervise::now());
-        let key = call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek));
-        let slot = Arc::new(CallSlot::new(key));
-        for trunk in call.channels() {
-            slot.took(&trunk.name);
-            here.effects.trunks.adopt(trunk);
-        }
-        here.effects.adopt_pools(&slot, &call);
+        count_channels(here, &slot, &call);
         let has_failed = incarnation.is_over(&here.cluster.replicated());
         here.effects.adopt_reservations(&slot, &call, has_failed.then_some(incarnation.node));
         let why = if has_failed { MoveReason::NodeLost } else { MoveReason::Drain };
@@ -337,7 +361,7 @@ impl Claims {
             (false, false) => Priority::Audible,
         };
         self.names.lock().insert(id);
-        self.waiting.lock().push(Orphan { id, call, slot, alive, is_ringing }, priority, requests);
+        self.waiting.lock().push(Orphan { id, call, slot, first, alive, is_ringing }, priority, requests);
         self.pace(here);
     }
 
@@ -347,6 +371,7 @@ impl Claims {
         let mut not = Vec::new();
         for call in calls.iter().copied() {
             here.replication.kept.drop_call(call);
+            here.takeover.postponed.remove(here, call);
             if self.has(call) {
                 not.push(call);
             } else if here.hangup(call, ::call::record::ENDED_ELSEWHERE) {
@@ -368,7 +393,7 @@ impl Claims {
                 let now = supervise::now().mono;
                 let due = claims.waiting.lock().due(now);
                 for orphan in due {
-                    let Orphan { id, call, slot, alive, is_ringing } = orphan;
+                    let Orphan { id, call, slot, first, alive, is_ringing } = orphan;
                     let adopt = async { here.adopt(id, Arc::clone(&slot), call, alive).is_ok() };
                     if supervise::catch_panic("takeover", adopt).await != Some(true) {
                         metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
@@ -381,6 +406,9 @@ impl Claims {
                     } else if is_ringing {
                         // No re-INVITE is sent, so the outcome is taken from the CDR.
                         metrics::counter!("tandem_takeover_calls_total", "result" => "ringing").increment(1);
+                    }
+                    if let Some((message, place)) = first.zip(here.directory.find(id)) {
+                        place.hand(&here, id, message, Handling::Queued);
                     }
                     claims.names.lock().remove(&id);
                 }
@@ -428,11 +456,11 @@ async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: 
         for calls in calls.chunks(ASKED) {
             let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
             let answer = here.cluster.ask(node, Kind::Checkpoint, message, TIMEOUT).await;
-            let Some(Known { taken, .. }) = answer.as_deref().and_then(Known::decode) else {
+            let Some(Known { taken, postponed, .. }) = answer.as_deref().and_then(Known::decode) else {
                 stay.extend(calls.iter().copied());
                 continue;
             };
-            for call in taken {
+            for call in taken.into_iter().chain(postponed) {
                 here.replication.kept.remove(incarnation, call);
                 stay.insert(call);
             }

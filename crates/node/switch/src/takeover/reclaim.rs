@@ -310,6 +310,9 @@ fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
 /// been taken over when the asker had it.
 pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (CallId, u32)) -> Holding {
     here.takeover.overdue.leave(&[call]);
+    if here.takeover.postponed.has(call) {
+        return Holding::Checkpoint;
+    }
     // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
     let records = &here.effects.records;

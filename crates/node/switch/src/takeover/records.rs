@@ -51,7 +51,7 @@ impl Records {
         let (records, is_leased) = (&here.effects.records, here.cluster.holds_lease(now));
         // With a lease, a deferred row waits only for one round trip.
         let undecided =
-            records.waiting_len() + if is_leased { 0 } else { records.deferred_len() + here.holding_cdrs() };
+            records.waiting_len() + here.takeover.postponed.len() + if is_leased { 0 } else { records.deferred_len() + here.holding_cdrs() };
         metrics::gauge!("tandem_cdr_undecided").set(f64::from(u32::try_from(undecided).unwrap_or(u32::MAX)));
         if records.waiting_len() == 0 || !here.cluster.is_settled() {
             return;
@@ -87,6 +87,7 @@ async fn decide(here: &Arc<Calls>) -> Result<(), crate::Error> {
             return Ok(());
         }
         here.takeover.overdue.leave(calls);
+        undecided.extend(calls.iter().filter(|call| here.takeover.postponed.has(**call)));
         // This node may have taken over calls from its own previous incarnation.
         taken.extend(calls.iter().filter(|call| here.takeover.has_again(here, **call)));
         for call in decided(calls, &taken, &undecided) {

@@ -24,6 +24,16 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
     core.paths.first()?.legs.iter().filter_map(|leg| leg.timer.as_ref()?.poll_timeout()).min()
 }
 
+/// Turns each timer that is due into a refresh a second later. An unanswered refresh still ends the session.
+pub(crate) fn delay(core: &mut Core, now: Instant) {
+    for leg in core.paths.iter_mut().take(1).flat_map(|path| &mut path.legs).filter(|leg| leg.unanswered == 0) {
+        let Some(due) = leg.timer.filter(|timer| timer.poll_timeout().is_some_and(|at| at <= now)) else { continue };
+        let mut timer = SessionTimer::new(now, due.seconds(), true);
+        timer.retry_after(now, Duration::from_secs(1));
+        leg.start_timer(now, Some(timer));
+    }
+}
+
 /// Sends the refreshes that are due. Returns the side whose session has expired, if any.
 pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
     for side in SIDES {

@@ -59,7 +59,8 @@ impl Moving {
         call.write_rows(core, &Env { now: heard, ..*env }, ENDED_WHILE_DOWN, Record::Revise);
         core.out.push_back(Effect::Checkpoint(Point::C4));
         let (answers, owed) = undone.as_ref().map(|undone| (undone.answers.clone(), undone.owed)).unwrap_or_default();
-        let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, env.now.mono));
+        let postponed = undone.as_ref().and_then(|undone| undone.postponed);
+        let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, env.now.mono).postponed_since(postponed));
         // The other party may have accepted a forwarded Replaces, and would hang up without an ACK.
         if let Some(sender) = undone.as_ref().and_then(|undone| undone.waiting.as_ref()?.sender.as_ref()) {
             let stays = SIDES[usize::from(sender.is_leg_b)].other();

@@ -37,6 +37,8 @@ pub(crate) struct TakeoverReinvite {
     side: MediaSide,
     pub(super) stage: Stage,
     began: Instant,
+    /// The party may have registered at another node while the takeover was postponed.
+    was_postponed: bool,
     tries: u8,
     unreachable: u8,
     /// The session interval adopted from a 422.
@@ -76,6 +78,10 @@ pub(crate) enum NotMoved {
 impl TakeoverReinvite {
     pub(crate) fn new(side: MediaSide, at: Instant) -> Self {
         Self { side, stage: Stage::Due(at), began: at, ..Self::default() }
+    }
+
+    pub(super) fn postponed_since(self, since: Option<Instant>) -> Self {
+        Self { began: since.unwrap_or(self.began), was_postponed: since.is_some(), ..self }
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -139,6 +145,9 @@ impl TakeoverReinvite {
         let request = Request::new(env, "INVITE", Purpose::AfterTakeover(self.side), &body);
         let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
         let sent = core.request(env, self.side, Request { min_se, ..request }, |_| {});
+        if let Some(client) = sent.filter(|_| self.was_postponed) {
+            core.seek(env.now.mono, client);
+        }
         let recovery = sent.and_then(|client| core.tx.client(client)?.recovery.as_deref());
         let until = recovery.map_or(env.now.mono + env.settings.timers.give_up(), |recovery| recovery.until);
         self.stage = sent.map_or(Stage::Done, |client| Stage::Out { client, until, heard: false });

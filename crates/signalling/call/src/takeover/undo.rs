@@ -40,6 +40,8 @@ pub(crate) struct Undone {
     pub(crate) waiting: Option<Box<WaitingCall>>,
     /// Set if the parties had not confirmed an earlier takeover: when the call was last known to be up.
     pub(crate) heard: Option<Instant>,
+    /// Since when the node has been looking for a party, if that has delayed the takeover.
+    pub(crate) postponed: Option<Instant>,
 }
 
 impl Undone {

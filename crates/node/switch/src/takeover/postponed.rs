@@ -1,0 +1,287 @@
+//! Postpones the takeover of a call until this node reaches its parties behind NAT.
+//!
+//! A fenced node may only be partitioned, and still relay the call. Moving one leg would then silence it. A postponed
+//! call is only a checkpoint whose channels are counted: it sends nothing in its dialogs and has no CDR row here. So if
+//! its node returns with the call, dropping the checkpoint lets that node resume it and bill its true duration.
+//!
+//! No timeout can tell a partition from a dead site, so none ends the call.
+
+use super::claim::{Restored, count_channels};
+use super::probes::{self, Found};
+use super::records::others;
+use super::TIMEOUT;
+use crate::calls::Calls;
+use crate::calls::message::CallMessage;
+use crate::calls::slot::CallSlot;
+use crate::cluster::Wire as _;
+use crate::replication::store::Entry;
+use crate::replication::wire::{Known, Message, NodeIncarnation, POSTPONES};
+use ::call::record::ENDED_ELSEWHERE;
+use ::call::{Call, CallId, Input, TiedParty};
+use bytes::Bytes;
+use mesh::Kind;
+use parking_lot::Mutex;
+use placement::Liveness;
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use sip::Flow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most postponed calls: as many as a node carries.
+const MAX_CALLS: usize = 200_000;
+/// How long parties are searched for and channels are counted. After that, a call only waits for its node.
+const ABSENCE: Duration = Duration::from_secs(90);
+/// How long calls still wait once their node is known to be down. Its kernel may forward their audio meanwhile.
+const GRACE: Duration = Duration::from_secs(5);
+/// How often a call is replicated again, so that its standby does not take it for ended.
+const RENEWAL: Duration = Duration::from_secs(10);
+/// How often the fenced node's membership is checked.
+const LOOK: Duration = Duration::from_millis(100);
+/// How often its SIP address is probed.
+const PROBE: Duration = Duration::from_secs(1);
+/// The interval between the first searches for two parties.
+const STAGGER: Duration = Duration::from_micros(250);
+/// The most calls listed in one query.
+const PAGE: usize = 1_024;
+
+struct Waiting {
+    /// The node that may still have the call.
+    former: NodeIncarnation,
+    entry: Entry,
+    slot: Arc<CallSlot>,
+    since: Instant,
+    renewed: Instant,
+    /// The number of its parties that have not been found.
+    missing: usize,
+}
+
+/// The search for the parties of one fenced node.
+#[derive(Default)]
+struct Search {
+    /// The calls of each missing party. A PBX has many on one flow.
+    missing: FxHashMap<Flow, Vec<CallId>>,
+    failed_over: usize,
+}
+
+impl Search {
+    /// Whether so many parties have left the node that it must have stopped responding to them: a quarter, and more
+    /// than one that may have changed sites by chance.
+    fn shows_failure(&self) -> bool {
+        self.failed_over > 1 && 3 * self.failed_over >= self.missing.len()
+    }
+}
+
+#[derive(Default)]
+struct State {
+    calls: BTreeMap<CallId, Waiting>,
+    searches: BTreeMap<NodeIncarnation, Search>,
+}
+
+/// The postponed takeovers. A call is queued for takeover under this lock, so look for it here first.
+#[derive(Default)]
+pub(crate) struct Postponed(Mutex<State>);
+
+impl Postponed {
+    pub(super) fn has(&self, id: CallId) -> bool {
+        self.0.lock().calls.contains_key(&id)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.lock().calls.len()
+    }
+
+    /// The number of a trunk's channels that postponed calls hold.
+    pub(super) fn holds(&self, trunk: &str) -> usize {
+        self.0.lock().calls.values().map(|call| call.slot.holds(trunk)).sum()
+    }
+
+    /// Postpones a call of the node `former` if this node may be unable to reach a party. Returns whether it did.
+    pub(super) fn insert(&self, here: &Arc<Calls>, former: NodeIncarnation, call: &Call, entry: &Entry) -> bool {
+        let (id, now, parties) = (call.id(), supervise::now().mono, missing_parties(here, former, call));
+        let mut state = self.0.lock();
+        if state.calls.contains_key(&id) {
+            return true;
+        }
+        if parties.is_empty() {
+            return false;
+        }
+        if state.calls.len() >= MAX_CALLS {
+            metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints_kept").increment(1);
+            return false;
+        }
+        let (slot, missing) = (Arc::new(CallSlot::new(None)), parties.len());
+        count_channels(here, &slot, call);
+        here.replication.renew(here, id, &slot, entry, entry.alive);
+        state.calls.insert(id, Waiting { former, entry: entry.clone(), slot, since: now, renewed: now, missing });
+        let search = state.searches.entry(former).or_insert_with(|| {
+            supervise::spawn(watch(Arc::clone(here), former));
+            Search::default()
+        });
+        for party in parties {
+            let delay = STAGGER * u32::try_from(search.missing.len()).unwrap_or(u32::MAX);
+            let calls = search.missing.entry(party.flow).or_default();
+            if calls.is_empty() {
+                supervise::spawn(find(Arc::clone(here), former, party, delay));
+            }
+            calls.push(id);
+        }
+        true
+    }
+
+    /// Takes a call over because a party has sent this request to another site. Returns whether it was postponed.
+    pub(crate) fn on_request(&self, here: &Arc<Calls>, id: CallId, bytes: &[u8], flow: Flow) -> bool {
+        let mut state = self.0.lock();
+        let request = || CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
+        state.calls.contains_key(&id) && state.take_over(here, id, Some(request()), 0)
+    }
+
+    /// Leaves a call and its CDR to its former node.
+    pub(super) fn remove(&self, here: &Arc<Calls>, id: CallId) {
+        let Some(call) = self.0.lock().calls.remove(&id) else { return };
+        here.replication.release(here, id, &call.slot);
+        here.effects.give_back(&call.slot);
+    }
+
+    /// Drops all calls after this node was fenced. Their standbys continue the wait.
+    pub(crate) fn clear(&self, here: &Arc<Calls>) {
+        let calls = std::mem::take(&mut self.0.lock().calls);
+        calls.values().for_each(|call| here.effects.give_back(&call.slot));
+    }
+
+    fn select(&self, former: NodeIncarnation, is_wanted: impl Fn(&Waiting) -> bool) -> Vec<CallId> {
+        let state = self.0.lock();
+        state.calls.iter().filter(|(_, call)| call.former == former && is_wanted(call)).map(|(id, _)| *id).collect()
+    }
+
+    fn take_over_all(&self, here: &Arc<Calls>, former: NodeIncarnation, is_due: impl Fn(&Waiting) -> bool) {
+        for id in self.select(former, is_due) {
+            self.0.lock().take_over(here, id, None, 0);
+        }
+    }
+
+    /// Renews replicas and releases channels when due. Returns whether any call of `former` still waits.
+    fn maintain(&self, here: &Arc<Calls>, former: NodeIncarnation) -> bool {
+        let (mut state, now, mut has_calls) = (self.0.lock(), supervise::now().mono, false);
+        for (id, call) in state.calls.iter_mut().filter(|(_, call)| call.former == former) {
+            has_calls = true;
+            if now.since(call.since) >= ABSENCE {
+                call.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
+            } else if now.since(call.renewed) >= RENEWAL && here.cluster.holds_lease(now) {
+                call.renewed = now;
+                here.replication.renew(here, *id, &call.slot, &call.entry, call.entry.alive);
+            }
+        }
+        if !has_calls {
+            state.searches.remove(&former);
+        }
+        has_calls
+    }
+}
+
+impl State {
+    /// Queues a call for takeover, with the `request` that has caused that, and returns whether it did. The former node
+    /// is known to have carried it for `duration_ms`.
+    fn take_over(&mut self, here: &Arc<Calls>, id: CallId, request: Option<CallMessage>, duration_ms: u64) -> bool {
+        let now = supervise::now();
+        let is_stale = |call: &Waiting| call.slot.is_of_former_incarnation(here.cluster.incarnation());
+        if !here.cluster.holds_lease(now.mono) || self.calls.get(&id).is_some_and(is_stale) {
+            return false;
+        }
+        let Some(Waiting { former, mut entry, slot, since, .. }) = self.calls.remove(&id) else { return false };
+        let restored = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now);
+        let mut call = Box::new(restored.expect("the checkpoint was readable when the call was postponed"));
+        call.mark_postponed(since);
+        if let Some(answered) = call.answered_at() {
+            entry.alive = entry.alive.max(now.mono.min(answered + Duration::from_millis(duration_ms)));
+        }
+        // A call that continued after so long a silence would be billed for it.
+        let hang_up = || CallMessage::Input(Box::new(Input::Hangup { reason: ENDED_ELSEWHERE }));
+        let first = request.or_else(|| (now.mono.since(entry.alive.max(since)) > ABSENCE).then(hang_up));
+        here.takeover.claims.enqueue(here, former, Restored { call, slot, first }, &entry, false);
+        true
+    }
+}
+
+/// The parties for which the takeover of a call must wait.
+fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<TiedParty> {
+    let (cluster, replicated) = (&here.cluster, here.cluster.replicated());
+    let may_relay = former.node != cluster.me() && cluster.reach.unreachable_since(former.node).is_none();
+    // An older node would not see that the call is postponed here, and pass on another replica of it.
+    if !may_relay || !former.is_over(&replicated) || others(here, &replicated).any(|it| it.protocol < POSTPONES) {
+        return Vec::new();
+    }
+    let mut parties = call.tied_parties(&here.contexts.locals);
+    parties.retain(|party| [0, former.node].contains(&party.flow.edge) || cluster.usable_flow(party.flow).is_none());
+    parties
+}
+
+/// Searches for a party after `delay`, and takes over the calls that wait only for it.
+async fn find(here: Arc<Calls>, former: NodeIncarnation, party: TiedParty, delay: Duration) {
+    let (postponed, began, mut found) = (&here.takeover.postponed, supervise::now().mono, None);
+    let waited = || supervise::now().mono.since(began);
+    let is_wanted = || waited() < ABSENCE && postponed.0.lock().searches.contains_key(&former);
+    tokio::time::sleep(delay).await;
+    while found.is_none() && is_wanted() {
+        found = probes::search(&here, former.node, &party, waited()).await;
+    }
+    let mut state = postponed.0.lock();
+    let (Some(found), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
+    search.failed_over += usize::from(found == Found::FailedOver);
+    for id in search.missing.remove(&party.flow).unwrap_or_default() {
+        let Some(call) = state.calls.get_mut(&id) else { continue };
+        call.missing = call.missing.saturating_sub(1);
+        if call.missing == 0 {
+            state.take_over(&here, id, None, 0);
+        }
+    }
+}
+
+/// What the probes have shown of a fenced node.
+#[derive(Default)]
+struct Evidence {
+    probed: Option<Instant>,
+    down_since: Option<Instant>,
+}
+
+/// Follows a fenced node for as long as any of its calls is postponed.
+async fn watch(here: Arc<Calls>, former: NodeIncarnation) {
+    let mut evidence = Evidence::default();
+    while here.takeover.postponed.maintain(&here, former) {
+        supervise::catch_panic("takeover", look(&here, former, &mut evidence)).await;
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+async fn look(here: &Arc<Calls>, former: NodeIncarnation, evidence: &mut Evidence) {
+    let (postponed, replicated, now) = (&here.takeover.postponed, here.cluster.replicated(), supervise::now().mono);
+    let Some(member) = replicated.member(former.node) else { return postponed.take_over_all(here, former, |_| true) };
+    if member.liveness != Liveness::Fenced {
+        return ask_returned(here, former).await;
+    }
+    // After a long partition, only the fenced node knows how long its calls have lasted.
+    let is_recent = |call: &Waiting| now.since(call.since) < ABSENCE;
+    let is_down = evidence.down_since.is_some_and(|since| now.since(since) >= GRACE);
+    postponed.take_over_all(here, former, |call| is_recent(call) && (is_down || call.missing == 0));
+    if evidence.probed.is_none_or(|at| now.since(at) >= PROBE) && !postponed.select(former, is_recent).is_empty() {
+        let is_running = here.effects.probes.is_running(member).await;
+        let is_deserted = postponed.0.lock().searches.get(&former).is_some_and(Search::shows_failure);
+        let down_since = evidence.down_since.or(Some(now)).filter(|_| !is_running.unwrap_or(!is_deserted));
+        *evidence = Evidence { probed: Some(now), down_since };
+    }
+}
+
+/// Leaves to a node that has returned the calls that it still has, and takes over those that it lost in a restart.
+async fn ask_returned(here: &Arc<Calls>, former: NodeIncarnation) {
+    let postponed = &here.takeover.postponed;
+    for calls in postponed.select(former, |_| true).chunks(PAGE) {
+        let question = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
+        let answer = here.cluster.ask(former.node, Kind::Checkpoint, question, TIMEOUT).await;
+        let Some(known) = answer.as_deref().and_then(Known::decode) else { return };
+        known.present.iter().for_each(|id| postponed.remove(here, *id));
+        for (index, id) in calls.iter().enumerate() {
+            postponed.0.lock().take_over(here, *id, None, known.durations_ms.get(index).copied().unwrap_or(0));
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Finds out whether this node reaches a party of a fenced node, and whether that node still runs.
+
+use crate::calls::Calls;
+use crate::clients::Clients;
+use crate::cluster::SipProbe;
+use crate::transport::net::Net;
+use crate::{random, registrations};
+use ::call::TiedParty;
+use ::call::effect::Absent;
+use placement::{Member, NodeId};
+use sip::{Builder, Flow, Method, Name};
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long one search for a party lasts.
+const SEARCH: Duration = Duration::from_secs(8);
+/// How often a new OPTIONS is sent. Its retransmissions would soon be too rare to notice a reopened NAT.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// How a party was found.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Found {
+    /// It responds to this node, or was already registered at another one.
+    Reachable,
+    /// It has registered at another node during the search.
+    FailedOver,
+}
+
+/// Sends OPTIONS to parties and to other nodes.
+pub(crate) struct Probes {
+    clients: Arc<Clients>,
+    nodes: SipProbe,
+}
+
+impl Probes {
+    pub(crate) fn new(clients: &Arc<Clients>, net: &Arc<dyn Net>) -> Self {
+        Self { clients: Arc::clone(clients), nodes: SipProbe(Arc::clone(net)) }
+    }
+
+    /// Whether a node responds at its SIP address or that port is closed; `None` if neither is known.
+    pub(super) async fn is_running(&self, member: &Member) -> Option<bool> {
+        self.nodes.is_running(member.sip.first()?).await
+    }
+
+    /// Returns once the party has sent any response. The request is outside its dialog, where a higher CSeq would make
+    /// the party reject the requests that the fenced node forwards (RFC 3261 §12.2.2).
+    async fn await_response(&self, party: &TiedParty) {
+        let Some(flow) = party.direct else { return pending().await };
+        let (us, transport) = (self.clients.outlet.locals.advertised(&flow), flow.transport.via_token());
+        loop {
+            let (branch, next) = (self.clients.branch(random::seed()), tokio::time::Instant::now() + AGAIN);
+            let request = Builder::request(Method::Options, &party.contact)
+                .header(Name::Via, format!("SIP/2.0/{transport} {us};branch={branch};rport"))
+                .header(Name::MaxForwards, 70)
+                .header(Name::From, format!("<sip:ping@{us}>;tag={:x}", random::seed()))
+                .header(Name::To, format!("<{}>", party.contact))
+                .header(Name::CallId, format!("{:016x}", random::seed()))
+                .header(Name::CSeq, "1 OPTIONS")
+                .finish();
+            if let Ok(Ok(_)) = tokio::time::timeout_at(next, self.clients.request(&branch, request, flow)).await {
+                return;
+            }
+            tokio::time::sleep_until(next).await;
+        }
+    }
+}
+
+/// Looks for a flow to a party that avoids the `fenced` node, for a few seconds. The longer the call has `waited`, the
+/// less often the registrar is asked.
+pub(super) async fn search(here: &Calls, fenced: NodeId, party: &TiedParty, waited: Duration) -> Option<Found> {
+    tokio::select! {
+        biased;
+        Some(found) = registration(here, fenced, party, waited) => Some(found),
+        () = here.effects.probes.await_response(party) => Some(Found::Reachable),
+        () = tokio::time::sleep(SEARCH) => None,
+    }
+}
+
+async fn registration(here: &Calls, fenced: NodeId, party: &TiedParty, waited: Duration) -> Option<Found> {
+    let edge = if party.flow.edge == 0 { fenced } else { party.flow.edge };
+    let (contact, tried) = (party.contact.clone(), vec![Flow { edge, ..party.flow }]);
+    let mut absent = Absent { mark: 0, party: party.registrant.clone()?, contact, tried, waited, timeout: SEARCH };
+    for (timeout, found) in [(Duration::ZERO, Found::Reachable), (SEARCH, Found::FailedOver)] {
+        absent.timeout = timeout;
+        if registrations::returned(&here.effects.registrar, &absent).await.is_some_and(|flow| flow.edge != fenced) {
+            return Some(found);
+        }
+    }
+    None
+}
