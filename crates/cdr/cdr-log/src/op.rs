@@ -7,6 +7,7 @@
 //! | `r` + number | A finished row |
 //! | `r` | The CSV export's cursor, for a replica that holds exported rows; see `outbox/sinks.rs` |
 //! | `c` + reader | The reader's cursor: its first unconsumed row |
+//! | `d` + call | What a standalone node needs to end the call after a crash; see `outbox/teardowns.rs` |
 //! | `f` | The row range and name of the file being written, so that a crash between the rename and the cursor update duplicates nothing |
 //! | `h` | This process's last heartbeat, to the second |
 //! | `i` | The node that owns the outbox, see `outbox/home.rs` |

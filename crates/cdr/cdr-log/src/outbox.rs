@@ -13,6 +13,7 @@ pub(crate) mod reader;
 mod recovery;
 pub(crate) mod replicas;
 pub(crate) mod sinks;
+mod teardowns;
 mod unmirrored;
 
 use super::Options;
@@ -95,6 +96,8 @@ pub(crate) struct State {
     pub(crate) sink_backlog_limit: u64,
     /// The series of this node's CSV files, and the ID of the newest that is mirrored; `None` if nothing mirrors them.
     mirrored: Option<(String, String)>,
+    /// The keys of the teardowns that earlier processes have left.
+    left_teardowns: Vec<Vec<u8>>,
 }
 
 /// An index of the provisional CDR rows of active calls. It has one entry per call and per transfer, so its size is
@@ -159,6 +162,7 @@ impl Outbox {
             former::take_over(&outbox, &folder)?;
         }
         outbox.state().read_table()?;
+        outbox.find_teardowns();
         outbox.resume_files()?;
         Ok(outbox)
     }
@@ -205,17 +209,21 @@ impl Outbox {
     }
 
     pub(crate) fn put_open(&self, row: &Row) -> Result<(), Error> {
+        self.put_open_with(Batch::default(), row)
+    }
+
+    fn put_open_with(&self, mut batch: Batch, row: &Row) -> Result<(), Error> {
         let now = self.steady();
         // The wall clock almost always agrees.
         let bytes = match now.0.abs_diff(row.ended.0) {
             0..DRIFT => written(row)?,
+            _ if row.answered.is_none() => written(row)?,
             _ => written(&Row { ended: now, ..row.clone() })?,
         };
         let mut state = self.state();
         let place = state.open.place(name_of(row));
         (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
         let key = open_key(place.number);
-        let mut batch = Batch::default();
         batch.put(key, bytes);
         state.note_if_taken(&mut batch, row)?;
         state.write(batch)
@@ -300,6 +308,7 @@ impl State {
             is_disowned: false,
             sink_backlog_limit: 0,
             mirrored: None,
+            left_teardowns: Vec::new(),
         }
     }
 
@@ -355,6 +364,9 @@ impl State {
         }
         if let Some((number, open)) = self.open.after_attempt(row) {
             batch.put(open_key(number), written(&open)?);
+        }
+        if row.is_final {
+            self.delete_teardown(&mut batch, row.call);
         }
         self.append_own(batch, row)?;
         // Only after the write succeeds; on failure, the open row remains for the next process.

@@ -54,7 +54,7 @@ macro_rules! bodies {
 bodies!(TrunkMessage, RegistrarMessage, AorCopies, CdrLogMessage, ReplicaPosition, RecalledRows, TakeoverClaims);
 bodies!(AppendRequest, AppendReply, VoteRequest, VoteReply, SnapshotRequest, SnapshotReply);
 bodies!(TransferLeaderRequest, TransferLeaderReply, LeaderRequest, LeaderReply);
-bodies!(ForwardedSip, AuthEvents, ReachMessage, TakeoverMessage, CallIds, KnownCalls, CallHoldings);
+bodies!(ForwardedSip, AuthEvents, ReachMessage, TakeoverMessage, CallIds, KnownCalls, CallHoldings, TakenInvites);
 bodies!(
     FindDeliveredCall,
     DeliveredCall,

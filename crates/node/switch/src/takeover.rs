@@ -5,7 +5,9 @@
 //! peers, and the mesh decides which nodes have failed.
 
 mod claim;
+pub(crate) mod crashed;
 mod drain;
+mod invites;
 mod overdue;
 mod postponed;
 mod probes;
@@ -52,6 +54,7 @@ pub(crate) struct Takeover {
     claims: Claims,
     overdue: Overdue,
     pub(crate) postponed: Postponed,
+    pub(crate) invites: invites::Invites,
     records: Records,
     drain: Drain,
     pub(crate) reclaim: Reclaim,
@@ -156,6 +159,7 @@ impl Takeover {
             | Message::Substitute { pieces, .. } => {
                 Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode(encoding)
             }
+            Message::FindInvites { incarnation } => self.invites.reply(here, incarnation).encode(encoding),
             Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(encoding),
             Message::Ask { incarnation, calls } => {
                 self.overdue.leave(&calls);
@@ -253,6 +257,7 @@ impl Takeover {
             self.reclaim.follow(here, now);
             self.drain.follow(here);
         }
+        self.invites.expire(now);
         // A standalone node also abandons calls.
         self.records.follow(here, now);
         let waiting = u32::try_from(self.claims.len() + self.postponed.len()).unwrap_or(u32::MAX);

@@ -196,15 +196,16 @@ impl State {
         if keys.is_empty() {
             return;
         }
-        if let Err(error) = self.end_all(&keys, ended) {
+        if let Err(error) = self.end_all(call, &keys, ended) {
             tracing::error!(%error, "cdr: failed to store the end time of a call that this node gave up to another node; after a restart its duration may be too long");
         }
         let orphans = keys.into_iter().map(|key| Orphan { key, why: OrphanReason::Abandoned });
         self.orphans.entry(call).or_default().extend(orphans);
     }
 
-    fn end_all(&mut self, keys: &[[u8; 9]], ended: Wall) -> Result<(), Error> {
+    fn end_all(&mut self, call: CallId, keys: &[[u8; 9]], ended: Wall) -> Result<(), Error> {
         let mut ends = Batch::default();
+        self.delete_teardown(&mut ends, call);
         for key in keys {
             if let Some(Ok(row)) = self.log.get(key).map(row_of) {
                 end(&mut ends, key, row, ended)?;
@@ -299,7 +300,11 @@ pub(crate) fn note_taken(batch: &mut Batch, row: &Row, now: Wall) {
 }
 
 fn taken_key(call: CallId) -> [u8; 15] {
-    let mut key = [b't'; 15];
+    call_key(b't', call)
+}
+
+pub(super) fn call_key(kind: u8, call: CallId) -> [u8; 15] {
+    let mut key = [kind; 15];
     key[1..3].copy_from_slice(&call.shard.to_be_bytes());
     key[3..7].copy_from_slice(&call.epoch.to_be_bytes());
     key[7..].copy_from_slice(&call.call.to_be_bytes());

@@ -91,6 +91,8 @@ pub(crate) struct Memory {
     /// An effect held back while this node has no lease (permission from the cluster to act for its calls). All later
     /// effects wait behind it.
     pub(super) stash: Option<Box<Effect>>,
+    /// The 100 Trying while it waits for the call to be stored, and the time by which that must begin.
+    pub(super) trying: Option<Box<(Effect, Instant)>>,
     /// Finished CDR rows that another node may write as well. They are held until the call is known to belong to this
     /// node.
     pub(super) held_rows: Vec<Row>,

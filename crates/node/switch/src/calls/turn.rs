@@ -7,6 +7,7 @@
 
 mod api;
 mod storing;
+mod trying;
 
 use super::Calls;
 use super::call_ref::CallRef;
@@ -475,6 +476,7 @@ impl Turn<'_> {
                 self.over = true;
                 break;
             }
+            let Some(effect) = self.store_before(now, effect) else { continue };
             match effect {
                 Effect::Ended => self.over = true,
                 Effect::Record(Record::Close(row))
@@ -529,7 +531,10 @@ impl Turn<'_> {
     }
 
     /// Prepares the call for its next input, or for the time at which its held effects may resume.
-    fn await_input(&self, now: Now, permission: SendPermission) {
+    fn await_input(&mut self, now: Now, permission: SendPermission) {
+        if permission != SendPermission::Mute {
+            self.release_trying(now);
+        }
         let waits = permission == SendPermission::Mute || self.memory.stash.is_some();
         // The audio of an ended call stops with its billing, even if its BYEs must wait. A moving call may continue on
         // its new node.
@@ -558,7 +563,7 @@ impl Turn<'_> {
 
     fn arm_next(&self, now: Now, waits: bool) {
         let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
-        let own = self.call.poll_timeout().filter(|_| !waits);
+        let own = self.call.poll_timeout().into_iter().chain(self.trying_due()).min().filter(|_| !waits);
         self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
     }
 

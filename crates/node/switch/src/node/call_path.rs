@@ -101,7 +101,7 @@ pub(super) fn plan(
     Plan { name: "node", strategy: Strategy::RestForOne, children: children.into_iter().flatten().collect() }
 }
 
-fn transports(parts: &Arc<Parts>, inbox: Arc<dyn Inbox>) -> Child {
+fn transports(parts: &Arc<Parts>, inbox: Arc<Dispatcher>) -> Child {
     child(parts, "transports", move |parts, up| {
         let inbox = Arc::clone(&inbox);
         async move {
@@ -111,6 +111,9 @@ fn transports(parts: &Arc<Parts>, inbox: Arc<dyn Inbox>) -> Child {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
             parts.transports.discard_queued();
+            parts.calls.takeover.invites.recall(&parts.calls, &inbox);
+            crate::takeover::crashed::end_calls(&parts.calls);
+            let inbox: Arc<dyn Inbox> = inbox;
             supervised(transport::plan(&parts.transports, &inbox), up).await
         }
     })

@@ -159,7 +159,7 @@ impl Store {
 
     /// Whether this node is responsible for handing on any call of the node incarnation `incarnation`: it holds the call's
     /// primary replica, or a secondary one while the node with the primary `is_gone`.
-    fn is_first_of(&self, incarnation: NodeIncarnation, is_gone: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn is_first_of(&self, incarnation: NodeIncarnation, is_gone: impl Fn(NodeId) -> bool) -> bool {
         let inside = self.inside.lock();
         inside
             .incarnations

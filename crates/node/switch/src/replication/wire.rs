@@ -91,6 +91,19 @@ pub(crate) enum Message {
         /// had it.
         calls: Vec<(CallId, u32)>,
     },
+    /// From a node that has just started. The reply is [`TakenInvites`]. Since protocol [`POSTPONES`].
+    FindInvites {
+        /// The sender, with its new incarnation.
+        incarnation: NodeIncarnation,
+    },
+}
+
+/// The INVITEs of the unanswered calls that a node has recently taken over.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TakenInvites {
+    pub(crate) hashes: Vec<u64>,
+    /// The node has no checkpoints of the sender's earlier incarnations left to hand on.
+    pub(crate) is_complete: bool,
 }
 
 /// A message with the times that let its recipient date the updates in it.

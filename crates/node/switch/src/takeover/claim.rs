@@ -302,6 +302,7 @@ impl Claims {
                 return ClaimOutcome::Never;
             }
         };
+        call.invite().into_iter().for_each(|invite| here.takeover.invites.insert(invite));
         let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
         if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");

@@ -45,7 +45,7 @@ pub(crate) struct Clearing {
 impl Clearing {
     /// Starts clearing without sending a response or writing a CDR. Used for requests that never became a call, such as
     /// challenged INVITEs and those from unknown sources.
-    pub(super) fn silent(core: &mut Core, env: &Env<'_>) -> State {
+    pub(crate) fn silent(core: &mut Core, env: &Env<'_>) -> State {
         Self::enter(core, env, None, None)
     }
 

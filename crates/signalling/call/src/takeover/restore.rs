@@ -181,7 +181,7 @@ fn restore_held(core: &mut Core, env: &Env<'_>, held: Established, age: Duration
     call
 }
 
-fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
+pub(super) fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
     Caller {
         source: Source::named(env.view, &part.name, part.is_user),
         server: 0,

@@ -2,6 +2,7 @@
 
 use super::Turn;
 use crate::calls::crash::CrashState;
+use crate::effects::check_stored;
 use ::call::Effect;
 use ::call::effect::Point;
 use ::call::record::{Record, Row};
@@ -9,6 +10,37 @@ use bytes::Bytes;
 use primitives::clock::Now;
 
 impl Turn<'_> {
+    /// Whether no other node could take the call over.
+    pub(super) fn is_standalone(&self) -> bool {
+        !self.here.replication.has_backup(self.id) && self.here.cluster.parts() == 1
+    }
+
+    /// Stores what must outlive this process before `effect` is executed. Returns the effect if it is still to be.
+    pub(super) fn store_before(&mut self, now: Now, effect: Effect) -> Option<Effect> {
+        if let Effect::Record(record @ Record::Open(row)) = &effect
+            && self.is_standalone()
+            && self.store_teardown(now, Some(row))
+        {
+            self.here.effects.account((self.slot, &mut self.memory.trace), now, record);
+            return None;
+        }
+        let dials = matches!(&effect, Effect::Send { outline, .. }
+            if outline.method == sip::Method::Invite && outline.code.is_none() && !outline.is_within);
+        if (dials || matches!(effect, Effect::Checkpoint(Point::C4))) && self.is_standalone() {
+            self.store_teardown(now, None);
+        }
+        self.hold_trying(now, effect)
+    }
+
+    /// Stores what the next process needs to end the call, in one write with the call's `answered` CDR row or else a
+    /// provisional one. Returns `false` if the call has ended.
+    pub(super) fn store_teardown(&self, now: Now, answered: Option<&Row>) -> bool {
+        let Some(teardown) = self.call.teardown(now) else { return false };
+        let unanswered = self.here.contexts.with(|cx| self.call.unanswered_row(cx, now));
+        check_stored(self.here.effects.records.put_teardown(self.id, teardown, answered.or(unanswered.as_ref())));
+        true
+    }
+
     /// Stores a finished CDR row. The final row of a replicated call is not finalised until no standby can take the
     /// call over.
     pub(super) fn close_row(&mut self, now: Now, row: Box<Row>) {
@@ -55,6 +87,8 @@ impl Turn<'_> {
 
     /// Checkpoints the call: stores its state for cleaning up after a panic, and sends that state to the standby node.
     pub(super) fn checkpoint(&mut self, now: Now, point: Point) {
+        // The 100 Trying waits for the first checkpoint, whatever its occasion.
+        let point = if self.memory.trying.is_some() { Point::C0 } else { point };
         let replication = &self.here.replication;
         let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();
         // In a cluster, a standby may be assigned later and is then sent this state as the latest.

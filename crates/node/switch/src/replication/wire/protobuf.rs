@@ -1,6 +1,6 @@
 //! The messages of replication and takeover as those of `takeover.proto`.
 
-use super::{Holding, Kept, Known, Located, Message, NodeIncarnation, Piece, Timed, UpdateKind};
+use super::{Holding, Kept, Known, Located, Message, NodeIncarnation, Piece, TakenInvites, Timed, UpdateKind};
 use crate::cluster::Wire;
 use proto::call_update::Content as Update;
 use proto::takeover_message::Content;
@@ -10,6 +10,7 @@ use proto::{
 };
 
 proto::convert!(Known, KnownCalls);
+proto::convert!(TakenInvites, TakenInvites);
 proto::convert!(NodeIncarnation, NodeIncarnation);
 
 impl Wire for Message {
@@ -25,6 +26,7 @@ impl Wire for Message {
             Self::Inherit { incarnation, pieces } => Content::Inherit(updates(incarnation, pieces)),
             Self::Hand { incarnation, pieces } => Content::HandOver(updates(incarnation, pieces)),
             Self::Substitute { incarnation, pieces } => Content::Substitute(updates(incarnation, pieces)),
+            Self::FindInvites { incarnation } => Content::FindInvites(incarnation.into_wire()),
             Self::Over { calls } => Content::Ended(CallIds { calls: calls.into_wire() }),
             Self::Ask { incarnation, calls } => {
                 Content::Find(FindCalls { sender: incarnation.into_wire(), calls: calls.into_wire() })
@@ -48,6 +50,7 @@ impl Wire for Message {
             Content::Substitute(updates) => {
                 read(updates, |incarnation, pieces| Self::Substitute { incarnation, pieces })?
             }
+            Content::FindInvites(sender) => Self::FindInvites { incarnation: Convert::from_wire(sender)? },
             Content::Ended(CallIds { calls }) => Self::Over { calls: Convert::from_wire(calls)? },
             Content::Find(FindCalls { sender, calls }) => {
                 Self::Ask { incarnation: Convert::from_wire(sender)?, calls: Convert::from_wire(calls)? }
@@ -118,6 +121,18 @@ impl Wire for Kept {
 
 impl Wire for Known {
     type Protobuf = proto::KnownCalls;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        self.into_wire()
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Self::from_wire(message)
+    }
+}
+
+impl Wire for TakenInvites {
+    type Protobuf = proto::TakenInvites;
 
     fn into_protobuf(self) -> Self::Protobuf {
         self.into_wire()

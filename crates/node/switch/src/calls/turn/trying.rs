@@ -1,0 +1,54 @@
+//! Holds back the 100 Trying until the call would survive this process. The 100 stops the caller's retransmissions and
+//! its timeout (RFC 3261 §17.1.1.2), so a call that was lost after it would never get a final response.
+
+use super::Turn;
+use ::call::Effect;
+use ::call::effect::Point;
+use primitives::clock::{Instant, Now};
+use std::time::Duration;
+
+/// A call that is still waiting for a channel, credit or DNS after this time gets an extra checkpoint. The 100 is due
+/// within 200 ms (RFC 3261 §17.2.1).
+const TIMEOUT: Duration = Duration::from_millis(100);
+
+impl Turn<'_> {
+    /// Keeps `effect` if it is the first 100 Trying, and returns any other. The 100 still precedes all other messages.
+    pub(super) fn hold_trying(&mut self, now: Now, effect: Effect) -> Option<Effect> {
+        let Effect::Send { outline, to, .. } = &effect else { return Some(effect) };
+        // A node that has forwarded the INVITE would pass its retransmission to a third node if this one failed.
+        let is_first = outline.code == Some(100) && to.edge == 0 && self.slot.fresh_invite().is_some();
+        if is_first && (self.here.replication.has_backup(self.id) || self.is_standalone()) {
+            self.memory.trying.get_or_insert_with(|| Box::new((effect, now.mono + TIMEOUT)));
+            return None;
+        }
+        self.send_trying(now);
+        Some(effect)
+    }
+
+    /// Sends a 100 that no other message has followed, or stores the call so that it can be sent.
+    pub(super) fn release_trying(&mut self, now: Now) {
+        let Some(due) = self.trying_due().filter(|_| !self.over) else { return };
+        if self.is_standalone() {
+            self.store_teardown(now, None);
+        } else if self.slot.fresh_invite().is_some() {
+            if now.mono < due {
+                return;
+            }
+            self.checkpoint(now, Point::C0);
+        }
+        if self.slot.held_until().is_none() {
+            self.send_trying(now);
+        }
+    }
+
+    /// When [`Self::release_trying`] must run, unless the call is already waiting for its standby.
+    pub(super) fn trying_due(&self) -> Option<Instant> {
+        self.memory.trying.as_ref().filter(|_| self.slot.held_until().is_none()).map(|trying| trying.1)
+    }
+
+    fn send_trying(&mut self, now: Now) {
+        if let Some(trying) = self.memory.trying.take() {
+            self.perform(now, trying.0);
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Keeps a retransmitted INVITE from starting a second call beside one that was taken over.
+//!
+//! A node may die after a call's first checkpoint and before its 100 Trying, so the caller still retransmits. A node
+//! that starts therefore asks the others which INVITEs they have taken over, and holds new ones back until it knows.
+
+use super::records::others;
+use crate::calls::Calls;
+use crate::cluster::{Carried, Wire as _};
+use crate::dispatch::Dispatcher;
+use crate::replication::wire::{Message, NodeIncarnation, POSTPONES, TakenInvites};
+use bytes::Bytes;
+use mesh::Kind;
+use parking_lot::Mutex;
+use placement::Liveness;
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use sip::Flow;
+use sip::peek::Peek;
+use siphasher::sip::SipHasher13;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// How long a caller retransmits: timer B (RFC 3261 §17.1.1.2).
+const REMEMBERED: Duration = Duration::from_secs(32);
+/// The longest that a starting node holds INVITEs back.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause before the other nodes are asked again.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The most INVITEs that are held back. Further ones are dropped, and retransmitted.
+const MAX_HELD: usize = 4_096;
+
+#[derive(Default)]
+struct State {
+    /// When each INVITE was taken over, by hash. The limit on stored checkpoints bounds it.
+    taken: FxHashMap<u64, Instant>,
+    /// Set while the other nodes are being asked.
+    held: Option<Vec<Carried>>,
+}
+
+/// The INVITEs that must not start a call on this node.
+#[derive(Default)]
+pub(crate) struct Invites {
+    state: Mutex<State>,
+    /// Spares new calls the lock while the state is empty.
+    is_active: AtomicBool,
+}
+
+impl Invites {
+    /// Records the INVITE of a call that this node takes over.
+    pub(super) fn insert(&self, invite: &[u8]) {
+        self.extend(Peek::of(invite).map(|peek| hash(&peek.whole())));
+    }
+
+    fn extend(&self, hashes: impl IntoIterator<Item = u64>) {
+        let (mut state, now) = (self.state.lock(), supervise::now().mono);
+        state.taken.extend(hashes.into_iter().map(|hash| (hash, now)));
+        self.is_active.store(true, Ordering::Release);
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        let mut state = self.state.lock();
+        state.taken.retain(|_, since| now.since(*since) < REMEMBERED);
+        self.is_active.store(state.held.is_some() || !state.taken.is_empty(), Ordering::Release);
+    }
+
+    /// Whether an INVITE that matches no local call has been dropped or held back.
+    pub(crate) fn absorbs(&self, peek: &Peek<'_>, bytes: &[u8], flow: Flow) -> bool {
+        if !self.is_active.load(Ordering::Acquire) || flow.transport.is_reliable() {
+            return false;
+        }
+        let mut state = self.state.lock();
+        match state.held.as_mut().filter(|_| flow.edge == 0) {
+            Some(held) if held.len() >= MAX_HELD => crate::counters::reject("not_back_yet"),
+            Some(held) => held.push(Carried { bytes: Bytes::copy_from_slice(bytes), flow, tried: Vec::new() }),
+            None => return state.taken.contains_key(&hash(peek)),
+        }
+        true
+    }
+
+    pub(super) fn reply(&self, here: &Calls, asker: NodeIncarnation) -> TakenInvites {
+        let kept = &here.replication.kept;
+        let mut earlier = kept.incarnations().into_iter().filter(|it| it.node == asker.node && *it != asker);
+        let is_complete = !earlier.any(|it| kept.is_first_of(it, |node| !here.cluster.is_up(node)));
+        TakenInvites { hashes: self.state.lock().taken.keys().copied().collect(), is_complete }
+    }
+
+    /// Holds INVITEs back until the other nodes have replied. Call it before the SIP sockets are read.
+    pub(crate) fn recall(&self, here: &Arc<Calls>, dispatcher: &Arc<Dispatcher>) {
+        if here.cluster.parts() == 1 || !here.cluster.has_others() {
+            return;
+        }
+        self.state.lock().held.get_or_insert_default();
+        self.is_active.store(true, Ordering::Release);
+        let (here, dispatcher) = (Arc::clone(here), Arc::clone(dispatcher));
+        supervise::spawn(async move {
+            let ask = async {
+                while !ask_all(&here).await {
+                    tokio::time::sleep(PAUSE).await;
+                }
+                // A call may have moved to a node that had already replied.
+                ask_all(&here).await
+            };
+            supervise::catch_panic("takeover", tokio::time::timeout(TIMEOUT, ask)).await;
+            let held = here.takeover.invites.state.lock().held.take();
+            held.into_iter().flatten().for_each(|invite| dispatcher.carried(invite));
+        });
+    }
+}
+
+/// Adds the INVITEs that the other nodes have taken over, and returns whether those are all.
+async fn ask_all(here: &Calls) -> bool {
+    let (replicated, mut asked, mut is_complete) = (here.cluster.replicated(), JoinSet::new(), true);
+    for member in others(here, &replicated).filter(|it| it.liveness != Liveness::Fenced && it.protocol >= POSTPONES) {
+        let (cluster, node) = (Arc::clone(&here.cluster), member.id);
+        let question = Message::FindInvites { incarnation: NodeIncarnation::of(&cluster) };
+        asked.spawn(async move { TakenInvites::decode(&cluster.ask(node, Kind::Checkpoint, question, super::TIMEOUT).await?) });
+    }
+    while let Some(reply) = asked.join_next().await {
+        let reply = reply.ok().flatten();
+        is_complete &= reply.as_ref().is_some_and(|reply| reply.is_complete);
+        here.takeover.invites.extend(reply.into_iter().flat_map(|reply| reply.hashes));
+    }
+    is_complete
+}
+
+fn hash(invite: &Peek<'_>) -> u64 {
+    SipHasher13::new().hash(&[invite.branch(), invite.call_id()].concat())
+}

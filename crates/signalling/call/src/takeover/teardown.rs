@@ -1,0 +1,139 @@
+//! The part of a call that a standalone node keeps on disk, so that it can end the call after a crash. Unlike a
+//! checkpoint it has no SDP, and so no SRTP keys.
+
+use crate::call::Call;
+use crate::context::{Context, Env};
+use crate::core::Core;
+use crate::core::leg::Path;
+use crate::core::resources::Resources;
+use crate::core::trunk_rules::RuleState;
+use crate::dialog::bye::ByeReason;
+use crate::effect::{MediaSide, SIDES};
+use crate::error::Error;
+use crate::id::CallId;
+use crate::note::Party;
+use crate::record::{EndedBy, Row};
+use crate::records::charging::{self, Callee, Ending};
+use crate::setup::final_response;
+use crate::state::Clearing;
+use crate::tail::{Tail, write_block};
+use crate::takeover::checkpoint::{caller_part, invites, leg_part};
+use crate::takeover::extension::Extension;
+use crate::takeover::format::{CallerPart, LegPart, Out, VERSION};
+use crate::takeover::restore::{restore_caller, restore_leg, restore_target};
+use crate::takeover::undo::{Restored, recall, way_back};
+use bytes::Bytes;
+use primitives::clock::Now;
+use serde::{Deserialize, Serialize};
+use sip::{Builder, Message, Method, Name};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Q.850 cause 41, temporary failure.
+const CAUSE: u16 = 41;
+/// The headers of an INVITE that its responses and its CANCEL repeat (RFC 3261 §8.2.6.2, §9.1).
+const HEADERS: [Name; 6] = [Name::Via, Name::Route, Name::From, Name::To, Name::CallId, Name::CSeq];
+
+#[derive(Serialize, Deserialize)]
+struct Teardown {
+    version: u16,
+    id: CallId,
+    last_number: u32,
+    caller: CallerPart,
+    /// The caller's INVITE, until it is answered.
+    invite: Option<Bytes>,
+    invites: Vec<Out>,
+    legs: Option<[LegPart; 2]>,
+    targets: Vec<(u32, Party)>,
+    #[serde(skip_deserializing, serialize_with = "write_block")]
+    extension: Extension,
+}
+
+impl Call {
+    /// Serialises what [`Self::tear_down`] needs; `None` if the call has not begun or has ended.
+    #[must_use]
+    pub fn teardown(&self, now: Now) -> Option<Vec<u8>> {
+        let (core, is_answered) = (&self.core, self.is_answered());
+        let caller = core.caller.as_deref().filter(|_| !self.has_ended())?;
+        let shortened = |out: Out| Some(Out { bytes: head(&Message::parse(out.bytes.clone()).ok()?), ..out });
+        let path = core.paths.first().filter(|_| is_answered);
+        let teardown = Teardown {
+            version: VERSION,
+            id: core.id,
+            last_number: core.last_number,
+            caller: caller_part(core, caller),
+            invite: core.invite.as_deref().filter(|_| !is_answered).map(head),
+            invites: invites(core).into_iter().filter_map(shortened).collect(),
+            legs: path.map(|path| SIDES.map(|side| LegPart { timer: None, ..leg_part(path.leg(side), now) })),
+            targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
+            extension: Extension { ruled_legs: core.ruled_legs(), ..Extension::default() },
+        };
+        postcard::to_extend(&teardown, Vec::with_capacity(1_024)).ok()
+    }
+
+    /// The open CDR row of an unanswered call. It has no end and no egress Call-ID, which marks it as provisional.
+    #[must_use]
+    pub fn unanswered_row(&self, cx: &Context<'_>, now: Now) -> Option<Row> {
+        let caller = self.core.caller.as_deref().filter(|_| !self.is_set_up())?;
+        let row = self.offered_row(cx, now).unwrap_or_else(|| {
+            let ending = Ending::new(0, 0, EndedBy::Switch, "");
+            charging::row(&self.core, &Env::new(cx, now), caller, &Callee::default(), &ending, true)
+        });
+        Some(Row { ended: row.started, egress_call_id: Arc::default(), ..row })
+    }
+
+    /// Creates a call that only sends BYE to both parties of a crashed one, or 500 and CANCEL if that was unanswered. It
+    /// writes no CDR. Also returns the caller's unanswered INVITE, whose retransmissions belong to this call.
+    ///
+    /// # Errors
+    /// Fails if the bytes are not the output of [`Self::teardown`].
+    pub fn tear_down(bytes: &[u8], cx: &Context<'_>, now: Now) -> Result<(Self, Option<Bytes>), Error> {
+        let (env, (stored, tail)) = (&Env::new(cx, now), Tail::after::<Teardown>(bytes)?);
+        if stored.version != VERSION {
+            return Err(Error::Version(stored.version));
+        }
+        let mut call = Self::new(stored.id, 0, now);
+        let core = &mut call.core;
+        // As after a takeover, a BYE waits for its party to reconnect.
+        (core.last_number, core.takeovers) = (stored.last_number, 1);
+        core.diverge(env);
+        core.rules = RuleState::restored(env, &mut tail.block::<Extension>()?);
+        let targets = stored.targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
+        core.resources = Resources::restored(None, targets, Vec::new(), false);
+        let mut caller = restore_caller(stored.caller, env);
+        if let Some(invite) = stored.invite.clone().and_then(|bytes| Message::parse(bytes).ok()) {
+            let invite = Arc::new(invite.from_source(caller.flow.remote));
+            caller.server = core.serve(env, MediaSide::A, &way_back(env, caller.flow, &invite), &invite);
+        }
+        core.caller = Some(Box::new(caller));
+        match stored.legs {
+            Some(legs) => hang_up(core, env, legs),
+            None => final_response::refuse(core, env, 500, CAUSE),
+        }
+        stored.invites.into_iter().for_each(|out| recall(core, env, out, Restored::Elsewhere, false));
+        call.state = Clearing::silent(core, env);
+        Ok((call, stored.invite))
+    }
+}
+
+fn hang_up(core: &mut Core, env: &Env<'_>, legs: [LegPart; 2]) {
+    let legs = legs.map(|part| restore_leg(part, Duration::ZERO, env.now.mono));
+    core.paths.push(Box::new(Path { legs, early: None, attempt: 0, invite: 0, is_announced: true, rseq: 0 }));
+    for side in SIDES {
+        let returns = core.registrant(0, side).is_some_and(|party| !party.is_certified());
+        let leg = core.paths[0].leg_mut(side);
+        let former = leg.flow;
+        leg.take_over(env.locals, 0, returns);
+        if !former.transport.is_reliable() {
+            // A NAT admits only the listener that the party knows.
+            leg.flow = former;
+        }
+        if !former.is_between_calls() {
+            core.bye(env, side, &ByeReason::cause(CAUSE));
+        }
+    }
+}
+
+fn head(invite: &Message) -> Bytes {
+    Builder::request(Method::Invite, invite.uri()).copy(invite, &HEADERS).finish()
+}
