@@ -20,9 +20,8 @@ const FRESH: f64 = 50.0;
 /// No call ends by itself before its run is over.
 const HOLD: Duration = Duration::from_secs(600);
 const FRESH_HOLD: Duration = Duration::from_secs(2);
-/// The calls that a node takes over per second, regardless of the peers. After a pause it may burst half a second's
-/// worth.
-const NODE: u64 = 500 + 250;
+/// The target for the last call.
+const LAST: Duration = Duration::from_secs(4);
 /// In which all must have been led on.
 const LIMIT: Duration = Duration::from_secs(60);
 const RECORDS_LIMIT: Duration = Duration::from_secs(60);
@@ -180,9 +179,7 @@ pub(crate) fn storm() {
     assert_eq!(moved, CALLS, "not all were led on: {}", why());
     assert!(held.failed_answered == 0 && held.still_open == 0, "an established call was lost: {}", why());
     assert_eq!(held.stale, 0, "a former owner was heard: {}", why());
-    // Each heir has a pace of its own. A look that comes late sees some of the next second.
-    let limit = NODE * others.len() as u64;
-    assert!(most <= limit * 21 / 20, "{most} in a second: {}", why());
+    tests::timing::within("the takeover of the last call", last, LAST);
     assert_eq!(fresh.failed, 0, "a new call was harmed: {}", why());
     assert_eq!(records, (expected, 0), "records: {}", why());
 }

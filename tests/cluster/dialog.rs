@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
+use tests::datagram::{Datagrams, request};
 use tests::process::{report, wait_until};
 use tests::{Agent, Cluster, Lab, timing};
 
@@ -66,6 +67,23 @@ fn two_calls_of_two_nodes_are_joined(cluster: &Cluster<'_>, pbx: &Agent, carrier
         carrier.hang_up_one();
         assert!(carrier.talks(0, WAIT), "who hangs up ends the call of the other one\n{}", cluster.logs());
     }
+}
+
+#[test]
+fn a_call_survives_a_crash_right_after_its_100_trying() {
+    const ONE_WAY: Duration = Duration::from_millis(40);
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving_apart(&lab, ONE_WAY);
+    let (pbx, _carrier) = (Datagrams::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let node = cluster.other_than(&cluster.leader().expect("a leader"));
+    let (name, sip) = (node.name().to_owned(), node.sip());
+    let sent = std::time::Instant::now();
+    pbx.send(&sip, request("INVITE", &sip, pbx.address(), "early").replace("441234", "4420123456").as_bytes());
+    pbx.receive_start("SIP/2.0 100", WAIT).expect("100 Trying");
+    let waited = sent.elapsed();
+    cluster.kill(&name);
+    assert!(waited >= ONE_WAY, "no other site can have known the call after {waited:?}");
+    assert!(pbx.receive_start("SIP/2.0 200", WAIT).is_some(), "{}", cluster.logs());
 }
 
 /// Waits until so many calls have a standby.

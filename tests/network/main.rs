@@ -13,18 +13,24 @@ mod trial;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tests::network::Network;
-use tests::process::report;
+use tests::process::{report, sleep_until};
 use tests::{Lab, Tool};
 
 use outcome::{Cell, Outcome};
-use sites::{KINDS, Kind, Sites};
+use sites::{KINDS, Kind, ONE_WAY, Sites};
 use trial::Failure;
 
 /// Names the failures that the matrix runs, separated by commas; without it, all.
 const FAILURES: &str = "FAILURES";
+/// A run mostly waits.
+const CLUSTERS_PER_CORE: usize = 3;
+/// The one-way latency between the sites when one goes down.
+const NEAR: Duration = Duration::from_millis(10);
+/// The time that a new cluster needs to derive its timers from the round trips.
+const WARM_UP: Duration = Duration::from_secs(10);
 
 #[test]
 fn manual_has_a_result_for_every_peer_and_failure() {
@@ -32,9 +38,13 @@ fn manual_has_a_result_for_every_peer_and_failure() {
         let documented = outcome::documented(kind, failure);
         // The page may not excuse more than the design does: only a peer that no running node can reach loses calls.
         match failure {
-            Failure::Drain | Failure::Restart | Failure::LinkCut => assert!(documented.continues(), "{failure:?}"),
-            Failure::ShortPartition | Failure::LongPartition => assert!(documented <= Outcome::Ends, "{failure:?}"),
-            Failure::Kill | Failure::BlackHole | Failure::UplinkLost => {
+            Failure::Drain
+            | Failure::Restart
+            | Failure::LinkCut
+            | Failure::MediaLost
+            | Failure::ShortPartition
+            | Failure::LongPartition => assert!(documented.continues(), "{failure:?}"),
+            Failure::Kill | Failure::BlackHole | Failure::UplinkLost | Failure::SipLost => {
                 assert!(documented.continues() || !kind.outlives_its_site(), "{}, {failure:?}", kind.title);
             }
         }
@@ -48,7 +58,7 @@ fn calls_behind_nat_survive_a_drain_a_partition_and_a_dead_site() {
         return;
     }
     let (lab, network) = (Lab::shared(), Network::default());
-    let mut sites = Sites::start(&lab, &network);
+    let mut sites = Sites::start(&lab, &network, ONE_WAY);
     for failure in [Failure::Drain, Failure::ShortPartition, Failure::BlackHole] {
         let survives = |kind: &&Kind| outcome::documented(kind, failure).continues();
         let kinds: Vec<&Kind> = KINDS.iter().filter(survives).collect();
@@ -58,7 +68,7 @@ fn calls_behind_nat_survive_a_drain_a_partition_and_a_dead_site() {
 
 /// Every kind of peer in every failure, each failure on a cluster of its own. Prints the table of the manual.
 #[test]
-#[ignore = "takes about eight minutes on two cores: make network"]
+#[ignore = "takes about five minutes on two cores: make network"]
 fn failover_matrix() {
     if !tests::has(Tool::Namespaces) {
         return;
@@ -69,10 +79,16 @@ fn failover_matrix() {
     assert!(!failures.is_empty(), "{FAILURES} must name some of {:?}", Failure::ALL.map(Failure::title));
 
     let (queue, cells, failed) = (Mutex::new(failures.iter()), Mutex::new(Vec::<Cell>::new()), Mutex::new(Vec::new()));
+    // Starting is the only part that needs much CPU time.
+    let starting = Mutex::new(());
     let run = |failure: Failure| {
         let (lab, network) = (Lab::shared(), Network::default());
         let kinds: Vec<&Kind> = KINDS.iter().collect();
-        let column = trial::run(&mut Sites::start(&lab, &network), failure, &kinds, Duration::from_secs(40));
+        let turn = starting.lock();
+        let mut sites = Sites::start(&lab, &network, if failure == Failure::BlackHole { NEAR } else { ONE_WAY });
+        drop(turn);
+        sleep_until(Instant::now() + WARM_UP);
+        let column = trial::run(&mut sites, failure, &kinds, Duration::from_secs(40));
         column.iter().for_each(|cell| report(&cell.to_string()));
         cells.lock().unwrap().extend(column.iter().cloned());
         outcome::assert_as_documented(&column);
@@ -85,7 +101,7 @@ fn failover_matrix() {
             }
         }
     };
-    let workers = std::thread::available_parallelism().map_or(1, usize::from);
+    let workers = CLUSTERS_PER_CORE * std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| (0..workers).for_each(|_| drop(scope.spawn(work))));
     report(&outcome::table(&failures, &cells.lock().unwrap()));
     assert_eq!(*failed.lock().unwrap(), [], "these failures had worse results than the manual states");

@@ -11,6 +11,9 @@ use crate::trial::Failure;
 /// How much longer than documented a silence may be: the machine is shared with other tests.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
+/// The longest silence in a partition.
+const IN_PARTITION: Duration = Duration::from_millis(500);
+
 /// From best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Outcome {
@@ -88,7 +91,8 @@ pub(crate) fn assert_as_documented(cells: &[Cell]) {
         let documented = documented(cell.kind, cell.failure);
         for (outcome, explanation) in &cell.calls {
             if let (Outcome::Continues(silence), Outcome::Continues(limit)) = (*outcome, documented) {
-                timing::within(&format!("silence of {explanation}"), silence, limit + TOLERANCE);
+                let limit = if cell.failure.is_partition() { IN_PARTITION } else { limit + TOLERANCE };
+                timing::within(&format!("silence of {explanation}"), silence, limit);
             } else if *outcome > documented {
                 worse += &format!("{outcome} (manual: {documented}): {explanation}\n");
             }

@@ -1,4 +1,4 @@
-//! The network of the matrix: three sites 60 ms apart, a carrier, and one peer of each kind.
+//! The network of the matrix: three sites, a carrier, and one peer of each kind.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -152,9 +152,9 @@ pub(crate) struct Sites<'lab> {
 }
 
 impl<'lab> Sites<'lab> {
-    pub(crate) fn start(lab: &'lab Lab, network: &'lab Network) -> Self {
+    pub(crate) fn start(lab: &'lab Lab, network: &'lab Network, one_way: Duration) -> Self {
         let mut servers = install(lab, network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
-        network.delay(&[FRA, LON, AMS], ONE_WAY);
+        network.delay(&[FRA, LON, AMS], one_way);
         let desk = network.office(OFFICE, OFFICE_GATEWAY).host(DESK);
         let start = |kind: &Kind| {
             let host = if kind.address.0 == DESK { desk.clone() } else { network.host(kind.address.0) };

@@ -17,8 +17,12 @@ const SIGNALLING: Duration = Duration::from_secs(15);
 /// For calls to recover or end, and for CDRs. It exceeds the media timeout and the retry interval of a PBX, both 60 s.
 const RECOVERY: Duration = Duration::from_secs(75);
 const SHORT_PARTITION: Duration = Duration::from_secs(3);
-/// Longer than a SIP transaction.
-const LONG_PARTITION: Duration = Duration::from_secs(45);
+/// Longer than the 90 s for which an unreachable phone is awaited.
+const LONG_PARTITION: Duration = Duration::from_secs(100);
+/// The nodes' SIP ports, as an nft set.
+const SIP_PORTS: &str = "{ 5060, 5061, 8080 }";
+/// How long calls have audio before the failure.
+const TALK: Duration = Duration::from_secs(2);
 /// How long a restarted node stays down.
 const DOWNTIME: Duration = Duration::from_secs(2);
 /// How much longer than its audio a call may be billed.
@@ -35,10 +39,12 @@ pub(crate) enum Failure {
     LongPartition,
     LinkCut,
     UplinkLost,
+    SipLost,
+    MediaLost,
 }
 
 impl Failure {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Drain,
         Self::Restart,
         Self::Kill,
@@ -47,7 +53,13 @@ impl Failure {
         Self::LongPartition,
         Self::LinkCut,
         Self::UplinkLost,
+        Self::SipLost,
+        Self::MediaLost,
     ];
+
+    pub(crate) const fn is_partition(self) -> bool {
+        matches!(self, Self::ShortPartition | Self::LongPartition)
+    }
 
     pub(crate) const fn title(self) -> &'static str {
         match self {
@@ -59,6 +71,8 @@ impl Failure {
             Self::LongPartition => "Long partition",
             Self::LinkCut => "Link cut",
             Self::UplinkLost => "Uplink lost",
+            Self::SipLost => "SIP lost",
+            Self::MediaLost => "Media lost",
         }
     }
 }
@@ -68,6 +82,8 @@ impl Failure {
 enum Role {
     /// Established from the peer through the failing site.
     Outgoing,
+    /// The same, but it ends in the middle of a long partition.
+    Brief,
     /// Established to the peer through the failing site.
     Incoming,
     /// Established to the peer through a healthy site: only its connection or NAT binding is at the failing one.
@@ -105,8 +121,12 @@ pub(crate) fn run(sites: &mut Sites<'_>, failure: Failure, kinds: &[&'static Kin
     for role in [Role::Outgoing, Role::Incoming, Role::IncomingElsewhere] {
         trial.place(role);
     }
+    if failure == Failure::LongPartition {
+        trial.place(Role::Brief);
+    }
     let silent = |trial: &Trial<'_, '_>| trial.labels(|probe| !trial.has_audio(probe));
     assert!(eventually(SIGNALLING, || silent(&trial).is_empty()), "no audio before {failure:?}: {:?}", silent(&trial));
+    sleep_until(Instant::now() + TALK);
     trial.place(Role::Ringing);
     trial.wait_for(SIGNALLING, |trial, probe| !trial.sites.carrier.legs(&probe.label).is_empty());
 
@@ -117,7 +137,7 @@ pub(crate) fn run(sites: &mut Sites<'_>, failure: Failure, kinds: &[&'static Kin
     if failure == Failure::Restart {
         trial.wait_for(RECOVERY, |trial, probe| trial.sites.peer(probe.kind).is_registered());
     }
-    if matches!(failure, Failure::ShortPartition | Failure::LongPartition) {
+    if failure.is_partition() {
         // Its peers' connections cannot be used until the fenced node has rejoined and reopened its links.
         wait_formed(&mut trial.sites.servers);
     }
@@ -128,7 +148,7 @@ pub(crate) fn run(sites: &mut Sites<'_>, failure: Failure, kinds: &[&'static Kin
         trial.sites.victim().kill();
         sleep_until(Instant::now() + watch / 4);
     }
-    trial.hang_up(began);
+    trial.hang_up(began, |role| role != Role::Brief);
     let stalled = trial.sites.servers[0].metric("tandem_stalled_seconds_total");
     if stalled >= 1.0 {
         report(&format!("{failure:?}: the machine is overloaded, a node got no CPU for {stalled:.0} s in total"));
@@ -144,7 +164,7 @@ impl Trial<'_, '_> {
             let (peer, carrier) = (self.sites.peer(kind), &self.sites.carrier);
             let call_peer = |site: Ipv4Addr| carrier.dial(&label, &kind.number(), site, Duration::ZERO);
             match role {
-                Role::Outgoing | Role::During => peer.dial(&label, OUTSIDE, LON, Duration::ZERO),
+                Role::Outgoing | Role::Brief | Role::During => peer.dial(&label, OUTSIDE, LON, Duration::ZERO),
                 Role::Ringing if kind.recovery.is_none() => peer.dial(&label, OUTSIDE, LON, Duration::from_secs(3)),
                 Role::Ringing => continue,
                 // A WebSocket client is offered DTLS-SRTP, which these peers lack. `tests/chaos` calls a real browser.
@@ -168,6 +188,8 @@ impl Trial<'_, '_> {
             Failure::Kill => return self.sites.victim().kill(),
             Failure::BlackHole => return network.cut(&[LON], &[&[FRA, AMS], &PARTNERS[..]].concat()),
             Failure::UplinkLost => return network.cut(&[LON], &PARTNERS),
+            Failure::SipLost => return network.cut_ports(LON, SIP_PORTS, &PARTNERS),
+            Failure::MediaLost => return network.cut_ports(LON, &format!("!= {SIP_PORTS}"), &PARTNERS),
             Failure::ShortPartition | Failure::LongPartition => network.cut(&[LON], &[FRA, AMS]),
             Failure::LinkCut => network.cut(&[LON], &[FRA]),
         }
@@ -176,14 +198,16 @@ impl Trial<'_, '_> {
         self.place(Role::During);
         let lengths = [(Failure::ShortPartition, SHORT_PARTITION), (Failure::LongPartition, LONG_PARTITION)];
         if let Some((_, length)) = lengths.into_iter().find(|(failure, _)| *failure == self.failure) {
+            sleep_until(began + length / 2);
+            self.hang_up(began, |role| role == Role::Brief);
             sleep_until(began + length);
             network.heal();
         }
     }
 
-    /// Ends the calls that still have audio, some from each side, and judges all calls.
-    fn hang_up(&mut self, began: Instant) {
-        let alive = self.labels(|probe| self.has_audio(probe));
+    /// Ends those of the selected calls that still have audio, some from each side, and judges them all.
+    fn hang_up(&mut self, began: Instant, is_selected: fn(Role) -> bool) {
+        let alive = self.labels(|probe| is_selected(probe.role) && self.has_audio(probe));
         for probe in self.probes.iter().filter(|probe| alive.contains(&probe.label)) {
             let by_peer = matches!(probe.role, Role::Incoming | Role::During);
             self.parties(probe)[usize::from(!by_peer)].hang_up(&probe.label);
@@ -191,6 +215,9 @@ impl Trial<'_, '_> {
         self.wait_for(SIGNALLING, |trial, probe| !alive.contains(&probe.label) || trial.open_legs(probe) == [false; 2]);
         for index in 0..self.probes.len() {
             let probe = &self.probes[index];
+            if !is_selected(probe.role) {
+                continue;
+            }
             let legs = self.parties(probe).map(|party| party.legs(&probe.label));
             let silence = legs.iter().flatten().map(|leg| leg.silence(began)).max().unwrap_or_default();
             let was_alive = alive.contains(&probe.label);
@@ -242,7 +269,8 @@ impl Trial<'_, '_> {
         self.kinds.iter().map(cell).collect()
     }
 
-    /// An answered call has one final CDR and any other at most one; no call is billed beyond its audio.
+    /// An answered call has one final CDR and any other at most one; no call is billed beyond its audio, and a
+    /// partition shortens none.
     fn wrong_cdr(&self, probe: &Probe, rows: &[Cdr]) -> Option<(Outcome, String)> {
         let legs: Vec<Call> = self.parties(probe).iter().flat_map(|party| party.legs(&probe.label)).collect();
         let own: Vec<&Cdr> =
@@ -254,9 +282,11 @@ impl Trial<'_, '_> {
         let is_lost = probe.verdict.as_ref().is_some_and(|(outcome, _)| *outcome == Outcome::Lost);
         let slack =
             if is_lost && legs.iter().all(|leg| leg.state == CallState::HungUp) { SIGNALLING } else { Duration::ZERO };
+        let least = if self.failure.is_partition() { talked.saturating_sub(BILLING_TOLERANCE) } else { Duration::ZERO };
         let is_right = match own[..] {
             [] => answered.is_none(),
-            [row] => Duration::from_millis(row.duration_ms.unwrap_or(0)) <= talked + slack + BILLING_TOLERANCE,
+            [row] => (least..=talked + slack + BILLING_TOLERANCE)
+                .contains(&Duration::from_millis(row.duration_ms.unwrap_or(0))),
             _ => false,
         };
         let own: Vec<_> = own.iter().map(|row| (&row.id, &row.node, &row.reason, row.duration_ms)).collect();

@@ -1,13 +1,15 @@
-//! A node that dies in mid-load keeps its books.
+//! A node that dies in mid-load keeps its books, and ends its calls when it restarts.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
+use tests::datagram::{Datagrams, parse, request};
 use tests::node::finals;
 use tests::process::wait_until;
-use tests::tables::{CALLER, GATEWAY, Tables};
-use tests::{Cdr, Lab, Node, Sipp};
+use tests::tables::{CALLER, GATEWAY, PORT, Tables};
+use tests::{Agent, Cdr, Lab, Node, Sipp};
 
+const WAIT: Duration = Duration::from_secs(30);
 /// Calls per second; each call lasts two seconds.
 const RATE: usize = 25;
 
@@ -68,4 +70,42 @@ fn no_record_of_an_answered_call_is_lost() {
     let unread = over.len().saturating_sub(ended).max(RATE / 5);
     assert!(lost_byes <= unread, "{lost_byes} calls had ended before the crash and are not recorded so");
     assert_eq!(node.metric("tandem_calls_active", ""), 0.0, "the calls of the dead process are not live any more");
+}
+
+#[test]
+fn both_parties_get_a_bye_after_the_restart() {
+    let lab = Lab::shared();
+    let mut node = Node::start(&lab, &Tables::usual(&lab));
+    let (caller, callee) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
+    caller.dial(&node.sip(), "441234", WAIT).expect("answered");
+    assert!(caller.hang_up_all(WAIT) && callee.talks(0, WAIT));
+    node.wait_cdrs(1);
+    let call = caller.dial(&node.sip(), "441234", WAIT).expect("answered");
+    assert!(callee.talks(1, WAIT));
+    node.kill();
+    node.restart();
+    assert!(caller.talks(0, WAIT) && callee.talks(0, WAIT), "{}", node.log());
+    let rows = node.wait_cdrs(2);
+    assert_eq!((rows.len(), &*finals(&rows)[&*call].reason), (2, "process_died"));
+    node.wait_idle();
+}
+
+#[test]
+fn a_ringing_call_is_rejected_cancelled_and_recorded_after_the_restart() {
+    let lab = Lab::shared();
+    let mut node = Node::start(&lab, &Tables::usual(&lab));
+    let (caller, callee) = (Datagrams::bind(&lab, CALLER, PORT), Datagrams::bind(&lab, GATEWAY, PORT));
+    let invite = request("INVITE", &node.sip(), caller.address(), "ringing");
+    caller.send(&node.sip(), invite.as_bytes());
+    let offered = parse(callee.receive_start("INVITE", WAIT).expect("the callee is called").as_bytes());
+    node.kill();
+    node.restart();
+    caller.send(&node.sip(), invite.as_bytes());
+    caller.receive_start("SIP/2.0 500", WAIT).expect("the caller gets a final response");
+    let cancel = parse(callee.receive_start("CANCEL", WAIT).expect("the callee stops ringing").as_bytes());
+    assert_eq!(cancel.branch, offered.branch);
+    let rows = node.wait_cdrs(1);
+    let row = finals(&rows)["ringing"];
+    assert!(!row.is_answered() && row.reason == "process_died", "{row:#?}");
+    assert_eq!(node.metric("tandem_sip_messages_total", "code=\"100\""), 0.0, "the retransmission started a call");
 }

@@ -101,14 +101,15 @@ impl Exchange {
         let Ok(message) = Message::parse(bytes.clone()) else { return };
         let call_id = message.call_id();
         if !self.lines.contains_key(call_id) && message.is_request() && message.to_tag().is_none() {
-            if message.method() == Method::Options {
+            let is_filtered = |line: &Line| !line.admits(from) && message.uri().contains(line.agent.script.user);
+            if message.method() == Method::Options && !self.lines.values().any(is_filtered) {
                 let _ = self.socket.try_send(&Builder::response(&message, 200, None, "pong").finish(), from);
             } else if message.method() == Method::Invite {
                 self.lines.extend(callee(from).map(|agent| (call_id.to_owned(), Line::new(agent, Kind::Callee, now))));
             }
         }
         let Some(line) = self.lines.get_mut(call_id) else { return };
-        if line.kind != Kind::NatCaller || line.contacted.contains(&from.ip()) {
+        if line.admits(from) {
             tracing::debug!(call_id, %from, "gets {}", summary(&bytes));
             line.agent.receive(now, from, bytes);
             // A failure response ends all early dialogs (RFC 3261 §12.3).
@@ -131,6 +132,10 @@ fn summary(message: &[u8]) -> String {
 impl Line {
     const fn new(agent: Agent, kind: Kind, now: Now) -> Self {
         Self { agent, kind, contacted: BTreeSet::new(), active: now.mono }
+    }
+
+    fn admits(&self, from: SocketAddr) -> bool {
+        self.kind != Kind::NatCaller || self.contacted.contains(&from.ip())
     }
 
     /// Sends what the agent has written, and publishes what it believes.

@@ -91,12 +91,16 @@ fn partitions(rng: &mut StdRng, sites: &[&str], is_long: bool) -> Vec<(u64, Faul
             // A black hole.
             _ => cuts.chain(inside.iter().copied().map(FaultAction::LoseUplink)).collect(),
         };
+        let keeps_nat_calls = is_long && !begins.iter().any(|action| matches!(action, FaultAction::LoseUplink(_)));
         actions.extend(begins.into_iter().map(|action| (at, action)));
         // Each doubling of the length is equally likely, from 0.1 s to 12.8 s.
         let shortest = if is_long { 20_000 << rng.random_range(0..3) } else { 100 << rng.random_range(0..7) };
         at += rng.random_range(shortest..2 * shortest);
+        let expect = |at| keeps_nat_calls.then_some((at, FaultAction::ExpectAudio(Kind::NatCaller)));
+        actions.extend(expect(at));
         actions.push((at, FaultAction::Heal));
         at += rng.random_range(100..4000);
+        actions.extend(expect(at + 4000));
         if rng.random_bool(0.3) {
             (inside, outside) = split(rng, sites);
         }

@@ -137,6 +137,16 @@ impl Network {
         ));
     }
 
+    /// Like [`Network::cut`], for those TCP and UDP ports of `host` that match an nft expression such as `!= 5060`.
+    pub fn cut_ports(&self, host: Ipv4Addr, ports: &str, others: &[Ipv4Addr]) {
+        let others = others.iter().map(Ipv4Addr::to_string).collect::<Vec<_>>().join(",");
+        let rule = "add rule ip faults forward meta l4proto { tcp, udp }";
+        self.backbone.run(&format!(
+            "nft '{rule} ip saddr {host} th sport {ports} ip daddr {{ {others} }} drop
+             {rule} ip daddr {host} th dport {ports} ip saddr {{ {others} }} drop'"
+        ));
+    }
+
     /// Undoes every [`Network::cut`].
     pub fn heal(&self) {
         self.backbone.run("nft flush chain ip faults forward");

@@ -207,7 +207,8 @@ impl Dispatcher {
             Entry::Call(id, call) => return self.hand(id, &call, bytes, arrival),
             Entry::Vacant(place) => place,
         };
-        if self.elsewhere.follow(&calls.cluster, key, bytes, flow) || calls.takeover.invites.absorbs(peek, bytes, flow) {
+        if self.elsewhere.follow(&calls.cluster, key, bytes, flow) || calls.takeover.invites.absorbs(peek, bytes, flow)
+        {
             return;
         }
         // An INVITE with Replaces goes only to the call whose party it replaces (RFC 3891 §3).

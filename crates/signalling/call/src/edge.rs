@@ -8,8 +8,8 @@ use crate::call::Call;
 use crate::context::Locals;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::source::Source;
-use routing::Target;
 use crate::state::State;
+use routing::Target;
 use sip::{Flow, Transport};
 
 /// How a call depends on the sockets of another node.
@@ -42,12 +42,14 @@ impl Call {
     pub fn tied_parties(&self, locals: &Locals) -> Vec<TiedParty> {
         let core = &self.core;
         let mut legs = core.paths.iter().flat_map(|path| &path.legs);
-        let is_linked = legs.any(|leg| leg.flow.is_between_calls() && !leg.is_local()) || !core.media.members().is_empty();
+        let is_linked =
+            legs.any(|leg| leg.flow.is_between_calls() && !leg.is_local()) || !core.media.members().is_empty();
         if is_linked || !self.is_answered() {
             return Vec::new();
         }
         let tied = |side| {
-            let (leg, is_certified) = (core.leg(side).filter(|leg| !leg.gone && !leg.is_local())?, core.is_certified(side));
+            let (leg, is_certified) =
+                (core.leg(side).filter(|leg| !leg.gone && !leg.is_local())?, core.is_certified(side));
             (leg.pinned || !leg.accepts_connections(is_certified)).then(|| TiedParty {
                 flow: leg.flow,
                 direct: leg.direct_flow(&locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk)), is_certified),

@@ -44,7 +44,8 @@ impl Outbox {
     /// Lists the teardowns of earlier processes, before this one adds any.
     pub(super) fn find_teardowns(&self) {
         let mut state = self.state();
-        let keys = state.log.from(&[KIND]).map(|(key, _)| key.to_vec()).take_while(|key| key.starts_with(&[KIND])).collect();
+        let keys =
+            state.log.from(&[KIND]).map(|(key, _)| key.to_vec()).take_while(|key| key.starts_with(&[KIND])).collect();
         state.left_teardowns = keys;
     }
 }

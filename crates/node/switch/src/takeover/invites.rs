@@ -115,7 +115,9 @@ async fn ask_all(here: &Calls) -> bool {
     for member in others(here, &replicated).filter(|it| it.liveness != Liveness::Fenced && it.protocol >= POSTPONES) {
         let (cluster, node) = (Arc::clone(&here.cluster), member.id);
         let question = Message::FindInvites { incarnation: NodeIncarnation::of(&cluster) };
-        asked.spawn(async move { TakenInvites::decode(&cluster.ask(node, Kind::Checkpoint, question, super::TIMEOUT).await?) });
+        asked.spawn(async move {
+            TakenInvites::decode(&cluster.ask(node, Kind::Checkpoint, question, super::TIMEOUT).await?)
+        });
     }
     while let Some(reply) = asked.join_next().await {
         let reply = reply.ok().flatten();

@@ -6,10 +6,10 @@
 //!
 //! No timeout can tell a partition from a dead site, so none ends the call.
 
+use super::TIMEOUT;
 use super::claim::{Restored, count_channels};
 use super::probes::{self, Found};
 use super::records::others;
-use super::TIMEOUT;
 use crate::calls::Calls;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;

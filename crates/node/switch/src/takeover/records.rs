@@ -50,8 +50,9 @@ impl Records {
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
         let (records, is_leased) = (&here.effects.records, here.cluster.holds_lease(now));
         // With a lease, a deferred row waits only for one round trip.
-        let undecided =
-            records.waiting_len() + here.takeover.postponed.len() + if is_leased { 0 } else { records.deferred_len() + here.holding_cdrs() };
+        let undecided = records.waiting_len()
+            + here.takeover.postponed.len()
+            + if is_leased { 0 } else { records.deferred_len() + here.holding_cdrs() };
         metrics::gauge!("tandem_cdr_undecided").set(f64::from(u32::try_from(undecided).unwrap_or(u32::MAX)));
         if records.waiting_len() == 0 || !here.cluster.is_settled() {
             return;
