@@ -18,7 +18,7 @@ use testkit::{Agent, Script};
 pub(crate) const PBX: &str = "127.0.9.1:5060";
 pub(crate) const CARRIER: &str = "127.0.9.20:5080";
 pub(crate) const THIEF: &str = "127.0.9.66:5060";
-/// The public address of the office's router, and the private one that its phones write into SIP and SDP.
+/// The public address of the office's router, and the private one that its first phone writes into SIP and SDP.
 pub(crate) const OFFICE: &str = "127.0.9.40:40000";
 const OFFICE_LAN: &str = "192.168.7.20:5060";
 /// The office's users, one for each node.
@@ -222,10 +222,11 @@ pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>, talk
 
 /// Places long calls only.
 pub(crate) async fn office(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talking) -> turmoil::Result {
-    let (mut callers, at) = (Callers::new(OFFICE, talking)?, OFFICE_LAN.parse()?);
+    let (mut callers, at) = (Callers::new(OFFICE, talking)?, OFFICE_LAN.parse::<SocketAddr>()?);
     loop {
         if callers.work(None, &load).await {
-            for (node, user) in nodes.iter().zip(OFFICE_USERS) {
+            for ((node, user), port) in nodes.iter().zip(OFFICE_USERS).zip(at.port()..) {
+                let at = SocketAddr::new(at.ip(), port);
                 let script = Script { user, password: Some((user, user)), ..load.script() };
                 callers.call(&load, Agent::new(at, *node, script), Kind::NatCaller, ABROAD);
             }
