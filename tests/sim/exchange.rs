@@ -101,7 +101,8 @@ impl Exchange {
         let Ok(message) = Message::parse(bytes.clone()) else { return };
         let call_id = message.call_id();
         if !self.lines.contains_key(call_id) && message.is_request() && message.to_tag().is_none() {
-            let is_filtered = |line: &Line| !line.admits(from) && message.uri().contains(&line.agent.address.to_string());
+            let is_filtered =
+                |line: &Line| !line.admits(from) && message.uri().contains(&line.agent.address.to_string());
             if message.method() == Method::Options && !self.lines.values().any(is_filtered) {
                 let _ = self.socket.try_send(&Builder::response(&message, 200, None, "pong").finish(), from);
             } else if message.method() == Method::Invite {
