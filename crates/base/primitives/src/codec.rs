@@ -134,6 +134,15 @@ fn same_letters(one: &str, other: &str) -> bool {
     letters(one).map(|byte| byte.to_ascii_lowercase()).eq(letters(other).map(|byte| byte.to_ascii_lowercase()))
 }
 
+/// The video codecs that are relayed to and from browsers.
+pub const WEBRTC_VIDEO: [&str; 4] = ["VP8", "H264", "VP9", "AV1"];
+
+/// Whether a codec is one of [`WEBRTC_VIDEO`], in any letter case.
+#[must_use]
+pub fn is_webrtc_video(name: &str) -> bool {
+    WEBRTC_VIDEO.iter().any(|known| known.eq_ignore_ascii_case(name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

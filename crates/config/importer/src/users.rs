@@ -114,6 +114,8 @@ impl List for UserList {
             user.srtp = was.srtp;
             user.countries.clone_from(&was.countries);
             user.max_rate = was.max_rate;
+            user.forwarding.clone_from(&was.forwarding);
+            user.media.clone_from(&was.media);
             user.location.clone_from(&was.location);
             user.recording.clone_from(&was.recording);
             user.voicemail.clone_from(&was.voicemail);
@@ -257,6 +259,8 @@ impl UserForm {
             numbering: None,
             countries: Vec::new(),
             max_rate: None,
+            forwarding: None,
+            media: None,
         };
         Ok((user, password.is_some()))
     }

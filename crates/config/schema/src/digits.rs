@@ -195,6 +195,12 @@ impl fmt::Debug for Prefix {
 pub struct E164(Prefix);
 
 impl E164 {
+    /// A placeholder where a row needs a number and has none: +999, a country code that ITU-T E.164 reserves.
+    #[must_use]
+    pub fn unassigned() -> Self {
+        Self(Prefix::leading("999"))
+    }
+
     /// The digits without the `+`.
     #[must_use]
     pub const fn digits(self) -> Prefix {

@@ -8,7 +8,7 @@ use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
     Account, Announcement, Band, Brand, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
-    PlanHead, PortOrder, Ported, Price, Queue, Rate, Room, Route, Schedule, Screen, State, Storage, Stream, Trunk,
+    PlanHead, PortOrder, Ported, Price, Queue, Rate, Room, Route, Schedule, Screen, State, Storage, Stream, Template, Trunk,
     TrunkProfile, User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
@@ -158,6 +158,8 @@ kinds! {
     Queue(Arc<Queue>) = "queue", b'q', Queue, key(Name);
     /// A conference room.
     Room(Arc<Room>) = "room", b'r', Room, key(Name);
+    /// A configuration file for phones.
+    Template(Arc<Template>) = "template", b't', Template, key(Name);
 }
 
 impl Kind {
@@ -270,6 +272,7 @@ impl Row {
             Self::Queue(row) => RowKey::Queue(row.name.clone()),
             Self::Room(row) => RowKey::Room(row.name.clone()),
             Self::Mailer(row) => RowKey::Mailer(row.name.clone()),
+            Self::Template(row) => RowKey::Template(row.name.clone()),
             Self::Brand(row) => RowKey::Brand(row.name.clone()),
             Self::Storage(row) => RowKey::Storage(row.name.clone()),
             Self::Sink(row) => RowKey::Sink(row.name.clone()),
@@ -307,7 +310,7 @@ impl RowKey {
             | Self::Screen(name)
             | Self::Stream(name)
             | Self::Port(name)
-            | Self::Brand(name) => bytes.extend_from_slice(name.as_bytes()),
+            | Self::Template(name) | Self::Brand(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
             }
@@ -360,6 +363,7 @@ impl RowKey {
             Kind::Queue => Self::Queue(name()?),
             Kind::Room => Self::Room(name()?),
             Kind::Mailer => Self::Mailer(name()?),
+            Kind::Template => Self::Template(name()?),
             Kind::Brand => Self::Brand(name()?),
             Kind::Storage => Self::Storage(name()?),
             Kind::Sink => Self::Sink(name()?),
@@ -430,7 +434,7 @@ impl fmt::Display for RowKey {
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Zone(name) | Self::State(name) | Self::Band(name) | Self::Announcement(name) => f.write_str(name),
             Self::Storage(name) | Self::Sink(name) | Self::Profile(name) => f.write_str(name),
-            Self::Brand(name) => f.write_str(name),
+            Self::Template(name) | Self::Brand(name) => f.write_str(name),
             Self::Port(name) | Self::Queue(name) | Self::Room(name) => f.write_str(name),
             Self::Lookup(name) | Self::Stream(name) | Self::Group(name) | Self::Menu(name) | Self::Mailer(name) => {
                 f.write_str(name)

@@ -232,6 +232,7 @@ impl Rules<'_> {
         let key = RowKey::User(row.name.clone());
         self.refer(&key, "account", Kind::Account, row.account.as_ref());
         self.user_domain(&key, row);
+        row.destinations().for_each(|(field, to)| self.destination(&key, field, to));
         self.recording(&key, row.recording.as_deref());
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
     }

@@ -30,6 +30,7 @@ mod operations;
 pub mod pcap;
 mod principal;
 mod problem;
+mod provisioning;
 mod reconciliation;
 mod recordings;
 mod rejections;
@@ -87,6 +88,7 @@ pub use operations::{
 };
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
+pub use provisioning::{Resynced, SetupLink, SetupLinks};
 pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifference, ReconciliationFinding};
 pub use recordings::{Recording, RecordingChange, RecordingGap};
 pub use rejections::{RejectedSource, Rejections};

@@ -112,7 +112,8 @@ impl Aor {
     }
 
     /// Handles a closed connection on the node `edge`. Its WebSocket bindings are removed, since nothing else can reach
-    /// them (RFC 5626 §7); TCP and TLS bindings stay for a new connection. Returns whether any binding used it.
+    /// them (RFC 5626 §7); TCP and TLS bindings stay for a new connection, and so do those of apps that can be woken.
+    /// Returns whether any binding used it.
     pub fn handle_closed(&mut self, edge: u64, connection: u64) -> bool {
         let is_closed = |flow: &Flow| flow.edge == edge && flow.connection == connection;
         let was_used = self.bindings.iter().any(|binding| is_closed(&binding.flow));
@@ -132,7 +133,7 @@ impl Aor {
                 return true;
             }
             binding.flow.connection = 0;
-            let keeps = !matches!(binding.flow.transport, Transport::Ws | Transport::Wss);
+            let keeps = !matches!(binding.flow.transport, Transport::Ws | Transport::Wss) || binding.push_address().is_some();
             if !keeps {
                 effects.push_back(Effect::Expired(binding.contact.clone()));
             }
@@ -292,7 +293,7 @@ fn check_lengths(request: &Register<'_>, contacts: &[Contact<'_>]) -> Result<(),
 fn drop_oldest(bindings: &mut Bindings) {
     let is_stale = |binding: &Binding| {
         let is_closed = binding.flow.transport.is_reliable() && binding.flow.connection == 0;
-        is_closed
+        (is_closed && binding.push_address().is_none())
             || bindings.iter().any(|other| other.refreshed_at > binding.refreshed_at && other.is_same_device(binding))
     };
     let oldest = bindings.iter().enumerate().min_by_key(|(_, binding)| (!is_stale(binding), binding.refreshed_at));

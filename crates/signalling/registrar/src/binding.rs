@@ -5,6 +5,7 @@ use crate::uri_comparison::same_uri;
 use crate::{MAX_USER_AGENT_BYTES, row};
 use primitives::clock::{Instant, Now, Wall};
 use sip::Flow;
+use sip::push::PushAddress;
 use sip::uri::Uri;
 use std::fmt;
 use std::time::Duration;
@@ -63,6 +64,12 @@ impl Binding {
         }
     }
 
+    /// How the app is woken, if it has asked for that.
+    #[must_use]
+    pub fn push_address(&self) -> Option<PushAddress<'_>> {
+        PushAddress::of(&self.contact)
+    }
+
     /// Seconds until expiry, rounded up.
     #[must_use]
     pub fn seconds_left(&self, now: Instant) -> u32 {
@@ -70,13 +77,14 @@ impl Binding {
     }
 
     /// True if `contact` matches this binding: the same URI, or the same instance and `reg-id`, whose port may have
-    /// changed (RFC 5626 §6).
+    /// changed (RFC 5626 §6), or the same app, which wakes up at any address (RFC 8599).
     pub(crate) fn is(&self, contact: &Contact<'_>) -> bool {
         let outbound = contact.reg_id.is_some()
             && contact.instance.is_some()
             && self.reg_id == contact.reg_id
             && self.instance.as_deref() == contact.instance;
-        outbound || same_uri(&self.contact, contact.uri)
+        let is_same_app = || self.push_address().is_some_and(|own| PushAddress::of(contact.uri) == Some(own));
+        outbound || is_same_app() || same_uri(&self.contact, contact.uri)
     }
 
     /// Whether both bindings reach the same user agent: same source, and Contacts that differ only in parameters. The

@@ -25,6 +25,7 @@ pub mod name;
 mod outline;
 pub mod param;
 pub mod peek;
+pub mod push;
 pub mod recording;
 pub mod sdp;
 mod sent;

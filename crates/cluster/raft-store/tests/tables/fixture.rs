@@ -138,6 +138,10 @@ max_callers = 42
 name = "board"
 max_participants = 42
 
+[[template]]
+name = 'desk.cfg'
+content = 'Old title'
+
 [[brand]]
 name = 'brand'
 title = 'Old title'
@@ -197,7 +201,7 @@ pub(crate) fn altered(row: &Row) -> Option<Row> {
         Kind::Exchange => json.replace("0.9213", "0.9214"),
         Kind::Group => json.replace("900111", "900112"),
         Kind::Menu | Kind::Queue | Kind::Room => json.replace("42", "43"),
-        Kind::Brand => json.replace("Old title", "New title"),
+        Kind::Brand | Kind::Template => json.replace("Old title", "New title"),
         Kind::Mailer => json.replace("mail.example", "other.example"),
         Kind::Storage => json.replace("3650", "3651"),
         Kind::Sink => json.replace("db.example", "other.example"),

@@ -160,8 +160,10 @@ impl Tables {
                 Destination::Queue(name) => {
                     open.extend(self.queues().get(name).and_then(|row| row.on_overflow.as_ref()))
                 }
+                Destination::User(name) => {
+                    open.extend(self.users().get(name).into_iter().flat_map(|row| row.destinations()).map(|it| it.1));
+                }
                 Destination::Room(_)
-                | Destination::User(_)
                 | Destination::Voicemail(_)
                 | Destination::Number(_)
                 | Destination::Plan(_)
@@ -184,6 +186,7 @@ fn resembles_number(user: &User) -> bool {
 fn destinations(row: &Row) -> Vec<(&'static str, &Destination)> {
     match row {
         Row::Number(row) => row.destinations().collect(),
+        Row::User(row) => row.destinations().collect(),
         Row::Group(row) => row.destinations().collect(),
         Row::Queue(row) => row.destinations().collect(),
         Row::Menu(row) => row.destinations().collect(),

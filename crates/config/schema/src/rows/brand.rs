@@ -1,7 +1,7 @@
 //! `[[brand]]`: how the provider appears to its customers.
 
-use super::Name;
-use crate::column::syntax::{NAME, Syntax, TEXT};
+use super::{Name, Transport};
+use crate::column::syntax::{HOST, NAME, Syntax, TEXT, keyword};
 use crate::column::table::table;
 use crate::column::value::{Read, Value, http_url, problem, text};
 use base64::Engine as _;
@@ -27,6 +27,14 @@ table! {
         portal_url: Option<Name> = LINK.read_by(origin).optional(),
         /// Your page for payments. The portal links to it, with the parameter `account`.
         top_up_url: Option<Name> = LINK.optional(),
+        /// The server and backup server of [provisioned phones](../operate/provisioning.md). A name without a port is
+        /// looked up by DNS SRV.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        sip_servers: Vec<Name> =
+            HOST.set().at_most(2, "use a DNS name for more").unset("nodes of two sites").since(20),
+        /// The transport of provisioned phones.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        sip_transport: Option<Transport> = keyword().optional().unset("TCP if the node has it").since(20),
     }
 }
 

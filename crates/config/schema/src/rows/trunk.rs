@@ -5,6 +5,7 @@ use super::{
     CallerPolicy, Cidr, Egress, Extension, ForwardingHeader, Hold, Ingress, Inheritance, Isup, LateOffer, Location,
     Name, Numbering, Prack, Preconditions, Recording, Stir, words,
 };
+use crate::column::field::Field;
 use crate::column::fields::Fields;
 use crate::column::syntax::{COUNT, CPS, FLAG, NAME, SECONDS, Syntax, TEXT, TIME, keyword, name_of, seconds};
 use crate::column::table::{defaults, flattened, nested, table};
@@ -126,7 +127,7 @@ table! {
         srtp: Srtp = keyword().or(Srtp::Off).always_exported().value_since("required", 6),
         /// Allowed codecs in order of preference, such as `["PCMA", "PCMU"]`. An empty list allows all. See
         /// [Codec filtering](#codec-filtering).
-        codecs: Vec<String> = Syntax::text("codecs", codec).list().convert(distinct_codecs, Vec::clone).or(Vec::new()),
+        codecs: Vec<String> = codec_list(),
         /// [Transcodes](../media/media-services.md#transcoding) the trunk's calls between PCMA, PCMU, G722 and opus
         /// if their legs share no codec. Each leg is offered its own codecs, whatever the other leg offers.
         #[serde(default)]
@@ -420,24 +421,39 @@ impl Trunk {
     }
 }
 
-fn check(row: &Trunk, fields: &Fields<'_, '_>) {
-    if row.codecs.iter().all(|codec| codec == NO_DIGITS) && !row.codecs.is_empty() {
+/// The `codecs` of a trunk or SIP user.
+pub(super) fn codec_list() -> Field<Vec<String>> {
+    Syntax::text("codecs", codec).list().convert(distinct_codecs, Vec::clone).or(Vec::new())
+}
+
+/// Checks the `codecs` of a trunk or SIP user against its media services.
+pub(super) fn check_codecs(
+    codecs: &[String],
+    licensed: &[String],
+    (transcode, dtmf): (bool, Option<Dtmf>),
+    fields: &Fields<'_, '_>,
+) {
+    if codecs.iter().all(|codec| codec == NO_DIGITS) && !codecs.is_empty() {
         fields.wrong("codecs", "the list allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
     }
-    let is_convertible = |codec: &String| CONVERTIBLE.contains(&codec.as_str()) || row.licensed_codecs.contains(codec);
-    if !row.codecs.is_empty() && !row.codecs.iter().any(is_convertible) {
-        let hint = format!("add one of {} to `codecs`, or set `licensed_codecs`", CONVERTIBLE.join(", "));
-        if row.transcode {
-            fields.wrong("transcode", "none of the trunk's codecs can be transcoded", &hint);
-        } else if row.dtmf == Some(Dtmf::Inband) {
-            fields.wrong("dtmf", "tones cannot be generated in any of the trunk's codecs", &hint);
+    let is_convertible = |codec: &String| CONVERTIBLE.contains(&codec.as_str()) || licensed.contains(codec);
+    if !codecs.is_empty() && !codecs.iter().any(is_convertible) {
+        let hint = format!("add one of {} to `codecs`, or on a trunk set `licensed_codecs`", CONVERTIBLE.join(", "));
+        if transcode {
+            fields.wrong("transcode", "none of the listed codecs can be transcoded", &hint);
+        } else if dtmf == Some(Dtmf::Inband) {
+            fields.wrong("dtmf", "tones cannot be generated in any of the listed codecs", &hint);
         }
     }
+    if dtmf == Some(Dtmf::Rfc4733) && codecs.iter().any(|codec| codec == NO_DIGITS) {
+        fields.wrong("dtmf", "`codecs` excludes RFC 4733 events", &format!("remove \"{NO_DIGITS}\" from `codecs`"));
+    }
+}
+
+fn check(row: &Trunk, fields: &Fields<'_, '_>) {
+    check_codecs(&row.codecs, &row.licensed_codecs, (row.transcode, row.dtmf), fields);
     if row.preconditions == Some(Preconditions::Local) && row.prack == Prack::Off {
         fields.wrong("preconditions", "preconditions need reliable provisional responses", "set `prack = \"local\"`");
-    }
-    if row.dtmf == Some(Dtmf::Rfc4733) && row.codecs.iter().any(|codec| codec == NO_DIGITS) {
-        fields.wrong("dtmf", "`codecs` excludes RFC 4733 events", &format!("remove \"{NO_DIGITS}\" from `codecs`"));
     }
     if row.isup == Isup::Generate && !row.is_trusted() {
         let hint = "write `caller_policy = \"pass\"` without `registers` in [trunk.ingress], or remove `isup`";

@@ -1,7 +1,7 @@
 //! `[[user]]`: a SIP user, that is, one phone.
 
 use super::password::{Password, check_digest};
-use super::{Extension, Location, Name, Numbering, Recording, Srtp, Voicemail};
+use super::{Destination, Forwarding, UserMedia, Extension, Location, Name, Numbering, Recording, Srtp, Voicemail};
 use crate::column::Refers;
 use crate::column::Right;
 use crate::column::fields::Fields;
@@ -90,6 +90,12 @@ table! {
         /// The user's mailbox.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         voicemail: Option<Box<Voicemail>> = flattened().convert(Voicemail::stored, |it| Voicemail::clone(it)).optional(),
+        /// Where the user's calls are forwarded.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        forwarding: Option<Box<Forwarding>> = flattened().if_any_set(),
+        /// The user's codecs and media services.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        media: Option<Box<UserMedia>> = flattened().if_any_set(),
     }
 }
 
@@ -103,6 +109,11 @@ impl User {
     #[inline]
     pub const fn is_restricted(&self) -> bool {
         !self.countries.is_empty() || self.max_rate.is_some()
+    }
+
+    /// The destinations to which it forwards calls, each with its configuration key.
+    pub fn destinations(&self) -> impl Iterator<Item = (&'static str, &Destination)> {
+        self.forwarding.iter().flat_map(|forwarding| forwarding.destinations())
     }
 
     /// The digest user name and the user part of the SIP address.

@@ -1,6 +1,7 @@
 //! `[[webhook]]`: an HTTP endpoint that receives events, and the types of those events.
 
 use super::{Name, words};
+use crate::column::fields::Fields;
 use crate::column::syntax::{NAME, Syntax, URL, linked_keyword};
 use crate::column::table::table;
 use crate::column::value::{Problem, Read, Value, text};
@@ -48,6 +49,7 @@ words! {
 table! {
     /// An HTTP endpoint that receives [events](../integrate/events.md). There can be up to 100.
     #[section(heading = "`[[webhook]]`", since = 9)]
+    #[check(check)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Webhook {
         /// Unique name of this webhook.
@@ -72,6 +74,31 @@ table! {
             .value_since("call.emergency", 12),
         /// Deliver only this account's events, with the fields that it may see.
         account: Option<Name> = NAME.optional(),
+        /// Makes it the gateway that [wakes apps](../integrate/push.md) with these values of `pn-provider`, such as
+        /// `["apns", "fcm"]`. It then gets no events.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        push: Vec<Name> = NAME.called("push services").set().at_most(8, "add another webhook").since(20),
+    }
+}
+
+fn check(row: &Webhook, fields: &Fields<'_, '_>) {
+    if !row.push.is_empty() && !row.events.is_empty() {
+        fields.wrong("events", "a webhook with `push` gets no events", "add another webhook for them");
+    }
+}
+
+impl crate::Tables {
+    /// The webhooks that wake the apps of a SIP user, those of its own account first.
+    pub fn push_gateways<'t>(&'t self, user: &'t super::User) -> impl Iterator<Item = &'t Webhook> {
+        let all = || self.webhooks().values().map(|row| &**row).filter(|row| !row.push.is_empty());
+        let own = all().filter(move |row| row.account.is_some() && row.account == user.account);
+        own.chain(all().filter(|row| row.account.is_none()))
+    }
+
+    /// The webhook that wakes a SIP user's apps with this `pn-provider` (RFC 8599 §8.7).
+    #[must_use]
+    pub fn push_gateway<'t>(&'t self, user: &'t super::User, provider: &str) -> Option<&'t Webhook> {
+        self.push_gateways(user).find(|row| row.push.iter().any(|listed| listed.eq_ignore_ascii_case(provider)))
     }
 }
 

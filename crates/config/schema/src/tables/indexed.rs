@@ -16,7 +16,7 @@ pub enum Term<'r> {
     Account(&'r str),
     /// The row has this `external_id`.
     ExternalId(&'r str),
-    /// The DID has this destination or fallback.
+    /// The row has this destination or fallback.
     LeadsTo(&'r Destination),
     /// The user or trunk presents this caller ID.
     Caller(E164),
@@ -171,6 +171,7 @@ impl Indexed for User {
     fn terms(&self) -> impl Iterator<Item = Term<'_>> {
         common(self.account.as_deref(), self.external_id.as_deref())
             .chain(self.caller.map(Term::Caller))
+            .chain(self.destinations().map(|(_, to)| Term::LeadsTo(to)))
             .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }

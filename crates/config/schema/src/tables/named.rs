@@ -103,6 +103,8 @@ small_tables! {
     queues: Queue(Queue),
     /// The conference rooms by name.
     rooms: Room(Room),
+    /// The templates for phones by name, without the built-in ones.
+    templates: Template(Template),
 }
 
 /// A table whose rows are keyed by name.

@@ -125,6 +125,7 @@ impl Focus {
 
     fn leading_to(&mut self, after: &Tables, to: &Destination) {
         self.numbers.extend(after.numbers().find(Term::LeadsTo(to)).map(|row| row.number));
+        self.users.extend(after.users().find(Term::LeadsTo(to)).map(|row| row.name.clone()));
         self.accounts.extend(after.accounts().find(Term::LeadsTo(to)).map(|row| row.name.clone()));
     }
 

@@ -283,6 +283,8 @@ fn user() -> impl Strategy<Value = Row> {
         let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
         let (digest, channels, srtp) = (Default::default(), 3, schema::Srtp::Optional);
         let row = User {
+            forwarding: None,
+            media: None,
             voicemail: None,
             countries: schema::country::Country::all().take(usize::from(caller.is_some())).collect(),
             max_rate: caller.map(|_| rust_decimal::Decimal::new(50, 2)),

@@ -102,7 +102,7 @@ impl Collector {
         let (next_row, view) = (parts.cdr.next_row(), parts.tables.view());
         // Tables that are being fetched again lack webhooks that still exist.
         if parts.tables.is_whole() {
-            events.configure(view.tables().webhooks().values().cloned().collect())?;
+            events.configure(view.tables().webhooks().values().filter(|row| row.push.is_empty()).cloned().collect())?;
         }
         if !events.is_recording() {
             (self.first_row, self.idle_revision, self.uncommitted) = (next_row, Some(view.revision), None);
