@@ -8,8 +8,8 @@ use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
 use crate::rows::{
     Account, Announcement, Band, Brand, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
-    PlanHead, PortOrder, Ported, Price, Queue, Rate, Room, Route, Schedule, Screen, State, Storage, Stream, Template, Trunk,
-    TrunkProfile, User, Webhook, Zone, words,
+    PlanHead, PortOrder, Ported, Price, Queue, Rate, Room, Route, Schedule, Screen, State, Storage, Stream, Template,
+    Trunk, TrunkProfile, User, Webhook, Zone, words,
 };
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -310,7 +310,8 @@ impl RowKey {
             | Self::Screen(name)
             | Self::Stream(name)
             | Self::Port(name)
-            | Self::Template(name) | Self::Brand(name) => bytes.extend_from_slice(name.as_bytes()),
+            | Self::Template(name)
+            | Self::Brand(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Webhook(name) | Self::Announcement(name) | Self::Schedule(name) | Self::Lookup(name) => {
                 bytes.extend_from_slice(name.as_bytes())
             }

@@ -197,6 +197,9 @@ pub struct Update {
     pub protection: Protection,
     /// ICE and DTLS parameters, if the side uses either. After a takeover, these accompany the existing keys.
     pub handshake: Option<Arc<Terms>>,
+    /// The stream whose port and keys this side also uses for this one (BUNDLE, RFC 8843). `protection` should be
+    /// [`Protection::Awaited`], which closes this stream's own port.
+    pub bundle: Option<u8>,
     /// The call was answered on another node and this node has taken it over. The party already has our SDP, so the
     /// timeout for its DTLS handshake starts at once. From then on, all SRTP of the session is sent under new SSRCs.
     pub resumes: bool,
@@ -224,6 +227,7 @@ impl Update {
             protocol: Protocol::Rtp,
             protection: Protection::Clear,
             handshake: None,
+            bundle: None,
             resumes: false,
             progress: None,
             payloads: SmallVec::new(),

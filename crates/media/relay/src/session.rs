@@ -232,7 +232,9 @@ impl Session {
             let (side, component, to, bytes) = stream.poll_transmit(now, own)?;
             Some(Transmit { side, stream: u8::try_from(index).unwrap_or(u8::MAX), component, to, bytes })
         };
-        self.streams.iter_mut().enumerate().find_map(take)
+        let transmit = self.streams.iter_mut().enumerate().find_map(take);
+        self.follow_transports();
+        transmit
     }
 
     /// Decrypts an incoming packet in place if we terminate SRTP for that side, and returns its new length. Must

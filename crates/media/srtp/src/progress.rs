@@ -1,7 +1,7 @@
 //! A snapshot of the packet indices under a key, so that another node can continue the streams.
 
 use crate::streams::{Stream, Streams};
-use crate::window::Window;
+use crate::window::{ROUND, Window};
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -55,6 +55,13 @@ impl Progress {
     /// Whether a stream has started since the last snapshot. A node resuming without it would restart its index.
     pub(crate) fn lacks_one(streams: &Streams) -> bool {
         streams.iter().filter(|stream| stream.is_resumable()).take(MOST).any(|stream| !stream.is_reported)
+    }
+
+    /// Whether a stream has used half of its sequence numbers since the last snapshot. Video does that within minutes,
+    /// at a rate that cannot be extrapolated.
+    pub(crate) fn is_outrun(streams: &Streams) -> bool {
+        let is_ahead = |stream: &Stream| stream.looked.is_some_and(|(_, at)| stream.rtp.highest() >= at + ROUND / 2);
+        streams.iter().filter(|stream| stream.is_resumable()).take(MOST).any(is_ahead)
     }
 
     /// The streams, extrapolated to `now`.

@@ -115,10 +115,10 @@ impl Unprotector {
         std::mem::take(&mut self.was_reset)
     }
 
-    /// Whether a stream has started that no [`Self::progress`] report has included.
+    /// Whether a stream has started that no [`Self::progress`] report has included, or has run far ahead of it.
     #[must_use]
     pub fn has_news(&self) -> bool {
-        Progress::lacks_one(&self.streams)
+        Progress::lacks_one(&self.streams) || Progress::is_outrun(&self.streams)
     }
 
     /// A snapshot of the packet indices.
@@ -153,10 +153,13 @@ fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header:
     // Allow a restart only after the first rollover; before that it would permit replays.
     let restarted =
         Some(begin).filter(|_| stream.is_renewed && (stream.rtp.is_empty() || stream.rtp.highest() >= ROUND));
+    // Video may have paused soon after its snapshot, and is then far behind the extrapolation.
+    let paused = nearest(stream.rtp.highest() + ROUND / 2, header.sequence).filter(|at| has_come && at + ROUND < first);
     let guesses = [
         (stream.rtp, Some(first)),
         (stream.rtp, first.checked_add(ROUND)),
         (stream.rtp, first.checked_sub(ROUND)),
+        (stream.rtp, paused),
         (Window::default(), restarted),
     ];
     let sealed: SmallVec<[u8; 512]> = SmallVec::from_slice(packet);

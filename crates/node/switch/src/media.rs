@@ -291,6 +291,7 @@ fn update(update: &MediaUpdate) -> Update {
             }
         },
         handshake: update.handshake.clone(),
+        bundle: update.bundle,
         resumes: update.resumes,
         progress: update.progress.clone(),
         payloads: update.payloads.iter().map(payload).collect(),

@@ -335,6 +335,8 @@ pub struct MediaUpdate {
     pub protection: Protection,
     /// The DTLS-SRTP parameters. The handshake supplies the keys and then the peer's address. `None` without DTLS-SRTP.
     pub handshake: Option<Arc<Terms>>,
+    /// The stream whose port and keys this side also uses for this one (BUNDLE, RFC 8843).
+    pub bundle: Option<u8>,
     /// The stream continues one that another node relayed. Set right after the takeover of an answered call.
     pub resumes: bool,
     /// After a takeover: the previous node's SRTP state for the packets sent to this side and for those received from

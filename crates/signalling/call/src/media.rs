@@ -406,7 +406,9 @@ fn write(
     let dtls_leg = keyed.dtls.as_ref().map(|peer| DtlsLeg {
         layout: peer.layout.as_ref(),
         audio: peer.received.as_ref().and_then(handshake::audio),
+        video: peer.received.as_ref().and_then(handshake::video).map(|(_, video)| video),
         is_webrtc: peer.is_webrtc,
+        bundles: peer.bundles,
     });
     local.write(
         session,

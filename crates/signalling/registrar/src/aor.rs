@@ -133,7 +133,8 @@ impl Aor {
                 return true;
             }
             binding.flow.connection = 0;
-            let keeps = !matches!(binding.flow.transport, Transport::Ws | Transport::Wss) || binding.push_address().is_some();
+            let keeps =
+                !matches!(binding.flow.transport, Transport::Ws | Transport::Wss) || binding.push_address().is_some();
             if !keeps {
                 effects.push_back(Effect::Expired(binding.contact.clone()));
             }

@@ -65,6 +65,33 @@ impl<'a> Origin<'a> {
         }
     }
 
+    /// The allowed codecs in order of preference; empty if all are.
+    #[must_use]
+    pub fn codecs(self) -> &'a [String] {
+        match self {
+            Self::Trunk(trunk) => &trunk.codecs,
+            Self::User(user) => user.media.as_ref().map(|media| media.codecs.as_slice()).unwrap_or_default(),
+        }
+    }
+
+    /// Whether its calls are transcoded if their legs share no codec.
+    #[must_use]
+    pub fn transcodes(self) -> bool {
+        match self {
+            Self::Trunk(trunk) => trunk.transcode,
+            Self::User(user) => user.media.as_ref().is_some_and(|media| media.transcode),
+        }
+    }
+
+    /// The configured DTMF method.
+    #[must_use]
+    pub fn dtmf(self) -> Option<schema::Dtmf> {
+        match self {
+            Self::Trunk(trunk) => trunk.dtmf,
+            Self::User(user) => user.media.as_ref()?.dtmf,
+        }
+    }
+
     /// The originating trunk's or SIP user's own numbering settings, without the account's defaults.
     #[must_use]
     pub fn numbering(self) -> Option<&'a Numbering> {

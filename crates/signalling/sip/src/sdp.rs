@@ -29,7 +29,7 @@ mod session;
 mod samples;
 
 pub use address::Host;
-pub use align::{answering, following, media_count, with_audio_at};
+pub use align::{answering, following, media_count, rearranged};
 pub use description::LocalDescription;
 pub use direction::Direction;
 pub use held::{agreeing, resumed, sending};

@@ -1,7 +1,7 @@
 //! `[[user]]`: a SIP user, that is, one phone.
 
 use super::password::{Password, check_digest};
-use super::{Destination, Forwarding, UserMedia, Extension, Location, Name, Numbering, Recording, Srtp, Voicemail};
+use super::{Destination, Extension, Forwarding, Location, Name, Numbering, Recording, Srtp, UserMedia, Voicemail};
 use crate::column::Refers;
 use crate::column::Right;
 use crate::column::fields::Fields;

@@ -5,6 +5,7 @@ use super::rtp::{u16_at, u32_at};
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
 const BYE: u8 = 203;
+const PAYLOAD_FEEDBACK: u8 = 206;
 /// The RTCP packet types, which RFC 5761 §4 keeps distinct from RTP payload types.
 const TYPES: std::ops::RangeInclusive<u8> = 192..=223;
 const BLOCK: usize = 24;
@@ -22,6 +23,8 @@ pub(super) struct Reports {
     pub(super) has_report: bool,
     /// The sender is leaving (RFC 3550 §6.6).
     pub(super) has_bye: bool,
+    /// There is payload-specific feedback, such as a request for a key frame (RFC 4585 §6.3).
+    pub(super) has_feedback: bool,
 }
 
 /// A report block (RFC 3550 §6.4.1).
@@ -70,6 +73,7 @@ pub(super) fn parse(mut packet: &[u8]) -> Option<Reports> {
                 reports.heard = last_block(one, 28, count)?.or(reports.heard);
             }
             RECEIVER_REPORT => reports.heard = last_block(one, 8, count)?.or(reports.heard),
+            PAYLOAD_FEEDBACK => reports.has_feedback = true,
             BYE => reports.has_bye = true,
             _ => {}
         }

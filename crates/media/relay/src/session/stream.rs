@@ -1,5 +1,6 @@
 //! One media stream between two sides: the packet path.
 
+mod bundle;
 mod direct;
 mod figures;
 
@@ -51,6 +52,8 @@ struct Party {
     guard: Guard,
     handshake: Handshake,
     rtcp_dtls: Option<Box<RtcpDtls>>,
+    /// The stream whose port and keys this side uses.
+    bundle: Option<u8>,
     payloads: SmallVec<[Payload; 8]>,
     reception: Reception,
     continuity: Continuity,
@@ -334,6 +337,8 @@ impl Party {
         self.handshake.update(now, own, &update);
         self.rtcp_dtls = RtcpDtls::updated(self.rtcp_dtls.take(), now, own, &update);
         let is_found = self.handshake.is_some() && update.handshake.as_ref().is_some_and(|terms| terms.ice.is_some());
+        let is_found = is_found || update.bundle.is_some();
+        self.bundle = update.bundle;
         if let Some(host) = update.host {
             self.rtp.meet(host);
         }
@@ -395,6 +400,7 @@ impl Party {
         (self.protocol, self.handshake, self.rtcp_dtls) = (protocol, Handshake::default(), None);
         self.guard.set(now, own.wall(now), Protection::Clear, None);
         self.payloads.clear();
+        self.bundle = None;
     }
 
     /// Decrypts a packet. NAT keepalives are never encrypted.

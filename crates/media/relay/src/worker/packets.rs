@@ -47,6 +47,7 @@ impl Slot {
                         if !session.handle_handshake(now, side, stream, component, source, &buffer[..length])
                             && let Ok(length) = session.open(now, side, stream, component, &mut buffer[..length])
                         {
+                            let stream = session.demultiplex(side, stream, &buffer[..length]);
                             session.handle_packet(now, side, stream, component, source, &buffer[..length]);
                         }
                     }
@@ -79,6 +80,8 @@ impl Slot {
                 return tally.dropped(reason);
             }
         };
+        let stream = self.session.demultiplex(side, stream, &buffer[..length]);
+        let token = Token { stream, ..token };
         match self.session.handle_packet(now, side, stream, component, source, &buffer[..length]) {
             Verdict::Forward { is_rtcp, .. }
                 if self.service.is_some() && self.serve(now, token, &buffer[..length], is_rtcp, tally) =>
@@ -97,9 +100,10 @@ impl Slot {
                 if is_rtcp {
                     self.mirror_rtcp(token, source, &buffer[..length]);
                 }
-                let sealed = self.session.seal(side.other(), stream, is_rtcp, buffer, length);
+                let transport = self.session.transport_of(side.other(), stream);
+                let sealed = self.session.seal(side.other(), transport, is_rtcp, buffer, length);
                 let sent = sealed.and_then(|length| {
-                    let from = &self.endpoints[usize::from(stream)][side.other().index()];
+                    let from = &self.endpoints[usize::from(transport)][side.other().index()];
                     if let Some(also) = also {
                         // The party listens on one of the two destinations.
                         let _ = from.send_to(component, &buffer[..length], also);

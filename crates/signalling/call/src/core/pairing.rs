@@ -104,6 +104,7 @@ impl Core {
         }
         let maker = key_maker(env, self.id, &mut self.rng);
         media.secure(by_side(side, policies), by_side(side, [others_link, new.link]), maker);
+        media.allow_webrtc_video(by_side(side, parties.map(has_webrtc_video)));
         if unanswered.is_none() && in_force.is_none() {
             media.renew_key(side.other());
         }
@@ -129,9 +130,14 @@ fn by_side<T>(side: MediaSide, [present, new]: [T; 2]) -> [T; 2] {
     if side == MediaSide::B { [present, new] } else { [new, present] }
 }
 
-/// The codecs that may be offered to each of two parties: those that both trunks allow, in the order of its own.
+/// Whether a party may use video if it is a browser.
+pub(crate) fn has_webrtc_video(party: Option<&Source>) -> bool {
+    matches!(party, Some(Source::User(user)) if user.media.as_ref().is_some_and(|media| media.webrtc_video))
+}
+
+/// The codecs that may be offered to each of two parties: those that both allow, in the order of its own.
 pub(crate) fn codecs_between(parties: [Option<&Source>; 2]) -> [Codecs; 2] {
-    let [a, b] = parties.map(|party| codecs_of(party?.trunk().map(|trunk| &**trunk)));
+    let [a, b] = parties.map(|party| codecs_of(party?.origin()));
     [(&a, &b), (&b, &a)].map(|lists| match lists {
         (None, only) | (only, None) => only.clone(),
         (Some(own), Some(others)) => Some(

@@ -103,6 +103,7 @@ impl Media {
     pub(crate) fn revert(&mut self, side: MediaSide, former: &Self) {
         self.allow(former.legs.each_ref().map(|leg| leg.codecs.clone()));
         self.security.take_if(|_| former.security.is_none());
+        self.allow_webrtc_video(former.webrtc_video());
         if let Some((policy, link)) = former.security_of(side) {
             self.reach(side, policy, link);
         }

@@ -24,8 +24,23 @@ pub(super) fn audio(session: &Session) -> Option<Stream<'_>> {
     session.live_audio().map(|(_, audio)| audio).filter(is_shaken)
 }
 
-/// Finds the `m=` section for stream `index` of the call in `sent`, the SDP that we sent. A DTLS leg gets only the
-/// audio (stream `audio_index`), so its `m=` lines are not numbered like the streams of the call.
+/// The session's active video stream with its index, if it shares the transport of DTLS-SRTP audio (RFC 8843).
+pub(super) fn video(session: &Session) -> Option<(usize, Stream<'_>)> {
+    let (index, video) = session.live_video()?;
+    let members = ["BUNDLE", audio(session).filter(is_webrtc)?.attribute("mid")?, video.attribute("mid")?];
+    let has_all = |group: &str| members.iter().all(|member| group.split_whitespace().any(|word| word == *member));
+    let is_bundled = session.attributes().any(|(name, value)| name == "group" && has_all(value));
+    (is_bundled && is_shaken(&video)).then_some((index, video))
+}
+
+/// The attributes of the stream `mid`, which shares the transport of `audio`. Browsers expect them to be repeated.
+pub(super) fn bundled(audio: &Keying, mid: &str) -> Keying {
+    let shared = audio.attributes.iter().filter(|attribute| !attribute.starts_with("mid:")).cloned();
+    Keying { attributes: std::iter::once(format!("mid:{mid}")).chain(shared).collect(), ..audio.clone() }
+}
+
+/// Finds the `m=` section for stream `index` of the call in `sent`, the SDP that we sent. A DTLS leg has only the
+/// transport of its audio (stream `audio_index`), and its `m=` lines are not numbered like the streams of the call.
 pub(super) fn section(sent: &Session, index: usize, audio_index: Option<usize>) -> Option<Stream<'_>> {
     match audio(sent) {
         Some(audio) => (audio_index == Some(index)).then_some(audio),
@@ -171,16 +186,10 @@ pub(super) fn terms(sent: &Stream<'_>, received: &Stream<'_>) -> Option<Terms> {
     Some(Terms { active, theirs: fingerprints(received), ice })
 }
 
-/// The session-level attributes: `ice-lite`, and a BUNDLE group of the remaining streams.
-pub(super) fn of_session(streams: &[Option<Keying>], bundles: bool) -> SmallVec<[String; 2]> {
-    let attribute_of = |name: &str| {
-        let attributes = streams.iter().flatten().flat_map(|keying| &keying.attributes);
-        attributes.filter_map(|attribute| attribute.strip_prefix(name)).map(str::to_owned).collect::<Vec<_>>()
-    };
-    let mids = attribute_of("mid:");
-    let group = (bundles && !mids.is_empty()).then(|| format!("group:BUNDLE {}", mids.join(" ")));
-    let lite = (!attribute_of("ice-ufrag:").is_empty()).then(|| "ice-lite".to_owned());
-    lite.into_iter().chain(group).collect()
+/// The session-level attribute `ice-lite`, if the streams use ICE.
+pub(super) fn of_session(streams: &[Option<Keying>]) -> SmallVec<[String; 2]> {
+    let mut attributes = streams.iter().flatten().flat_map(|keying| &keying.attributes);
+    attributes.any(|attribute| attribute.starts_with("ice-ufrag:")).then(|| "ice-lite".to_owned()).into_iter().collect()
 }
 
 /// Whether an offer has a BUNDLE group.

@@ -51,5 +51,9 @@ pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = Line>, receive
     let attribute = |line: Line| format!("crypto:{} {} {}", line.tag, line.keys.suite(), line.keys.to_sdes());
     // The relay may send a stream under another SSRC than its sender announces.
     let strips: &[&str] = if handshake::is_shaken(received) { handshake::OF_BROWSERS } else { &["ssrc", "ssrc-group"] };
-    Keying { proto: proto.to_owned(), attributes: lines.into_iter().map(attribute).collect(), strips }
+    // A browser sends a key frame only on request, and needs one after each loss.
+    let is_browsers_video = handshake::is_shaken(received) && received.is_video();
+    let feedback = ["rtcp-fb:* nack pli", "rtcp-fb:* ccm fir"].into_iter().filter(|_| is_browsers_video);
+    let attributes = lines.into_iter().map(attribute).chain(feedback.map(str::to_owned)).collect();
+    Keying { proto: proto.to_owned(), attributes, strips }
 }

@@ -47,6 +47,9 @@ pub(crate) struct Security {
     /// How many times this node's certificate fingerprint was offered to a party that wanted a new DTLS handshake.
     #[serde(skip)]
     reoffers: u8,
+    /// For each side, whether its party may use video with WebRTC. A node that takes over reads it from the tables.
+    #[serde(skip)]
+    pub(super) has_video: [bool; 2],
     /// The unanswered SDP offer as its sender wrote it, before reordering. Our answer to a DTLS leg copies its `m=`
     /// line order.
     #[serde(skip)]
@@ -109,6 +112,7 @@ pub(super) struct DtlsPeer {
     pub(super) layout: Option<Session>,
     pub(super) received: Option<Session>,
     pub(super) is_webrtc: bool,
+    pub(super) bundles: bool,
 }
 
 impl Keyed {
@@ -177,8 +181,8 @@ impl Security {
     }
 
     /// Returns a bit mask of the streams to reject in a party's offer: encrypted ones without a usable key, unencrypted
-    /// ones if encryption is required, duplicates, and all but the audio in a WebRTC call. Fails if no stream would
-    /// remain.
+    /// ones if encryption is required, duplicates, and all but one audio and one video in a WebRTC call. Fails if no
+    /// stream would remain.
     fn refused(&self, from: MediaSide, offer: &Session) -> Result<u16, Error> {
         let (srtp_policy, is_read) = (self.srtp_policy(from), self.ways[from.index()].is_read);
         let has_keys = |stream: &Stream<'_>| !is_read && lines(stream).next().is_some();
@@ -202,13 +206,17 @@ impl Security {
             stream.is_rtp() && !is_wanted(stream) && offer.medias().any(|other| is_better(&other))
         };
         let live = || offer.medias().enumerate().filter(|(_, stream)| !stream.is_rejected());
-        // A WebRTC client sends all media to one port, so only the audio is accepted.
+        // A WebRTC client sends all media to one port, where only its payload type identifies a stream.
         let shares = self.ways.iter().any(|way| way.shakes) || is_shaken(offer);
         let is_relayed = |stream: &Stream<'_>| stream.is_audio() && stream.protocol() != Protocol::Connection;
         let audio = live()
             .find(|(_, stream)| is_relayed(stream) && fits(stream) && !has_better(stream))
             .map(|(index, _)| index);
-        let is_beside = |index: usize| shares && Some(index) != audio;
+        let video = live()
+            .find(|(_, stream)| stream.is_video() && stream.is_rtp() && fits(stream) && !has_better(stream))
+            .map(|(index, _)| index)
+            .filter(|index| audio.is_some() && self.allows_video(from, offer, *index));
+        let is_beside = |index: usize| shares && ![audio, video].contains(&Some(index));
         let unfit = live().filter(|(index, stream)| is_beside(*index) || !fits(stream) || has_better(stream));
         let refused = unfit.fold(0_u16, |refused, (index, _)| refused | 1 << index);
         let is_empty = live().next().is_some() && live().all(|(index, _)| refused >> index & 1 == 1);
@@ -312,11 +320,32 @@ impl Media {
     /// Sets both parties' SRTP policies and connections, and keeps any negotiated state. Without a `maker`, keys pass
     /// end to end.
     pub(crate) fn secure(&mut self, srtp_policies: [Srtp; 2], ways: [LinkSecurity; 2], maker: Option<KeyMaker>) {
+        let has_video = self.webrtc_video();
         let (renews, reached, shaken) =
             self.security.take().map(|former| (former.renews, former.reached, former.shaken)).unwrap_or_default();
         self.security = maker.map(|maker| {
-            Box::new(Security { srtp_policies, maker, renews, reached, ways, shaken, reoffers: 0, received: None })
+            Box::new(Security {
+                srtp_policies,
+                maker,
+                renews,
+                reached,
+                ways,
+                shaken,
+                reoffers: 0,
+                has_video,
+                received: None,
+            })
         });
+    }
+
+    /// Whether the parties of legs A and B may use video with WebRTC.
+    pub(super) fn webrtc_video(&self) -> [bool; 2] {
+        self.security.as_ref().map_or([false; 2], |security| security.has_video)
+    }
+
+    /// Sets [`Self::webrtc_video`]. It must follow [`Self::secure`].
+    pub(crate) fn allow_webrtc_video(&mut self, has_video: [bool; 2]) {
+        self.security.iter_mut().for_each(|security| security.has_video = has_video);
     }
 
     /// A side's SRTP policy and connection; `None` if keys pass end to end.

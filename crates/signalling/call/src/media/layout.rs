@@ -1,21 +1,24 @@
 //! Maps the `m=` lines of a DTLS leg to the streams of the call.
 //!
-//! A DTLS leg is offered only the audio, as its first `m=` line, whatever other streams the call has. Incoming SDP from
+//! A DTLS leg is offered only the audio and then any video, whatever other streams the call has. Incoming SDP from
 //! it is reordered to match the call's streams, so that all other code can pair streams by index.
 
 use crate::effect::MediaSide;
 use crate::media::{Media, compact, handshake};
 use bytes::Bytes;
-use sip::sdp::{Error, Session, agreeing, with_audio_at};
+use sip::sdp::{Error, Session, agreeing, rearranged};
 
 impl Media {
     /// Parses `from`'s answer to this offer and checks it with [`agreeing`]. The result is long-lived, so the body is
     /// copied out of its datagram.
     pub(super) fn read_answer(&self, from: MediaSide, offer: &Session, body: &Bytes) -> Result<Session, Error> {
         let answer = Session::from_bytes(compact(body))?;
-        let is_elsewhere = |index: &usize| answer.live_audio().is_some_and(|(now, _)| now != *index);
-        let moved =
-            self.offered_stream(from).filter(is_elsewhere).and_then(|index| with_audio_at(&answer, index, offer));
+        let moved = self.offered_stream(from).and_then(|audio| {
+            let video =
+                handshake::video(&answer).and_then(|_| self.security.as_ref()?.offered_video(from.other(), offer));
+            let is_in_place = answer.live_audio()?.0 == audio && answer.live_video().map(|(now, _)| now) == video;
+            (!is_in_place).then(|| rearranged(&answer, audio, video, offer))?
+        });
         agreeing(self.with_music(from.other(), offer).as_ref().unwrap_or(offer), moved.unwrap_or(answer))
     }
 
@@ -26,8 +29,12 @@ impl Media {
         }
         let received = self.received(from)?;
         let (before, now) = (received.live_audio()?.0, offer.live_audio()?.0);
-        (now != before || offer.media_count() < received.media_count())
-            .then(|| with_audio_at(offer, before, &received))?
+        let video = handshake::video(offer).filter(|_| self.webrtc_video()[from.index()]).map(|(now, _)| now);
+        let videos = received.medias().enumerate().filter(|(_, media)| media.is_video());
+        let former = videos.min_by_key(|(_, media)| media.is_rejected()).map(|(index, _)| index);
+        let place = video.map(|_| former.unwrap_or(received.media_count()));
+        (now != before || video != place || offer.media_count() < received.media_count())
+            .then(|| rearranged(offer, before, place, &received))?
     }
 
     /// The stream of the call whose port is in our last SDP to a DTLS leg.

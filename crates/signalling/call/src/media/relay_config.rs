@@ -41,12 +41,18 @@ impl Media {
             let agreed = negotiated(offer, answer, stream);
             let protocol = protocol(offer.media(stream), answer.media(stream));
             for (side, received, offers) in [(offerer, offer, true), (offerer.other(), answer, false)] {
+                let is_bundled = sent[side.index()].as_ref().is_some_and(|sent| handshake::video(sent).is_some())
+                    && handshake::video(received).is_some_and(|(index, _)| index == stream);
                 let sent = sent[side.index()].as_ref().and_then(|sent| handshake::section(sent, stream, audio));
                 let received = received.media(stream);
                 // rtcp-mux is negotiated end to end only if keys are; otherwise it is per leg.
                 let own_mux = sent.zip(received).map(|(sent, received)| sent.rtcp_mux() && received.rtcp_mux());
                 let mux = own_mux.unwrap_or_else(|| agreed.as_ref().is_some_and(|agreed| agreed.rtcp_mux));
                 let mut update = side_of(received, agreed.as_ref(), offers, mux);
+                if let Some(agreed) = agreed.as_ref().filter(|_| is_bundled) {
+                    (update.bundle, update.rtcp_mux) = (audio.and_then(|audio| audio.try_into().ok()), true);
+                    update.payloads = agreed.payloads.iter().map(|common| bundled_payload(common, offers)).collect();
+                }
                 if let Some(served) = served.as_ref().filter(|served| usize::from(served.plan.stream) == stream) {
                     update.payloads = served.payloads(side);
                     update.receives |= served.held == Some(side);
@@ -118,6 +124,7 @@ fn side_of(received: Option<Description<'_>>, agreed: Option<&Negotiated<'_>>, o
         protocol: Protocol::Rtp,
         protection: Protection::Clear,
         handshake: None,
+        bundle: None,
         resumes: false,
         progress: None,
         payloads: agreed.map_or_else(SmallVec::new, |agreed| payloads(&agreed.payloads, offers)),
@@ -172,4 +179,10 @@ fn payloads(agreed: &[Common<'_>], offers: bool) -> SmallVec<[Payload; 8]> {
         }
     }
     payloads
+}
+
+/// A payload type of bundled video. Only the side's own number counts, because the other's may be that of its audio.
+const fn bundled_payload(common: &Common<'_>, offers: bool) -> Payload {
+    let (own, theirs) = if offers { (&common.offer, &common.answer) } else { (&common.answer, &common.offer) };
+    Payload { number: own.number, forward_as: theirs.number, clock_rate: theirs.clock, is_event: false }
 }

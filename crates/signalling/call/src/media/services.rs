@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use transcoder::{Codec, Digit};
 
-/// The codecs that a trunk allows, normalised to their registered names: rows from older releases may use other names.
-pub(crate) fn codecs_of(trunk: Option<&Trunk>) -> Codecs {
-    let codecs = &trunk?.codecs;
+/// The codecs that a party allows, normalised to their registered names: rows from older releases may use other names.
+pub(crate) fn codecs_of(party: Origin<'_>) -> Codecs {
+    let codecs = party.codecs();
     (!codecs.is_empty()).then(|| codecs.iter().map(|name| Arc::from(codec_name(name).unwrap_or(name))).collect())
 }
 
@@ -35,9 +35,9 @@ impl Profile {
         let is_menu = trunk.is_some_and(|trunk| trunk.menu().is_some());
         let is_echo = trunk.is_some_and(Trunk::is_echo);
         let is_stream = is_echo || trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE);
-        let codecs = codecs_of(trunk.filter(|_| !is_emergency)).unwrap_or_default();
+        let codecs = codecs_of(party).filter(|_| !is_emergency).unwrap_or_default();
         // The engine hands the call those digits that it would send in INFO.
-        let dtmf = trunk.and_then(|trunk| trunk.dtmf).or((is_menu || is_stream).then_some(Dtmf::Info));
+        let dtmf = party.dtmf().or((is_menu || is_stream).then_some(Dtmf::Info));
         Self {
             codecs: codecs.iter().map(ToString::to_string).collect(),
             licensed: trunk.map(|trunk| trunk.licensed_codecs.clone()).unwrap_or_default(),
@@ -133,13 +133,16 @@ impl Services {
         let has_sounds = |it: &Announcements| it.hold.is_some() || it.low_balance.is_some() || it.ringback.is_some();
         let plays = |party: &Origin<'_>| announcements(env, *party).is_some_and(has_sounds);
         let is_configured = |trunk: &Trunk| trunk.has_media_services() || trunk.is_local_party();
-        (trunks().any(is_configured) || parties.iter().flatten().any(plays)).then(|| {
-            let wants = trunks().any(|trunk| trunk.transcode);
-            let lacks_budget = wants && !is_emergency && env.settings.engine_budget.is_spent();
-            let profiles =
-                parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
-            Self { transcodes: wants && !lacks_budget, lacks_budget, ..Self::of(profiles) }
-        })
+        let converts = |party: &Origin<'_>| party.transcodes() || party.dtmf().is_some();
+        (trunks().any(is_configured) || parties.iter().flatten().any(|party| converts(party) || plays(party))).then(
+            || {
+                let wants = parties.iter().flatten().any(|party| party.transcodes());
+                let lacks_budget = wants && !is_emergency && env.settings.engine_budget.is_spent();
+                let profiles =
+                    parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
+                Self { transcodes: wants && !lacks_budget, lacks_budget, ..Self::of(profiles) }
+            },
+        )
     }
 
     /// The services of parties with these settings, without transcoding.

@@ -46,8 +46,14 @@ pub(crate) fn ring_after_early_media(core: &mut Core, env: &Env<'_>) {
 /// Plays a sound and sends the 183 with its SDP. Returns `None` if the caller offers no supported codec.
 pub(crate) fn play(core: &mut Core, env: &Env<'_>, sound: Sound, repeats: bool) -> Option<()> {
     let offer = core.callers_offer().ok()?.filter(|_| !core.is_placed())?;
-    let trunk = core.caller.as_ref()?.source.trunk().map(|trunk| &**trunk);
-    let sdp = core.media.play_early(&mut core.out, env.now.mono, (offer, &codecs_of(trunk), trunk), sound, repeats)?;
+    let caller = core.caller.as_ref()?.source.origin();
+    let sdp = core.media.play_early(
+        &mut core.out,
+        env.now.mono,
+        (offer, &codecs_of(caller), caller.trunk()),
+        sound,
+        repeats,
+    )?;
     send(core, env, 183, &sdp);
     Some(())
 }

@@ -6,7 +6,7 @@ use crate::core::actions::Actions;
 use crate::core::audio_log::AudioLog;
 use crate::core::caller::Caller;
 use crate::core::leg::{Leg, Path};
-use crate::core::pairing::codecs_between;
+use crate::core::pairing::{codecs_between, has_webrtc_video};
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
 use crate::core::trunk_rules::RuleState;
@@ -97,12 +97,19 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     };
     snapshot.extension.onward.and_then(|stored| stored.restore(&mut core, env));
     core.caller = Some(Box::new(caller));
-    let parties = SIDES.map(|side| core.party(side).filter(|_| !core.is_emergency()));
-    core.media.allow(codecs_between(parties.each_ref().map(Option::as_ref)));
+    restore_permitted_media(&mut core);
     // This also gives a program its first turn, in which it sets its timer.
     let undone =
         Some(Box::new(undone)).filter(|undone| !undone.is_empty() || core.programs.is_some() || core.actions.is_some());
     (core, state, undone)
+}
+
+/// Reads the parties' codec lists and video settings from the tables.
+fn restore_permitted_media(core: &mut Core) {
+    let (parties, is_emergency) = (SIDES.map(|side| core.party(side)), core.is_emergency());
+    let parties = parties.each_ref().map(Option::as_ref);
+    core.media.allow(if is_emergency { [None, None] } else { codecs_between(parties) });
+    core.media.allow_webrtc_video(parties.map(has_webrtc_video));
 }
 
 /// Restores the INVITE of an unanswered call, with its transaction unless the API has placed the call.

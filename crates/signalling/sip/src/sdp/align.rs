@@ -58,17 +58,18 @@ pub fn following(offer: Session, former: &Session) -> Session {
     Session::from_bytes(out.into()).unwrap_or(offer)
 }
 
-/// Reorders `session` to match the `m=` lines of `like`: its audio becomes stream `index`, and all other streams are
-/// rejected. `None` if it has no live audio, or `like` has no such stream.
+/// Reorders `session` to match the `m=` lines of `like`: its audio becomes stream `audio`, its video becomes stream
+/// `video`, which may follow the last one, and all other streams are rejected. `None` if it has no live audio, or
+/// `like` has no stream `audio`.
 #[must_use]
-pub fn with_audio_at(session: &Session, index: usize, like: &Session) -> Option<Session> {
-    let (_, audio) = session.live_audio().filter(|_| index < like.media_count())?;
+pub fn rearranged(session: &Session, audio: usize, video: Option<usize>, like: &Session) -> Option<Session> {
+    let audio = (audio, session.live_audio().filter(|_| audio < like.media_count())?.1);
+    let kept = [Some(audio), video.zip(session.live_video().map(|(_, media)| media))];
     let mut out = session_part(session);
-    for (at, other) in like.medias().enumerate() {
-        if at == index {
-            audio.lines().iter().for_each(|line| push(&mut out, line.whole(session.body())));
-        } else {
-            refuse(&mut out, &other);
+    for at in 0..=like.media_count() {
+        match kept.iter().flatten().find(|(index, _)| *index == at) {
+            Some((_, media)) => media.lines().iter().for_each(|line| push(&mut out, line.whole(session.body()))),
+            None => like.media(at).iter().for_each(|other| refuse(&mut out, other)),
         }
     }
     Session::from_bytes(out.into()).ok()

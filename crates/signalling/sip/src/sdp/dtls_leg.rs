@@ -1,7 +1,8 @@
-//! Writes the SDP for a leg that uses DTLS-SRTP: one audio stream, with formats that the peer can parse.
+//! Writes the SDP for a leg that uses DTLS-SRTP: one audio and at most one video stream, with formats that the peer
+//! can parse.
 //!
 //! A browser rejects a whole SDP for one line that it does not expect, so no line of the other leg is copied. Only its
-//! codecs, direction and packet time are used.
+//! codecs, direction, packet time and bandwidth are used.
 
 use super::Error;
 use super::address::write_ip;
@@ -15,6 +16,7 @@ use super::plan::{DtlsLeg, Rewrite, Target};
 use super::policy;
 use super::session::Session;
 use bytes::Bytes;
+use primitives::codec::is_webrtc_video;
 use smallvec::SmallVec;
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
@@ -23,6 +25,9 @@ use std::ops::RangeInclusive;
 /// The audio formats that browsers implement: those of RFC 7874 §3, and G.722. Comfort noise is left out: with it
 /// Chromium sends no packets while it detects no speech, which cuts off tones and music.
 const WEBRTC_CODECS: [&str; 5] = ["opus", "G722", "PCMU", "PCMA", "telephone-event"];
+/// Requests for a key frame (RFC 4585 §6.3.1, RFC 5104 §4.3.1) and bandwidth estimates. There is no generic NACK,
+/// because SRTP forbids encrypting a packet's index a second time.
+const VIDEO_FEEDBACK: [&str; 3] = ["nack pli", "ccm fir", "goog-remb"];
 /// Payload types that RFC 3551 §6 reserves. Phones use 2 for G.726 and 19 for comfort noise; browsers reject them.
 const RESERVED: [u8; 3] = [1, 2, 19];
 /// Payload types that look like RTCP on a shared port (RFC 5761 §4).
@@ -31,8 +36,8 @@ const DYNAMIC: RangeInclusive<u8> = 96..=127;
 
 type Payloads<'a> = SmallVec<[Payload<'a>; 8]>;
 
-/// The active audio stream of the new SDP.
-struct Audio<'a> {
+/// An active stream of the new SDP.
+struct Stream<'a> {
     source: Media<'a>,
     address: SocketAddr,
     direction: Direction,
@@ -40,10 +45,29 @@ struct Audio<'a> {
     keying: &'a Keying,
 }
 
+/// An `m=` section of the new SDP.
+enum Section<'s, 'a> {
+    Active(&'s Stream<'a>),
+    Rejected(Media<'a>),
+}
+
+impl Section<'_, '_> {
+    fn bundled_mid(&self) -> Option<&str> {
+        let Self::Active(stream) = self else { return None };
+        stream.keying.attributes.iter().find_map(|attribute| attribute.strip_prefix("mid:"))
+    }
+}
+
 impl<'a> DtlsLeg<'a> {
-    /// Writes the SDP for this leg, from the one stream of `session` that `plan` relays and encrypts.
+    /// Writes the SDP for this leg, from the streams of `session` that `plan` relays and encrypts.
     pub(super) fn write(&self, session: &'a Session, origin: &Origin, plan: &Rewrite<'a>) -> Result<Bytes, Error> {
-        let audio = session.medias().enumerate().find_map(|(index, media)| self.audio_of(media, index, plan));
+        let of_kind = |is_video: bool, beside: &[Payload<'a>]| {
+            let mut medias = session.medias().enumerate().filter(|(_, media)| media.is_video() == is_video);
+            medias.find_map(|(index, media)| self.stream_of(media, index, plan, beside))
+        };
+        let audio = of_kind(false, &[]);
+        let video =
+            audio.as_ref().and_then(|audio| Some(Stream { address: audio.address, ..of_kind(true, &audio.payloads)? }));
         if audio.is_none() && session.medias().any(|media| !media.is_rejected()) {
             return Err(Error::NoCommonCodec);
         }
@@ -54,51 +78,66 @@ impl<'a> DtlsLeg<'a> {
         out.extend_from_slice(b"s=-\r\n");
         connection(&mut out, audio.as_ref().map_or(origin.address, |audio| audio.address.ip()));
         out.extend_from_slice(b"t=0 0\r\n");
-        attributes(&mut out, plan.session);
         let layout = self.layout.or(audio.is_none().then_some(session));
-        let position = layout.and_then(|layout| {
-            let live = layout.live_audio().map(|(index, _)| index);
-            live.or_else(|| layout.medias().position(|media| media.is_audio()))
-        });
-        for (index, media) in layout.iter().flat_map(|layout| layout.medias()).enumerate() {
-            match &audio {
-                Some(audio) if position == Some(index) => audio.write(&mut out),
-                Some(_) | None => refused(&mut out, &media),
+        let mut sections: Vec<_> = layout.iter().flat_map(|it| it.medias()).map(Section::Rejected).collect();
+        for stream in audio.iter().chain(&video) {
+            let alike = layout.iter().flat_map(|it| it.medias()).enumerate();
+            let alike = alike.filter(|(_, media)| media.kind().eq_ignore_ascii_case(stream.source.kind()));
+            match alike.min_by_key(|(_, media)| media.is_rejected()) {
+                Some((index, _)) => sections[index] = Section::Active(stream),
+                None => sections.push(Section::Active(stream)),
             }
         }
-        if let Some(audio) = audio.filter(|_| position.is_none()) {
-            audio.write(&mut out);
+        attributes(&mut out, plan.session);
+        let mids: Vec<&str> = sections.iter().filter_map(Section::bundled_mid).collect();
+        if self.bundles && !mids.is_empty() {
+            let _ = write!(out, "a=group:BUNDLE {}\r\n", mids.join(" "));
+        }
+        for section in &sections {
+            match section {
+                Section::Active(stream) => stream.write(&mut out),
+                Section::Rejected(media) => refused(&mut out, media),
+            }
         }
         Ok(out.into())
     }
 
-    fn audio_of(&self, source: Media<'a>, index: usize, plan: &Rewrite<'a>) -> Option<Audio<'a>> {
+    /// The stream to write for `source`. `beside` are the formats of the stream that shares its port.
+    fn stream_of(
+        &self,
+        source: Media<'a>,
+        index: usize,
+        plan: &Rewrite<'a>,
+        beside: &[Payload<'a>],
+    ) -> Option<Stream<'a>> {
         let Some(Target::Relay(address)) = plan.media.get(index).filter(|_| !source.is_rejected()) else { return None };
         let keying = plan.keying.get(index)?.as_ref()?;
         let formats = plan.codecs.map_or_else(|| source.formats().collect(), |allowed| policy::apply(&source, allowed));
         let mut listed: Payloads<'a> = formats.iter().filter_map(|format| source.payload(format)).collect();
-        if self.is_webrtc {
+        if source.is_video() {
+            listed.retain(|payload| is_webrtc_video(payload.name));
+        } else if self.is_webrtc {
             listed.retain(|payload| !payload.is_auxiliary() || WEBRTC_CODECS.contains(&payload.name));
         }
         let offer = plan.offer.and_then(|offer| offer.media(index));
         let payloads = match &offer {
             Some(offer) => answered(&listed, offer),
-            None => self.offered(&listed),
+            None => self.offered(&listed, beside),
         };
         let (declared, allowed) =
             (source.direction(), offer.map_or(Direction::SendRecv, |offer| offer.direction().reversed()));
         let direction = Direction::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives());
         let direction = plan.direction.unwrap_or(direction);
-        has_codec(&payloads).then_some(Audio { source, address: address.rtp, direction, payloads, keying })
+        has_codec(&payloads).then_some(Stream { source, address: address.rtp, direction, payloads, keying })
     }
 
     /// The formats to offer. A format whose payload type the peer cannot use is renumbered, and the relay translates
     /// it.
-    fn offered(&self, listed: &[Payload<'a>]) -> Payloads<'a> {
-        let known: Payloads<'a> = self.audio.iter().flat_map(Media::payloads).collect();
+    fn offered(&self, listed: &[Payload<'a>], beside: &[Payload<'a>]) -> Payloads<'a> {
+        let known: Payloads<'a> = self.audio.iter().chain(&self.video).flat_map(Media::payloads).collect();
         let is_usable = |payload: &Payload<'_>| {
             let is_known = known.iter().any(|own| own.same_codec(payload));
-            !self.is_webrtc || is_known || WEBRTC_CODECS.contains(&payload.name)
+            !self.is_webrtc || is_known || WEBRTC_CODECS.contains(&payload.name) || is_webrtc_video(payload.name)
         };
         let mut usable: Payloads<'a> = listed.iter().copied().filter(is_usable).collect();
         if !has_codec(&usable) && self.audio.is_none() {
@@ -111,9 +150,9 @@ impl<'a> DtlsLeg<'a> {
             let is_reserved = |number: &u8| LIKE_RTCP.contains(number) || (self.is_webrtc && RESERVED.contains(number));
             let is_free = |number: &u8| {
                 let means_another = |other: &Payload<'_>| other.number == *number && !other.same_codec(&payload);
-                !is_reserved(number) && !known.iter().chain(listed).any(means_another)
+                !is_reserved(number) && !known.iter().chain(listed).chain(beside).any(means_another)
             };
-            let own = known.iter().filter(|own| own.same_codec(&payload)).map(|own| own.number);
+            let own = payload.counterpart(&known).map(|own| own.number);
             let unused = DYNAMIC.filter(|number| payloads.iter().all(|taken| taken.number != *number));
             let number = std::iter::once(payload.number).chain(own).chain(unused).find(is_free);
             if let Some(number) = number {
@@ -125,12 +164,13 @@ impl<'a> DtlsLeg<'a> {
 }
 
 /// The formats of an answer: those that the peer has offered, with its payload types (RFC 3264 §6.1).
-fn answered<'a>(listed: &[Payload<'a>], offer: &Media<'_>) -> Payloads<'a> {
-    let mut payloads = Payloads::new();
+fn answered<'a>(listed: &[Payload<'a>], offer: &Media<'a>) -> Payloads<'a> {
+    let (mut payloads, offered) = (Payloads::new(), offer.payloads().collect::<Payloads<'a>>());
     for payload in listed {
-        let same = || offer.payloads().filter(|offered| offered.same_codec(payload));
-        if let Some(offered) = same().find(|offered| offered.number == payload.number).or_else(|| same().next()) {
-            push_new(&mut payloads, Payload { number: offered.number, ..*payload });
+        if let Some(offered) = payload.counterpart(&offered) {
+            // A browser fails the whole call for a video profile that it has not offered.
+            let fmtp = if offer.is_video() { offered.fmtp } else { payload.fmtp };
+            push_new(&mut payloads, Payload { number: offered.number, fmtp, ..*payload });
         }
     }
     payloads
@@ -146,13 +186,19 @@ fn has_codec(payloads: &[Payload<'_>]) -> bool {
     payloads.iter().any(|payload| !payload.is_auxiliary())
 }
 
-impl Audio<'_> {
+impl Stream<'_> {
     fn write(&self, out: &mut Vec<u8>) {
-        let _ = write!(out, "m=audio {} {}", self.address.port(), self.keying.proto);
+        let kind = if self.source.is_video() { "video" } else { "audio" };
+        let _ = write!(out, "m={kind} {} {}", self.address.port(), self.keying.proto);
         for payload in &self.payloads {
             let _ = write!(out, " {}", payload.number);
         }
         out.extend_from_slice(b"\r\n");
+        for (kind, limit) in self.source.bandwidths().filter(|_| self.source.is_video()) {
+            if let ("AS" | "TIAS", Ok(limit @ 1..)) = (kind, limit.parse::<i32>()) {
+                let _ = write!(out, "b={kind}:{limit}\r\n");
+            }
+        }
         for payload in &self.payloads {
             let Payload { number, name, clock, channels, .. } = *payload;
             let _ = match channels {
@@ -161,6 +207,9 @@ impl Audio<'_> {
             };
             if let Some(parameters) = parameters(payload) {
                 let _ = write!(out, "a=fmtp:{number} {parameters}\r\n");
+            }
+            for feedback in VIDEO_FEEDBACK.iter().filter(|_| self.source.is_video()) {
+                let _ = write!(out, "a=rtcp-fb:{number} {feedback}\r\n");
             }
         }
         for (name, ms) in [("ptime", self.source.ptime()), ("maxptime", self.source.maxptime())] {
@@ -186,6 +235,13 @@ fn parameters(payload: &Payload<'_>) -> Option<String> {
                 |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'-');
             let is_pair =
                 |pair: &&str| pair.split_once('=').is_some_and(|(name, value)| is_name(name) && is_number(value));
+            parts(';').filter(is_pair).collect::<Vec<_>>().join(";")
+        }
+        name if is_webrtc_video(name) => {
+            let is_word =
+                |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+            let is_pair =
+                |pair: &&str| pair.split_once('=').is_some_and(|(name, value)| is_word(name) && is_word(value));
             parts(';').filter(is_pair).collect::<Vec<_>>().join(";")
         }
         name if WEBRTC_CODECS.contains(&name) => return None,

@@ -114,6 +114,12 @@ impl<'a> Media<'a> {
         self.is_rtp() && self.kind().eq_ignore_ascii_case("audio")
     }
 
+    /// Whether it is video.
+    #[must_use]
+    pub fn is_video(&self) -> bool {
+        self.kind().eq_ignore_ascii_case("video")
+    }
+
     /// The class of its transport protocol.
     #[must_use]
     pub const fn protocol(&self) -> Protocol {

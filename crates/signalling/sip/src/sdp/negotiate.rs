@@ -43,13 +43,7 @@ pub fn negotiated<'a>(offer: &'a Session, answer: &'a Session, index: usize) -> 
     }
     let (from_a, from_b) = (a.direction(), b.direction());
     let offered: SmallVec<[Payload<'a>; 16]> = a.payloads().collect();
-    // Prefer a match with the same payload type over one with only the same name, since H264 or opus may be offered
-    // several times with different parameters.
-    let pair = |answer: Payload<'a>| {
-        let mut same = offered.iter().filter(|offer| offer.same_codec(&answer));
-        let exact = same.clone().find(|offer| offer.number == answer.number);
-        exact.or_else(|| same.next()).map(|offer| Common { offer: *offer, answer })
-    };
+    let pair = |answer: Payload<'a>| answer.counterpart(&offered).map(|offer| Common { offer, answer });
     Some(Negotiated {
         a_to_b: from_a.sends() && from_b.receives(),
         b_to_a: from_b.sends() && from_a.receives(),

@@ -30,6 +30,15 @@ impl<'a> Payload<'a> {
         self.clock == other.clock && self.channels == other.channels && self.name.eq_ignore_ascii_case(other.name)
     }
 
+    /// The format among `others` that this one stands for. A codec may be listed several times with different
+    /// parameters, so the same payload type is preferred, and then H.264's packetization mode (RFC 6184 §8.2.2).
+    pub(super) fn counterpart<'o>(&self, others: &[Payload<'o>]) -> Option<Payload<'o>> {
+        let same = || others.iter().filter(|other| other.same_codec(self));
+        let is_fragmented = |it: &Payload<'_>| it.fmtp.is_some_and(|fmtp| fmtp.contains("packetization-mode=1"));
+        let closest = || same().min_by_key(|other| is_fragmented(other) != is_fragmented(self));
+        same().find(|other| other.number == self.number).or_else(closest).copied()
+    }
+
     /// True for formats that carry no speech or picture of their own: DTMF, comfort noise, redundancy.
     #[must_use]
     pub fn is_auxiliary(&self) -> bool {

@@ -53,10 +53,14 @@ pub struct Rewrite<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DtlsLeg<'a> {
     /// The `m=` lines that the new SDP has to keep (RFC 3264 §6, §8): those of the peer's offer, or of our last SDP.
-    /// Without it, the SDP has only the audio.
+    /// Without it, the SDP has only the audio, and then any video.
     pub layout: Option<&'a Session>,
     /// The audio in the peer's last SDP. An offer must not reassign any of its payload types (RFC 3264 §8.3.2).
     pub audio: Option<Media<'a>>,
+    /// The video in the peer's last SDP. It shares the audio's port, and so its range of payload types (RFC 8843 §9.1).
+    pub video: Option<Media<'a>>,
     /// The peer is a WebRTC endpoint: it is offered only WebRTC codecs and those that it has listed itself.
     pub is_webrtc: bool,
+    /// Whether the active streams form a BUNDLE group (RFC 8843).
+    pub bundles: bool,
 }

@@ -16,8 +16,10 @@ use super::origin::Origin;
 use super::payload;
 use super::plan::{MediaAddress, Rewrite, Target};
 use super::policy::{self, Formats};
+use super::protocol::Protocol;
 use super::session::Session;
 use bytes::Bytes;
+use primitives::codec::is_webrtc_video;
 use smallvec::SmallVec;
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
@@ -68,7 +70,13 @@ impl<'a> MediaAction<'a> {
             return Self { target: Target::Reject, formats: None, allows, keying };
         }
         let allowed = plan.codecs.filter(|_| media.is_rtp());
-        match allowed.map(|allowed| policy::apply(media, allowed)) {
+        let mut formats = allowed.map(|allowed| policy::apply(media, allowed));
+        if keying.is_some() && media.protocol() == Protocol::DtlsSrtp && media.is_video() {
+            // A browser lists dozens of formats, most of them for retransmissions and error correction.
+            let formats = formats.get_or_insert_with(|| media.formats().collect());
+            formats.retain(|format| media.payload(format).is_some_and(|payload| is_webrtc_video(payload.name)));
+        }
+        match formats {
             Some(formats) if formats.is_empty() => Self { target: Target::Reject, formats: None, allows, keying },
             formats => Self { target, formats, allows, keying },
         }

@@ -171,6 +171,12 @@ impl Session {
         self.medias().enumerate().find(|(_, media)| media.is_audio() && !media.is_rejected())
     }
 
+    /// The first video stream that is not rejected, with its index.
+    #[must_use]
+    pub fn live_video(&self) -> Option<(usize, Media<'_>)> {
+        self.medias().enumerate().find(|(_, media)| media.is_video() && !media.is_rejected())
+    }
+
     /// The lines before the first `m=`.
     pub(super) fn session_lines(&self) -> &[Line] {
         let end = self.media.first().map_or(self.lines.len(), |first| usize::from(first.line));

@@ -1,4 +1,5 @@
-//! Offers and answers for a leg that uses DTLS-SRTP. Such a leg has one stream, the audio.
+//! Offers and answers for a leg that uses DTLS-SRTP. Such a leg has one transport, which carries its audio and a
+//! browser's video.
 
 use super::{DtlsPeer, Keyed, Security, Streams, is_shaken};
 use crate::effect::MediaSide;
@@ -6,7 +7,34 @@ use crate::media::handshake;
 use sip::sdp::{Media as Stream, Session};
 use std::net::SocketAddr;
 
+/// The index of the first video stream of an offer that is not among the `refused` ones.
+fn accepted_video(offer: &Session, refused: u16) -> Option<usize> {
+    offer.medias().enumerate().position(|(index, it)| refused >> index & 1 == 0 && it.is_video() && !it.is_rejected())
+}
+
+/// The `mid` of the video in an offer, given the SDP last sent and received. Video that begins, or begins again, needs
+/// a new one (RFC 8829 §5.2.2).
+fn video_mid(agreed: Option<(&Session, &Session)>) -> String {
+    let in_use = agreed.and_then(|(sent, received)| received.live_video().and(sent.live_video())?.1.attribute("mid"));
+    let medias = agreed.iter().flat_map(|(sent, _)| sent.medias());
+    let highest = medias.filter_map(|media| media.attribute("mid")?.parse::<u16>().ok()).max().unwrap_or(0);
+    in_use.map_or_else(|| (u32::from(highest) + 1).to_string(), str::to_owned)
+}
+
 impl Security {
+    /// The index of the video stream in `from`'s offer that the other party is offered.
+    pub(in crate::media) fn offered_video(&self, from: MediaSide, offer: &Session) -> Option<usize> {
+        accepted_video(offer, self.refused(from, offer).ok()?)
+    }
+
+    /// Whether video may pass as stream `index` of `from`'s offer, in a call in which a party uses DTLS-SRTP.
+    pub(super) fn allows_video(&self, from: MediaSide, offer: &Session, index: usize) -> bool {
+        let is_bundled = || handshake::video(offer).is_some_and(|(video, _)| video == index);
+        let to = from.other().index();
+        (!is_shaken(offer) || (self.has_video[from.index()] && is_bundled()))
+            && (!self.ways[to].shakes || self.has_video[to])
+    }
+
     /// Whether a DTLS handshake has produced keys for a side. They stay valid if its audio moves to another stream of
     /// the call.
     fn has_keys(&self, side: MediaSide) -> bool {
@@ -34,20 +62,26 @@ impl Security {
         };
         let (ours, has_keys) = (ours.filter(handshake::is_shaken), self.has_keys(to));
         let mut streams: Streams = offer.medias().map(|_| None).collect();
+        let is_webrtc = theirs.map_or(way.is_web, |theirs| handshake::is_webrtc(&theirs));
         let is_taken = |(index, stream): &(usize, Stream<'_>)| {
             refused >> index & 1 == 0 && stream.is_audio() && !stream.is_rejected()
         };
         if let Some((index, _)) = offer.medias().enumerate().take(ports.len()).find(is_taken) {
             let at = ports[index][to.index()];
-            streams[index] = Some(handshake::offer(&mut self.maker, ours.as_ref(), has_keys, proto, at)?);
+            let audio = handshake::offer(&mut self.maker, ours.as_ref(), has_keys, proto, at)?;
+            if let Some(video) = accepted_video(offer, refused).filter(|_| is_webrtc) {
+                streams[video] = Some(handshake::bundled(&audio, &video_mid(sent.zip(received))));
+            }
+            streams[index] = Some(audio);
         }
         let peer = DtlsPeer {
             // Ignore our previous offer if it was never answered, because it may have gone to another phone.
             layout: received.and(sent).cloned(),
             received: received.cloned(),
-            is_webrtc: theirs.map_or(way.is_web, |theirs| handshake::is_webrtc(&theirs)),
+            is_webrtc,
+            bundles: true,
         };
-        let session = handshake::of_session(&streams, true);
+        let session = handshake::of_session(&streams);
         Some(Keyed { session, streams, refused, hides: false, dtls: Some(peer) })
     }
 
@@ -70,18 +104,22 @@ impl Security {
             let before = [sent, received].map(|session| session.and_then(handshake::audio));
             let (before, has_keys) = (before.each_ref().map(Option::as_ref), self.has_keys(from));
             let at = ports.get(index)?[from.index()];
-            streams[index] = Some(handshake::answer(&mut self.maker, before, has_keys, &offered, at)?);
+            let audio = handshake::answer(&mut self.maker, before, has_keys, &offered, at)?;
+            if let Some((video, offered)) = handshake::video(offer).filter(|_| self.has_video[from.index()]) {
+                streams[video] = offered.attribute("mid").map(|mid| handshake::bundled(&audio, mid));
+            }
+            streams[index] = Some(audio);
         } else if !is_shaken(offer) {
             return None;
         }
         let is_webrtc = handshake::audio(offer).is_some_and(|audio| handshake::is_webrtc(&audio));
         let layout = sent.filter(|sent| handshake::audio(sent).is_some()).unwrap_or(offer);
-        let dtls = Some(DtlsPeer { layout: Some(layout.clone()), received: None, is_webrtc });
-        Some(Keyed {
-            session: handshake::of_session(&streams, handshake::bundles(offer)),
-            streams,
-            dtls,
-            ..Keyed::default()
-        })
+        let dtls = Some(DtlsPeer {
+            layout: Some(layout.clone()),
+            received: None,
+            is_webrtc,
+            bundles: handshake::bundles(offer),
+        });
+        Some(Keyed { session: handshake::of_session(&streams), streams, dtls, ..Keyed::default() })
     }
 }
