@@ -49,6 +49,7 @@ mod numbers;
 mod overload;
 mod phones;
 mod portal;
+mod presence;
 mod raw;
 mod recording;
 mod records;

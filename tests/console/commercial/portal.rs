@@ -81,6 +81,13 @@ pub(super) fn change(demo: &Demo<'_>) {
     let found = ["to", "on_busy", "on_failure"].map(|field| number[field].as_str().unwrap_or_default());
     assert_eq!(found, ["number:+447700900123", "trunk:acme-pbx", "trunk:alpha"]);
 
+    browser.click("Presence and texts");
+    browser.fill("To", "carol");
+    browser.fill("Text", "Call me back");
+    browser.click("Send");
+    browser.expect("The text is on its way to carol");
+    browser.check("portal-messages");
+
     browser.click("Trunks and devices");
     browser.check("portal-equipment");
     browser.click("Change access of acme-pbx");

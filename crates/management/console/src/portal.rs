@@ -7,6 +7,7 @@ mod call_control;
 mod calls;
 mod colleagues;
 mod equipment;
+mod messages;
 mod numbers;
 mod settings;
 
@@ -36,6 +37,8 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/portal/live/{id}", call_control::show).right(Right::CallControl),
         Page::post("/portal/live/{id}", call_control::act).right(Right::CallControl),
         Page::get("/portal/calls", calls::history).menu(Menu::Calls, "Call history", icon::PHONE),
+        Page::get("/portal/messages", messages::show).menu(Menu::Calls, "Presence and texts", icon::USERS),
+        Page::post("/portal/messages", messages::change),
         Page::get("/portal/reports", crate::reports::page).menu(Menu::Calls, "Reports", icon::CHART),
         Page::get("/portal/calls/{id}", calls::show),
         Page::get("/portal/calls/{id}/pcap", calls::pcap),

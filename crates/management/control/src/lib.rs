@@ -32,6 +32,7 @@ pub mod logins;
 mod machine;
 pub mod mail;
 mod memory;
+pub mod messages;
 pub mod numbers;
 pub mod operations;
 pub mod payments;

@@ -399,6 +399,10 @@ impl ControlPlane for Control {
         Box::pin(async move { self.remove_bindings(&party).await })
     }
 
+    fn presence(&self, users: Vec<Arc<schema::User>>) -> Answer<'_, Vec<(messaging::Presence, messaging::Summary)>> {
+        Box::pin(async move { Ok(self.parts.presence(&users).await) })
+    }
+
     fn registered(&self, destinations: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
         Box::pin(async move { Ok(self.registrations_of(destinations).await) })
     }

@@ -115,6 +115,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Whether each of these SIP users and trunks is registered. Those whose state is currently unknown are omitted.
     fn registered(&self, destinations: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;
 
+    /// The presence and the voice messages of each of these SIP users.
+    fn presence(&self, _users: Vec<Arc<schema::User>>) -> Answer<'_, Vec<(messaging::Presence, messaging::Summary)>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Opens a stream of the cluster's events after `cursor`, or else at the present.
     fn subscribe(&self, filter: events::Filter, cursor: Option<events::Cursor>) -> Answer<'_, events::Subscription>;
 

@@ -79,6 +79,7 @@ pub(crate) const COUNTERS: &[(&str, &str, &str)] = &[
         "Calls placed on another node than usual because that one reaches their trunks, by stage",
     ),
     ("tandem_sip_carried_total", "", "SIP messages forwarded to the node that handles their call"),
+    ("tandem_texts_refused_total", "", "Texts for offline phones that were rejected for lack of room"),
     ("tandem_keys_readable_total", "", "SIP messages containing SRTP keys that were sent without TLS"),
     ("tandem_registrations_unprotected_total", "", "Registrations accepted without a replica on another node"),
     (

@@ -19,6 +19,7 @@ mod invoices;
 mod live;
 mod logins;
 mod mail;
+mod messages;
 mod operations;
 mod paging;
 mod parameters;
@@ -85,6 +86,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(invoices::routes());
     routes.extend(invoice_files::routes());
     routes.extend(mail::routes());
+    routes.extend(messages::routes());
     routes.extend(backups::routes());
     routes.extend(tables::routes());
     routes.extend(imports::routes());

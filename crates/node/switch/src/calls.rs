@@ -60,6 +60,8 @@ const SHARDS: usize = 16;
 
 /// All calls of this node, and the components that they use. Code that works on calls refers to it as `here`.
 pub struct Calls {
+    /// The thread that runs [`Self::lines`], which any call may block.
+    pub(crate) scanning: crate::subscriptions::OneThread,
     /// Maps messages to calls.
     pub directory: Directory,
     /// The timers of all calls on this node.
@@ -112,6 +114,7 @@ impl Calls {
         (kept, stall): (Arc<Store>, Arc<Stall>),
     ) -> Self {
         Self {
+            scanning: Default::default(),
             directory: Directory::default(),
             timers: TimerWheels::new(supervise::now().mono),
             cluster: Arc::clone(&effects.outlet.cluster),

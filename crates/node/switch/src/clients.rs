@@ -1,17 +1,21 @@
-//! Requests that we originate outside any call: OPTIONS to gateways, REGISTER to carriers and INVITE to lookup servers.
+//! Requests that we originate outside any call: OPTIONS to gateways, REGISTER to carriers, INVITE to lookup servers,
+//! and NOTIFY and MESSAGE to phones.
 
 use crate::contexts::Contexts;
 use crate::outlet::Outlet;
 use crate::transport::Sent;
+use ::call::input::Hop;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use placement::NodeId;
 use rustc_hash::FxHashMap;
 use sip::transaction::{Action, ClientNonInvite};
-use sip::{Flow, Message};
+use sip::{Builder, Flow, Message, Method, Name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 /// The Via branch prefix of the requests that we send outside calls. No call's branch has it.
 const PREFIX: &str = "z9hG4bKc-";
@@ -40,6 +44,49 @@ impl Clients {
     /// A branch that is unique within this process. `seed` makes it unguessable.
     pub(crate) fn branch(&self, seed: u64) -> String {
         format!("{PREFIX}{:x}-{seed:x}", self.last.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Like [`Self::branch`], for a request that may leave through another node, which then forwards the response.
+    pub(crate) fn routed_branch(&self) -> String {
+        format!("{}.{:x}", self.branch(crate::random::seed()), self.outlet.cluster.me())
+    }
+
+    /// The node in a [`Self::routed_branch`].
+    pub(crate) fn sender(branch: &[u8]) -> Option<NodeId> {
+        NodeId::from_str_radix(str::from_utf8(branch).ok()?.strip_prefix(PREFIX)?.split_once('.')?.1, 16).ok()
+    }
+
+    /// This node's `host:port` for the peer of a flow, which may use another node's socket.
+    pub(crate) fn host(&self, flow: &Flow) -> String {
+        let Outlet { locals, cluster, .. } = &*self.outlet;
+        let own = locals.pick(flow.transport, flow.remote).filter(|_| cluster.is_elsewhere(flow));
+        locals.advertised(&Flow { local: own.map_or(flow.local, |own| own.bound), ..*flow }).into_owned()
+    }
+
+    /// Sends a request to each registered contact, and yields their final statuses, or `None` on timeout. `finish` adds
+    /// From, To, Call-ID and the content, given the flow and [`Self::host`].
+    pub(crate) fn fork(
+        self: &Arc<Self>,
+        method: Method,
+        hops: &[Hop],
+        finish: impl Fn(Builder, &Flow, &str) -> Bytes,
+    ) -> JoinSet<Option<u16>> {
+        let mut forks = JoinSet::new();
+        for hop in hops {
+            let local = self.outlet.locals.pick(hop.transport, hop.remote);
+            let flow = hop.flow.or(local.map(|local| Flow::new(hop.transport, local.bound, hop.remote)));
+            let Some((flow, uri)) = flow.zip(hop.uri.as_deref()) else { continue };
+            let (clients, host, branch) = (Arc::clone(self), self.host(&flow), self.routed_branch());
+            let via = format!("SIP/2.0/{} {host};branch={branch};rport", flow.transport.via_token());
+            let mut request = Builder::request(method, uri).header(Name::Via, via).header(Name::MaxForwards, 70);
+            hop.route.iter().for_each(|route| request.add(Name::Route, route));
+            request.add_cseq(1, method.token());
+            let (bytes, timeout) = (finish(request, &flow, &host), self.contexts.settings().max_wait);
+            forks.spawn(async move {
+                tokio::time::timeout(timeout, clients.request(&branch, bytes, flow)).await.ok()?.ok()?.code()
+            });
+        }
+        forks
     }
 
     /// Whether a response with this Via branch answers a request that we sent outside a call.

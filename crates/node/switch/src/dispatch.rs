@@ -13,11 +13,11 @@ use crate::calls::{Calls, NoCall, inter_call};
 use crate::clients::Clients;
 use crate::cluster::{Carried, reach};
 use crate::counters::{self, TrafficDirection};
-use crate::dialog_events::DialogEvents;
 use crate::forward_invite::InviteForwarder;
 use crate::hops;
 use crate::random;
 use crate::registrations::{self, Registrations};
+use crate::subscriptions::Subscriptions;
 use crate::transport::gate::Gate;
 use crate::transport::{Handling, Inbox, Sender};
 use ::call::{CallId, Input};
@@ -34,9 +34,9 @@ use std::time::Duration;
 
 /// The supported methods, for the response to OPTIONS.
 const ALLOW: &str =
-    "INVITE, ACK, BYE, CANCEL, OPTIONS, REGISTER, PRACK, UPDATE, INFO, MESSAGE, REFER, NOTIFY, SUBSCRIBE";
+    "INVITE, ACK, BYE, CANCEL, OPTIONS, REGISTER, PRACK, UPDATE, INFO, MESSAGE, REFER, NOTIFY, SUBSCRIBE, PUBLISH";
 /// The methods supported outside a dialog, for the Allow header of a 405 or 501 response.
-const ALLOW_ALONE: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBSCRIBE";
+const ALLOW_ALONE: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBSCRIBE, PUBLISH";
 
 /// The extensions that a REGISTER may require: Path (RFC 3327), outbound (RFC 5626) and bulk PBX registration (RFC
 /// 6140).
@@ -56,8 +56,8 @@ pub(crate) struct Dispatcher {
     calls: Arc<Calls>,
     registrations: Registrations,
     clients: Arc<Clients>,
-    /// The BLF subscriptions.
-    pub(crate) events: Arc<DialogEvents>,
+    /// BLF, MWI and presence.
+    pub(crate) subscriptions: Arc<Subscriptions>,
     gate: Gate,
     elsewhere: Arc<InviteForwarder>,
 }
@@ -65,9 +65,9 @@ pub(crate) struct Dispatcher {
 impl Dispatcher {
     /// Creates a dispatcher for these components.
     pub(crate) fn new(calls: Arc<Calls>, registrations: Registrations, clients: Arc<Clients>) -> Self {
-        let events = Arc::new(DialogEvents::new(Arc::clone(&calls), Arc::clone(&clients)));
+        let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&calls), Arc::clone(&clients)));
         let elsewhere = Arc::clone(&calls.elsewhere);
-        Self { calls, registrations, clients, events, gate: Gate::default(), elsewhere }
+        Self { calls, registrations, clients, subscriptions, gate: Gate::default(), elsewhere }
     }
 
     /// Handles a message forwarded by another node, for a call that is expected here or should be created here.
@@ -103,6 +103,10 @@ impl Dispatcher {
         if id.is_some_and(|id| self.pass_on(id, bytes, arrival.flow, tried)) {
             return;
         }
+        let sender = Clients::sender(branch).filter(|node| tried.is_empty() && *node != self.calls.cluster.me());
+        if sender.is_some_and(|node| self.calls.cluster.carry(node, bytes, arrival.flow, tried)) {
+            return;
+        }
         let ours = registrations::is_answer(branch)
             || Clients::is_ours(branch)
                 && Message::parse(Bytes::copy_from_slice(bytes)).is_ok_and(|message| self.clients.deliver(message));
@@ -126,7 +130,7 @@ impl Dispatcher {
     fn request(&self, method: Method, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
         let (directory, flow) = (&self.calls.directory, arrival.flow);
         let tag = peek.to_tag();
-        if method == Method::Subscribe && DialogEvents::is_ours(tag) {
+        if method == Method::Subscribe && Subscriptions::is_ours(tag) {
             return self.alone(method, bytes, flow);
         }
         if method == Method::Ack && tag.starts_with(shedding::TAG.as_bytes()) {
@@ -146,7 +150,7 @@ impl Dispatcher {
             },
             // An ACK that matches nothing.
             Method::Ack => counters::reject("stray_ack"),
-            Method::Register | Method::Subscribe => {
+            Method::Register | Method::Subscribe | Method::Publish => {
                 let peek = &peek.whole();
                 if self.admit_new(directory.key(peek), peek, bytes, arrival) {
                     self.admitted(method, bytes, flow);
@@ -159,7 +163,6 @@ impl Dispatcher {
             | Method::Info
             | Method::Refer
             | Method::Notify
-            | Method::Publish
             | Method::Other => self.alone(method, bytes, flow),
         }
     }
@@ -307,12 +310,18 @@ impl Dispatcher {
             Method::Bye | Method::Prack | Method::Update | Method::Info | Method::Refer => {
                 self.answer(bytes, flow, |request| Builder::response(request, 481, None, &self.tag()).finish());
             }
-            Method::Subscribe => self.parsed(bytes, flow, |request| match unsupported(&request, &[]) {
-                Some(extensions) => self.refuse_extensions(&request, flow, extensions),
-                None => self.events.subscribe(&request, flow),
-            }),
-            Method::Notify | Method::Publish => self.answer(bytes, flow, |request| {
-                Builder::response(request, 405, None, &self.tag()).header(Name::Allow, ALLOW_ALONE).finish()
+            Method::Subscribe | Method::Publish => {
+                self.parsed(bytes, flow, |request| match unsupported(&request, &[]) {
+                    Some(extensions) => self.refuse_extensions(&request, flow, extensions),
+                    None => self.subscriptions.serve(&request, flow),
+                })
+            }
+            Method::Notify => self.parsed(bytes, flow, |request| {
+                if Subscriptions::is_mwi(&request) {
+                    return self.subscriptions.serve(&request, flow);
+                }
+                let refusal = Builder::response(&request, 405, None, &self.tag()).header(Name::Allow, ALLOW_ALONE);
+                self.calls.effects.outlet.send_back(refusal.finish(), &request, &flow);
             }),
             Method::Other | Method::Invite | Method::Message | Method::Ack | Method::Cancel => {
                 self.answer(bytes, flow, |request| {

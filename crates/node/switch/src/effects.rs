@@ -305,6 +305,11 @@ impl CallEffects {
                 self.repositories.fetch(urls, move || later(Reply::Certificates));
                 None
             }
+            Inquiry::Messaging(change) => {
+                let tables = self.outlet.tables.clone();
+                supervise::spawn(async move { later(Reply::Messaging(crate::texts::commit(&tables, change).await)) });
+                None
+            }
             Inquiry::Lookup(request) => {
                 self.lookups.start(request, move |outcome| later(Reply::Lookup(outcome))).map(Reply::Lookup)
             }

@@ -9,7 +9,6 @@ use crate::contexts::Contexts;
 use crate::credit::Credit;
 use crate::data_dir::Claim;
 use crate::destinations::Guard;
-use crate::dialog_events::DialogEvents;
 use crate::dispatch::Dispatcher;
 use crate::effects::CallEffects;
 use crate::error::Error;
@@ -122,7 +121,6 @@ pub struct Node {
     drains: Group,
     options: Options,
     registrations: Registrations,
-    events: Arc<DialogEvents>,
     receiver: Arc<MessageReceiver>,
     #[allow(dead_code, reason = "held as long as the node runs")]
     claim: Claim,
@@ -167,7 +165,6 @@ impl Node {
             assemble(&options, &others, transports, locals, (relay, contacts, cdr));
         registrations.trust_stored();
         receiver.open(Arc::clone(&parts.calls), Arc::clone(&dispatcher), registrations.clone());
-        let events = Arc::clone(&dispatcher.events);
         let names = (options.name.clone(), options.site.clone());
         let plan = call_path::plan(&parts, names, &registrations, dispatcher, others);
         // The cluster's refusal surfaces as a generic actor failure, so report the refusal itself.
@@ -179,7 +176,7 @@ impl Node {
         let mut drains = shutdown::services(&parts.calls, &options.data_dir);
         drains.insert(0, uplink::service(&parts.calls, &options.data_dir, is_witness));
         let drains = tree.start(drains).await;
-        Ok(Self { parts, root, ended, tree, drains, options, registrations, events, receiver, claim })
+        Ok(Self { parts, root, ended, tree, drains, options, registrations, receiver, claim })
     }
 
     /// The supervision tree.
@@ -255,7 +252,7 @@ impl Node {
         while is_busy() && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        self.events.end();
+        self.parts.subscriptions.end();
         self.parts.trunks.leave().await;
         // Do this while the mesh is still running; otherwise the others would wait until they declare this node dead.
         match self.parts.cluster.mesh() {
@@ -413,6 +410,7 @@ fn assemble(
     let asking = (Arc::clone(&clients), resolver.clone());
     let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&kept), asking));
     let registrar = Arc::new(Registrar {
+        updates: Default::default(),
         contacts: contacts.clone(),
         cluster: Arc::clone(&cluster),
         contexts: Arc::clone(&contexts),
@@ -443,6 +441,7 @@ fn assemble(
     let registrations = Registrations::new(registrar);
     let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
     let parts = Parts {
+        subscriptions: Arc::clone(&dispatcher.subscriptions),
         fraud: Arc::clone(&calls.effects.fraud),
         test_calls: Arc::clone(&calls.contexts.test_calls),
         locals: Arc::clone(&calls.contexts.locals),

@@ -7,9 +7,11 @@ use crate::credit::Credit;
 use crate::feed::Feed;
 use crate::fraud_feed::FraudFeed;
 use crate::registrations::{Contacts, Registrations};
+use crate::subscriptions::Subscriptions;
 use crate::transport::Transports;
 use crate::transport::stall::Stall;
 use crate::trunks::Trunks;
+use schema::User;
 use std::sync::Arc;
 use trace::Traces;
 
@@ -28,6 +30,8 @@ pub struct Parts {
     pub contacts: Contacts,
     /// The registrar, which updates the registered contacts.
     pub registrations: Registrations,
+    /// BLF, MWI and presence.
+    pub(crate) subscriptions: Arc<Subscriptions>,
     /// The CDR storage.
     pub cdr: cdr_log::Handle,
     /// Reports for the event log.
@@ -52,4 +56,17 @@ pub struct Parts {
     pub messages: Arc<Messages>,
     /// Detects whether the process has just stalled.
     pub stall: Arc<Stall>,
+}
+
+impl Parts {
+    /// Sends a NOTIFY outside any dialog to all of a user's phones, and returns how many have accepted it. `body` has
+    /// its content type first.
+    pub async fn notify_phones(&self, user: &User, event: &str, body: Option<(&str, &[u8])>) -> usize {
+        self.subscriptions.notify_phones(user, event, body).await
+    }
+
+    /// The presence and the voice messages of each of these users, from the nodes that respond within a second.
+    pub async fn presence(&self, users: &[Arc<User>]) -> Vec<(messaging::Presence, messaging::Summary)> {
+        self.subscriptions.presence(users).await
+    }
 }

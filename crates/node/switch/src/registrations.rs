@@ -18,6 +18,7 @@ mod returning;
 mod shard;
 #[cfg(test)]
 mod tests;
+mod updates;
 mod wire;
 mod work;
 
@@ -41,6 +42,7 @@ use shard::Ask;
 use sip::{Builder, Flow, Message, Name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+pub(crate) use updates::Mwi;
 
 /// The number of registration supervisors per node.
 const SHARDS: usize = 16;
@@ -62,6 +64,7 @@ pub fn trunk_aor(trunk: &Trunk) -> String {
 /// This node's registrar (RFC 3261 §10.3): the bindings and the components needed to process REGISTERs.
 pub(crate) struct Registrar {
     pub(crate) contacts: Contacts,
+    pub(crate) updates: updates::Updates,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) contexts: Arc<Contexts>,
     pub(crate) outlet: Arc<Outlet>,

@@ -7,6 +7,8 @@ use std::sync::Arc;
 pub enum Inquiry {
     /// Query a lookup server.
     Lookup(lookup::Request),
+    /// Store or charge a text message.
+    Messaging(messaging::Change),
     /// Fetch the certificates at these URLs into the cache of [`crate::Settings::stir`].
     Certificates(Vec<Arc<str>>),
 }
@@ -16,6 +18,8 @@ pub enum Inquiry {
 pub enum Reply {
     /// The result of a lookup.
     Lookup(lookup::Outcome),
+    /// The outcome of the change; `None` if it is not known to be committed.
+    Messaging(Option<messaging::Outcome>),
     /// The downloads are over, and their results are in the cache.
     Certificates,
     /// The decision of the call that a Join header names: a SIP status and a CDR reason, or 0 if it accepts.

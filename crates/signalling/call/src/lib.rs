@@ -55,7 +55,7 @@ pub use edge::{Dependence, TiedParty};
 pub use effect::Effect;
 pub use error::Error;
 pub use id::CallId;
-pub use identity::authentication::is_partner;
+pub use identity::authentication::{identify_trunk, is_partner};
 pub use identity::rejected::record_wrong_credentials;
 pub use input::Input;
 pub use lines::{Engaged, Line, Lines};

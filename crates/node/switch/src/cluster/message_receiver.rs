@@ -73,8 +73,8 @@ impl Receiver for MessageReceiver {
             Kind::Auth => auth_events::receive(&inside.calls.contexts.auth, &message.body),
             Kind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
             Kind::Bridge => bridges::receive(&inside.calls, &message.body).is_some(),
-            Kind::Lines => inside.dispatcher.events.answer(&message.body, reply),
-            Kind::Subscriptions => false,
+            Kind::Lines => inside.dispatcher.subscriptions.answer(&message.body, reply),
+            Kind::Subscriptions => inside.dispatcher.subscriptions.receive(&message.body, reply),
             Kind::Call => inside.calls.effects.deliveries.answer(&message.body, reply),
             Kind::Dependents => {
                 reply.map(|reply| dependents::answer(&inside.calls, from, Encoding::of(&message.body), reply)).is_some()

@@ -73,9 +73,9 @@ pub(super) fn plan(
     let hep = hep.map(|queue| Child::new("hep", move |up| hep::spawn(queue.clone(), up)));
     let otlp = parts.traces.otlp().cloned().map(|queue| traces(parts, names, queue));
     let calls = child(parts, "calls", |parts, up| async move { supervised(calls::plan(&parts.calls), up).await });
-    let events = Arc::clone(&inbox.events);
+    let events = Arc::clone(&inbox.subscriptions);
     let events = Child::new("dialog_events", move |up| {
-        let work = Box::pin(Arc::clone(&events).follow());
+        let work = Box::pin(Arc::clone(&events).run());
         async move { Ok::<_, Error>(supervise::tasked(work, up).await?) }
     });
     let children = [

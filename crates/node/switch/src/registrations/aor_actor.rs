@@ -121,7 +121,12 @@ impl State {
                 }
             }
         };
+        let is_accepted = counters::status(&response) == Some(200);
         self.registrar.outlet.send_back(response, request, flow);
+        if is_accepted && self.aor.name().ends_with("@user.invalid") {
+            let user = ::registrar::owner_of(self.aor.name());
+            self.registrar.updates.check(&self.registrar.contexts.tables, user, super::Mwi::At(flow.remote));
+        }
     }
 
     fn closed(&mut self, edge: placement::NodeId, connection: u64) {

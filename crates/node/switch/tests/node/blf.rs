@@ -7,7 +7,7 @@ use sip::digest::Challenge;
 use sip::{Builder, Message, Method, Name};
 use std::net::SocketAddr;
 
-const TABLES: &str = r#"
+pub(crate) const TABLES: &str = r#"
 [[account]]
 name = "acme"
 currency = "EUR"
@@ -47,7 +47,7 @@ const SDP: &str =
     "v=0\r\no=- 1 1 IN IP4 127.0.71.103\r\ns=-\r\nc=IN IP4 127.0.71.103\r\nt=0 0\r\nm=audio 40000 RTP/AVP 8\r\n";
 
 /// The response to a SUBSCRIBE for a SIP user, after answering its challenge.
-async fn subscribe(peer: &Peer, bench: &Bench, who: (&str, &str), line: &str, event: &str) -> Message {
+pub(crate) async fn subscribe(peer: &Peer, bench: &Bench, who: (&str, &str), line: &str, event: &str) -> Message {
     ask(peer, bench, who, line, event).await.0
 }
 
@@ -74,7 +74,7 @@ async fn ask(peer: &Peer, bench: &Bench, (user, password): (&str, &str), line: &
 }
 
 /// Answers NOTIFYs until the BLF state is as expected.
-async fn lamp(phone: &Peer, expected: &str) -> (Message, SocketAddr) {
+pub(crate) async fn lamp(phone: &Peer, expected: &str) -> (Message, SocketAddr) {
     loop {
         let (reported, from) = phone.request(Method::Notify).await;
         phone.answer(&reported, from, 200, &[]).await;
@@ -186,11 +186,13 @@ async fn watching_another_company_or_an_unknown_user_is_refused() {
         (("eve", "eve"), "alice", "dialog", 404),
         (("bob", "wrong"), "alice", "dialog", 403),
         (("bob", "hunter2"), "nobody", "dialog", 404),
-        (("bob", "hunter2"), "alice", "presence", 489),
+        (("bob", "hunter2"), "alice", "reg", 489),
+        (("eve", "eve"), "alice", "presence", 404),
+        (("eve", "eve"), "+442071230000", "message-summary", 404),
     ] {
         let refused = subscribe(&phone, &bench, who, line, event).await;
         assert_eq!(refused.code(), Some(code), "{who:?} {line} {event}");
-        assert_eq!(refused.get(Name::AllowEvents), (code == 489).then_some("dialog"));
+        assert_eq!(refused.get(Name::AllowEvents), (code == 489).then_some("dialog, message-summary, presence"));
     }
     bench.stop().await;
 }

@@ -14,5 +14,6 @@ mod merged_requests;
 mod names;
 mod phones;
 mod pools;
+mod presence;
 mod revisions;
 mod secure;

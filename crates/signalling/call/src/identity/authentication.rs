@@ -7,11 +7,12 @@
 mod isolation_tests;
 mod unverified;
 
-use crate::context::Env;
+use crate::context::{Context, Env};
 use crate::identity::numbers::{account_called, dialled, is_own, presented};
 use crate::identity::rejected;
 use crate::identity::source::Source;
 use crate::note::By;
+use primitives::clock::Now;
 use protection::auth::Exchange;
 use protection::rejections::Reason;
 use routing::view::AuthDomain;
@@ -85,6 +86,23 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
     let name = domain.qualify(login.as_deref().unwrap_or_else(|| from_user(invite)));
     record(env, exchange, (&name, &trunks), &verdict, login.is_some());
     verdict
+}
+
+/// The trunk that has sent a request outside any call, identified as for an INVITE.
+///
+/// # Errors
+/// The value of WWW-Authenticate if the sender must be challenged, or `None` if it is no trunk.
+pub fn identify_trunk(
+    cx: &Context<'_>,
+    now: Now,
+    request: &Message,
+    flow: &Flow,
+) -> Result<Arc<Trunk>, Option<String>> {
+    match identify_source(&Env::new(cx, now), request, flow) {
+        AuthOutcome::Known(source, _) => source.trunk().cloned().ok_or(None),
+        AuthOutcome::Challenge(value) => Err(Some(value)),
+        AuthOutcome::Refused(_) | AuthOutcome::Wrong | AuthOutcome::Stranger => Err(None),
+    }
 }
 
 /// Whether a trunk needs no password.

@@ -283,6 +283,13 @@ pub(crate) fn write_from(builder: &mut Builder, to: &Addressing<'_>, display: &s
     }
 }
 
+/// The display name and the user part that [`write_from`] shows to a SIP user; `None` if the caller is anonymous.
+pub(crate) fn shown_sender(env: &Env<'_>, caller: &Caller, attempt: &Try, display: &str) -> Option<(String, String)> {
+    let notation = notation_of(env, attempt);
+    let number = written_caller(attempt, shown_to(caller, attempt)?, &notation);
+    Some((name_of(caller, display, &notation).into_owned(), escaped(&number).to_string()))
+}
+
 /// Writes To. A registered contact is addressed by its number at our host, not by its current address.
 pub(crate) fn write_to(builder: &mut Builder, attempt: &Try, host: &str, hop: &Hop) {
     let called = &attempt.called_out;
@@ -300,7 +307,7 @@ fn name_of<'a>(caller: &Caller, display: &'a str, notation: &Notation) -> Cow<'a
 }
 
 /// Writes the asserted identity headers. Withheld numbers go only to peers that honour Privacy (RFC 3325 §5).
-fn write_identity(builder: &mut Builder, to: &Addressing<'_>, details: &CallerDetails<'_>) {
+pub(crate) fn write_identity(builder: &mut Builder, to: &Addressing<'_>, details: &CallerDetails<'_>) {
     let Addressing { caller, attempt, host, notation } = to;
     let trusted = is_trusted(&attempt.callee());
     let transferred =

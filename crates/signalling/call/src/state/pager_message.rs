@@ -1,26 +1,53 @@
-//! Text messages between SIP users (RFC 3428), which produce neither a call nor a CDR. A message is forked to all of
-//! the recipient's phones, and the first 2xx is returned to the sender. Messages are not stored for offline phones.
+//! Text messages (RFC 3428), which are routed and screened like a call, but produce no CDR.
+//!
+//! A text has one recipient, and follows none of the forwarding for missed calls. It is forked to all of a user's
+//! phones, and stored if none can be reached. A text to a carrier is charged before it is sent.
 
 use crate::capabilities;
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try, failure_of};
+use crate::core::attempt::{Route, Try};
 use crate::core::caller::Caller;
+use crate::core::credentials::Credentials;
 use crate::core::event::Event;
 use crate::core::large::Transports;
 use crate::core::transactions::{Client, Purpose};
 use crate::dialog::local;
-use crate::effect::MediaSide;
+use crate::effect::{Effect, MediaSide};
+use crate::identity::asserted::{CallerDetails, escaped};
 use crate::identity::source::Source;
-use crate::input::Hop;
+use crate::input::{Hop, Refused};
+use crate::inquiry::{Inquiry, Reply};
 use crate::message::topology_hiding::TopologyHiding;
 use crate::setup::gate;
-use crate::setup::write_invite::{Addressing, flow_to, request_uri, write_from, write_numbers, write_to};
+use crate::setup::write_invite::{self, Addressing, flow_to, request_uri, write_from, write_numbers, write_to};
 use crate::state::{Clearing, State};
+use ledger::credit::Calendar;
+use messaging::{Change, MAX_TEXT_BYTES, Outcome, Text, is_typing_indication, sms_segments};
 use primitives::clock::Instant;
-use routing::Target;
+use routing::{Attempt, Plan, Target};
 use sip::{Flow, Message, Method, Name};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long further gateways are tried. The sender gives up after 32 s (RFC 3261 §17.1.2.2).
+const FAILOVER: Duration = Duration::from_secs(20);
+/// The most SMS segments of a text to a carrier.
+const MAX_SEGMENTS: u32 = 10;
+
+/// A final response for the sender. An empty reason phrase stands for the usual one.
+type Status = (u16, &'static str);
+
+const UNAVAILABLE: Status = (480, "");
+
+/// What a MESSAGE waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stage {
+    Charging,
+    Sending,
+    Storing,
+}
 
 /// A MESSAGE being forwarded.
 #[derive(Clone, Debug)]
@@ -28,10 +55,36 @@ pub(crate) struct PagerMessage {
     message: Arc<Message>,
     sender: Box<Caller>,
     attempt: Try,
-    /// The first failure status received.
+    stage: Stage,
+    /// The ID of the charge for a text to a carrier.
+    charge: Option<u64>,
+    /// The first rejection that another gateway or a later delivery would not change.
     refused: Option<u16>,
-    /// The deadline for our response, because the sender gives up after half a minute.
+    /// The deadline of the stage, or of the current gateway.
     pub(super) until: Instant,
+}
+
+/// Whether an attempt leaves for a carrier, which may bill the text, rather than for a customer's PBX or phone.
+fn is_to_carrier(attempt: &Attempt) -> bool {
+    let sells = attempt.target.trunk().and_then(|it| it.egress.as_ref()).is_some_and(|it| it.buy_deck.is_some());
+    sells || (attempt.plan.is_some() && matches!(attempt.target, Target::Trunk(_)))
+}
+
+/// The attempts for the first recipient in a plan that takes texts.
+fn route(plan: Plan) -> Vec<Attempt> {
+    let is_outside = |attempt: &Attempt| plan.emergency || is_to_carrier(attempt);
+    let takes_texts = |attempt: &Attempt| match is_outside(attempt) {
+        // A stranger's texts must not cost the owner of a DID that forwards its calls.
+        true => attempt.forwarded_by.is_none() && attempt.target.trunk().is_some_and(|trunk| trunk.messages),
+        false => !attempt.target.is_local_party(),
+    };
+    let mut attempts = plan.attempts.into_iter().filter(takes_texts);
+    let Some(first) = attempts.next() else { return Vec::new() };
+    let is_alternative = |next: &Attempt| {
+        let is_same_trunk = first.target.trunk().zip(next.target.trunk()).is_some_and(|(a, b)| a.name == b.name);
+        next.called == first.called && is_outside(next) == is_outside(&first) && (is_same_trunk || is_outside(next))
+    };
+    [first.clone()].into_iter().chain(attempts.filter(is_alternative)).collect()
 }
 
 impl PagerMessage {
@@ -44,43 +97,166 @@ impl PagerMessage {
             return Clearing::silent(core, env);
         }
         if message.max_forwards() == Some(0) {
-            return answer(core, env, &sender, 483);
+            return answer(core, env, &sender, (483, ""));
         }
         let plan = match gate::plan(env, &sender, core.rng.next()) {
             Ok(plan) => plan,
-            Err(refusal) => return answer(core, env, &sender, refusal.sip_code()),
+            Err(refusal) => return answer(core, env, &sender, (refusal.sip_code(), "")),
         };
-        // Messages go to SIP users and registered PBXs, not to carriers.
-        let attempts = plan.attempts.into_iter().filter(|attempt| !matches!(attempt.target, Target::Trunk(_)));
-        core.route = Some(Box::new(Route::new(attempts, env.now.mono)));
-        let Some(mut attempt) = core.begin_attempt(env) else { return answer(core, env, &sender, 404) };
-        core.reserve(env, &attempt);
-        write_numbers(env, &sender, &mut attempt);
-        attempt.tag = core.tag(MediaSide::B);
-        let until = env.now.mono + env.settings.max_wait;
-        State::PagerMessage(Box::new(Self { message: message.clone(), sender, attempt, refused: None, until }))
+        let is_emergency = plan.emergency;
+        core.route = Some(Box::new(Route::new(route(plan), env.now.mono)));
+        let Some(mut attempt) = core.begin_attempt(env) else {
+            return answer(core, env, &sender, (404, "No Route For Texts"));
+        };
+        attempt.flags.is_emergency = is_emergency;
+        let (message, stage, until) = (message.clone(), Stage::Sending, env.now.mono);
+        let mut state = Box::new(Self { message, sender, attempt, stage, charge: None, refused: None, until });
+        if is_emergency || !is_to_carrier(&state.attempt.plan) {
+            state.reserve(core, env);
+        } else if let Err(status) = state.request_charge(core, env) {
+            return answer(core, env, &state.sender, status);
+        }
+        State::PagerMessage(state)
     }
 
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        if let Event::EgressAcquired { result, .. } = &event {
-            self.refused = result.as_ref().err().map(|refused| failure_of(*refused).0.reject().code);
-            for hop in result.iter().flat_map(|hops| hops.iter()) {
-                self.send(core, env, hop);
+        let Err(status) = self.advance(core, env, event) else { return State::PagerMessage(self) };
+        core.resources.forget_acquiring(self.attempt.number);
+        if let Some(id) = self.charge {
+            commit(core, Change::Settle { account: self.sender.source.account(), id, is_sent: status.0 < 300 });
+        }
+        answer(core, env, &self.sender, status)
+    }
+
+    /// Returns the sender's response once it is known.
+    fn advance(&mut self, core: &mut Core, env: &Env<'_>, event: Event) -> Result<(), Status> {
+        match (event, self.stage) {
+            (Event::Hangup { .. }, _) => return Err((503, "")),
+            (Event::Replied(_, reply), Stage::Charging | Stage::Storing) => {
+                return self.on_committed(
+                    core,
+                    env,
+                    if let Reply::Messaging(outcome) = *reply { outcome } else { None },
+                );
             }
-        } else if let Event::Response { message, .. } = &event {
-            match message.code() {
-                Some(code @ 200..300) => return answer(core, env, &self.sender, code),
-                code => self.refused = self.refused.or(code.filter(|code| *code >= 300)),
+            (_, Stage::Charging | Stage::Storing) if env.now.mono < self.until => return Ok(()),
+            (_, Stage::Charging | Stage::Storing) => return self.on_committed(core, env, None),
+            (Event::EgressAcquired { result: Ok(hops), .. }, _) => self.attempt.hops = hops,
+            (Event::EgressAcquired { result: Err(Refused::Credit), .. }, _) => {
+                return Err(status_of(Outcome::NoCredit));
             }
-        } else if let Event::Hangup { .. } = event {
-            return answer(core, env, &self.sender, 503);
+            (Event::Response { message, .. }, _) => match message.code().unwrap_or(0) {
+                code @ 200..300 => return Err((code, "")),
+                ..200 | 300..400 | 408 | 480 | 500 | 502..=504 => {}
+                // The sender cannot answer the recipient's challenge.
+                401 | 407 => self.refused = self.refused.or(Some(403)),
+                code => self.refused = self.refused.or(Some(code)),
+            },
+            _ => {}
         }
         let waits = core.resources.is_waiting() || core.tx.clients.iter().any(|client| client.is_needed());
-        if waits && env.now.mono < self.until {
-            return State::PagerMessage(self);
+        if waits && env.now.mono < self.until { Ok(()) } else { self.try_next(core, env) }
+    }
+
+    /// Continues with the next gateway, the next trunk or the store.
+    fn try_next(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Status> {
+        // A retransmission could deliver the text a second time.
+        core.tx.clients.iter_mut().filter(|client| client.is_needed()).for_each(|client| client.abandon());
+        if self.refused.is_some() || env.now.mono.since(self.attempt.since) >= FAILOVER {
+            return Err(self.refused.map_or(UNAVAILABLE, |code| (code, "")));
+        }
+        let (forks, mut is_sent) = (!matches!(self.attempt.plan.target, Target::Trunk(_)), false);
+        while let Some(first) = self.attempt.hops.take_first_if(|_| forks || !is_sent) {
+            is_sent |= first.front().and_then(|hop| self.send(core, env, hop)).is_some();
+        }
+        if is_sent {
+            self.until = env.now.mono + env.settings.max_wait;
+            return Ok(());
         }
         core.resources.forget_acquiring(self.attempt.number);
-        answer(core, env, &self.sender, self.refused.unwrap_or(480))
+        core.resources.release_egress(&mut core.out, self.attempt.number);
+        let Some(mut next) = core.begin_attempt(env) else { return self.store(core, env) };
+        next.flags.is_emergency = self.attempt.flags.is_emergency;
+        self.attempt = next;
+        self.reserve(core, env);
+        Ok(())
+    }
+
+    fn reserve(&mut self, core: &mut Core, env: &Env<'_>) {
+        core.reserve(env, &self.attempt);
+        write_numbers(env, &self.sender, &mut self.attempt);
+        self.attempt.tag = core.tag(MediaSide::B);
+        self.enter(env, Stage::Sending);
+    }
+
+    fn enter(&mut self, env: &Env<'_>, stage: Stage) {
+        (self.stage, self.until) = (stage, env.now.mono + env.settings.max_wait);
+    }
+
+    fn content_type(&self) -> &str {
+        self.message.get(Name::ContentType).unwrap_or("text/plain")
+    }
+
+    fn request_charge(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Status> {
+        let account = env.view.account(&self.sender.source.account()).filter(|it| it.message_price.is_some());
+        let (account, body) = (account.ok_or(status_of(Outcome::Unpriced))?, self.message.body());
+        let kind = self.content_type().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        // Phones send these on their own, and repeat a receipt (RFC 5438) that is rejected.
+        if kind == "message/imdn+xml" || is_typing_indication(&kind, &body) {
+            return Err((200, ""));
+        }
+        // The segments of any other body cannot be counted.
+        if kind != "text/plain" || self.message.has(Name::ContentEncoding) {
+            return Err((415, "Carriers Take Only Plain Text"));
+        }
+        let segments = sms_segments(&String::from_utf8_lossy(&body));
+        if segments > MAX_SEGMENTS {
+            return Err(status_of(Outcome::TooLarge));
+        }
+        let (id, day) = (core.rng.next(), Calendar::of(account.timezone.as_deref()).day(env.now.wall));
+        commit(core, Change::Charge { account: account.name.clone(), id, day, segments });
+        self.charge = Some(id);
+        self.enter(env, Stage::Charging);
+        Ok(())
+    }
+
+    fn store(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Status> {
+        let (Target::User(user), message) = (&self.attempt.plan.target, &self.message) else { return Err(UNAVAILABLE) };
+        if is_typing_indication(self.content_type(), &message.body()) {
+            return Err(UNAVAILABLE);
+        }
+        let display = message.from().map_or("", |from| from.display);
+        let (display, from) = write_invite::shown_sender(env, &self.sender, &self.attempt, display).unwrap_or_default();
+        // A sender that fails over to another node repeats all of these.
+        let request = (self.sender.source.name(), message.call_id(), message.from_tag(), message.get(Name::CSeq));
+        let text = Text {
+            id: BuildHasherDefault::<DefaultHasher>::default().hash_one((request, &user.name, message.body())),
+            user: user.name.clone(),
+            account: user.account.clone(),
+            display,
+            from,
+            to: escaped(&self.attempt.called_out).to_string(),
+            at: env.now.wall,
+            content_type: self.content_type().to_owned(),
+            encoding: message.get(Name::ContentEncoding).map(str::to_owned),
+            body: message.body().to_vec(),
+        };
+        if text.size() > MAX_TEXT_BYTES {
+            return Err(status_of(Outcome::TooLarge));
+        }
+        commit(core, Change::Store(Box::new(text)));
+        self.enter(env, Stage::Storing);
+        Ok(())
+    }
+
+    fn on_committed(&mut self, core: &mut Core, env: &Env<'_>, outcome: Option<Outcome>) -> Result<(), Status> {
+        let outcome = outcome.ok_or(if self.stage == Stage::Charging { (503, "") } else { UNAVAILABLE })?;
+        if (outcome, self.stage) != (Outcome::Done, Stage::Charging) {
+            self.charge = None;
+            return Err(status_of(outcome));
+        }
+        self.reserve(core, env);
+        Ok(())
     }
 
     fn send(&self, core: &mut Core, env: &Env<'_>, hop: &Hop) -> Option<()> {
@@ -94,21 +270,47 @@ impl PagerMessage {
         write_to(&mut builder, &self.attempt, &to.host, hop);
         builder.add(Name::CallId, format_args!("{:016x}{number:x}", core.rng.next()));
         builder.add_cseq(1, Method::Message.token());
+        if callee.trunk().is_some() {
+            write_invite::write_identity(&mut builder, &to, &CallerDetails::default());
+        }
         TopologyHiding::of_setup(env, &self.sender, &self.message, &to.host, &callee).copy(&mut builder, &self.message);
         Core::sign(env, &mut builder, Name::UserAgent);
-        let kind = self.message.get(Name::ContentType).unwrap_or("text/plain");
-        let bytes = builder.finish_with(kind, &self.message.body());
+        let bytes = builder.finish_with(self.content_type(), &self.message.body());
         let mut client = Client::new(env, number, Method::Message, MediaSide::B, flow, bytes.clone());
         let trunk = callee.origin().trunk().filter(|_| hop.flow.is_none());
         client.transports = Transports::new(env, trunk, &flow, &bytes, false);
         client.purpose = Purpose::Setup;
+        client.credentials = Credentials::of(callee.trunk());
         core.begin(client, bytes);
         Some(())
     }
 }
 
+fn commit(core: &mut Core, change: Change) {
+    let id = core.number();
+    core.out.push_back(Effect::Inquire { id, inquiry: Box::new(Inquiry::Messaging(change)) });
+}
+
+const fn status_of(outcome: Outcome) -> Status {
+    match outcome {
+        Outcome::Done => (202, "Accepted"),
+        Outcome::NotFound => (404, ""),
+        Outcome::TooLarge => (413, "Text Too Long"),
+        Outcome::Full => (480, "Too Many Stored Texts"),
+        Outcome::Unpriced => (403, "Account Has No Price For Texts"),
+        Outcome::OverLimit => (403, "Daily Limit Of Texts Reached"),
+        Outcome::NoCredit => (402, ""),
+    }
+}
+
 /// Sends the final response to the sender of the MESSAGE. After that, only retransmissions are answered.
-fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, code: u16) -> State {
-    core.refuse_with(env, sender.server, code, |reply| Core::sign(env, reply, Name::Server));
+fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, (code, phrase): Status) -> State {
+    if let Some(mut reply) = core.reply_as(sender.server, code, phrase.as_bytes(), "") {
+        Core::sign(env, &mut reply, Name::Server);
+        if code == 415 {
+            reply.add(Name::Accept, "text/plain");
+        }
+        core.respond(env, sender.server, code, reply.finish());
+    }
     Clearing::silent(core, env)
 }

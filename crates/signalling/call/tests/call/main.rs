@@ -56,6 +56,7 @@ mod siprec;
 mod streams;
 mod takeover;
 mod targets;
+mod texts;
 mod transfer;
 mod trunk_options;
 mod trunk_rules;

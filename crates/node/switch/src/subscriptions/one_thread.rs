@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 
 /// Runs jobs one at a time, leaving the other blocking threads for the tables and CDRs.
 #[derive(Debug)]
-pub(super) struct OneThread(Arc<Semaphore>);
+pub(crate) struct OneThread(Arc<Semaphore>);
 
 impl Default for OneThread {
     fn default() -> Self {

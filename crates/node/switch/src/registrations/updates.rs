@@ -1,0 +1,56 @@
+//! The users whose phones have yet to get their stored texts or their MWI. A user has at most one entry.
+
+use parking_lot::Mutex;
+use schema::Name;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use tokio::sync::Notify;
+
+/// Which of a user's phones get an unsolicited MWI. Stored texts are always delivered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mwi {
+    None,
+    /// The phone that has just registered from this address.
+    At(SocketAddr),
+    All,
+}
+
+impl Mwi {
+    /// At least the phones of both.
+    pub(crate) fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::None, one) | (one, Self::None) => one,
+            _ if self == other => self,
+            _ => Self::All,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Updates {
+    due: Mutex<BTreeMap<Name, Mwi>>,
+    pub(crate) added: Notify,
+}
+
+impl Updates {
+    pub(crate) fn add(&self, user: Name, mwi: Mwi) {
+        self.due.lock().entry(user).and_modify(|known| *known = known.and(mwi)).or_insert(mwi);
+        self.added.notify_one();
+    }
+
+    /// Adds a user if it has a mailbox or a stored text.
+    pub(crate) fn check(&self, tables: &raft_store::Handle, user: &str, mwi: Mwi) {
+        if crate::subscriptions::mailbox(tables, user).is_some() {
+            self.add(user.into(), mwi);
+        } else if tables.messaging().texts(user).next().is_some() {
+            self.add(user.into(), Mwi::None);
+        }
+    }
+
+    /// Removes and returns a user that `is_free` accepts.
+    pub(crate) fn take(&self, is_free: impl Fn(&Name) -> bool) -> Option<(Name, Mwi)> {
+        let mut due = self.due.lock();
+        let user = due.keys().find(|user| is_free(user))?.clone();
+        due.remove_entry(&user)
+    }
+}

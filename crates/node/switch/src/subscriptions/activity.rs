@@ -1,0 +1,202 @@
+//! Polls all nodes for the calls and registrations of the watched users. Nothing is stored, so a lamp never outlives
+//! its call.
+
+use crate::calls::Calls;
+use crate::cluster::Wire;
+use crate::registrations::user_aor;
+use ::call::Engaged;
+use mesh::{Kind, Reply};
+use messaging::Presence;
+use placement::{NodeId, shard_of};
+use primitives::clock::Instant;
+use rustc_hash::{FxHashMap, FxHashSet};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The first inter-node protocol version that supports the query for SIP users' call state.
+const PROTOCOL: u32 = 7;
+/// How long each node may take to report. This includes the local node, where a call may be blocked on the disk.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a node's report stays valid. If the node has died, its calls have been taken over by then.
+const KEPT: Duration = Duration::from_secs(3);
+
+type Users = FxHashSet<Box<str>>;
+
+/// What subscribers learn of a SIP user that is in a call. With several calls, the greatest value takes precedence.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(super) struct BlfState {
+    pub(super) engaged: Engaged,
+    /// The Call-ID and our tag of the ringing INVITE, separated by a space. The postcard encoding has no room for them.
+    #[serde(skip)]
+    pub(super) pickup: Option<String>,
+}
+
+/// The users to report on.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Watched {
+    pub(super) users: Users,
+    /// Those whose registration matters too.
+    #[serde(skip)]
+    pub(super) presence: Users,
+}
+
+impl Watched {
+    pub(super) fn add(&mut self, user: &str, with_presence: bool) {
+        self.users.insert(user.into());
+        self.presence.extend(with_presence.then(|| Box::<str>::from(user)));
+    }
+}
+
+/// The watched users that are in calls, and those that are registered.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Activity {
+    pub(super) calls: FxHashMap<Box<str>, BlfState>,
+    #[serde(skip)]
+    registered: Users,
+}
+
+impl Activity {
+    /// A user's presence, given its latest publication.
+    pub(super) fn presence(&self, user: &str, published: Option<(u64, &Presence)>) -> Presence {
+        let is_in_call = self.calls.get(user).is_some_and(|state| state.engaged != Engaged::Rings);
+        Presence::compose(published.map(|(_, presence)| presence), self.registered.contains(user), is_in_call)
+    }
+
+    fn note(&mut self, user: &str, state: BlfState) {
+        if self.calls.get(user).is_none_or(|known| *known < state) {
+            self.calls.insert(user.into(), state);
+        }
+    }
+}
+
+/// Each node's last report, with its time.
+#[derive(Default)]
+pub(super) struct Heard(FxHashMap<NodeId, (Instant, Activity)>);
+
+impl Heard {
+    /// Asks all nodes, and merges their reports.
+    pub(super) async fn poll(&mut self, calls: &Arc<Calls>, watched: &Watched) -> Activity {
+        let (cluster, mut merged, mut asked) = (&calls.cluster, Activity::default(), JoinSet::new());
+        if watched.users.is_empty() {
+            return merged;
+        }
+        let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+        for peer in peers.iter().filter(|peer| peer.is_up() && peer.linked && peer.protocol >= PROTOCOL) {
+            let (cluster, question, node) = (Arc::clone(cluster), watched.clone(), peer.id);
+            asked.spawn(async move {
+                Some((node, Activity::decode(&cluster.ask(node, Kind::Lines, question, TIMEOUT).await?)?))
+            });
+        }
+        let here = local(calls, watched.clone()).await.map(|report| (cluster.me(), report));
+        let (reports, now) = (asked.join_all().await, supervise::now().mono);
+        self.0.extend(reports.into_iter().flatten().chain(here).map(|(node, report)| (node, (now, report))));
+        self.0.retain(|_, (at, _)| now.since(*at) < KEPT);
+        for (_, report) in self.0.values() {
+            report.calls.iter().for_each(|(user, state)| merged.note(user, state.clone()));
+            merged.registered.extend(report.registered.iter().cloned());
+        }
+        merged
+    }
+}
+
+/// Those of `users` that are in a call on any node that responds in time.
+pub(crate) async fn busy_users(calls: &Arc<Calls>, users: Users) -> FxHashMap<Box<str>, Engaged> {
+    let activity = Heard::default().poll(calls, &Watched { users, presence: Users::default() }).await;
+    activity.calls.into_iter().map(|(user, state)| (user, state.engaged)).collect()
+}
+
+/// Answers another node's poll; `None` if it cannot be decoded.
+pub(super) fn answer(calls: &Arc<Calls>, question: &[u8], reply: Option<Reply>) -> Option<()> {
+    let (watched, reply) = Watched::decode(question).zip(reply)?;
+    let (calls, encoding) = (Arc::clone(calls), proto::Encoding::of(question));
+    supervise::spawn(async move {
+        // Without a response, the other node keeps using the last one for a while.
+        if let Some(activity) = local(&calls, watched).await {
+            reply.send(activity.encode(encoding));
+        }
+    });
+    Some(())
+}
+
+/// This node's report; `None` on timeout.
+async fn local(calls: &Arc<Calls>, Watched { users, mut presence }: Watched) -> Option<Activity> {
+    let here = Arc::clone(calls);
+    let look = move || {
+        let (view, replicated, now) = (here.contexts.tables.view(), here.cluster.replicated(), supervise::now());
+        let is_registered = |aor: String| {
+            let shard = replicated.shard(shard_of(&aor));
+            // Other nodes may have outdated bindings.
+            let is_current = [shard.owner, shard.backup].contains(&Some(here.cluster.me())) || here.cluster.is_alone();
+            is_current && !here.effects.registrar.contacts.hops(&aor, now).is_empty()
+        };
+        presence.retain(|name| view.user(name).is_some_and(|user| is_registered(user_aor(user))));
+        let mut activity = Activity { registered: presence, ..Activity::default() };
+        here.lines(|line| {
+            if users.contains(&*line.user) {
+                let pickup = line.pickup.map(|[call_id, tag]| format!("{call_id} {tag}"));
+                activity.note(&line.user, BlfState { engaged: line.engaged, pickup });
+            }
+        });
+        activity
+    };
+    calls.scanning.run(TIMEOUT, look).await
+}
+
+fn listed(users: Users) -> Vec<String> {
+    users.into_iter().map(String::from).collect()
+}
+
+fn set_of(users: Vec<String>) -> Users {
+    users.into_iter().map(String::into_boxed_str).collect()
+}
+
+impl Wire for Watched {
+    type Protobuf = proto::WatchedUsers;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        proto::WatchedUsers { users: listed(self.users), presence: listed(self.presence) }
+    }
+
+    fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
+        Some(Self { users: set_of(message.users), presence: set_of(message.presence) })
+    }
+}
+
+impl Wire for Activity {
+    type Protobuf = proto::BusyUsers;
+
+    fn into_protobuf(self) -> Self::Protobuf {
+        let mut busy = proto::BusyUsers { registered: listed(self.registered), ..Default::default() };
+        for (user, state) in self.calls {
+            busy.pickups.extend(state.pickup.map(|pickup| (user.to_string(), pickup)));
+            match state.engaged {
+                Engaged::Calls => busy.calling.push(user.into()),
+                Engaged::Rings => busy.ringing.push(user.into()),
+                Engaged::Talks => busy.talking.push(user.into()),
+            }
+        }
+        busy
+    }
+
+    fn from_protobuf(busy: Self::Protobuf) -> Option<Self> {
+        let lists = [(busy.calling, Engaged::Calls), (busy.ringing, Engaged::Rings), (busy.talking, Engaged::Talks)];
+        let users = lists.into_iter().flat_map(|(users, engaged)| users.into_iter().map(move |user| (user, engaged)));
+        let state = |user: &str, engaged| BlfState { engaged, pickup: busy.pickups.get(user).cloned() };
+        let calls = users.map(|(user, engaged)| (user.as_str().into(), state(&user, engaged))).collect();
+        Some(Self { calls, registered: set_of(busy.registered) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::body::assert_compatible;
+
+    #[test]
+    fn released_messages_keep_their_content_in_protobuf() {
+        assert_compatible::<Watched>(&[&[1, 1, 1, b'a']]);
+        assert_compatible::<Activity>(&[&[1, 1, 1, b'a', 0], &[1, 1, 1, b'a', 1], &[1, 1, 1, b'a', 2]]);
+    }
+}

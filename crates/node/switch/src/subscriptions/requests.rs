@@ -1,0 +1,272 @@
+//! Authenticates and answers SUBSCRIBE, PUBLISH, and the NOTIFY of an external voicemail server.
+
+use super::subscription::{Package, Subscription, contact};
+use super::table::{Content, Record, Table};
+use super::{Subscriptions, TAG, may_watch};
+use crate::{counters, random};
+use bytes::Bytes;
+use messaging::{Change, Outcome, Presence, Summary};
+use primitives::clock::Instant;
+use routing::view::ExtensionOwner;
+use routing::{Origin, View};
+use schema::{Destination, Trunk, User};
+use sip::digest::{Algorithm, Verdict};
+use sip::header::expires_seconds;
+use sip::uri::Uri;
+use sip::{Builder, Flow, Message, Method, Name};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The maximum expiry of a subscription or publication, in seconds.
+const LONGEST: u32 = 300;
+/// The largest request, in bytes, because parts of it are copied to every node.
+const MAX_REQUEST_BYTES: usize = 4_096;
+
+/// The response to a request that is not accepted at once, if any.
+type Refusal = Option<Bytes>;
+/// A voicemail server's report, with the request to answer once it is committed.
+pub(super) type Relayed = (Change, Message, Flow);
+
+fn response(request: &Message, code: u16, reason: Option<&str>) -> Builder {
+    Builder::response(request, code, reason, &format!("s{:x}", random::seed()))
+}
+
+fn refuse(request: &Message, code: u16, reason: &str) -> Refusal {
+    Some(response(request, code, Some(reason)).finish())
+}
+
+fn overloaded(request: &Message) -> Refusal {
+    counters::reject("overload");
+    Some(response(request, 503, None).header(Name::RetryAfter, 30).finish())
+}
+
+fn until(request: &Message, now: Instant) -> Instant {
+    now + Duration::from_secs(request.get(Name::Expires).map_or(LONGEST, expires_seconds).min(LONGEST).into())
+}
+
+/// Reads a body that must have this content type.
+fn body<T>(request: &Message, content_type: &str, parse: fn(&str) -> Option<T>) -> Result<T, Refusal> {
+    let declared = request.get(Name::ContentType).and_then(|value| value.split(';').next()).unwrap_or_default();
+    if !declared.trim().eq_ignore_ascii_case(content_type) {
+        return Err(Some(response(request, 415, None).header(Name::Accept, content_type).finish()));
+    }
+    parse(&String::from_utf8_lossy(&request.body())).ok_or_else(|| refuse(request, 400, "Malformed Body"))
+}
+
+impl Subscriptions {
+    /// Whether a NOTIFY outside a dialog reports on a mailbox.
+    pub(crate) fn is_mwi(request: &Message) -> bool {
+        request.get(Name::Event).and_then(Package::of) == Some(Package::MessageSummary)
+    }
+
+    /// Answers a SUBSCRIBE, a PUBLISH, or a NOTIFY that [`Self::is_mwi`].
+    pub(crate) fn serve(&self, request: &Message, flow: Flow) {
+        let (tables, package) = (&self.calls.contexts.tables, request.get(Name::Event).and_then(Package::of));
+        // A stopping node would not replicate the record, and one without its tables knows no users.
+        let is_ready = !self.calls.stopping.load(Ordering::Relaxed) && tables.is_whole();
+        let (view, absolute) = (tables.view(), Flow { edge: self.calls.cluster.me(), ..flow });
+        let outcome = match (request.method(), package) {
+            _ if request.bytes().len() > MAX_REQUEST_BYTES => Err(refuse(request, 513, "Message Too Large")),
+            (Method::Subscribe, _) if request.to_tag().is_some() => self.refresh(request, absolute),
+            _ if !is_ready => Err(refuse(request, 503, "Service Unavailable")),
+            (Method::Subscribe, Some(package)) => self.subscribe(&view, request, absolute, package),
+            (Method::Publish, Some(Package::Presence)) => self.publish(&view, request, absolute),
+            (Method::Notify, Some(Package::MessageSummary)) => self.relay_mwi(&view, request, flow),
+            _ => Err(Some(response(request, 489, None).header(Name::AllowEvents, Package::ALL).finish())),
+        };
+        if let Err(Some(refusal)) = outcome {
+            self.clients.outlet.send_back(refusal, request, &flow);
+        }
+    }
+
+    /// RFC 6665 §4.2.1.1.
+    fn subscribe(&self, view: &View, request: &Message, flow: Flow, package: Package) -> Result<(), Refusal> {
+        let (subscriber, called) = (self.identify(view, request, &flow)?, called(request));
+        // Some phones subscribe to the number of their voicemail key.
+        let is_own = package == Package::MessageSummary && ["", Trunk::VOICEMAIL_NUMBER].contains(&&*called);
+        let watched = users_named(view, Origin::User(&subscriber), &called)
+            .find(|user| may_watch(view, &subscriber.name, &user.name))
+            .or(is_own.then_some(&subscriber))
+            .ok_or_else(|| refuse(request, 404, "Not Found"))?;
+        let mut table = self.table.lock();
+        // After a lost response, the phone still expects a single dialog.
+        let is_repeated = |record: &Record| record.subscription().is_some_and(|it| it.is_begun_by(request));
+        if let Some((_, record)) = table.owned_by(&subscriber.name).find(|(_, record)| is_repeated(record)) {
+            self.accept(record, request, &flow);
+            return Ok(());
+        }
+        let id = random::seed();
+        let subscription = Subscription::new(request, flow, &format!("{TAG}{id:016x}"), watched.name.clone());
+        let subscription = subscription.ok_or_else(|| refuse(request, 400, "No Contact"))?;
+        self.create(&mut table, id, &subscriber, request, Content::Subscription(Box::new(subscription)))?;
+        table.get(id).into_iter().for_each(|record| self.accept(record, request, &flow));
+        Ok(())
+    }
+
+    /// RFC 6665 §4.2.1.2. Our random tag authenticates the request.
+    fn refresh(&self, request: &Message, flow: Flow) -> Result<(), Refusal> {
+        let id = request.to_tag().and_then(|tag| u64::from_str_radix(tag.strip_prefix(TAG)?, 16).ok());
+        let (tables, now) = (&self.calls.contexts.tables, supervise::now().mono);
+        let refresh = |record: &mut Record| {
+            let known = record.subscription().filter(|it| now < record.until && it.dialog.matches(request))?;
+            if tables.is_whole() && !may_watch(&tables.view(), &record.owner, &known.user) {
+                return None;
+            }
+            if let Err(reject) = record.subscription_mut()?.refresh(request, flow) {
+                return Some(Err(refuse(request, reject.code, reject.reason)));
+            }
+            (record.holder, record.until) = (flow.edge, until(request, now));
+            self.accept(record, request, &flow);
+            Some(Ok(()))
+        };
+        let outcome = id.and_then(|id| self.table.lock().update(id, refresh));
+        outcome.unwrap_or_else(|| Err(refuse(request, 481, "Subscription Does Not Exist")))
+    }
+
+    /// Sends the 200 while the table is locked, so that the NOTIFY cannot overtake it.
+    fn accept(&self, record: &Record, request: &Message, flow: &Flow) {
+        let tag = record.subscription().map_or("", |subscription| subscription.dialog.local_tag());
+        let answer = Builder::response(request, 200, None, tag)
+            .copy(request, &[Name::RecordRoute])
+            .header(Name::Contact, contact(flow, &self.clients.host(flow)))
+            .header(Name::Expires, record.seconds_left(supervise::now().mono));
+        self.clients.outlet.send_back(answer.finish(), request, flow);
+    }
+
+    fn create(
+        &self,
+        table: &mut Table,
+        id: u64,
+        owner: &User,
+        request: &Message,
+        content: Content,
+    ) -> Result<(), Refusal> {
+        let (holder, until) = (self.calls.cluster.me(), until(request, supervise::now().mono));
+        if !table.create(id, Record { owner: owner.name.clone(), generation: 0, holder, until, content }) {
+            return Err(overloaded(request));
+        }
+        self.woken.notify_one();
+        Ok(())
+    }
+
+    /// RFC 3903 §6. An entity-tag is the record's ID and generation. Only the ID has to match, so that a retransmission
+    /// succeeds again.
+    fn publish(&self, view: &View, request: &Message, flow: Flow) -> Result<(), Refusal> {
+        let (user, now) = (self.identify(view, request, &flow)?, supervise::now().mono);
+        let called = called(request);
+        if called != user.login() && !users_named(view, Origin::User(&user), &called).any(|it| it.name == user.name) {
+            return Err(refuse(request, 403, "Not Your Address"));
+        }
+        let presence =
+            request.has_body().then(|| body(request, Presence::CONTENT_TYPE, Presence::parse)).transpose()?;
+        let mut table = self.table.lock();
+        let rank = table.published(&user.name, now).map_or(0, |(rank, _)| rank + 1);
+        let content = presence.map(|presence| Content::Publication { rank, presence });
+        let id = if let Some(tag) = request.get_other("SIP-If-Match") {
+            let is_own = |it: &Record| it.owner == user.name && it.subscription().is_none() && now < it.until;
+            let id = tag.split('.').next().and_then(|id| u64::from_str_radix(id, 16).ok());
+            let id = id.filter(|id| table.get(*id).is_some_and(is_own));
+            let id = id.ok_or_else(|| refuse(request, 412, "Conditional Request Failed"))?;
+            table.update(id, |record| {
+                (record.holder, record.until) = (flow.edge, until(request, now));
+                record.content = content?;
+                Some(())
+            });
+            id
+        } else {
+            let transaction = (&user.name, request.call_id(), request.from_tag(), request.get(Name::CSeq));
+            let id = BuildHasherDefault::<DefaultHasher>::default().hash_one(transaction);
+            self.create(&mut table, id, &user, request, content.ok_or_else(|| refuse(request, 400, "No Body"))?)?;
+            id
+        };
+        let record = table.get(id).ok_or(None)?;
+        let mut answer = response(request, 200, None).header(Name::Expires, record.seconds_left(supervise::now().mono));
+        answer.add_as("SIP-ETag", format_args!("{id:x}.{:x}", record.generation));
+        self.clients.outlet.send_back(answer.finish(), request, &flow);
+        Ok(())
+    }
+
+    /// Queues the report of a voicemail server, which is authenticated like its calls.
+    fn relay_mwi(&self, view: &View, request: &Message, flow: Flow) -> Result<(), Refusal> {
+        let proven = request.clone().proven_by(self.clients.outlet.transports.names(&flow));
+        let trunk = match self.calls.contexts.with(|cx| ::call::identify_trunk(cx, supervise::now(), &proven, &flow)) {
+            Ok(trunk) if trunk.mwi => trunk,
+            Ok(_) => return Err(refuse(request, 403, "MWI Not Enabled On This Trunk")),
+            Err(Some(challenge)) => {
+                return Err(Some(response(request, 401, None).header(Name::WwwAuthenticate, challenge).finish()));
+            }
+            Err(None) => return Err(refuse(request, 403, "Forbidden")),
+        };
+        let called = called(request);
+        let in_domain = Uri::parse(request.uri()).and_then(|uri| view.user(&format!("{called}@{}", uri.host)));
+        let user = in_domain
+            .into_iter()
+            .chain(users_named(view, Origin::Trunk(&trunk), &called))
+            .find(|user| trunk.account.is_none() || trunk.account == user.account)
+            .ok_or_else(|| refuse(request, 404, "Not Found"))?;
+        let summary = body(request, Summary::CONTENT_TYPE, Summary::parse)?;
+        let change = Change::Relay { user: user.name.clone(), summary };
+        self.relay.try_send((change, proven, flow)).map_err(|_| overloaded(request))
+    }
+
+    /// Commits the reports of voicemail servers one at a time, so that a mailbox's last report stays.
+    pub(super) async fn commit_relayed(&self) -> String {
+        let mut queue = self.relayed.lock().await;
+        while let Some((change, request, flow)) = queue.recv().await {
+            let is_done = matches!(self.calls.contexts.tables.change_messaging(change).await, Ok(Outcome::Done));
+            let answer = response(&request, if is_done { 200 } else { 503 }, None);
+            self.clients.outlet.send_back(answer.finish(), &request, &flow);
+        }
+        "the queue of relayed MWI is closed".to_owned()
+    }
+
+    /// Authenticates a phone by digest. An unknown username is treated like a wrong password.
+    fn identify(&self, view: &View, request: &Message, flow: &Flow) -> Result<Arc<User>, Refusal> {
+        let uris = [request.from().and_then(|from| from.parsed_uri()), Uri::parse(request.uri())];
+        let from = uris[0].as_ref().and_then(Uri::number).unwrap_or_default();
+        let domain = view.auth_domain(&from, uris.iter().flatten().map(|uri| uri.host));
+        let settings = self.calls.contexts.settings();
+        let exchange = settings.authenticate(view, supervise::now(), request, flow.remote.ip(), domain.realm());
+        let ask = |algorithm: Algorithm, stale: bool| {
+            let challenge = exchange.challenge(algorithm, stale);
+            Some(response(request, 401, None).header(Name::WwwAuthenticate, challenge).finish())
+        };
+        let refuse = |code| Some(response(request, code, None).finish());
+        let Some(credentials) = exchange.credentials() else {
+            return Err(ask(view.digest_of(&domain.qualify(&from)).unwrap_or_default(), false));
+        };
+        let login = credentials.username();
+        let name = domain.qualify(&login);
+        let (user, least) = (view.user(&name), view.digest_of(&name).unwrap_or_default());
+        match (exchange.verify(&credentials, user.map(|user| (&*name, &user.ha1)), least), user) {
+            (Verdict::Valid { .. }, Some(user)) => Ok(Arc::clone(user)),
+            (Verdict::Stale, Some(_)) => Err(ask(least, true)),
+            (Verdict::Malformed, _) => Err(refuse(400)),
+            (Verdict::Valid { .. } | Verdict::Stale | Verdict::Wrong, _) => {
+                counters::reject("wrong_digest");
+                ::call::record_wrong_credentials(view, &exchange, &name);
+                Err(if exchange.monitor.is_throttled(flow.remote.ip()) { None } else { refuse(403) })
+            }
+        }
+    }
+}
+
+fn called(request: &Message) -> String {
+    Uri::parse(request.uri()).and_then(|uri| uri.number()).unwrap_or_default()
+}
+
+/// The users that `sender` may mean by a name, an extension or a DID. They may belong to any account.
+fn users_named<'v>(view: &'v View, sender: Origin<'_>, called: &str) -> impl Iterator<Item = &'v Arc<User>> + use<'v> {
+    let by_extension = || {
+        let ExtensionOwner::User(name) = view.colleague(sender, called)? else { return None };
+        view.user(name)
+    };
+    let by_number = || {
+        let Destination::User(name) = &view.number(schema::E164::dialled(called)?)?.to else { return None };
+        view.user(name)
+    };
+    let by_name = view.user_in(sender.account().map(|account| &**account), called);
+    [by_name, by_extension(), by_number(), view.user(called)].into_iter().flatten()
+}

@@ -1,0 +1,209 @@
+//! One phone's subscription to one user: its dialog, and which NOTIFY is due.
+
+use super::activity::BlfState;
+use ::call::Engaged;
+use bytes::Bytes;
+use messaging::{Presence, Summary};
+use schema::Name as UserName;
+use sip::dialog::Dialog;
+use sip::dialog_info::{DIALOG_INFO, Progress, dialog_info};
+use sip::message::Reject;
+use sip::{Flow, Message, Method, Name};
+
+/// An event package.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Package {
+    /// RFC 4235.
+    Dialog,
+    /// RFC 3842.
+    MessageSummary,
+    /// RFC 3856.
+    Presence,
+}
+
+impl Package {
+    /// The value of Allow-Events.
+    pub(super) const ALL: &str = "dialog, message-summary, presence";
+
+    /// Reads the value of an Event header.
+    pub(super) fn of(event: &str) -> Option<Self> {
+        match &*event.split(';').next()?.trim().to_ascii_lowercase() {
+            "dialog" => Some(Self::Dialog),
+            "message-summary" => Some(Self::MessageSummary),
+            "presence" => Some(Self::Presence),
+            _ => None,
+        }
+    }
+}
+
+/// What a NOTIFY reports.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum State {
+    Dialog(Option<BlfState>),
+    Mailbox(Summary),
+    Presence(Presence),
+    /// One of the two users was deleted, or has left the account.
+    Forbidden,
+    /// This node is shutting down.
+    Deactivated,
+}
+
+/// One subscription.
+pub(super) struct Subscription {
+    /// The watched user.
+    pub(super) user: UserName,
+    /// Its URI as the phone sent it.
+    pub(super) entity: Box<str>,
+    /// The value of the Event header, including the phone's own parameters.
+    pub(super) event: Box<str>,
+    pub(super) package: Package,
+    pub(super) dialog: Dialog,
+    /// The flow of the phone's last request, the only way to reach it behind a NAT. It names its node.
+    pub(super) flow: Flow,
+    /// `None` unless this node sends the NOTIFYs.
+    pub(super) notifier: Option<Notifier>,
+}
+
+/// The part of a subscription that is not replicated.
+#[derive(Default)]
+pub(super) struct Notifier {
+    /// `None` if a NOTIFY is due even though nothing has changed.
+    reported: Option<State>,
+    is_sending: bool,
+    /// The phone has sent no SUBSCRIBE since this node took over.
+    is_adopted: bool,
+    /// The NOTIFYs that have failed since then, or since the last SUBSCRIBE.
+    failures: u32,
+}
+
+/// A NOTIFY that has its CSeq, but not yet its flow.
+pub(super) struct Notification {
+    pub(super) subscriber: UserName,
+    pub(super) flow: Flow,
+    pub(super) is_adopted: bool,
+    pub(super) failures: u32,
+    dialog: Dialog,
+    entity: Box<str>,
+    event: Box<str>,
+    state: State,
+    seconds: u64,
+}
+
+impl Subscription {
+    /// Creates a subscription from an initial SUBSCRIBE; `None` if it has no Contact.
+    pub(super) fn new(request: &Message, flow: Flow, tag: &str, user: UserName) -> Option<Self> {
+        let (mut dialog, event) = (Dialog::uas(request, tag)?, request.get(Name::Event)?);
+        dialog.confirm_as_uas();
+        let (entity, package) = (request.uri().split([';', '?']).next()?.into(), Package::of(event)?);
+        Some(Self { user, entity, event: event.into(), package, dialog, flow, notifier: Some(Notifier::default()) })
+    }
+
+    /// Whether this SUBSCRIBE without a To tag is the one that created the subscription.
+    pub(super) fn is_begun_by(&self, request: &Message) -> bool {
+        request.cseq().map(|cseq| cseq.number) == self.dialog.remote_seq()
+            && request.call_id() == self.dialog.call_id()
+            && request.from_tag().unwrap_or_default() == self.dialog.remote_tag()
+    }
+
+    /// Handles an in-dialog SUBSCRIBE, which makes this node the notifier.
+    pub(super) fn refresh(&mut self, request: &Message, flow: Flow) -> Result<(), Reject> {
+        request.cseq().map_or(Ok(()), |cseq| self.dialog.accept(cseq))?;
+        self.dialog.refresh_target(request);
+        if self.notifier.is_none() {
+            self.dialog.take_over(0);
+        }
+        let is_sending = self.notifier.as_ref().is_some_and(|notifier| notifier.is_sending);
+        (self.flow, self.notifier) = (flow, Some(Notifier { is_sending, ..Notifier::default() }));
+        Ok(())
+    }
+
+    /// Makes this node the notifier in place of one that has failed.
+    pub(super) fn adopt(&mut self) {
+        self.dialog.take_over(0);
+        self.notifier = Some(Notifier { is_adopted: true, ..Notifier::default() });
+    }
+
+    /// Whether to send a NOTIFY now. Only one is sent at a time, so that they arrive in order.
+    pub(super) fn is_due(&self, state: &State, has_expired: bool) -> bool {
+        self.notifier.as_ref().is_some_and(|it| !it.is_sending && (has_expired || it.reported.as_ref() != Some(state)))
+    }
+
+    /// Begins a NOTIFY. With 0 `seconds` left, it is the last.
+    pub(super) fn begin_notify(&mut self, subscriber: UserName, state: State, seconds: u64) -> Option<Notification> {
+        let Notifier { is_adopted, failures, .. } = self.notifier.take()?;
+        let notifier = Notifier { reported: Some(state.clone()), is_sending: true, is_adopted, failures };
+        self.notifier = (seconds > 0).then_some(notifier);
+        let (dialog, entity, event) = (self.dialog.clone(), self.entity.clone(), self.event.clone());
+        self.dialog.next_seq();
+        Some(Notification { subscriber, flow: self.flow, is_adopted, failures, dialog, entity, event, state, seconds })
+    }
+
+    /// Handles the final status of a NOTIFY, or its timeout. Returns whether that ends the subscription (RFC 6665
+    /// §4.2.2).
+    pub(super) fn end_notify(&mut self, code: Option<u16>) -> bool {
+        let Some(notifier) = &mut self.notifier else { return false };
+        notifier.is_sending = false;
+        match code {
+            Some(200..300) => return false,
+            // Another node has used higher CSeq numbers during a partition.
+            Some(500) if notifier.is_adopted || notifier.failures == 0 => self.dialog.take_over(0),
+            // The phone has yet to register elsewhere, or has just subscribed over a new flow.
+            None if notifier.is_adopted || notifier.reported.is_none() => {}
+            Some(_) | None => return self.notifier.take().is_some(),
+        }
+        (notifier.reported, notifier.failures) = (None, notifier.failures + 1);
+        false
+    }
+}
+
+impl Notification {
+    /// The phone's Contact.
+    pub(super) fn target(&self) -> &str {
+        self.dialog.remote_target()
+    }
+
+    /// Writes the request. `host` is our address on `flow`.
+    pub(super) fn write(mut self, flow: &Flow, host: &str, branch: &str) -> Bytes {
+        // Like the CSeq, the version of a document keeps rising across takeovers.
+        let version = self.dialog.local_seq();
+        let via = format!("SIP/2.0/{} {host};branch={branch};rport", flow.transport.via_token());
+        let request = self.dialog.request(Method::Notify, via, Some(&contact(flow, host)), 70);
+        let standing = match (&self.state, self.seconds) {
+            (State::Forbidden, _) => "terminated;reason=noresource".to_owned(),
+            (State::Deactivated, _) => "terminated;reason=deactivated".to_owned(),
+            (_, 0) => "terminated;reason=timeout".to_owned(),
+            (_, seconds) => format!("active;expires={seconds}"),
+        };
+        let request = request.header(Name::Event, &self.event).header(Name::SubscriptionState, standing);
+        let (content_type, body) = match &self.state {
+            State::Dialog(state) => (DIALOG_INFO, lamp(&self.entity, version, state.as_ref(), host)),
+            State::Mailbox(summary) => (Summary::CONTENT_TYPE, summary.to_string()),
+            State::Presence(presence) => (Presence::CONTENT_TYPE, presence.document(&self.entity)),
+            State::Forbidden | State::Deactivated => return request.finish(),
+        };
+        request.finish_with(content_type, body.as_bytes())
+    }
+}
+
+fn lamp(entity: &str, version: u32, state: Option<&BlfState>, host: &str) -> String {
+    let progress = match state.map(|state| state.engaged) {
+        None => Progress::Terminated,
+        Some(Engaged::Calls) => Progress::Proceeding,
+        Some(Engaged::Rings) => Progress::Early,
+        Some(Engaged::Talks) => Progress::Confirmed,
+    };
+    let body = dialog_info(entity, version, progress);
+    let Some((call_id, tag)) = state.and_then(|state| state.pickup.as_ref()?.split_once(' ')) else { return body };
+    // Our tag is in both attributes, so that Replaces reaches the call whichever a phone takes as its to-tag.
+    let named = format!("<dialog id=\"1\" call-id=\"{call_id}\" local-tag=\"{tag}\" remote-tag=\"{tag}\"");
+    let target = format!("</state><remote><target uri=\"sip:pickup@{host}\"/></remote>");
+    body.replacen("<dialog id=\"1\"", &named, 1).replacen("</state>", &target, 1)
+}
+
+/// Our Contact, which directs refreshes to this node.
+pub(super) fn contact(flow: &Flow, host: &str) -> String {
+    match flow.transport.is_reliable() {
+        true => format!("<sip:lamp@{host};transport={}>", flow.transport.param()),
+        false => format!("<sip:lamp@{host}>"),
+    }
+}

@@ -1,0 +1,146 @@
+//! What phones get without a subscription: stored texts and MWI.
+//!
+//! The node that serves a user's registration sends both: when they change, when a phone registers, and when it has
+//! acquired the shard, because the former node may have failed before sending them.
+
+use super::subscription::{Package, contact};
+use super::{Subscriptions, mailbox};
+use crate::cluster::ShardOwner;
+use crate::registrations::{self, Mwi, user_aor};
+use crate::{random, texts};
+use ::call::input::Hop;
+use messaging::{Notice, Summary};
+use placement::shard_of;
+use rustc_hash::{FxHashMap, FxHashSet};
+use schema::{Name as UserName, User};
+use sip::{Builder, Flow, Method, Name};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+/// The most users whose phones are updated at a time.
+const MAX_PARALLEL: usize = 1_000;
+/// The delay before a failed update is repeated, and before a new shard is checked, so that its calls go first.
+const RETRY: Duration = Duration::from_secs(5);
+
+impl Subscriptions {
+    pub(super) async fn update_phones(self: &Arc<Self>) -> String {
+        let (tables, updates) = (&self.calls.contexts.tables, &self.calls.effects.registrar.updates);
+        let (mut notices, mut shards) = (tables.notices(), tables.cluster_watch());
+        let (mut running, mut busy) = (JoinSet::new(), FxHashSet::<UserName>::default());
+        let (mut checked, mut failed) = (FxHashMap::default(), FxHashMap::<UserName, Mwi>::default());
+        let mut retry_at = Some(Instant::now() + RETRY);
+        loop {
+            while busy.len() < MAX_PARALLEL
+                && let Some((user, mwi)) = updates.take(|user| !busy.contains(user))
+            {
+                busy.insert(user.clone());
+                let this = Arc::clone(self);
+                running.spawn(async move { (this.update(&user, mwi).await, user) });
+            }
+            let mut needs_retry = false;
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
+                    retry_at = None;
+                    failed.drain().for_each(|(user, mwi)| updates.add(user, mwi));
+                    self.check_new_shards(&mut checked).await;
+                }
+                notice = notices.recv() => match notice {
+                    Ok(Notice::Text(user)) => updates.add(user, Mwi::None),
+                    Ok(Notice::Mailbox(user)) => updates.add(user, Mwi::All),
+                    Err(_) => (checked, needs_retry) = (FxHashMap::default(), true),
+                },
+                Ok(()) = shards.changed() => needs_retry = true,
+                Some(done) = running.join_next() => {
+                    let Ok((left, user)) = done else { return "the update of a phone has panicked".to_owned() };
+                    busy.remove(&user);
+                    if let Some(mwi) = left {
+                        failed.entry(user).and_modify(|known| *known = known.and(mwi)).or_insert(mwi);
+                        needs_retry = true;
+                    }
+                }
+                () = updates.added.notified() => {}
+            }
+            retry_at = retry_at.or_else(|| needs_retry.then(|| Instant::now() + RETRY));
+        }
+    }
+
+    /// Checks the users of each of this node's shards whose epoch is not in `checked`.
+    async fn check_new_shards(&self, checked: &mut FxHashMap<u16, u32>) {
+        let (tables, replicated) = (&self.calls.contexts.tables, self.calls.cluster.replicated());
+        let mut new = FxHashSet::default();
+        for (number, shard) in (0..).zip(replicated.shards()) {
+            if shard.owner == Some(self.calls.cluster.me()) && checked.insert(number, shard.epoch) != Some(shard.epoch)
+            {
+                new.insert(number);
+            }
+        }
+        if new.is_empty() {
+            return;
+        }
+        let users: Vec<Arc<User>> = tables.view().tables().users().values().cloned().collect();
+        for user in users {
+            if new.contains(&shard_of(&user_aor(&user))) {
+                self.calls.effects.registrar.updates.check(tables, &user.name, Mwi::All);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    /// Updates a user's phones, and returns what has to be tried again.
+    async fn update(&self, name: &str, mwi: Mwi) -> Option<Mwi> {
+        let (tables, cluster) = (&self.calls.contexts.tables, &self.calls.cluster);
+        let user = Arc::clone(tables.view().user(name)?);
+        let aor = user_aor(&user);
+        match cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
+            ShardOwner::Ours => {}
+            ShardOwner::Of(_) => return None,
+            ShardOwner::Unavailable => return Some(mwi),
+        }
+        let hops = registrations::find(&self.calls.effects.registrar, &aor).await;
+        if mwi != Mwi::None {
+            let is_due = |flow: Flow| [Mwi::All, Mwi::At(flow.remote)].contains(&mwi) && !self.has_mwi(name, &flow);
+            let phones: Vec<Hop> = hops.iter().filter(|hop| hop.flow.is_some_and(is_due)).cloned().collect();
+            let body = mailbox(tables, name).unwrap_or_default().to_string();
+            let mut sent =
+                self.notify_each(&user, &phones, "message-summary", Some((Summary::CONTENT_TYPE, body.as_bytes())));
+            // A binding that is dead must not delay the other phones' next update.
+            sent.join_next().await;
+            sent.detach_all();
+        }
+        (!texts::deliver(&self.clients, &user, &hops).await).then_some(Mwi::None)
+    }
+
+    /// Whether the phone at the end of a flow has subscribed to its own mailbox.
+    fn has_mwi(&self, user: &str, flow: &Flow) -> bool {
+        let (table, now) = (self.table.lock(), supervise::now().mono);
+        let mut active = table.owned_by(user).filter_map(|(_, it)| it.subscription().filter(|_| now < it.until));
+        active.any(|it| it.package == Package::MessageSummary && *it.user == *user && it.flow.remote == flow.remote)
+    }
+
+    /// Sends a NOTIFY outside any dialog to all of a user's phones, and returns how many have accepted it.
+    pub(crate) async fn notify_phones(&self, user: &User, event: &str, body: Option<(&str, &[u8])>) -> usize {
+        let hops = registrations::find(&self.calls.effects.registrar, &user_aor(user)).await;
+        let codes = self.notify_each(user, &hops, event, body).join_all().await;
+        codes.into_iter().filter(|code| matches!(code, Some(200..300))).count()
+    }
+
+    fn notify_each(&self, user: &User, hops: &[Hop], event: &str, body: Option<(&str, &[u8])>) -> JoinSet<Option<u16>> {
+        self.clients.fork(Method::Notify, hops, |request: Builder, flow, host| {
+            let (address, seed) = (format!("<sip:{}@{}>", user.login(), user.domain().unwrap_or(host)), random::seed());
+            let request = request
+                .header(Name::From, format_args!("{address};tag={seed:x}"))
+                .header(Name::To, &address)
+                .header(Name::CallId, format_args!("n{seed:016x}"))
+                .header(Name::Contact, contact(flow, host))
+                .header(Name::Event, event)
+                .header(Name::SubscriptionState, "terminated");
+            match body {
+                Some((content_type, body)) => request.finish_with(content_type, body),
+                None => request.finish(),
+            }
+        })
+    }
+}
