@@ -4,11 +4,11 @@
 
 use crate::chunks::Writer;
 use crate::destination::Destination;
-use crate::manifest::{Day, FORMAT, Index, Manifest, Recording, parse_id};
+use crate::manifest::{Day, FORMAT, Index, Manifest, Recording, VoicemailEntry, parse_id};
 use bytes::Bytes;
 use cdr::{Cdr, Column, Filter, Period, Position, Store, TotalsQuery};
 use primitives::clock::Wall;
-use recordings::Name;
+use recordings::{Name, Object};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::{self, Read, Write};
@@ -52,6 +52,18 @@ pub struct Calls<'s> {
     pub recording: Option<Locate<'s>>,
     /// The time before which recordings have expired.
     pub recordings_since: Wall,
+    /// All messages and greetings.
+    pub voicemail: Vec<Voicemail<'s>>,
+}
+
+/// A message or greeting in the cluster.
+pub struct Voicemail<'s> {
+    /// Where it belongs.
+    pub envelope: mailboxes::Envelope,
+    /// Its entry in the mailbox.
+    pub message: mailboxes::Message,
+    /// Reads its audio; nothing if it has been deleted meanwhile.
+    pub read: Box<dyn Fn() -> io::Result<Vec<Object>> + 's>,
 }
 
 /// A recording in the cluster.
@@ -85,6 +97,7 @@ pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> i
         TotalsQuery { until: Wall(manifest.made.0 + AHEAD_MS), period: Some(Period::Day), ..TotalsQuery::default() };
     let calls = source.calls();
     let mut run = Run { destination, calls: &calls, manifest, failures: 0 };
+    run.voicemail(&previous)?;
     if let Some(store) = calls.cdrs.clone() {
         let since = calls.cdrs_since;
         let mut counts: BTreeMap<Wall, u64> =
@@ -111,6 +124,38 @@ struct Run<'a, 's> {
 }
 
 impl Run<'_, '_> {
+    /// Lists all voicemail, and stores the audio that the `previous` backup lacks.
+    fn voicemail(&mut self, previous: &Manifest) -> io::Result<()> {
+        if self.calls.voicemail.is_empty() {
+            return Ok(());
+        }
+        let mut writer = Writer::open(self.destination, self.manifest.voicemail_folder())?;
+        let old = previous.load_voicemail(self.destination).unwrap_or_default().into_iter();
+        let mut old: BTreeMap<_, _> = old.map(|it| ((it.message.id, it.message.duration_ms), it.audio)).collect();
+        let (mut entries, mut failures) = (Vec::new(), 0);
+        for Voicemail { envelope, message, read } in &self.calls.voicemail {
+            let stored = old.remove(&(message.id.clone(), message.duration_ms)).filter(|it| writer.has(&it.file));
+            let audio = if let Some(audio) = stored {
+                audio
+            } else if let Some(Ok(objects)) = (failures < FAILURES).then(read) {
+                failures = 0;
+                objects.iter().try_for_each(|object| write_object(&mut writer, &object.name, &object.content))?;
+                Recording { objects: objects.len(), file: writer.finish_file()? }
+            } else {
+                failures += 1;
+                self.manifest.unread_recordings += 1;
+                continue;
+            };
+            if audio.objects > 0 {
+                entries.push(VoicemailEntry { envelope: envelope.clone(), message: message.clone(), audio });
+            }
+        }
+        serde_json::to_writer(&mut writer, &entries)?;
+        self.manifest.voicemail = writer.finish_file()?;
+        self.manifest.added_bytes += writer.added_bytes;
+        Ok(())
+    }
+
     fn day(&mut self, store: &dyn Store, mut day: Day, earlier: Option<&Day>) -> io::Result<Day> {
         let (now, series) = (self.manifest.made, &self.manifest.series);
         let mut writer = Writer::open(self.destination, day.folder(series))?;
@@ -163,8 +208,7 @@ impl Run<'_, '_> {
             return Ok(is_certain);
         }
         for (name, content) in names.iter().zip(contents).filter_map(|(name, content)| Some((name, content?))) {
-            writeln!(writer, "{name} {}", content.len())?;
-            writer.write_all(&content)?;
+            write_object(writer, name, &content)?;
             objects += 1;
         }
         let file = writer.finish_file()?;
@@ -174,6 +218,11 @@ impl Run<'_, '_> {
         self.manifest.unread_recordings += u64::from(objects < names.len());
         Ok(is_certain && objects == names.len())
     }
+}
+
+fn write_object(writer: &mut Writer<'_>, name: &Name, content: &[u8]) -> io::Result<()> {
+    writeln!(writer, "{name} {}", content.len())?;
+    writer.write_all(content)
 }
 
 type Failure = Box<dyn Error + Send + Sync>;

@@ -23,6 +23,9 @@ pub struct Manifest {
     pub made: Wall,
     pub(crate) tables: File,
     pub(crate) access: File,
+    /// A list of [`VoicemailEntry`] as JSON; empty without any.
+    #[serde(default)]
+    pub(crate) voicemail: File,
     /// The days with CDRs, oldest first.
     pub days: Vec<Day>,
     /// The recordings that could not be read completely.
@@ -62,6 +65,14 @@ pub(crate) struct Recording {
     pub(crate) objects: usize,
     /// For each object, a line with its name and length, and then its content.
     pub(crate) file: File,
+}
+
+/// A message or greeting.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct VoicemailEntry {
+    pub(crate) envelope: mailboxes::Envelope,
+    pub(crate) message: mailboxes::Message,
+    pub(crate) audio: Recording,
 }
 
 /// The name of the series that a node of a cluster writes.
@@ -132,6 +143,17 @@ impl Manifest {
             unread_recordings: self.unread_recordings,
             added_bytes: self.added_bytes,
         }
+    }
+
+    pub(crate) fn load_voicemail(&self, destination: &Destination) -> io::Result<Vec<VoicemailEntry>> {
+        if self.voicemail.0.is_empty() {
+            return Ok(Vec::new());
+        }
+        Ok(serde_json::from_reader(self.voicemail.open(destination, &self.voicemail_folder()))?)
+    }
+
+    pub(crate) fn voicemail_folder(&self) -> String {
+        format!("{}/voicemail", self.series)
     }
 
     /// The folder of `tables` and `access`.

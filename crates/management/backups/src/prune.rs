@@ -44,6 +44,12 @@ pub fn prune(destination: &Destination, series: &str, keep: usize) -> io::Result
         }
         removal = removal.max(sweep(destination, &folder, &needed)?);
     }
+    let mut needed = BTreeSet::new();
+    for manifest in &kept {
+        let audio = manifest.load_voicemail(destination)?.into_iter().flat_map(|entry| entry.audio.file.0);
+        needed.extend(audio.chain(manifest.voicemail.0.clone()));
+    }
+    removal = removal.max(sweep(destination, &kept[0].voicemail_folder(), &needed)?);
     let needed = kept.iter().flat_map(|it| it.tables.0.iter().chain(&it.access.0)).cloned().collect();
     removal.max(sweep(destination, &kept[0].folder(), &needed)?).ensure_complete()
 }

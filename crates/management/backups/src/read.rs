@@ -1,8 +1,9 @@
 //! Reads and verifies a backup. Every function fails if a chunk is missing or damaged.
 
 use crate::destination::Destination;
-use crate::manifest::{Day, Manifest};
+use crate::manifest::{Day, Manifest, VoicemailEntry};
 use cdr::Cdr;
+use mailboxes::{Envelope, Message};
 use recordings::{Name, Object};
 use std::io::{self, BufRead, Read as _};
 
@@ -68,14 +69,7 @@ impl<'d> Backup<'d> {
         for (call, recording) in day.load_index(self.destination, &self.manifest.series)?.recordings {
             let mut file = recording.file.open(self.destination, &folder);
             for _ in 0..recording.objects {
-                let (mut line, mut content) = (String::new(), Vec::new());
-                file.read_line(&mut line)?;
-                let head =
-                    line.trim_end().split_once(' ').and_then(|(name, size)| Name::parse(name).zip(size.parse().ok()));
-                let (name, size) =
-                    head.ok_or_else(|| self.destination.error(&folder, "has a recording of a later release"))?;
-                file.by_ref().take(size).read_to_end(&mut content)?;
-                objects.push(Object { call: call.clone(), name, content: content.into() });
+                objects.push(self.object(&mut file, &folder, &call)?);
                 if objects.len() == OBJECTS {
                     take(std::mem::take(&mut objects))?;
                 }
@@ -84,10 +78,32 @@ impl<'d> Backup<'d> {
         take(objects)
     }
 
+    /// Passes each message and greeting to `take`, with its audio. Returns the first failure after trying all.
+    pub fn voicemail(&self, mut take: impl FnMut(Envelope, Message, Vec<Object>) -> io::Result<()>) -> io::Result<()> {
+        let (folder, mut result) = (self.manifest.voicemail_folder(), Ok(()));
+        for VoicemailEntry { envelope, message, audio } in self.manifest.load_voicemail(self.destination)? {
+            let mut file = audio.file.open(self.destination, &folder);
+            let objects: io::Result<_> =
+                (0..audio.objects).map(|_| self.object(&mut file, &folder, &message.id)).collect();
+            result = result.and(objects.and_then(|objects| take(envelope, message, objects)));
+        }
+        result
+    }
+
+    fn object(&self, file: &mut impl BufRead, folder: &str, call: &str) -> io::Result<Object> {
+        let (mut line, mut content) = (String::new(), Vec::new());
+        file.read_line(&mut line)?;
+        let head = line.trim_end().split_once(' ').and_then(|(name, size)| Name::parse(name).zip(size.parse().ok()));
+        let (name, size) = head.ok_or_else(|| self.destination.error(folder, "has a recording of a later release"))?;
+        file.by_ref().take(size).read_to_end(&mut content)?;
+        Ok(Object { call: call.to_owned(), name, content: content.into() })
+    }
+
     /// Reads everything as a restore would. `progress` is called before each day.
     pub fn verify(&self, progress: impl Fn(&Day)) -> io::Result<()> {
         io::copy(&mut self.tables(), &mut io::sink())?;
         self.access()?;
+        self.voicemail(|_, _, _| Ok(()))?;
         self.manifest.days.iter().try_for_each(|day| {
             progress(day);
             self.cdrs(day, |_| Ok(()))?;

@@ -47,6 +47,7 @@ impl Source for Cluster {
             cdrs_since: self.since,
             recording: Some(Box::new(move |call| self.recording(call))),
             recordings_since: Wall(0),
+            voicemail: Vec::new(),
         }
     }
 }

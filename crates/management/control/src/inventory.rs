@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of stored data; see [`DataCount::kind`].
-pub(crate) const KINDS: [&str; 5] = ["history", "cdr_files", "recordings", "events", "sinks"];
+pub(crate) const KINDS: [&str; 6] = ["history", "cdr_files", "recordings", "voicemail", "events", "sinks"];
+/// The first protocol whose nodes store and report voicemail.
+const VOICEMAIL: u32 = 20;
 
 /// One node's data.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -100,7 +102,8 @@ impl Inventories {
             .audits
             .iter()
             .map(|(kind, audit)| DataCount { kind: kind.clone(), items: audit.missing_from(&keepers) });
-        (counts.filter(|count| count.items > 0).collect(), !member.witness && !KINDS.iter().all(is_checked))
+        let mut kinds = KINDS.iter().filter(|kind| **kind != "voicemail" || member.protocol >= VOICEMAIL);
+        (counts.filter(|count| count.items > 0).collect(), !member.witness && !kinds.all(is_checked))
     }
 
     /// The member that writes a series of CDR files; `None` if it was removed or has lost its disk.

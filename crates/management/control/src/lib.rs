@@ -54,6 +54,7 @@ mod table_backup;
 pub mod tokens;
 mod vendors;
 pub mod visible;
+pub mod voicemail;
 pub mod workbook;
 
 pub use admission::Admission;

@@ -35,6 +35,7 @@ mod spending;
 mod test_call;
 mod traces;
 mod traffic;
+mod voicemail;
 
 use crate::machine::Machine;
 use crate::policy::{NodeSettings, Policy};
@@ -329,6 +330,10 @@ impl ControlPlane for Control {
                 None => self.not_found(&id, self.numbered(others.missing)).map(|()| None),
             }
         })
+    }
+
+    fn voicemail_audio(&self, message: mailboxes::Message) -> Answer<'_, Vec<u8>> {
+        Box::pin(async move { self.voicemail_wav(&message).await })
     }
 
     fn recording(&self, id: String) -> Answer<'_, Option<crate::Recording>> {

@@ -137,7 +137,7 @@ pub async fn send_test(tables: &Handle, to: &str) -> Result<Mails, Problem> {
     let (mailer, to) = (mailer(tables)?, address(to)?);
     let content = Content::Text { subject: "Test message".to_owned(), body: "The mail settings work.\n".to_owned() };
     let message = Message { key: format!("test {}", api::now().0), to, account: None, content };
-    sender::deliver(tables, &mailer, &message).await.map_err(|failure| Problem::new(409, failure.error))?;
+    sender::deliver(tables, None, &mailer, &message).await.map_err(|failure| Problem::new(409, failure.error))?;
     Ok(Mails {
         mail: vec![api::Mail { status: "sent".to_owned(), attempts: 1, ..draft(&message) }],
         ..Mails::default()
@@ -226,6 +226,7 @@ fn draft(message: &Message) -> api::Mail {
     let content = match &message.content {
         Content::Text { subject: text, .. } | Content::Invoice(text) => text.clone(),
         Content::RateNotice { deck, .. } => format!("Rate notice for {deck}"),
+        Content::Voicemail { user, .. } => format!("Voicemail for {user}"),
     };
     let (to, account) = (message.to.clone(), message.account.clone());
     api::Mail { status: "draft".to_owned(), to, account, content, ..api::Mail::default() }

@@ -66,6 +66,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Ok(None) })
     }
 
+    /// A message or greeting as a WAV file. Fails with 503 while no node that has it responds.
+    fn voicemail_audio(&self, _message: mailboxes::Message) -> Answer<'_, Vec<u8>> {
+        Box::pin(async { Err(Problem::new(503, "this node stores no voicemail")) })
+    }
+
     /// The recording of a live or ended call. Otherwise as [`ControlPlane::call`].
     fn recording(&self, _id: String) -> Answer<'_, Option<Recording>> {
         Box::pin(async { Ok(None) })

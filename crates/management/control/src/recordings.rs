@@ -105,13 +105,36 @@ impl Recording {
     pub async fn download(self, auditor: Auditor, request: &HeaderMap, media_type: &'static str) -> Response {
         let Self { call, timeline, fetch, .. } = self;
         let size = timeline.wav_bytes();
+        let file = AudioFile { what: format!("the recording of call {call}"), name: call, size, media_type };
+        file.send(auditor, request, move |bytes| Body::from_stream(timeline.wav(bytes, fetch))).await
+    }
+}
+
+/// A WAV file whose downloads are audited.
+pub(crate) struct AudioFile {
+    /// Its description in the audit log.
+    pub(crate) what: String,
+    /// The file name without its extension.
+    pub(crate) name: String,
+    pub(crate) size: u64,
+    pub(crate) media_type: &'static str,
+}
+
+impl AudioFile {
+    pub(crate) async fn send(
+        self,
+        auditor: Auditor,
+        request: &HeaderMap,
+        body: impl FnOnce(Range<u64>) -> Body,
+    ) -> Response {
+        let Self { what, name, size, media_type } = self;
         let range = request.get(header::RANGE).and_then(|range| byte_range(range.to_str().ok()?, size));
         if range.as_ref().is_some_and(Range::is_empty) {
             return (StatusCode::RANGE_NOT_SATISFIABLE, [(header::CONTENT_RANGE, format!("bytes */{size}"))])
                 .into_response();
         }
-        if is_new_access(format!("{} {:?} {call}", auditor.by, auditor.address)) || range.is_none() {
-            audit(auditor, format!("Accessed the recording of call {call}")).await;
+        if is_new_access(format!("{} {:?} {name}", auditor.by, auditor.address)) || range.is_none() {
+            audit(auditor, format!("Accessed {what}")).await;
         }
         let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
         let part = range.as_ref().map(|Range { start, end }| format!("bytes {start}-{}/{size}", end - 1));
@@ -119,12 +142,12 @@ impl Recording {
         let headers = [
             (header::CONTENT_TYPE, media_type.to_owned()),
             (header::CONTENT_LENGTH, (bytes.end - bytes.start).to_string()),
-            (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{call}.wav\"")),
+            (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.wav\"")),
             (header::ACCEPT_RANGES, "bytes".to_owned()),
             (header::CACHE_CONTROL, "no-store".to_owned()),
         ];
-        let body = Body::from_stream(timeline.wav(bytes, fetch));
-        (status, headers, part.map(|part| [(header::CONTENT_RANGE, part)]), body).into_response()
+
+        (status, headers, part.map(|part| [(header::CONTENT_RANGE, part)]), body(bytes)).into_response()
     }
 }
 

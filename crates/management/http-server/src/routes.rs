@@ -30,6 +30,7 @@ mod reports;
 mod rows;
 mod tables;
 mod tokens;
+mod voicemail;
 
 use crate::auth::Guard;
 use crate::recorder::Recorder;
@@ -76,6 +77,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(calls::routes());
     routes.extend(call_control::routes());
     routes.extend(recordings::routes());
+    routes.extend(voicemail::routes());
     routes.extend(live::routes());
     routes.extend(operations::routes());
     routes.extend(bans::routes());

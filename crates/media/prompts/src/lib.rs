@@ -32,6 +32,12 @@ impl Sound {
         Self { ulaw: ulaw.into(), is_wideband }
     }
 
+    /// Wraps µ-law samples at 8 kHz.
+    #[must_use]
+    pub fn from_ulaw(ulaw: Vec<u8>) -> Self {
+        Self { ulaw: ulaw.into(), is_wideband: false }
+    }
+
     /// The µ-law samples.
     #[must_use]
     pub const fn ulaw(&self) -> &Arc<[u8]> {

@@ -15,10 +15,11 @@ pub(crate) struct Directory {
     pub(crate) root: PathBuf,
     /// The space that is left free, because the node cannot take calls without room for CDRs.
     pub(crate) reserve_mb: u32,
+    /// Objects are synced. Otherwise only their copy on another node covers a power failure.
+    pub(crate) is_durable: bool,
 }
 
 impl Directory {
-    /// Writes an object without syncing it: its copy on another node covers a power failure.
     pub(crate) fn put(&self, object: &Object) -> io::Result<()> {
         let folder = self.folder(&object.call)?;
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
@@ -28,7 +29,10 @@ impl Directory {
         }
         let (temporary, path) = (folder.join(format!("{}.new", object.name)), folder.join(object.name.to_string()));
         fs::write(&temporary, &object.content).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-        fs::rename(temporary, path)
+        let sync = |path: &PathBuf| if self.is_durable { fs::File::open(path)?.sync_all() } else { Ok(()) };
+        sync(&temporary)?;
+        fs::rename(temporary, path)?;
+        [&folder, &self.root].into_iter().try_for_each(sync)
     }
 
     /// Reads an object. Audio that a power failure has truncated is an error, so that its copy is used.

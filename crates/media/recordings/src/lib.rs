@@ -1,4 +1,4 @@
-//! The storage of call recordings.
+//! The storage of call recordings and voicemail.
 //!
 //! A recording is a set of small immutable objects, whose names say where they belong on the call's timeline. No file
 //! stays open and there is no index, so a node that dies loses only the audio in its memory, any node can continue the
@@ -12,6 +12,7 @@ mod recorder;
 mod s3;
 mod store;
 mod timeline;
+pub mod voice;
 
 pub use config::{Config, S3Config};
 pub use object::{Name, Object};

@@ -12,7 +12,7 @@ pub struct Object {
     pub call: String,
     /// The object's name within the recording.
     pub name: Name,
-    /// The audio of a [`Name::Audio`] or [`Name::AudioFor`]; otherwise empty.
+    /// Audio or an envelope; otherwise empty.
     pub content: Bytes,
 }
 
@@ -31,6 +31,10 @@ pub enum Name {
     Account(String),
     /// `party.erased`: the number of a party has been erased, so the recording is not served.
     Erased,
+    /// `TIME-MS.voice`: this many milliseconds of a voicemail, in mono G.711 µ-law at 8 kHz.
+    Voice(Wall, u32),
+    /// `envelope.json`: where a voicemail belongs.
+    Envelope,
 }
 
 impl Name {
@@ -43,8 +47,12 @@ impl Name {
     #[must_use]
     pub const fn time(&self) -> Option<Wall> {
         match self {
-            Self::Audio(at, _) | Self::AudioFor(at, ..) | Self::Paused(at, _) | Self::Start(at) => Some(*at),
-            Self::Account(_) | Self::Erased => None,
+            Self::Audio(at, _)
+            | Self::AudioFor(at, ..)
+            | Self::Paused(at, _)
+            | Self::Start(at)
+            | Self::Voice(at, _) => Some(*at),
+            Self::Account(_) | Self::Erased | Self::Envelope => None,
         }
     }
 
@@ -63,6 +71,8 @@ impl Name {
             "paused" => span(stem).map(|(at, ms)| Self::Paused(at, ms)),
             "start" => stem.parse().ok().map(|at| Self::Start(Wall(at))),
             "account" => from_hex(stem).map(Self::Account),
+            "voice" => span(stem).map(|(at, ms)| Self::Voice(at, ms)),
+            "json" if stem == "envelope" => Some(Self::Envelope),
             "erased" if stem == "party" => Some(Self::Erased),
             _ => None,
         }
@@ -76,6 +86,8 @@ impl fmt::Display for Name {
             Self::AudioFor(at, ms, account) => write!(f, "{}-{ms}-{}.ulaw", at.0, hex(account.as_bytes())),
             Self::Paused(at, ms) => write!(f, "{}-{ms}.paused", at.0),
             Self::Start(at) => write!(f, "{}.start", at.0),
+            Self::Voice(at, ms) => write!(f, "{}-{ms}.voice", at.0),
+            Self::Envelope => f.write_str("envelope.json"),
             Self::Erased => f.write_str("party.erased"),
             Self::Account(name) => write!(f, "{}.account", hex(name.as_bytes())),
         }

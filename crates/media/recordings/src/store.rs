@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 
 /// The most objects that wait to be stored: about 130 MB.
 const WAITING: usize = 2048;
@@ -45,6 +45,8 @@ pub struct Store {
     written: Mutex<Option<BTreeSet<String>>>,
     /// The number of [`Writer`]s of each call that has any.
     writers: Mutex<BTreeMap<String, usize>>,
+    /// Gets the key of each object that is written to the disk.
+    arrivals: Option<mpsc::Sender<String>>,
     /// When the last warning was logged.
     warned: AtomicU64,
 }
@@ -93,9 +95,24 @@ impl Store {
         }
         metrics::counter!("tandem_recording_lost_seconds_total").increment(0);
         let root = config.directory.clone().unwrap_or_else(|| data_dir.join("recordings"));
-        Ok(Arc::new(Self {
-            directory: Directory { root, reserve_mb: config.reserve_mb },
-            bucket: RwLock::new(config.s3.as_ref().map(Bucket::new).transpose()?),
+        let directory = Directory { root, reserve_mb: config.reserve_mb, is_durable: false };
+        let bucket = RwLock::new(config.s3.as_ref().map(Bucket::new).transpose()?);
+        Ok(Arc::new(Self { bucket, ..Self::on_disk(directory, copier) }))
+    }
+
+    /// Creates the store of voicemail, which syncs every object and has no bucket. `arrivals` gets the key of each object
+    /// that is written to this node's disk, and must be read at all times.
+    #[must_use]
+    pub fn of_voicemail(config: &Config, data_dir: &Path, copier: Copier, arrivals: mpsc::Sender<String>) -> Arc<Self> {
+        let directory = Directory { root: data_dir.join("voicemail"), reserve_mb: config.reserve_mb, is_durable: true };
+        Arc::new(Self { arrivals: Some(arrivals), ..Self::on_disk(directory, copier) })
+    }
+
+    fn on_disk(directory: Directory, copier: Copier) -> Self {
+        Self {
+            directory,
+            bucket: RwLock::new(None),
+            arrivals: None,
             copier,
             is_bucket_down: AtomicBool::new(false),
             waiting: Arc::new(Semaphore::new(WAITING)),
@@ -103,7 +120,7 @@ impl Store {
             written: Mutex::default(),
             writers: Mutex::default(),
             warned: AtomicU64::new(0),
-        }))
+        }
     }
 
     /// Replaces the bucket. Objects in the former one are not moved.
@@ -176,6 +193,9 @@ impl Store {
     pub async fn put_here(self: &Arc<Self>, object: Object) -> io::Result<()> {
         let call = object.call.clone();
         let result = self.blocking(move |store| store.directory.put(&object)).await;
+        if let Some(arrivals) = &self.arrivals {
+            let _ = arrivals.send(call.clone()).await;
+        }
         self.written.lock().take_if(|calls| calls.insert(call) && calls.len() > WRITTEN);
         result.inspect_err(|error| self.note_failure("disk", error))
     }
@@ -220,6 +240,14 @@ impl Store {
     /// It is not there, or cannot be read.
     pub async fn get_here(self: &Arc<Self>, call: String, name: Name) -> io::Result<Bytes> {
         self.blocking(move |store| store.directory.get(&call, &name).map(Bytes::from)).await
+    }
+
+    /// Deletes a call's objects from this node's disk.
+    ///
+    /// # Errors
+    /// The disk is failing.
+    pub async fn delete_here(self: &Arc<Self>, call: String) -> io::Result<()> {
+        self.blocking(move |store| store.directory.delete(&call)).await
     }
 
     /// The objects of a call in the bucket; none without a bucket.

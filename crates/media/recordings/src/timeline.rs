@@ -66,7 +66,7 @@ impl Timeline {
                 }
                 Name::Start(at) => starts.push(at.0),
                 Name::Account(account) => accounts.push(account),
-                Name::Erased => return None,
+                Name::Erased | Name::Voice(..) | Name::Envelope => return None,
             }
         }
         spans.sort();
@@ -124,7 +124,7 @@ impl Timeline {
         F: Fn(Name) -> R + Send,
         R: Future<Output = io::Result<Bytes>> + Send,
     {
-        let header = part(self.header(), 0, &bytes);
+        let header = part(wav_header(2, (self.duration_ms * BYTES_PER_MS) as u32), 0, &bytes);
         let to_ms = |offset: u64| offset.saturating_sub(HEADER_BYTES) / BYTES_PER_MS;
         let blocks = self.blocks(to_ms(bytes.start)..to_ms(bytes.end + BYTES_PER_MS - 1).min(self.duration_ms));
         let render = move |block: Range<u64>| {
@@ -156,15 +156,14 @@ impl Timeline {
             edges.chain(in_gaps).filter(|cut| wanted.contains(cut)).chain([wanted.start, wanted.end]).collect();
         cuts.iter().zip(cuts.iter().skip(1)).map(|(start, end)| *start..*end).collect()
     }
+}
 
-    fn header(&self) -> Vec<u8> {
-        const PCM_STEREO: u32 = 1 | 2 << 16;
-        const FOUR_BYTES_OF_16_BITS: u32 = 4 | 16 << 16;
-        let word = u32::to_le_bytes;
-        let data = (self.duration_ms * BYTES_PER_MS) as u32;
-        let format = [16, PCM_STEREO, 8000, 1000 * BYTES_PER_MS as u32, FOUR_BYTES_OF_16_BITS].map(word);
-        [&[*b"RIFF", word(data + 36), *b"WAVE", *b"fmt "][..], &format, &[*b"data", word(data)]].concat().concat()
-    }
+/// The header of a WAV file with `data` bytes of 16-bit samples at 8 kHz.
+pub(crate) fn wav_header(channels: u32, data: u32) -> Vec<u8> {
+    const PCM: u32 = 1;
+    let (word, frame_bytes) = (u32::to_le_bytes, 2 * channels);
+    let format = [16, PCM | channels << 16, 8000, 8000 * frame_bytes, frame_bytes | 16 << 16].map(word);
+    [&[*b"RIFF", word(data + 36), *b"WAVE", *b"fmt "][..], &format, &[*b"data", word(data)]].concat().concat()
 }
 
 /// The part of `content`, which begins at `offset` in the file, that lies within `wanted`.

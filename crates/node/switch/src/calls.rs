@@ -21,6 +21,7 @@ mod shard;
 pub mod slot;
 pub mod span;
 mod turn;
+pub mod voicemail;
 
 use crate::cluster::Cluster;
 use crate::contexts::Contexts;

@@ -199,6 +199,7 @@ impl CallEffects {
             }
             Effect::UpdateMedia(update) => self.done(|| self.media.update_media(slot, &update)),
             Effect::Engine(request) => self.done(|| self.media.command_engine(slot, *request)),
+            Effect::Voicemail(request) => self.done(|| self.media.ask_mailbox(slot, me(slot, actor), *request)),
             Effect::StartRecording { accounts } => {
                 self.done(|| me(slot, actor).map_or((), |me| self.media.record(id, me, accounts)))
             }

@@ -38,6 +38,7 @@ pub(crate) struct Media {
     pub(crate) clear_keys: bool,
     pub(crate) clips: Arc<Clips>,
     pub(crate) recordings: Arc<tokio::sync::SetOnce<Arc<recordings::Store>>>,
+    pub(crate) voicemail: Arc<crate::calls::voicemail::Voicemail>,
     /// The second in which a failed allocation was last logged. Under a flood every call fails the same way.
     refusal_logged: Arc<AtomicU64>,
     reservations: Arc<reservations::Reservations>,
@@ -64,8 +65,18 @@ impl Clips {
 impl Media {
     /// Creates the interface. The store for recordings is set later, once it is open.
     pub(crate) fn new(relay: relay::Handle, resolver: Resolver, guard: Arc<Guard>, clear_keys: bool) -> Self {
-        let (clips, recordings, refusal_logged) = Default::default();
-        Self { relay, resolver, guard, clear_keys, clips, recordings, refusal_logged, reservations: Arc::default() }
+        let (clips, recordings, voicemail, refusal_logged) = Default::default();
+        Self {
+            relay,
+            resolver,
+            guard,
+            clear_keys,
+            clips,
+            recordings,
+            voicemail,
+            refusal_logged,
+            reservations: Arc::default(),
+        }
     }
 
     /// Allocates the `wanted` relay ports for a call, in its existing relay session or in a new one. `tap` supplies the

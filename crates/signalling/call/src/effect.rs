@@ -1,6 +1,7 @@
 //! All effects that a call can ask its driver to execute, in order.
 
 pub mod siprec;
+pub mod voicemail;
 
 use crate::note::Note;
 use crate::record::Record;
@@ -122,6 +123,8 @@ pub enum Effect {
     UpdateMedia(Box<MediaUpdate>),
     /// Configure or use the media engine of the relay session. Digits for INFO come as [`crate::Input::MediaDigit`].
     Engine(Box<EngineRequest>),
+    /// Use the mailbox on a side. Answered by [`crate::Input::Voicemail`].
+    Voicemail(Box<voicemail::Request>),
     /// Store the audio of the relay session until it is freed. May be answered by [`crate::Input::RecordingLost`].
     StartRecording {
         /// The accounts that may listen to the recording.

@@ -131,6 +131,8 @@ pub enum Input {
     Bridge(Box<(crate::id::CallId, proto::BridgeReport)>),
     /// A part of the recording could not be stored.
     RecordingLost,
+    /// The result of [`crate::Effect::Voicemail`], with its request.
+    Voicemail(Box<(crate::effect::voicemail::Request, crate::effect::voicemail::Reply)>),
     /// Begins a call for the API, instead of an INVITE.
     Place(Box<proto::PlaceCallRequest>),
     /// Queues an action, unless [`crate::Call::action_refusal`] has a reason against it.

@@ -27,8 +27,9 @@ mod recoding;
 mod recording;
 mod relay_config;
 mod services;
+mod voicemail;
 
-pub(crate) use bridge::{MARGIN, Member, PauseReport};
+pub(crate) use bridge::{MARGIN, MailboxSession, Member, PauseReport};
 pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
 pub(crate) use members::{ANY_PARTY, dismissal};

@@ -6,6 +6,7 @@
 
 pub(crate) mod action;
 mod menu;
+mod voicemail;
 
 use crate::context::Env;
 use crate::core::Core;
@@ -14,6 +15,7 @@ use crate::core::event::Event;
 use crate::core::pending::Transfer;
 use crate::core::program::Program;
 use crate::dialog::{digits, replaces};
+use crate::effect::voicemail::{Reply as MailboxReply, Request as MailboxRequest};
 use crate::effect::{Effect, EngineRequest, MediaSide, Point, StreamRequest, StreamStart};
 use crate::input::StreamEnd;
 use crate::media::NOT_RECORDED;
@@ -38,6 +40,8 @@ pub(crate) enum Step {
     Stream(Name),
     /// Returns audio and digits until the call ends.
     Echo,
+    /// Has the node use a mailbox, until its reply.
+    Mailbox(Box<MailboxRequest>),
     /// Records the call and plays the notice. It runs beside the steps of both sides until the call ends.
     Record,
     /// Calls a party, which takes this side when it answers.
@@ -60,6 +64,7 @@ pub(crate) enum Dialled {
 pub(crate) enum Outcome {
     Done,
     Digit(char),
+    Mailbox(MailboxReply),
     /// The call is to go to this destination instead.
     Diverted(Destination),
     /// With the CDR reason, in case the program has no fallback.
@@ -76,6 +81,7 @@ pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Ste
         (_, Some(Program { next: Some(to), .. })) => Step::Dial(Dialled::Destination(to.clone())),
         (_, Some(Program { menu: Some(position), .. })) => menu::step(env, position)?,
         _ if let Some(name) = core.trunk_at(side)?.stream() => Step::Stream(name.into()),
+        _ if voicemail::is_on(core, side) => voicemail::step(core.media.mailbox(side)?, side),
         _ if core.trunk_at(side)?.is_echo() => Step::Echo,
         _ => Step::Play(core.trunk_at(side)?.announcement()?.into()),
     })
@@ -87,6 +93,7 @@ pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try) {
     let mut program = target.menu().or(target.stream()).and_then(|_| onward::program(core, env, attempt));
     let entered = program.as_mut().zip(target.menu()).map_or(Ok(()), |(program, name)| menu::enter(program, name));
     core.set_program(attempt.side(), program);
+    voicemail::enter(core, attempt);
     begin(core, env, attempt.side(), entered);
 }
 
@@ -95,6 +102,7 @@ pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: O
     if action::has_floor(core, side) {
         return action::next(core, env, side, &outcome);
     }
+    let is_mailbox = voicemail::is_on(core, side);
     let mut program = core.program_mut(side);
     program.iter_mut().for_each(|program| (program.next, program.until) = (None, None));
     let moved = match (program, outcome) {
@@ -103,6 +111,7 @@ pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: O
             Ok(())
         }
         (Some(program), outcome) if program.menu.is_some() => menu::next(env, program, outcome),
+        (_, outcome) if is_mailbox => voicemail::next(core, env, side, outcome),
         (_, Outcome::Failed(reason)) => Err(reason),
         _ => Err("announcement ended"),
     };
@@ -116,6 +125,7 @@ fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, moved: Result<(), &'st
         Err(reason) => return core.events.push_back(Event::Hangup { reason }),
         Ok(Some(Step::Play(name) | Step::Collect(name))) => (Some(name), false),
         Ok(Some(Step::Dial(_) | Step::Join(_))) => (core.program(side).map(|it| onward::ringback(env, it)), true),
+        Ok(Some(Step::Mailbox(request))) => (voicemail::tone(&request), false),
         Ok(_) => (None, false),
     };
     core.media.set_prompt(&mut core.out, side, prompt, repeats);
@@ -130,6 +140,10 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
     core.media.services.as_ref()?;
     let recording = core.media.has_recording().then_some((MediaSide::A, Step::Record));
     let sides = [MediaSide::B, MediaSide::A].map(|side| Some((side, call.and(current(core, env, side))?)));
+    for (side, step) in [MediaSide::B, MediaSide::A].into_iter().zip(&sides) {
+        let request = if let Some((_, Step::Mailbox(request))) = step { Some(&**request) } else { None };
+        core.media.ask_mailbox(&mut core.out, side, request);
+    }
     let mut is_streaming = false;
     for (side, step) in recording.into_iter().chain(sides.into_iter().flatten()) {
         let is_done = match step {
@@ -143,6 +157,7 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
             }
             // The engine's plan follows from the party's profile.
             Step::Echo => false,
+            Step::Mailbox(_) => false,
             Step::Record => {
                 if core.media.update_recording(&mut core.out, call.is_some()) && !core.has_emergency_service() {
                     return Some(Event::Hangup { reason: NOT_RECORDED });
@@ -184,12 +199,23 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
 pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Digit) {
     match (current(core, env, to), digit.key()) {
         (Some(Step::Collect(_) | Step::Wait(_)), Some(key)) => finish(core, env, to, Outcome::Digit(key)),
+        (Some(Step::Mailbox(request)), Some('#')) if voicemail::is_recording(&request) => {
+            finish(core, env, to, Outcome::Done)
+        }
+        (Some(Step::Mailbox(_)), _) => {}
         (Some(Step::Echo), _) => core.out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from: to, digit }))),
         (_, Some(key)) if core.media.stream().is_some_and(|(side, _)| side == to) => {
             core.out.push_back(Effect::Stream(Box::new(StreamRequest::Digit(key))));
         }
         _ if action::has_floor(core, to) => {}
         _ => digits::queue(core, to, digit),
+    }
+}
+
+/// Handles the reply of a mailbox, unless the call has moved on.
+pub(crate) fn on_mailbox_reply(core: &mut Core, env: &Env<'_>, (request, reply): (MailboxRequest, MailboxReply)) {
+    if core.media.mailbox(request.side).is_some_and(|session| session.pending.as_ref() == Some(&request)) {
+        finish(core, env, request.side, Outcome::Mailbox(reply));
     }
 }
 

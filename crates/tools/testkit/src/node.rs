@@ -107,6 +107,8 @@ pub struct Node {
     pub siprec: Vec<call::effect::siprec::Request>,
     /// Requests about the call's stream, in order.
     pub streams: Vec<call::effect::StreamRequest>,
+    /// The requests to mailboxes, which a test answers.
+    pub voicemail: Vec<call::effect::voicemail::Request>,
     /// Gateway outcomes.
     pub outcomes: Vec<(String, Outcome)>,
     /// Metric events.
@@ -194,6 +196,7 @@ impl Node {
             recordings: Vec::new(),
             siprec: Vec::new(),
             streams: Vec::new(),
+            voicemail: Vec::new(),
             outcomes: Vec::new(),
             events: Vec::new(),
             made: 0,
@@ -433,6 +436,7 @@ impl Node {
             }
             Effect::UpdateMedia(update) => self.update_media(*update),
             Effect::Stream(request) => self.streams.push(*request),
+            Effect::Voicemail(request) => self.voicemail.push(*request),
             Effect::Engine(request) => self.engine.push(*request),
             Effect::Siprec(request) => return self.serve_recording_session(*request),
             Effect::FreeMedia => {

@@ -2,6 +2,7 @@
 
 mod restoring;
 mod source;
+mod voicemail;
 
 use super::Control;
 use crate::BackupJobs;
@@ -28,6 +29,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(3600);
 pub(super) struct Part {
     pub(super) back_up: for<'j> fn(&'j Worker, &mut Calls<'j>),
     pub(super) restore: fn(&Worker, &Backup<'_>, &Day, Cutoffs) -> io::Result<()>,
+    pub(super) restore_undated: fn(&Worker, &Backup<'_>, u64) -> io::Result<()>,
 }
 
 /// Runs a node's backup jobs on its own thread.

@@ -63,6 +63,12 @@ trait DataSet: Sized + Send + 'static {
     /// Adds the whole cluster's data of this kind to a backup. It blocks.
     fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>);
 
+    /// Like [`Self::restore`], for data that belongs to rows rather than days. `revision` is the one that has restored
+    /// the backup's tables, or 0.
+    fn restore_undated(_job: &backup::Worker, _backup: &Backup<'_>, _revision: u64) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Stores a day of what [`Self::back_up`] has added, unless it has expired. It blocks, and can be repeated.
     fn restore(_job: &backup::Worker, _backup: &Backup<'_>, _day: &Day, _cutoffs: Cutoffs) -> io::Result<()> {
         Ok(())
@@ -80,7 +86,7 @@ const fn life_cycle<D: DataSet>() -> LifeCycle {
     LifeCycle {
         copies: service::<D>,
         expiry: D::expiry,
-        backup: backup::Part { back_up: D::back_up, restore: D::restore },
+        backup: backup::Part { back_up: D::back_up, restore: D::restore, restore_undated: D::restore_undated },
     }
 }
 
@@ -89,6 +95,7 @@ static DATA_SETS: [LifeCycle; KINDS.len()] = [
     life_cycle::<logs::History>(),
     life_cycle::<cdr_files::CdrFiles>(),
     life_cycle::<recording_repair::Recordings>(),
+    life_cycle::<recording_repair::Voicemail>(),
     life_cycle::<logs::Events>(),
     life_cycle::<logs::Sinks>(),
 ];

@@ -31,24 +31,27 @@ impl Control {
     /// # Errors
     /// The invalid key of `[recording]`, and what is wrong with it.
     pub(super) fn open_recordings(&self, config: &Config, data_dir: &Path) -> Result<Service, (&'static str, String)> {
-        let (parts, site) = (Arc::downgrade(&self.parts), self.local.site.clone());
-        let copier: ::recordings::Copier = Box::new(move |object| {
-            let (parts, site) = (parts.upgrade(), site.clone());
-            Box::pin(async move { copy(parts?, &site, object).await })
-        });
-        let store = Store::new(config, data_dir, copier)?;
+        let store = Store::new(config, data_dir, self.copier())?;
         self.parts.calls.record_to(Arc::clone(&store));
         Ok(Service::new("recordings", store, |store| Arc::clone(&store).maintain()))
     }
 
-    /// Lists a call's objects on all nodes and in the bucket.
-    pub(super) async fn locate_recording(&self, call: &str) -> Result<Option<Recording>, Problem> {
-        let (Some(id), Some(store)) = (parse(call), self.parts.calls.recordings()) else { return Ok(None) };
-        let call = id.to_string();
-        let question = |after, _| Question::RecordingNames { call: call.clone(), after };
+    pub(super) fn copier(&self) -> ::recordings::Copier {
+        let (parts, site) = (Arc::downgrade(&self.parts), self.local.site.clone());
+        Box::new(move |object| {
+            let (parts, site) = (parts.upgrade(), site.clone());
+            Box::pin(async move { copy(parts?, &site, object).await })
+        })
+    }
+
+    /// The nodes that have each object of a recording, this one first, and those that did not respond.
+    pub(super) async fn holders(
+        &self,
+        call: &str,
+    ) -> Result<(BTreeMap<Name, Vec<NodeId>>, Vec<api::Missing>), Problem> {
+        let question = |after, _| Question::RecordingNames { call: call.to_owned(), after };
         let read = |reply| if let Answer::RecordingNames(page) = reply { Some(page) } else { None };
-        // The disks first, because objects move from there to the bucket.
-        let Heard { replies, mut missing } = self.gather(OBJECTS, question, read).await?;
+        let Heard { replies, missing } = self.gather(OBJECTS, question, read).await?;
         let mut holders = BTreeMap::<Name, Vec<NodeId>>::new();
         for (node, page) in replies {
             page.rows
@@ -56,6 +59,15 @@ impl Control {
                 .filter_map(|name| Name::parse(name))
                 .for_each(|it| holders.entry(it).or_default().push(node));
         }
+        Ok((holders, missing))
+    }
+
+    /// Lists a call's objects on all nodes and in the bucket.
+    pub(super) async fn locate_recording(&self, call: &str) -> Result<Option<Recording>, Problem> {
+        let (Some(id), Some(store)) = (parse(call), self.parts.calls.recordings()) else { return Ok(None) };
+        let call = id.to_string();
+        // The disks first, because objects move from there to the bucket.
+        let (mut holders, mut missing) = self.holders(&call).await?;
         let is_on_disk = holders.keys().any(|name| matches!(name, Name::Start(_)));
         let wait = if is_on_disk { SHORT_BUCKET_WAIT } else { BUCKET_WAIT };
         // A task of its own keeps its place among the store's threads after the timeout.
@@ -110,7 +122,7 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
     let replicated = parts.cluster.replicated();
     let others = replicated.members().values().filter(|member| member.id != parts.cluster.me() && !member.witness);
     let mut others: Vec<Member> = others.cloned().collect();
-    let first = parse(&call)?.call.checked_rem(others.len() as u64)?;
+    let first = parse(mailboxes::call_of(&call).unwrap_or(&call))?.call.checked_rem(others.len() as u64)?;
     others.rotate_left(first as usize);
     others.sort_by_key(|member| {
         (member.liveness == Liveness::Fenced, member.liveness == Liveness::Draining, *member.site == *site)
@@ -126,7 +138,7 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
 }
 
 /// Reads an object from one of the nodes that have listed it, or else from the bucket.
-async fn fetch(
+pub(super) async fn fetch(
     parts: Arc<Parts>,
     store: Arc<Store>,
     nodes: Vec<NodeId>,

@@ -2,6 +2,7 @@
 //! plane's services in it.
 
 use super::{Control, backup, copies, events, fraud, history, outages, publish, settings, traces};
+use crate::ControlPlane as _;
 use crate::{
     Admission, EventStorage, HistoryOptions, Machine, NodeSettings, balances, fees, invoices, mail, schedules, vendors,
 };
@@ -66,6 +67,7 @@ impl Services {
         let control = &Arc::new(Control { admission: options.admission, ..control });
         let recordings = control.open_recordings(options.recording, &node.options().data_dir);
         let recordings = recordings.map_err(|(key, what)| io::Error::other(format!("{key}: {what}")))?;
+        let voicemail = super::voicemail::services(control, options.recording, &node.options().data_dir);
         let mut replicating = history::services(control, node.options().file_every).map_err(io::Error::other)?;
         replicating.extend(events::services(control));
         replicating.extend(copies::services(control, &node.options().data_dir));
@@ -92,11 +94,15 @@ impl Services {
             Service::new("tax_reserves", Arc::clone(control), |control| async move {
                 invoices::tax_reserves::run(&control.parts.tables, &**control).await;
             }),
-            Service::new("mail", parts(), |parts| async move { mail::sender::run(&parts.tables).await }),
+            Service::new("mail", Arc::clone(control), |control| async move {
+                let control: &Control = &control;
+                mail::sender::run(&control.parts.tables, &|message| control.voicemail_audio(message)).await;
+            }),
             Service::new("vendor_credit", parts(), |parts| async move {
                 vendors::watch(&parts.tables, &parts.trunks.quality.exhausted).await;
             }),
         ];
+        local.extend(voicemail);
         local.extend(fraud::services(control));
         local.push(outages::service(control, &node.options().data_dir));
         local.extend(sinks(control, options.sinks, options.search_sink).map_err(io::Error::other)?);

@@ -4,6 +4,7 @@ use crate::decks;
 use crate::invoice_files::file_name;
 use api::{NoticeQuery, Principal, Problem, RateNotice, SheetFormat};
 use documents::Format;
+use futures_util::future::BoxFuture;
 use ledger::BillingRecord;
 use mail_queue::{Content, Message};
 use raft_store::Handle;
@@ -11,10 +12,19 @@ use schema::{Account, Billing};
 use smtp::{Attachment, Email};
 use std::sync::Arc;
 
-pub(super) async fn email(tables: &Handle, message: &Message) -> Result<Email, Problem> {
+/// Reads a voicemail as a WAV file.
+pub(crate) type Audio<'a> = &'a (dyn Fn(mailboxes::Message) -> BoxFuture<'a, Result<Vec<u8>, Problem>> + Sync);
+
+pub(super) async fn email(tables: &Handle, audio: Option<Audio<'_>>, message: &Message) -> Result<Email, Problem> {
     match &message.content {
         Content::Text { subject, body } => {
             Ok(Email { subject: subject.clone(), body: body.clone(), ..Email::default() })
+        }
+        Content::Voicemail { user, id } => {
+            let found = tables.mailbox(user).and_then(|mailbox| mailbox.find(id).cloned()).zip(audio);
+            let (found, audio) = found.ok_or_else(|| Problem::new(404, "the voicemail has been deleted"))?;
+            let bytes = audio(found.clone()).await?;
+            Ok(voicemail(user, &found, bytes))
         }
         Content::Invoice(number) => {
             let record = tables.billing_record(number).await?;
@@ -24,6 +34,19 @@ pub(super) async fn email(tables: &Handle, message: &Message) -> Result<Email, P
         Content::RateNotice { deck, since } => {
             rate_notice(tables, message.account.as_deref().unwrap_or_default(), deck, since).await
         }
+    }
+}
+
+fn voicemail(user: &str, message: &mailboxes::Message, bytes: Vec<u8>) -> Email {
+    let caller = if message.caller.is_empty() { "a withheld number" } else { &message.caller };
+    let (time, seconds) = (api::show_time(message.received).replace('T', " "), message.duration_ms.div_ceil(1000));
+    Email {
+        from_name: None,
+        subject: format!("Voicemail from {caller}"),
+        body: format!(
+            "A message from {caller} is attached.\n\nMailbox: {user}\nTime: {time:.16} UTC\nLength: {seconds} s\n"
+        ),
+        attachments: vec![Attachment { name: "voicemail.wav".to_owned(), media_type: "audio/wav", bytes }],
     }
 }
 

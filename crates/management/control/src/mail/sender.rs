@@ -1,6 +1,7 @@
 //! The Raft leader's duty of sending the queued mail, one message at a time.
 
-use super::{compose, mailer};
+use super::compose::{self, Audio};
+use super::mailer;
 use mail_queue::{Change, Failure, FailureKind, Mail, Message, Outcome};
 use net::certificates::trust::{Authorities, rustls_config};
 use raft_store::Handle;
@@ -12,11 +13,11 @@ use std::time::Duration;
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Sends mail while this node leads, until it stops.
-pub(crate) async fn run(tables: &Handle) {
+pub(crate) async fn run(tables: &Handle, audio: Audio<'_>) {
     loop {
         tokio::time::sleep(EVERY).await;
         while let Some(mail) = begin_next(tables).await {
-            attempt(tables, &mail).await;
+            attempt(tables, audio, &mail).await;
         }
     }
 }
@@ -33,9 +34,9 @@ async fn begin_next(tables: &Handle) -> Option<Mail> {
     (outcome == Outcome::Done(vec![mail.id])).then_some(mail)
 }
 
-async fn attempt(tables: &Handle, mail: &Mail) {
+async fn attempt(tables: &Handle, audio: Audio<'_>, mail: &Mail) {
     let failure = match mailer(tables) {
-        Ok(mailer) => deliver(tables, &mailer, &mail.message).await.err(),
+        Ok(mailer) => deliver(tables, Some(audio), &mailer, &mail.message).await.err(),
         Err(problem) => Some(Failure { kind: FailureKind::Unavailable, error: problem.error }),
     };
     if let Some(Failure { error, .. }) = &failure {
@@ -50,8 +51,13 @@ async fn attempt(tables: &Handle, mail: &Mail) {
 }
 
 /// Composes a message and submits it to the server.
-pub(super) async fn deliver(tables: &Handle, mailer: &Arc<Mailer>, message: &Message) -> Result<(), Failure> {
-    let email = compose::email(tables, message).await;
+pub(super) async fn deliver(
+    tables: &Handle,
+    audio: Option<Audio<'_>>,
+    mailer: &Arc<Mailer>,
+    message: &Message,
+) -> Result<(), Failure> {
+    let email = compose::email(tables, audio, message).await;
     let email = email.map_err(|problem| Failure { kind: FailureKind::Deferred, error: problem.error })?;
     // Every node and attempt uses the same Message-ID, by which a mailbox can discard a duplicate.
     let id = access::tokens::hash([&*tables.cluster().id, &message.key, &message.to].join("\n").as_bytes());

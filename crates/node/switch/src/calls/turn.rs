@@ -514,6 +514,7 @@ impl Turn<'_> {
                 | Effect::Anchor { .. }
                 | Effect::UpdateMedia(_)
                 | Effect::Engine(_)
+                | Effect::Voicemail(_)
                 | Effect::StartRecording { .. }
                 | Effect::Siprec(_)
                 | Effect::Stream(_)

@@ -3,9 +3,10 @@
 //! These are a player per leg, the recordings with their pauses, a stream, and the other calls that have joined. The
 //! call times each playback itself, so its position is known for a checkpoint without asking the engine.
 
+use crate::effect::voicemail::Request;
 use crate::effect::{Effect, EngineRequest, MediaSide, Playback, SIDES};
 use crate::id::CallId;
-use crate::stored::{StoredPauses, StoredRecording};
+use crate::stored::{StoredMailbox, StoredPauses, StoredRecording};
 use primitives::clock::{Instant, Now};
 use prompts::Sound;
 use proto::BridgeReport;
@@ -98,6 +99,20 @@ impl Member {
     }
 }
 
+/// A party's use of a mailbox. Only the position is replicated.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MailboxSession {
+    pub(crate) at: StoredMailbox,
+    /// The request that this node is executing.
+    pub(crate) pending: Option<Request>,
+    /// The message or greeting that the prompt [`Self::LOADED`] plays.
+    pub(crate) sound: Option<Sound>,
+}
+
+impl MailboxSession {
+    pub(crate) const LOADED: &str = "voicemail:";
+}
+
 /// The bridge of a call with services.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bridge {
@@ -120,6 +135,8 @@ pub(super) struct Bridge {
     /// The side and the attempt number of the leg whose stream is running on this node.
     pub(super) stream: Option<(MediaSide, u32)>,
     pub(super) recording: Option<Box<StoredRecording>>,
+    /// For legs A and B; empty unless either has been a mailbox.
+    pub(super) mailboxes: Vec<MailboxSession>,
     /// This node's relay session has the recorder.
     pub(super) is_listening: bool,
     /// They are not part of `recording`, because a call without one passes them on between other calls.

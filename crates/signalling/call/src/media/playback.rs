@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::effect::{Effect, MediaSide, Point, SIDES, StreamRequest};
-use crate::media::bridge::{Cue, MARGIN};
+use crate::media::bridge::{Cue, MARGIN, MailboxSession};
 use crate::media::leg::LegMedia;
 use crate::media::services::{Profile, Services};
 use crate::media::{Codecs, LinkSecurity, Media};
@@ -50,8 +50,11 @@ impl Media {
                 // A party that is joining has no audio until its offer is answered.
                 Some((cue, _)) if Some(cue) == playing || (cue == Cue::Notice && self.offer.is_some()) => {}
                 Some((cue, name)) => {
+                    let mailbox =
+                        services.bridge.mailboxes.get(to.other().index()).filter(|_| name == MailboxSession::LOADED);
+                    let loaded = mailbox.and_then(|session| session.sound.clone());
                     // An announcement that was deleted during the call is over at once.
-                    let sound = env.view.tables().sound(name).unwrap_or_default();
+                    let sound = loaded.or_else(|| env.view.tables().sound(name)).unwrap_or_default();
                     let repeats = cue == Cue::Hold || (cue != Cue::Notice && services.profile(to.other()).repeats);
                     let started = services.bridge.resumed.take_if(|_| cue != Cue::Notice).unwrap_or(now + MARGIN);
                     services.bridge.stop(out, to, playing.as_slice());

@@ -32,7 +32,7 @@ impl Profile {
     /// The settings of a party. Codec lists do not restrict emergency calls, and nothing is played into them.
     pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
         let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
-        let is_menu = trunk.is_some_and(|trunk| trunk.menu().is_some());
+        let is_menu = trunk.is_some_and(|trunk| trunk.menu().or(trunk.voicemail()).is_some());
         let is_echo = trunk.is_some_and(Trunk::is_echo);
         let is_stream = is_echo || trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE);
         let codecs = codecs_of(party).filter(|_| !is_emergency).unwrap_or_default();
@@ -197,6 +197,7 @@ impl Services {
             recording: bridge.recording.as_deref().map(|it| StoredRecording { is_paused, ..it.clone() }),
             pauses: bridge.pauses.as_ref().map(|pauses| pauses.stored.clone()),
             members: bridge.members.iter().map(member).collect(),
+            mailboxes: bridge.mailboxes.iter().map(|session| session.at.clone()).collect(),
         }
     }
 
@@ -212,6 +213,7 @@ impl Services {
             pauses: Pauses::restored(stored.pauses, stored.recording.as_ref().is_some_and(|it| it.is_paused)),
             recording: stored.recording.map(|recording| Box::new(recording.with_destinations())),
             members: stored.members.into_iter().filter_map(member).collect(),
+            mailboxes: stored.mailboxes.into_iter().map(Into::into).collect(),
             ..Bridge::default()
         };
         Self { transcodes: stored.transcodes, bridge, ..Self::of(stored.profiles.try_into().unwrap_or_default()) }

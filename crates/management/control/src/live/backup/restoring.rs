@@ -51,12 +51,15 @@ impl Worker {
         } else {
             self.jobs.warn("this node has no CDR history, so no CDRs are restored".to_owned());
         }
+        let (tables, comment) = (&self.control.parts.tables, revision_comment(&manifest.id()));
+        let mut revision = tables.history().iter().rfind(|it| it.comment == comment).map_or(0, |it| it.revision);
         if let Some(access) = access {
             // The balances are compared with these days. A failure shows again below, and must not delay calls.
             for day in manifest.days.iter().filter(|day| day.end().0 + recovery::COMPARED_MS > manifest.made.0) {
                 let _ = self.restore_cdrs(backup, day);
             }
             self.restore_tables(backup, by.clone())?;
+            revision = tables.revision();
             self.restore_access(manifest, access, by)?;
         }
         let policy = Arc::clone(&self.control.local.policy);
@@ -77,7 +80,9 @@ impl Worker {
         }
         // One damaged day must not cost the others.
         let parts = self.parts.iter().flat_map(|part| manifest.days.iter().rev().map(move |day| (part.restore, day)));
-        let errors: Vec<_> = parts.filter_map(|(restore, day)| restore(self, backup, day, cutoffs).err()).collect();
+        let undated = self.parts.iter().filter_map(|part| (part.restore_undated)(self, backup, revision).err());
+        let errors: Vec<_> =
+            undated.chain(parts.filter_map(|(restore, day)| restore(self, backup, day, cutoffs).err())).collect();
         errors.first().map_or(Ok(()), |first| {
             Err(io::Error::other(format!("{} parts are not restored; the first: {first}", errors.len())))
         })
@@ -88,7 +93,7 @@ impl Worker {
         let ((sender, upload), id) = (Upload::channel(), backup.manifest.id());
         let import = Import {
             what: ImportOf::Backup,
-            by: Signature { comment: format!("backup {id}"), ..by },
+            by: Signature { comment: revision_comment(&id), ..by },
             file: id,
             sheet: None,
             profile: importer::Profile::default(),
@@ -161,4 +166,8 @@ impl Worker {
             Ok(())
         })
     }
+}
+
+fn revision_comment(id: &str) -> String {
+    format!("backup {id}")
 }

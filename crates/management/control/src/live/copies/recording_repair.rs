@@ -45,6 +45,8 @@ pub(super) struct Recordings {
     /// When the last scan ended, and the pause before another may begin.
     scanned: Option<(Instant, Duration)>,
     warned: Option<Instant>,
+    /// The recordings before this time have expired, and need no copy.
+    cutoff: Wall,
 }
 
 struct Scan {
@@ -84,12 +86,7 @@ impl DataSet for Recordings {
 
     async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
         let Some(store) = round.control.parts.calls.recordings() else { return Ok(None) };
-        match store.take_written() {
-            Some(calls) => self.growing.extend(calls.into_iter().map(|call| (call, Instant::now()))),
-            None => *self = Self::default(),
-        }
-        let result = self.advance(round, store).await;
-        result.inspect_err(|_| *self = Self::default())
+        self.repair_store(round, store, round.control.local.policy.cutoffs().recordings).await
     }
 
     async fn has_work(&mut self) {
@@ -99,7 +96,50 @@ impl DataSet for Recordings {
     }
 }
 
+/// The audio of the mailboxes, which is repaired like recordings.
+pub(super) struct Voicemail(Recordings);
+
+impl DataSet for Voicemail {
+    const KIND: &'static str = "voicemail";
+
+    fn open(_: &Control) -> Self {
+        Self(Recordings::default())
+    }
+
+    fn expiry(control: &Arc<Control>) -> Option<Service> {
+        Some(Service::new("voicemail_retention", Arc::clone(control), |control| async move {
+            control.expire_voicemail().await
+        }))
+    }
+
+    fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>) {
+        calls.voicemail = job.voicemail();
+    }
+
+    fn restore_undated(job: &backup::Worker, backup: &Backup<'_>, revision: u64) -> io::Result<()> {
+        job.restore_voicemail(backup, revision)
+    }
+
+    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+        self.0.repair_store(round, round.control.voicemail_store(), Wall(0)).await
+    }
+
+    async fn has_work(&mut self) {
+        self.0.has_work().await;
+    }
+}
+
 impl Recordings {
+    async fn repair_store(&mut self, round: &Round, store: &Arc<Store>, cutoff: Wall) -> io::Result<Option<Audit>> {
+        match store.take_written() {
+            Some(calls) => self.growing.extend(calls.into_iter().map(|call| (call, Instant::now()))),
+            None => *self = Self::default(),
+        }
+        self.cutoff = cutoff;
+        let result = self.advance(round, store).await;
+        result.inspect_err(|_| *self = Self::default())
+    }
+
     async fn advance(&mut self, round: &Round, store: &Arc<Store>) -> io::Result<Option<Audit>> {
         let quiet: Vec<String> = self.growing.extract_if(.., |_, at| at.elapsed() >= QUIET).map(|it| it.0).collect();
         for node in self.check(round, store, &quiet).await? {
@@ -153,7 +193,7 @@ impl Recordings {
 
     /// Repairs recordings. Returns for each one that is still kept here the other node that has it, if any.
     async fn check(&mut self, round: &Round, store: &Arc<Store>, calls: &[String]) -> io::Result<Vec<Option<NodeId>>> {
-        let (mut found, cutoff) = (Vec::new(), round.control.local.policy.cutoffs().recordings);
+        let (mut found, cutoff) = (Vec::new(), self.cutoff);
         // What waits for a working bucket is safe once it is there.
         let keepers = if store.is_uploading() { &[][..] } else { &round.keepers[..] };
         for calls in calls.chunks(BATCH) {

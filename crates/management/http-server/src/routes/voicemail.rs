@@ -1,0 +1,69 @@
+//! Routes for the messages in mailboxes. The settings of a mailbox are columns of its user.
+
+use super::{AppState, Route};
+use crate::request::{Body, negotiate};
+use crate::route::{Content, FILE};
+use api::{Principal, Problem, Scope, VoiceMessageChange};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::Response;
+use control::logins::Auditor;
+use control::recordings::WAV;
+use control::voicemail::Mailbox;
+
+const MESSAGE: &str = "/api/v1/voicemail/{user}/{id}";
+
+pub(super) fn routes() -> [Route; 4] {
+    let audio = Route::new(Method::GET, format!("{MESSAGE}/audio"), "A message or greeting as a WAV file", audio)
+        .header(("Range", "One range of bytes, such as `bytes=0-65535`"))
+        .response_as(Content::binary(WAV))
+        .response_as(Content::binary(FILE));
+    let mark = Route::new(Method::PATCH, MESSAGE, "Marks a message as heard or new", mark).body::<VoiceMessageChange>();
+    let delete = Route::new(Method::DELETE, MESSAGE, "Deletes a message or the greeting", delete);
+    [
+        Route::new(Method::GET, "/api/v1/voicemail/{user}", "The messages in a user's mailbox", list)
+            .response::<api::Mailbox>(),
+        Route { statuses: vec![StatusCode::OK, StatusCode::PARTIAL_CONTENT], ..audio },
+        Route { statuses: vec![StatusCode::NO_CONTENT], ..mark },
+        Route { statuses: vec![StatusCode::NO_CONTENT], ..delete },
+    ]
+    .map(|route| route.scope(Scope::Recordings).for_accounts())
+}
+
+async fn list(
+    State(state): State<AppState>,
+    principal: Principal,
+    Path(user): Path<String>,
+) -> Result<Json<api::Mailbox>, Problem> {
+    Ok(Json(Mailbox::open(&state.tables, &principal, &user)?.describe()))
+}
+
+async fn audio(
+    State(state): State<AppState>,
+    principal: Principal,
+    auditor: Auditor,
+    headers: HeaderMap,
+    Path((user, id)): Path<(String, String)>,
+) -> Result<Response, Problem> {
+    let mailbox = Mailbox::open(&state.tables, &principal, &user)?;
+    mailbox.download(&*state.control, &id, auditor, &headers, negotiate(&headers, WAV, FILE)).await
+}
+
+async fn mark(
+    State(state): State<AppState>,
+    principal: Principal,
+    Path((user, id)): Path<(String, String)>,
+    Body(change): Body<VoiceMessageChange>,
+) -> Result<StatusCode, Problem> {
+    Mailbox::open(&state.tables, &principal, &user)?.mark(&id, change.heard).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+async fn delete(
+    State(state): State<AppState>,
+    principal: Principal,
+    auditor: Auditor,
+    Path((user, id)): Path<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    Mailbox::open(&state.tables, &principal, &user)?.delete(&id, auditor).await.map(|()| StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,90 @@
+//! Passes the requests of calls, and the voices that they record, to the service that keeps the mailboxes.
+
+use super::Calls;
+use super::call_ref::CallRef;
+use super::message::CallMessage;
+use super::slot::CallSlot;
+use crate::media::Media;
+use ::call::Input;
+use ::call::effect::voicemail::{Action, Reply, Request};
+use recordings::{Object, Store, voice};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::{Mutex, mpsc};
+
+/// The most requests that wait for the service.
+const WAITING: usize = 4096;
+/// The most objects of a recording that wait for the service: more than the longest one has.
+const SEGMENTS: usize = 2 * schema::Voicemail::MAX_SECONDS as usize;
+
+/// A call's request. The call gets `reply` when the job is dropped, so it gets one whatever happens to the service.
+pub struct Job {
+    /// The request.
+    pub request: Request,
+    /// The audio of an [`Action::Record`]. It is closed when the recording stops on this node.
+    pub audio: Option<mpsc::Receiver<Object>>,
+    /// The result; [`Reply::Failed`] at first.
+    pub reply: Reply,
+    call: Option<CallRef>,
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        if let Some(call) = self.call.as_ref().filter(|call| !call.slot.has_left()) {
+            let input = Input::Voicemail(Box::new((self.request.clone(), self.reply.clone())));
+            call.cast(CallMessage::Input(Box::new(input)));
+        }
+    }
+}
+
+/// The link between a node's calls and its mailboxes.
+pub struct Voicemail {
+    /// The storage of audio, once it is open.
+    pub store: OnceLock<Arc<Store>>,
+    /// The requests of the calls, in order.
+    pub jobs: Mutex<mpsc::Receiver<Job>>,
+    sender: mpsc::Sender<Job>,
+}
+
+impl Default for Voicemail {
+    fn default() -> Self {
+        let (sender, jobs) = mpsc::channel(WAITING);
+        Self { store: OnceLock::new(), jobs: Mutex::new(jobs), sender }
+    }
+}
+
+impl Calls {
+    /// The link to the mailboxes.
+    #[must_use]
+    pub fn voicemail(&self) -> &Voicemail {
+        &self.effects.media.voicemail
+    }
+}
+
+impl Media {
+    /// Executes [`call::Effect::Voicemail`].
+    pub(crate) fn ask_mailbox(&self, slot: &CallSlot, call: Option<CallRef>, request: Request) {
+        // The call's new node continues the recording, which must not be delivered before it is complete.
+        if slot.has_left() {
+            return;
+        }
+        let (purpose, speaker) = (relay::Purpose::Voicemail(request.side.index()), request.side.other().index());
+        let mut audio = None;
+        match (&request.action, slot.media()) {
+            (Action::Record(take), Some(session)) => {
+                let (sender, receiver) = mpsc::channel(SEGMENTS);
+                let mut recorder = voice::Recorder::new(take.id.clone(), Box::new(move |it| drop(sender.try_send(it))));
+                self.relay.listen(
+                    session,
+                    purpose,
+                    Some(Box::new(move |it| recorder.hear(it.at, &it.voices[speaker]))),
+                );
+                audio = Some(receiver);
+            }
+            (Action::Save(_), Some(session)) => self.relay.listen(session, purpose, None),
+            _ => {}
+        }
+        if self.voicemail.sender.try_send(Job { request, audio, reply: Reply::Failed, call }).is_err() {
+            metrics::counter!("tandem_queue_full_total", "queue" => "voicemail").increment(1);
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! What a call asks of a mailbox. Every request can be repeated, as a node that takes the call over does.
+
+use super::MediaSide;
+use primitives::clock::Wall;
+use prompts::Sound;
+use std::fmt;
+
+/// A request to a mailbox.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Request {
+    /// The side of the call that the mailbox is on.
+    pub side: MediaSide,
+    /// The mailbox's user.
+    pub user: String,
+    /// That of [`Reply::Opened`], or 0 before it. The request fails if the name now belongs to another mailbox.
+    pub since: u64,
+    /// What to do.
+    pub action: Action,
+}
+
+/// See [`Request`]. Each is answered within seconds, except [`Action::Record`], and may get [`Reply::Failed`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Action {
+    /// Answered by [`Reply::Opened`].
+    Open,
+    /// Fetch the audio with this ID. Answered by [`Reply::Audio`].
+    Load(String),
+    /// Record the other side's voice. [`Reply::Done`] follows a long silence, or the time limit.
+    Record(Take),
+    /// Stop the recording with this ID, and deliver it. [`Reply::Nothing`] if it is empty or must wait.
+    Save(String),
+    /// Answered by [`Reply::Done`], [`Reply::Nothing`] if the PIN is wrong, or [`Reply::Locked`].
+    Verify(Pin),
+    /// Find the next message. Answered by [`Reply::Found`] or [`Reply::Nothing`].
+    Find {
+        /// Among the heard messages rather than the new ones.
+        is_heard: bool,
+        /// The time and ID of the previous message.
+        after: (Wall, String),
+    },
+    /// Mark the message with this ID as heard.
+    Mark(String),
+    /// Delete the message with this ID.
+    Delete(String),
+}
+
+/// The digits that a party has entered.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Pin(pub String);
+
+impl fmt::Debug for Pin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
+
+/// One recording. It is the same on every node that continues it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Take {
+    /// The call's ID, a dot and a number.
+    pub id: String,
+    /// When it began.
+    pub received: Wall,
+    /// The caller ID; empty if it is withheld.
+    pub caller: String,
+    /// It is the owner's greeting.
+    pub is_greeting: bool,
+    /// That of [`Reply::Opened`].
+    pub deletions: u64,
+}
+
+/// The result of a [`Request`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Reply {
+    /// The state of the mailbox.
+    Opened {
+        /// The revision of the tables that created it.
+        since: u64,
+        /// How many recordings have been deleted from it.
+        deletions: u64,
+        /// How many messages are new.
+        new_messages: u32,
+        /// It takes no further messages.
+        is_full: bool,
+        /// The ID of the owner's greeting.
+        greeting: Option<String>,
+    },
+    /// A message or greeting.
+    Audio(Sound),
+    /// The time, ID and caller ID of a message.
+    Found(Wall, String, String),
+    /// The action has succeeded.
+    Done,
+    /// The action has a negative result.
+    Nothing,
+    /// There have been too many wrong PINs.
+    Locked,
+    /// The mailbox is gone, or its storage or the quorum is unavailable.
+    Failed,
+}

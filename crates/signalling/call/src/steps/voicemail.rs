@@ -1,0 +1,204 @@
+//! A mailbox as steps: the greeting and the message for a caller, and the menus for its owner. None of them dials.
+
+use super::{Outcome, Step};
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Try;
+use crate::effect::voicemail::{Action, Pin, Reply, Request, Take};
+use crate::effect::{Effect, MediaSide};
+use crate::media::MailboxSession;
+use crate::stored::{MailboxPhase as Phase, StoredMailbox as Position};
+use primitives::clock::Wall;
+use schema::{Name, Trunk, Voicemail};
+
+/// The timeouts or wrong PINs in a row that end the call.
+const MAX_ERRORS: u32 = 3;
+/// The most characters of a caller ID that are kept.
+const MAX_CALLER: usize = 32;
+/// The time to press a key.
+const WAIT: &str = "pause pause pause pause pause";
+
+/// Whether the party on `side` is a mailbox.
+pub(super) fn is_on(core: &Core, side: MediaSide) -> bool {
+    core.trunk_at(side).is_some_and(|trunk| trunk.voicemail().is_some())
+}
+
+/// Moves to the start of the mailbox that has answered `attempt`, if one has.
+pub(super) fn enter(core: &mut Core, attempt: &Try) {
+    let Some((user, caller)) = attempt.plan.target.voicemail().zip(core.caller.as_deref()) else { return };
+    // Only the digest password replaces the PIN. A caller ID can be forged, and a transfer brings in somebody else.
+    let is_owner = attempt.requester.is_none()
+        && *attempt.plan.called == *Trunk::VOICEMAIL_NUMBER
+        && caller.source.user_name().as_deref() == Some(user);
+    let is_withheld = caller.hidden || attempt.payer().is_some_and(|payer| payer.hidden);
+    let shown = attempt.caller_out.chars().filter(|sign| !is_withheld && !sign.is_control());
+    let at =
+        Position { user: user.to_owned(), is_owner, caller: shown.take(MAX_CALLER).collect(), ..Position::default() };
+    core.media.mailbox_mut(attempt.side()).at = at;
+}
+
+/// The step at a position.
+pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: MediaSide) -> Step {
+    let say = |words: &str| Step::Collect(format!("say:{words}").into());
+    let ask = |action| Step::Mailbox(at.request(side, action));
+    let (id, received) = (at.id.clone(), Wall(at.received_ms));
+    match at.phase() {
+        _ if !at.notice.is_empty() => say(&at.notice),
+        Phase::Opening => ask(Action::Open),
+        Phase::Full => say("mailbox-full pause pause"),
+        Phase::Greeting if id.is_empty() => say("leave-message"),
+        Phase::Greeting | Phase::Playing if sound.is_some() => Step::Collect(MailboxSession::LOADED.into()),
+        Phase::Greeting | Phase::Playing => ask(Action::Load(id)),
+        Phase::Recording => {
+            let caller = if at.is_owner { String::new() } else { at.caller.clone() };
+            ask(Action::Record(Take { id, received, caller, is_greeting: at.is_owner, deletions: at.deletions }))
+        }
+        Phase::Saving => ask(Action::Save(id)),
+        Phase::Pin if at.digits.is_empty() => say(&format!("enter-pin {WAIT}")),
+        Phase::Pin => say(WAIT),
+        Phase::Verifying => ask(Action::Verify(Pin(at.digits.clone()))),
+        Phase::Menu if at.new_messages == 1 => say(&format!("you-have 1 new-message mailbox-menu {WAIT}")),
+        Phase::Menu => say(&format!("you-have {} new-messages mailbox-menu {WAIT}", at.new_messages.min(999))),
+        Phase::Finding => ask(Action::Find { is_heard: at.plays_heard, after: (received, id) }),
+        Phase::Options => say(&format!("message-menu {WAIT}")),
+        Phase::Deleting => ask(Action::Delete(id)),
+        Phase::Goodbye => say("goodbye"),
+    }
+}
+
+pub(super) const fn is_recording(request: &Request) -> bool {
+    matches!(request.action, Action::Record(_))
+}
+
+/// What is played during a request. Recording starts before its tone, so that no first word is cut off.
+pub(super) fn tone(request: &Request) -> Option<Name> {
+    is_recording(request).then(|| "say:beep".into())
+}
+
+/// Moves to the position that follows a step's `outcome`. Fails with the reason for ending the call.
+pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: Outcome) -> Result<(), &'static str> {
+    let MailboxSession { at, sound, .. } = core.media.mailbox_mut(side);
+    let (had_notice, has_played) = (!std::mem::take(&mut at.notice).is_empty(), sound.take().is_some());
+    let key = if let Outcome::Digit(key) = outcome { Some(key) } else { None };
+    let before = at.phase();
+    let phase = match (outcome, key) {
+        (Outcome::Mailbox(reply), _) => {
+            *sound = if let Reply::Audio(audio) = &reply { Some(audio.clone()) } else { None };
+            at.after_reply(reply)
+        }
+        _ if before == Phase::Goodbye && !had_notice => return Err("voicemail ended"),
+        (_, Some(key)) => at.after_key(key),
+        _ if had_notice => before,
+        _ => at.after_prompt(),
+    };
+    at.set_phase(phase);
+    if has_played && before == Phase::Playing && !at.plays_heard {
+        core.out.push_back(Effect::Voicemail(at.request(side, Action::Mark(at.id.clone()))));
+    }
+    if phase == Phase::Recording {
+        at.received_ms = env.now.wall.0;
+        at.id = format!("{}.{:x}{}", core.id, at.received_ms, side.index());
+    }
+    Ok(())
+}
+
+impl Position {
+    fn request(&self, side: MediaSide, action: Action) -> Box<Request> {
+        Box::new(Request { side, user: self.user.clone(), since: self.since, action })
+    }
+
+    /// Speaks `words` before the phase `then`.
+    fn say(&mut self, words: &str, then: Phase) -> Phase {
+        words.clone_into(&mut self.notice);
+        then
+    }
+
+    const fn retry(&mut self, phase: Phase) -> Phase {
+        self.errors += 1;
+        if self.errors < MAX_ERRORS { phase } else { Phase::Goodbye }
+    }
+
+    fn after_prompt(&mut self) -> Phase {
+        match self.phase() {
+            Phase::Greeting => Phase::Recording,
+            Phase::Recording => Phase::Saving,
+            Phase::Playing => Phase::Options,
+            Phase::Pin if !self.digits.is_empty() => Phase::Verifying,
+            phase @ (Phase::Pin | Phase::Menu | Phase::Options) => self.retry(phase),
+            Phase::Full | Phase::Goodbye => Phase::Goodbye,
+            phase @ (Phase::Opening | Phase::Saving | Phase::Verifying | Phase::Finding | Phase::Deleting) => phase,
+        }
+    }
+
+    fn after_key(&mut self, key: char) -> Phase {
+        if self.is_owner {
+            self.errors = 0;
+        }
+        match (self.phase(), key) {
+            (Phase::Greeting | Phase::Full, '*') => Phase::Pin,
+            (Phase::Pin, '0'..='9') if self.digits.len() <= Voicemail::MAX_PIN => {
+                self.digits.push(key);
+                Phase::Pin
+            }
+            (Phase::Menu, '1' | '2') => {
+                (self.plays_heard, self.received_ms) = (key == '2', 0);
+                Phase::Finding
+            }
+            (Phase::Menu, '3') => self.say("record-greeting", Phase::Recording),
+            (Phase::Playing | Phase::Options, '4') => Phase::Playing,
+            (Phase::Playing | Phase::Options, '5') => {
+                let digits: String =
+                    self.caller.chars().filter(char::is_ascii_digit).flat_map(|it| [it, ' ']).collect();
+                self.say(if digits.is_empty() { "no-number" } else { &digits }, Phase::Options)
+            }
+            (Phase::Playing | Phase::Options, '7') => Phase::Deleting,
+            (Phase::Playing | Phase::Options, '9' | '#') => Phase::Finding,
+            (Phase::Playing | Phase::Options, '*') => Phase::Opening,
+            (Phase::Greeting | Phase::Full | Phase::Pin | Phase::Playing, _) => self.after_prompt(),
+            (phase, _) => phase,
+        }
+    }
+
+    fn after_reply(&mut self, reply: Reply) -> Phase {
+        self.digits.clear();
+        let home = if self.is_owner { Phase::Opening } else { Phase::Goodbye };
+        match (self.phase(), reply) {
+            (_, Reply::Opened { since, deletions, new_messages, is_full, greeting }) => {
+                (self.since, self.deletions, self.new_messages) = (since, deletions, new_messages);
+                self.id = greeting.unwrap_or_default();
+                match (self.is_owner, is_full) {
+                    (true, true) => self.say("mailbox-full", Phase::Menu),
+                    (true, false) => Phase::Menu,
+                    (false, true) => Phase::Full,
+                    (false, false) => Phase::Greeting,
+                }
+            }
+            (phase, Reply::Audio(_)) => phase,
+            (_, Reply::Found(received, id, caller)) => {
+                (self.received_ms, self.id, self.caller) = (received.0, id, caller);
+                Phase::Playing
+            }
+            // The standard greeting replaces one that cannot be read.
+            (Phase::Greeting, _) => {
+                self.id.clear();
+                Phase::Greeting
+            }
+            (Phase::Recording, Reply::Done) => Phase::Saving,
+            (Phase::Saving, Reply::Done) => self.say("saved", home),
+            (Phase::Saving, _) => home,
+            (Phase::Verifying, Reply::Done) => {
+                (self.is_owner, self.errors) = (true, 0);
+                Phase::Opening
+            }
+            (Phase::Verifying, Reply::Nothing) => {
+                let then = self.retry(Phase::Pin);
+                self.say("wrong-pin", then)
+            }
+            (_, Reply::Locked) => self.say("mailbox-locked", Phase::Goodbye),
+            (Phase::Finding, Reply::Nothing) => self.say("no-more", Phase::Opening),
+            (Phase::Deleting, Reply::Done) => self.say("deleted", Phase::Finding),
+            (Phase::Playing | Phase::Deleting, _) => self.say("unavailable", Phase::Options),
+            _ => self.say("unavailable", Phase::Goodbye),
+        }
+    }
+}
