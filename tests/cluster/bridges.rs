@@ -10,7 +10,7 @@ use crate::media_services::{WAIT, number_of, party, tables, tone_of};
 use crate::recording::Recording;
 
 /// Whether the audio has the tones of these hosts in equal parts, and nothing else.
-fn is_mix(samples: &[i16], hosts: &[u8]) -> bool {
+pub(crate) fn is_mix(samples: &[i16], hosts: &[u8]) -> bool {
     hosts.iter().all(|host| audio::tone_share(samples, tone_of(*host)) > 0.85 / hosts.len() as f64)
 }
 

@@ -9,6 +9,7 @@ mod backups;
 mod bans;
 mod bridges;
 mod buckets;
+mod call_control;
 mod calls;
 mod carrier_registration;
 mod changes;

@@ -170,6 +170,25 @@ fn a_call_ends_when_its_service_rejects_it_or_keeps_failing() {
 }
 
 #[test]
+fn agent_finishes_its_sentence_and_hands_its_caller_to_an_allowed_person() {
+    let lab = Lab::shared();
+    let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));
+    let person = Handset::bind(&lab, PERSON, PORT, Options::new(Pcma, PERSON_HZ));
+    let node = Node::start(&lab, &tables(&lab, &service.url(), "transfer_to = ['trunk:person']"));
+    let transfer = |to: &str| service.send(&json!({ "event": "transfer", "transfer": { "to": to } }));
+    assert_eq!(caller.call(&node.sip(), NUMBER), 200, "{}", node.log());
+    hear_caller(&service, 0);
+    transfer("number:+447700900123");
+    node.wait_metric("tandem_stream_dropped_total", "reason=\"transfer\"", |count| count == 1.0);
+    play_audio(&service, 1500, 500);
+    transfer("trunk:person");
+    caller.wait_tone(PERSON_HZ);
+    person.wait_tone(CALLER_HZ);
+    assert!(caller.heard().chunks_exact(FRAME).any(|frame| audio::tone_share(frame, 1500) > 0.9));
+    service.wait(0, "stop", |transcript| transcript.bodies("stop").count() == 1);
+}
+
+#[test]
 fn calls_fall_back_when_the_service_is_unreachable_or_its_address_is_forbidden() {
     let lab = Lab::shared();
     let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));

@@ -12,6 +12,7 @@ pub(crate) const TASKS: &[Task] = &[
     ("finish a voice menu", finish_a_voice_menu),
     ("schedule a diversion", schedule_a_diversion),
     ("find a Call-ID", find_a_call_id),
+    ("control a call", control_a_call),
 ];
 
 fn add_account(demo: &Demo<'_>, name: &str) {
@@ -63,6 +64,31 @@ fn finish_a_voice_menu(demo: &Demo<'_>) {
     let menu = api(demo, "menus/bakery.main");
     let stored = json!([menu["prompt"], menu["hours"], menu["holidays"]]);
     assert_eq!(stored, json!(["bakery.main-greeting", "Mon 09:00-17:00 Europe/London", ["12-25"]]));
+}
+
+fn control_a_call(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    let text = "[[account]]\nname = 'desk'\ncurrency = 'EUR'\nself_service.call_control = true\n\
+                [[user]]\nname = 'dora'\naccount = 'desk'\npassword = 'a-long-enough-password'";
+    demo.cli(&["apply", "-f", &demo.lab.write("desk.toml", text).to_string_lossy()]);
+    demo.sign_in_as("customer", Some("desk"));
+    browser.open("/portal/dial");
+    submit(browser, &[("Number", "<b>")], &["Call"]);
+    browser.expect("is not a number or name");
+    browser.check("place-a-call");
+    submit(browser, &[("Number", "+44 20 7123 0100")], &["Call"]);
+    browser.expect("Calling your phone");
+
+    let call = json!({ "from": "user:dora", "to": "*3246" }).to_string();
+    let (_, placed) = tests::node::send("POST", &format!("{}/api/v1/calls", demo.url(1)), "application/json", &call);
+    let placed: serde_json::Value = serde_json::from_str(&placed).expect("JSON");
+    browser.open(&format!("/portal/calls/{}", placed["call_id"].as_str().expect("an ID")));
+    browser.click("Control this call");
+    submit(browser, &[("To number", "+442071230100")], &["Transfer"]);
+    browser.expect("Waiting");
+    browser.check("call-control");
+    browser.click("Hang up");
+    browser.expect("Ended the call");
 }
 
 fn schedule_a_diversion(demo: &Demo<'_>) {

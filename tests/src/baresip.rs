@@ -114,6 +114,12 @@ impl Baresip {
         self.command("resume", "");
     }
 
+    /// Presses and releases a key.
+    #[track_caller]
+    pub fn press(&mut self, key: char) {
+        self.command("sndcode", &key.to_string());
+    }
+
     /// Hangs up.
     #[track_caller]
     pub fn hang_up(&mut self) {

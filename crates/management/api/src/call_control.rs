@@ -1,5 +1,6 @@
 //! Placing and controlling calls.
 
+use proto::{ActionKind, ActionState};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -106,6 +107,31 @@ pub struct CallAction {
     /// The SIP status of a failed `transfer`, `join` or `listen`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sip_code: Option<u32>,
+}
+
+impl From<&proto::CallAction> for CallAction {
+    fn from(action: &proto::CallAction) -> Self {
+        Self {
+            id: action.id,
+            action: match action.kind() {
+                ActionKind::Play => CallActionKind::Play,
+                ActionKind::Collect => CallActionKind::Collect,
+                ActionKind::Transfer => CallActionKind::Transfer,
+                ActionKind::Join => CallActionKind::Join,
+                ActionKind::Listen => CallActionKind::Listen,
+                ActionKind::Hangup => CallActionKind::Hangup,
+            },
+            state: match action.state() {
+                ActionState::Queued => CallActionState::Queued,
+                ActionState::Running | ActionState::Collecting => CallActionState::Running,
+                ActionState::Done => CallActionState::Done,
+                ActionState::Failed => CallActionState::Failed,
+            },
+            digits: (action.kind() == ActionKind::Collect).then(|| action.digits.clone()),
+            reason: Some(action.reason.clone()).filter(|reason| !reason.is_empty()),
+            sip_code: Some(action.sip_code).filter(|code| *code != 0),
+        }
+    }
 }
 
 /// The actions of a live call.

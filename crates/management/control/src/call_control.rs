@@ -3,9 +3,9 @@
 
 use crate::logins::Auditor;
 use crate::{ControlPlane, visible};
-use api::{CallActionKind as Kind, CallActionState, CallActions, CallParty, NewCall, NewCallAction};
+use api::{CallActionKind as Kind, CallActions, CallParty, NewCall, NewCallAction};
 use api::{Principal, Problem, Scope};
-use proto::{ActionKind, ActionState, CallAction, CallControlReply, ControlCallRequest, PlaceCallRequest};
+use proto::{ActionKind, CallAction, CallControlReply, ControlCallRequest, PlaceCallRequest};
 use routing::View;
 use schema::{Destination, Right};
 
@@ -203,29 +203,6 @@ async fn checked(
 }
 
 fn listed(by: &Principal, reply: &CallControlReply, is_change: bool) -> CallActions {
-    let actions = reply.actions.iter().filter(|action| by.sees(action.account.as_deref())).map(shown).collect();
+    let actions = reply.actions.iter().filter(|action| by.sees(action.account.as_deref())).map(Into::into).collect();
     CallActions { call_id: reply.call.clone(), actions, replicated: is_change.then_some(reply.is_replicated) }
-}
-
-pub(crate) fn shown(action: &CallAction) -> api::CallAction {
-    api::CallAction {
-        id: action.id,
-        action: match action.kind() {
-            ActionKind::Play => Kind::Play,
-            ActionKind::Collect => Kind::Collect,
-            ActionKind::Transfer => Kind::Transfer,
-            ActionKind::Join => Kind::Join,
-            ActionKind::Listen => Kind::Listen,
-            ActionKind::Hangup => Kind::Hangup,
-        },
-        state: match action.state() {
-            ActionState::Queued => CallActionState::Queued,
-            ActionState::Running | ActionState::Collecting => CallActionState::Running,
-            ActionState::Done => CallActionState::Done,
-            ActionState::Failed => CallActionState::Failed,
-        },
-        digits: (action.kind() == ActionKind::Collect).then(|| action.digits.clone()),
-        reason: Some(action.reason.clone()).filter(|reason| !reason.is_empty()),
-        sip_code: Some(action.sip_code).filter(|code| *code != 0),
-    }
 }

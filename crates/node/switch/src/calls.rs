@@ -4,7 +4,7 @@
 //! A call is never restarted in place. If its actor panics, its supervisor restores the last checkpoint only to clear
 //! both legs, free its resources and close its CDR with `internal_error`.
 
-pub mod actions;
+mod actions;
 mod actor;
 pub(crate) mod bridges;
 pub mod call_ref;

@@ -69,7 +69,7 @@ impl Call {
     /// Why the call would ignore [`crate::Input::Action`].
     #[must_use]
     pub fn action_refusal(&self) -> Option<&'static str> {
-        if self.has_ended() { Some("it has ended") } else { self.core.actions.as_ref()?.refusal() }
+        if self.has_ended() { Some("call ended") } else { self.core.actions.as_ref()?.refusal() }
     }
 
     /// Whether the call's media passes through its node.

@@ -1,7 +1,7 @@
 //! Places calls for the API, and passes it the actions of this node's calls.
 
 use super::call_ref::CallRef;
-use super::message::CallMessage;
+use super::message::{ApiRequest, CallMessage, reply_of};
 use super::{Calls, NoCall};
 use crate::random;
 use ::call::{CallId, Input};
@@ -14,13 +14,6 @@ use tokio::time::{sleep, timeout};
 /// The longest wait for the standby node, which is shorter than the timeout of a query from another node.
 const TIMEOUT: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(5);
-
-/// An input for a call, whose sender needs to know whether it was accepted.
-pub struct ApiRequest {
-    pub(super) input: Input,
-    /// It is dropped, with nothing done, if another node may have the call.
-    pub(super) reply: oneshot::Sender<CallControlReply>,
-}
 
 impl Calls {
     /// Places a call from this node, and waits for its standby node. `None` if this node takes no new call.
@@ -59,9 +52,4 @@ impl Calls {
         let is_replicated = reply.refusal.is_none() && timeout(TIMEOUT, replicated).await.is_ok();
         Some(CallControlReply { is_replicated, ..reply })
     }
-}
-
-pub(super) fn reply_of(call: &::call::Call, refusal: Option<&str>) -> CallControlReply {
-    let (actions, refusal) = (call.actions().to_vec(), refusal.map(str::to_owned));
-    CallControlReply { call: call.id().to_string(), actions, refusal, is_replicated: false }
 }

@@ -3,8 +3,10 @@
 use crate::effects::Waited;
 use ::call::{Input, Summary};
 use bytes::Bytes;
+use proto::CallControlReply;
 use ractor::RpcReplyPort;
 use sip::Flow;
+use tokio::sync::oneshot;
 
 /// A message to a call.
 pub enum CallMessage {
@@ -22,7 +24,7 @@ pub enum CallMessage {
     /// From this node: a request for the call's summary.
     Show(RpcReplyPort<Summary>),
     /// From this node: a request to place the call, or to add an action.
-    Api(Box<super::actions::ApiRequest>),
+    Api(Box<ApiRequest>),
     /// From a trunk's or account's limits: the result of waiting for a channel.
     Channel(Box<Waited>),
     /// From the standby node: it has stored the call's checkpoint, so the effects that were held back may proceed.
@@ -31,6 +33,18 @@ pub enum CallMessage {
     Move(Move),
     /// From a test: panic, to exercise the supervisor. No network input can trigger this.
     Fail,
+}
+
+/// An input for a call, whose sender needs to know whether it was accepted.
+pub struct ApiRequest {
+    pub(super) input: Input,
+    /// It is dropped, with nothing done, if another node may have the call.
+    pub(super) reply: oneshot::Sender<CallControlReply>,
+}
+
+pub(super) fn reply_of(call: &::call::Call, refusal: Option<&str>) -> CallControlReply {
+    let (actions, refusal) = (call.actions().to_vec(), refusal.map(str::to_owned));
+    CallControlReply { call: call.id().to_string(), actions, refusal, is_replicated: false }
 }
 
 /// A step in moving a call to another node.

@@ -109,7 +109,7 @@ impl Core {
 
     /// Fails the unfinished actions of a call that has ended.
     pub(crate) fn abandon_actions(&mut self) {
-        while self.end_action(Err((0, "the call has ended"))).is_some() {}
+        while self.end_action(Err((0, "call ended"))).is_some() {}
         self.report_actions();
         self.actions.iter_mut().for_each(|actions| actions.until = None);
     }

@@ -42,9 +42,13 @@ enum NewParty {
 impl NewParty {
     /// Begins the new leg of the call's transfer.
     fn call(core: &mut Core, env: &Env<'_>, call: &Connected) -> Result<Self, Ending> {
-        let no_target = || refused::because(500, "no target");
+        let no_target = || refused::because(500, "no route");
         let by = core.transfer.as_ref().ok_or_else(no_target)?.by;
-        core.media.received(by.other()).ok_or_else(|| refused::because(488, "the other party has sent no SDP"))?;
+        core.media.received(by.other()).ok_or_else(|| refused::because(488, "incompatible media"))?;
+        let dial = |core: &mut Core, number: &str, referred_by| {
+            let caller = blind::transferor(core, env, by, number).ok_or_else(|| refused::because(403, "no route"))?;
+            blind::plan(core, env, by, caller, referred_by).map_err(refused::by_gate)
+        };
         let route = match steps::current(core, env, by) {
             Some(Step::Join(refer)) => {
                 let asked = refer::read(&refer).map_err(refused::unreadable)?;
@@ -52,9 +56,9 @@ impl NewParty {
             }
             Some(Step::Dial(Dialled::Referred(refer))) => {
                 let asked = refer::read(&refer).map_err(refused::unreadable)?;
-                blind::plan(core, env, by, &asked.number, asked.referred_by)?
+                dial(core, &asked.number, asked.referred_by)?
             }
-            Some(Step::Dial(Dialled::Number(number))) => blind::plan(core, env, by, &number, None)?,
+            Some(Step::Dial(Dialled::Number(number))) => dial(core, &number, None)?,
             Some(Step::Dial(Dialled::Destination(to))) => {
                 onward::plan(core, env, call, by, &to).map_err(refused::by_gate)?
             }
@@ -215,7 +219,7 @@ fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) 
 }
 
 fn not_linked(code: u16) -> Ending {
-    refused::because(code, if code == 488 { "incompatible media" } else { "the other call is not available" })
+    refused::because(code, if code == 488 { "incompatible media" } else { "other call unavailable" })
 }
 
 /// Like [`fail`], for a transfer that has no attempt whose CDR row would give the reason.

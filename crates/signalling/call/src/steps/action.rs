@@ -141,7 +141,7 @@ pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &Connected) -> Optio
 /// Fails with the reason for the action's result.
 fn start(core: &mut Core, env: &Env<'_>, call: &Connected, action: &CallAction) -> Result<(), &'static str> {
     if (core.is_emergency() || core.has_emergency_service()) && !core.is_placed() {
-        return Err("an emergency call takes no actions");
+        return Err("emergency call");
     }
     let side = acting_side(core, call, action);
     match action.kind() {
@@ -153,7 +153,7 @@ fn start(core: &mut Core, env: &Env<'_>, call: &Connected, action: &CallAction) 
         // The links between calls must form a tree.
         ActionKind::Join | ActionKind::Listen if core.is_placed() && core.media.members().is_empty() => {}
         ActionKind::Join | ActionKind::Listen => {
-            return Err("only a placed call that has not been transferred or joined can join another");
+            return Err("only a placed call can join");
         }
         ActionKind::Hangup => {
             end(core, Ok(()));
@@ -180,21 +180,21 @@ fn acting_side(core: &Core, call: &Connected, action: &CallAction) -> Result<Med
     let named = action.is_for_caller.map(|is_for_caller| SIDES[usize::from(is_for_caller)]);
     let side = named.or(local).or(own).ok_or("the call has two parties; choose one with `party`")?;
     if local == Some(side.other()) {
-        return Err("that side has no real party");
+        return Err("party is not a person");
     }
     let is_audio = matches!(action.kind(), ActionKind::Play | ActionKind::Collect);
     let is_allowed = action.account.is_none() || is_own[side.index()] || (is_audio && is_own[side.other().index()]);
-    if is_allowed { Ok(side) } else { Err("the party's peer does not belong to the account") }
+    if is_allowed { Ok(side) } else { Err("peer is not the account's") }
 }
 
 /// Lets the switch play and take digits in place of `side`.
 fn take_floor(core: &mut Core, env: &Env<'_>, side: MediaSide) -> Result<(), &'static str> {
     if core.paths[0].leg(side).is_local() {
         let is_free = matches!(super::current(core, env, side), Some(Step::Stream(_))) || core.is_placed();
-        return if is_free { Ok(()) } else { Err("the party is using a menu or another service") };
+        return if is_free { Ok(()) } else { Err("party is using a service") };
     }
     if env.settings.engine_budget.is_spent() {
-        return Err("the node has no capacity to play audio");
+        return Err("no capacity to mix");
     }
     let maker = core.key_maker(env);
     let interrupted = core.media.clone().interrupted(side, maker);
@@ -212,11 +212,11 @@ fn check_transfer(
     action: &CallAction,
 ) -> Result<(), &'static str> {
     if call.callees().any(Callee::has_most_charges) {
-        return Err("the call has been transferred too often");
+        return Err("too many transfers");
     }
     let Some(program) = core.program(side) else {
         if core.paths[0].leg(side).is_local() && !core.is_placed() {
-            return Err("the party is using a service that cannot transfer it");
+            return Err("party is using a service");
         }
         return dialled(&action.argument).map(drop).ok_or("that destination cannot be dialled; name a DID of it");
     };
@@ -225,13 +225,13 @@ fn check_transfer(
     let payer = env.view.number(program.answered.number).and_then(|did| did.account.as_ref());
     let owner = if let Destination::Number(_) = to { payer } else { env.view.tables().owner_of(&to) };
     let is_allowed = action.account.as_deref().is_none_or(|own| owner.is_some_and(|owner| **owner == *own));
-    if is_allowed { Ok(()) } else { Err("the destination does not belong to the account") }
+    if is_allowed { Ok(()) } else { Err("destination is not the account's") }
 }
 
 /// Ends the action that a new party on `side` completes or cuts short.
 pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
     let Some((own, _)) = core.action().filter(|_| core.join_action().is_none()) else { return };
-    end(core, if core.has_transfer_action() { Ok(()) } else { Err((0, "a party has been replaced")) });
+    end(core, if core.has_transfer_action() { Ok(()) } else { Err((0, "party replaced")) });
     if own != side {
         resume(core, env, own);
     }
@@ -265,7 +265,7 @@ fn await_admission(core: &mut Core, env: &Env<'_>) -> Option<Event> {
             return None;
         }
         (_, Some(until)) if env.now.mono < until => return None,
-        (_, Some(_)) => (408, "joined call does not answer"),
+        (_, Some(_)) => (408, "other call unavailable"),
     };
     end(core, Err(failure));
     Some(Event::Timer)

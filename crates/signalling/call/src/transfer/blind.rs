@@ -8,22 +8,20 @@ use crate::core::leg::Leg;
 use crate::core::requester::{Payer, Requester};
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::numbers;
-use crate::records::charging::Ending;
 use crate::setup::{emergency, gate};
-use crate::transfer::refused;
+use routing::Refusal;
 use std::sync::Arc;
 use trunk::caller::Presented;
 
-/// Routes the new leg as a call by the transferor on `by`, so that it can transfer only to numbers that it may call.
+/// Routes the new leg as a call by the [`transferor`] on `by`, so that it can transfer only to numbers that it may call.
 pub(crate) fn plan(
     core: &mut Core,
     env: &Env<'_>,
     by: MediaSide,
-    number: &str,
+    mut caller: Caller,
     referred_by: Option<Box<str>>,
-) -> Result<Route, Ending> {
-    let mut caller = transferor(core, env, by, number).ok_or_else(|| refused::because(403, "no party pays"))?;
-    let plan = gate::plan(env, &caller, core.rng.next()).map_err(refused::by_gate)?;
+) -> Result<Route, Refusal> {
+    let plan = gate::plan(env, &caller, core.rng.next())?;
     caller.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
     let payer = Some(payer(&caller));
     caller.emergency = plan.emergency;
@@ -43,7 +41,7 @@ pub(super) fn payer(transferor: &Caller) -> Box<Payer> {
 
 /// Builds the `Caller` for the new leg of a transfer from the transferor, which pays for that leg. The caller ID is the
 /// remaining party's number, if the transferor's policy allows it.
-pub(super) fn transferor(core: &Core, env: &Env<'_>, by: MediaSide, target: &str) -> Option<Caller> {
+pub(crate) fn transferor(core: &Core, env: &Env<'_>, by: MediaSide, target: &str) -> Option<Caller> {
     let source = core.party(by)?;
     let caller = core.caller.as_ref()?;
     let stays = core.paths.first()?.leg(by.other());

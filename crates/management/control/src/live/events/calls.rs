@@ -94,7 +94,7 @@ fn written(row: &Columns) -> Event {
 
 /// The `call.action` event, which only the account that has requested the action sees.
 pub(super) fn of_action(call: &str, action: &proto::CallAction, at: primitives::clock::Wall) -> Event {
-    let mut data = json!(crate::call_control::shown(action));
+    let mut data = json!(api::CallAction::from(action));
     data["call_id"] = call.into();
     let event = Event::new(EventType::CallAction, (call, &action.id.to_string()), api::show_time(at), &data);
     event.visible_to(action.account(), &data)

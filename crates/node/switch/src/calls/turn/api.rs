@@ -1,7 +1,7 @@
 //! The turn of a request from the API.
 
 use super::Turn;
-use crate::calls::actions::{ApiRequest, reply_of};
+use crate::calls::message::{ApiRequest, reply_of};
 use crate::calls::send_permission::SendPermission;
 use primitives::clock::Now;
 
