@@ -137,6 +137,7 @@ fix:
 bench: $(if $(TANDEM_BIN),,dist)
 	@scripts/install build bench
 	@$(ENV); cargo run --release -p benches -- --tandem "$(or $(TANDEM_BIN),$$CARGO_TARGET_DIR/laid-out/tandem)" $(ARGS)
+	@$(ENV); $(if $(ARGS),true,ulimit -n 8192; cargo run --release -p relay --example conference)
 
 pages: $(if $(TANDEM_BIN),,release)
 	@$(ENV); python3 -B benches/pages.py "$(or $(TANDEM_BIN),$$CARGO_TARGET_DIR/release/tandem)" $(ARGS)

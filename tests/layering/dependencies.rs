@@ -11,7 +11,7 @@ use crate::source::all_crates;
 const LAYERS: [&str; 7] = [
     "primitives dtls transcoder prompts srtp stir placement proto sheets rules sip isup",
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
-     registrar call mail-queue mailboxes messaging availability",
+     registrar coordinator call mail-queue mailboxes messaging availability",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
      events documents smtp backups enrolment store-memory transport trace load local-cluster test-call audio-file",
     "switch",

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 /// Relative to the crate, because an absolute path could point into another clone that shares the target directory.
 const ROOT: &str = "../../../proto";
 const FILES: &str = "calls cdrs control copies events fraud history leader mesh queries raft recordings registrations \
-                     settings sip subscriptions takeover trunks";
+                     settings sip subscriptions takeover trunks visits";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let names: Vec<String> = FILES.split(' ').map(|name| format!("tandem/v1/{name}.proto")).collect();

@@ -53,6 +53,8 @@ pub enum Kind {
     Bridge = 220,
     /// Copies of subscriptions and of published presence. Since protocol 20.
     Subscriptions = 230,
+    /// Reports, verdicts and audio of queues and conference rooms. Since protocol 20.
+    Visit = 240,
 }
 
 impl Kind {
@@ -81,6 +83,7 @@ impl Kind {
             210 => Self::Callbacks,
             220 => Self::Bridge,
             230 => Self::Subscriptions,
+            240 => Self::Visit,
             _ => return None,
         })
     }

@@ -68,6 +68,7 @@ pub(crate) struct Shared {
     /// The sessions that have streams to an external recorder.
     pub(crate) forks: Mutex<FxHashMap<(SessionId, String), ForkTargets>>,
     pub(crate) links: std::sync::OnceLock<LinkSender>,
+    pub(crate) rooms: Arc<transcoder::Rooms>,
     pub(crate) lease: Lease,
     sequence: AtomicU64,
     exhausted: AtomicU64,
@@ -121,6 +122,7 @@ impl Handle {
             shards,
             forks,
             links: Default::default(),
+            rooms: Arc::default(),
             lease: Lease::default(),
             sequence,
             exhausted,
@@ -271,6 +273,12 @@ impl Handle {
     /// Sets the receiver of the audio between the calls of a bridge, unless there is one.
     pub fn send_links_with(&self, sender: impl FnOnce() -> LinkSender) {
         self.shared.links.get_or_init(sender);
+    }
+
+    /// The conference rooms that this node mixes.
+    #[must_use]
+    pub fn rooms(&self) -> &transcoder::Rooms {
+        &self.shared.rooms
     }
 
     /// Sets or removes a listener to a session's audio. It receives frames while the session has an engine, and is

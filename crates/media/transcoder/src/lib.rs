@@ -22,6 +22,7 @@ mod plan;
 mod playout;
 mod reception;
 mod resample;
+mod room;
 mod sender;
 mod tap;
 mod tones;
@@ -34,14 +35,16 @@ pub use codec::{Codec, Encoding};
 pub use digits::Digit;
 pub use fork::Fork;
 pub use mixer::LinkFrame;
-pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Link, Plan, Unpaused};
+pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Link, Plan, RoomLeg, Unpaused};
 pub use playout::Playout;
+pub use room::{RoomFrame, Rooms};
 pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
 
 use mixer::Mixer;
 use path::Path;
 use primitives::clock::{Instant, Now};
 use reception::{Order, Reception, is_event};
+use room::Seat;
 use std::sync::Arc;
 use tap::Tap;
 
@@ -90,6 +93,7 @@ pub struct Engine {
     origin: Now,
     tap: Option<Box<Tap>>,
     mixer: Option<Box<Mixer>>,
+    seat: Option<Seat>,
     seed: u64,
     /// A clip was played under a passive plan. The engine's streams then continue, because their sequence numbers may
     /// have overtaken the parties' own.
@@ -108,6 +112,7 @@ impl Engine {
             origin: now,
             tap: None,
             mixer: None,
+            seat: None,
             seed,
             keeps_streams: false,
         }
@@ -134,9 +139,17 @@ impl Engine {
             self.paths.iter_mut().enumerate().for_each(|(to, path)| path.set_plan(&plan, to));
         }
         self.plan = plan;
+        self.seat.take_if(|seat| self.plan.room.as_ref().is_none_or(|room| room.name != seat.name));
         self.mixer.iter_mut().for_each(|mixer| mixer.set_plan(&self.plan));
         if self.mixer.take_if(|_| !self.plan.mixes()).is_some() {
             self.paths.iter_mut().for_each(|path| path.is_mixed = false);
+        }
+    }
+
+    /// Enters the plan's room, if it has one. Call it after each new plan.
+    pub fn enter_room(&mut self, rooms: &Arc<Rooms>) {
+        if let Some(room) = &self.plan.room {
+            self.seat.get_or_insert_with(|| Seat::new(rooms, &room.name));
         }
     }
 
@@ -238,7 +251,14 @@ impl Engine {
             self.paths.iter_mut().for_each(|path| path.is_mixed = true);
         }
         if let Some(mixer) = &mut self.mixer {
-            mixer.handle_timeout(now, &self.plan, &mut self.paths, self.tap.as_deref_mut(), &mut out);
+            mixer.handle_timeout(
+                now,
+                &self.plan,
+                &mut self.paths,
+                self.seat.as_ref(),
+                self.tap.as_deref_mut(),
+                &mut out,
+            );
         }
         for (to, (path, reception)) in self.paths.iter_mut().zip(&mut self.receptions).enumerate() {
             let mut tap = self.tap.as_mut().filter(|_| path.is_playing() && !path.is_mixed);

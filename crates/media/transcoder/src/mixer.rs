@@ -1,10 +1,11 @@
-//! The mixer of a call that shares a bridge with other calls, and of the echo test.
+//! The mixer of a call that shares a bridge with other calls or is in a conference room, and of the echo test.
 //!
 //! Each call decodes and encodes for its own parties, and exchanges one frame every 20 ms with each linked call. Every
 //! party and every link receives the sum of all others. The links form a tree, so no audio returns to its source.
 
 use crate::clip::MAX_LAG;
 use crate::path::Path;
+use crate::room::Seat;
 use crate::tap::{QUIET, Samples, Tap};
 use crate::{FRAME_SAMPLES, Output, Plan, from_ulaw, to_ulaw};
 use primitives::clock::{Instant, Now};
@@ -28,13 +29,13 @@ pub struct LinkFrame {
 
 /// The jitter buffer of a link. Its frames arrive in order.
 #[derive(Default)]
-struct Buffer {
+pub(crate) struct Buffer {
     frames: VecDeque<Samples>,
     is_running: bool,
 }
 
 impl Buffer {
-    fn push(&mut self, frame: Samples) {
+    pub(crate) fn push(&mut self, frame: Samples) {
         if self.frames.len() < USUAL_FRAMES || frame.iter().any(|sample| sample.unsigned_abs() >= QUIET) {
             self.frames.push_back(frame);
         }
@@ -43,7 +44,7 @@ impl Buffer {
         }
     }
 
-    fn take(&mut self) -> Samples {
+    pub(crate) fn take(&mut self) -> Samples {
         self.is_running = self.frames.len() >= if self.is_running { 1 } else { MIN_FRAMES };
         self.frames.pop_front_if(|_| self.is_running).unwrap_or(SILENCE)
     }
@@ -51,20 +52,20 @@ impl Buffer {
 
 /// A sum of frames. It is clipped only when it is read, so that a source can be taken out again exactly.
 #[derive(Clone, Copy)]
-struct Sum([i32; FRAME_SAMPLES]);
+pub(crate) struct Sum([i32; FRAME_SAMPLES]);
 
 impl Sum {
-    const ZERO: Self = Self([0; FRAME_SAMPLES]);
+    pub(crate) const ZERO: Self = Self([0; FRAME_SAMPLES]);
 
-    fn plus(self, frame: &Samples) -> Self {
+    pub(crate) fn plus(self, frame: &Samples) -> Self {
         Self(std::array::from_fn(|at| self.0[at] + i32::from(frame[at])))
     }
 
-    fn minus(self, frame: &Samples) -> Self {
+    pub(crate) fn minus(self, frame: &Samples) -> Self {
         Self(std::array::from_fn(|at| self.0[at] - i32::from(frame[at])))
     }
 
-    fn clipped(self) -> Samples {
+    pub(crate) fn clipped(self) -> Samples {
         self.0.map(|sum| sum.clamp(i16::MIN.into(), i16::MAX.into()) as i16)
     }
 }
@@ -102,14 +103,20 @@ impl Mixer {
         now: Instant,
         plan: &Plan,
         paths: &mut [Path; 2],
+        seat: Option<&Seat>,
         mut tap: Option<&mut Tap>,
         out: &mut dyn FnMut(usize, Output<'_>),
     ) {
         self.outgoing.clear();
-        while let Some(frame) = self.parties.poll_frame(now, plan) {
+        while let Some(mut frame) = self.parties.poll_frame(now, plan) {
             if now.since(self.parties.poll_timeout()) > MAX_LAG {
                 paths.iter_mut().for_each(Path::skip_live);
                 continue;
+            }
+            // A room is the party of its leg.
+            let room = seat.zip(plan.room.as_ref());
+            if let Some((seat, room)) = room {
+                frame.voices[room.leg] = seat.hear(self.parties.poll_timeout());
             }
             let mut take = |call| self.buffers.get_mut(&call).map_or(SILENCE, Buffer::take);
             let linked: Vec<_> = plan.links.iter().map(|link| (link, take(link.call))).collect();
@@ -120,16 +127,27 @@ impl Mixer {
                 let played = clip.or_else(|| path.take_live_frame(now));
                 let heard =
                     others.plus(played.as_ref().unwrap_or(&frame.voices[if plan.is_echo { to } else { 1 - to }]));
-                path.send_live(now, &heard.clipped(), &mut |output| out(to, output));
+                let room = room.filter(|(_, room)| room.leg == to);
+                match room {
+                    // The ringback of a participant's transfer would disturb everybody.
+                    Some((seat, room)) if room.is_muted || path.is_repeating() => seat.speak(SILENCE),
+                    Some((seat, _)) => seat.speak(heard.clipped()),
+                    None => path.send_live(now, &heard.clipped(), &mut |output| out(to, output)),
+                }
                 all = played.iter().filter(|_| clip.is_none() || plan.shares_clips[to]).fold(all, Sum::plus);
                 if let Some(tap) = &mut tap {
                     let beside = linked.iter().filter(|(link, _)| link.leg == to).map(|(_, samples)| samples);
+                    let beside = beside.chain(room.map(|_| &frame.voices[to]));
                     tap.hear_mixed(now, to, &played.unwrap_or(SILENCE), &beside.fold(Sum::ZERO, Sum::plus).clipped());
                 }
             }
             for (link, own) in &linked {
                 let ulaw = to_ulaw(&all.minus(own).clipped());
                 self.outgoing.push_back(LinkFrame { calls: [link.own_call, link.call], ulaw });
+            }
+            // After a delay, the engines of a room must catch up in step, or the first would find the others silent.
+            if room.is_some() {
+                break;
             }
         }
     }

@@ -19,9 +19,22 @@ pub struct Plan {
     pub links: Vec<Link>,
     /// Whether those calls hear the clips for legs A and B too, as they do the prompts of a menu.
     pub shares_clips: [bool; 2],
+    /// The conference room that takes the place of one party.
+    pub room: Option<RoomLeg>,
     /// Each party hears itself instead of the other. The mixer paces and numbers that stream anew, so the party's RTCP
     /// reports describe only the way back.
     pub is_echo: bool,
+}
+
+/// The leg of a call that is a conference room.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoomLeg {
+    /// The room's name.
+    pub name: String,
+    /// The leg, 0 or 1. The participant has the other.
+    pub leg: usize,
+    /// The room does not hear the participant.
+    pub is_muted: bool,
 }
 
 /// The exchange of audio with another call of the bridge.
@@ -134,7 +147,7 @@ impl Leg {
 impl Plan {
     /// Whether the mixer supplies the parties' audio.
     pub(crate) const fn mixes(&self) -> bool {
-        self.is_echo || !self.links.is_empty()
+        self.is_echo || self.room.is_some() || !self.links.is_empty()
     }
 
     /// An estimate of the engine's CPU time for this plan, in microseconds per second. It counts against the

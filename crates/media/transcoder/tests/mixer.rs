@@ -4,7 +4,8 @@ use primitives::clock::{Instant, Now, Wall};
 use std::sync::Arc;
 use std::time::Duration;
 use transcoder::{
-    Clip, Codec, Encoding, Engine, Frame, Leg, Link, LinkFrame, Output, Packet, Plan, Playback, from_ulaw, to_ulaw,
+    Clip, Codec, Encoding, Engine, Frame, Leg, Link, LinkFrame, Output, Packet, Plan, Playback, RoomLeg, Rooms,
+    from_ulaw, to_ulaw,
 };
 
 /// The call and the leg of each party. Calls 1 and 2 have joined call 0.
@@ -102,4 +103,61 @@ fn other_calls_hear_a_clip_only_if_it_is_shared() {
         engines[0].play(Instant::ORIGIN, 0, Some(Playback { clip, offset: Duration::ZERO, repeats: true }));
         assert_eq!(heard(&talk(engines, LEVELS).0), expected);
     }
+}
+
+/// Lets participants with these levels talk for a second, in turn on two nodes. A negative level is muted. The nodes run
+/// once in `step` frames. Returns what each hears steadily, in thousands.
+fn conference(levels: &[i16], step: u16) -> Vec<i32> {
+    let nodes: [Arc<Rooms>; 2] = Default::default();
+    for from in 0..2 {
+        let to = Arc::clone(&nodes[1 - from]);
+        nodes[from].send_with(move |frame| {
+            if frame.to.as_ref().is_none_or(|to| to.contains(&(1 - from as u64))) {
+                to.handle_frame(&frame.room, from as u64, &frame.ulaw);
+            }
+        });
+    }
+    let join = |(level, node): (&i16, &Arc<Rooms>)| {
+        let [mut engine, ..] = engines();
+        let room = Some(RoomLeg { name: "board".to_owned(), leg: 1, is_muted: *level < 0 });
+        engine.set_plan(Plan { room, links: Vec::new(), ..engine.plan().clone() });
+        engine.enter_room(node);
+        engine
+    };
+    let mut engines: Vec<Engine> = levels.iter().zip(nodes.iter().cycle()).map(join).collect();
+    let mut heard = vec![Vec::new(); levels.len()];
+    for sequence in 0..50_u16 {
+        let (now, timestamp) = (Instant::from_micros(u64::from(sequence) * 20_000), u32::from(sequence) * 160);
+        while let Some(next) = (0..levels.len()).min_by_key(|at| engines[*at].poll_timeout())
+            && sequence.is_multiple_of(step)
+            && engines[next].poll_timeout() <= now
+        {
+            engines[next].handle_timeout(now, |_, output| {
+                if let Output::Rtp(bytes) = output {
+                    heard[next].push(thousands(from_ulaw(&bytes[12..])[0]));
+                }
+            });
+        }
+        for (engine, level) in engines.iter_mut().zip(levels) {
+            let payload = &to_ulaw(&[*level; 160]);
+            let packet = Packet { payload_type: 0, marker: false, sequence, timestamp, ssrc: 1, payload };
+            engine.handle_packet(now, 0, &packet, |_, _| panic!("audio is sent only by the mixer"));
+        }
+    }
+    assert!(heard.iter().all(|it| it.len() >= 43 && it[10..].iter().all(|level| *level == it[10])), "{heard:?}");
+    heard.iter().map(|it| it[10]).collect()
+}
+
+#[test]
+fn room_on_two_nodes_gives_each_the_others_even_if_its_threads_are_late() {
+    for step in [1, 4] {
+        assert_eq!(conference(&[1000, 2000, 4000, -8000], step), [6, 5, 3, 7]);
+    }
+}
+
+#[test]
+fn noise_of_a_large_room_does_not_add_up() {
+    let mut levels = [30; 100];
+    levels[99] = 2000;
+    assert_eq!(conference(&levels, 1)[98..], [2, 0]);
 }

@@ -21,6 +21,7 @@ mod shard;
 pub mod slot;
 pub mod span;
 mod turn;
+pub(crate) mod visits;
 pub mod voicemail;
 
 use crate::cluster::Cluster;
@@ -73,6 +74,7 @@ pub struct Calls {
     /// Checkpoints sent to standby nodes, and those held for other nodes.
     pub(crate) replication: Replication,
     pub(crate) takeover: Takeover,
+    visits: visits::Visits,
     /// New calls that were passed to other nodes.
     pub(crate) elsewhere: Arc<InviteForwarder>,
     /// Detects whether the process has just stalled.
@@ -123,6 +125,7 @@ impl Calls {
             effects,
             replication: Replication::new(kept),
             takeover: Takeover::default(),
+            visits: visits::Visits::default(),
             elsewhere: Arc::default(),
             stall,
             overload: Overload::default(),

@@ -239,6 +239,11 @@ impl Cluster {
         self.mesh.is_some() && !(self.acts_for(id.shard, now) && self.epochs.is_complete(id.shard, id.epoch, now))
     }
 
+    /// Whether any shard has changed its owner `within` this time, so that calls may be between two nodes.
+    pub(crate) fn has_moved_shards(&self, now: Instant, within: Duration) -> bool {
+        self.epochs.last_move().is_some_and(|moved| now.since(moved) < within)
+    }
+
     /// Which node serves a shard.
     pub(crate) fn shard_owner(&self, shard: u16, now: Instant) -> ShardOwner {
         if self.acts_for(shard, now) {

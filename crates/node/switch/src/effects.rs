@@ -222,7 +222,7 @@ impl CallEffects {
             Effect::ActionEnded(action) => self.done(|| self.feed.report(|| [Report::Action(id, action, now.wall)])),
             Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
             // These are handled by the calling code.
-            Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Ended => Performed::Done,
+            Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Visit(_) | Effect::Ended => Performed::Done,
         }
     }
 

@@ -175,6 +175,7 @@ impl Node {
         tree.attach("node", root.get_cell());
         let mut drains = shutdown::services(&parts.calls, &options.data_dir);
         drains.insert(0, uplink::service(&parts.calls, &options.data_dir, is_witness));
+        drains.push(crate::calls::visits::service(&parts.calls));
         let drains = tree.start(drains).await;
         Ok(Self { parts, root, ended, tree, drains, options, registrations, receiver, claim })
     }

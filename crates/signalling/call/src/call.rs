@@ -121,6 +121,7 @@ impl Call {
             Input::Bridge(it) => {
                 event = bridge::on_report(core, &env, self.state.connected().filter(|_| self.moving.is_none()), *it);
             }
+            Input::Visit(verdict) => steps::visit::on_verdict(core, &env, *verdict),
             Input::FraudBlock => event = self.enforce(FRAUD),
             Input::RecordingLost if core.media.is_recording_required() => event = self.enforce(NOT_RECORDED),
             Input::RecordingLost | Input::MediaHeard(_) | Input::MediaMeasured(_) => {}
@@ -401,6 +402,7 @@ impl Call {
             .chain(self.state.answered().and_then(|_| siprec::poll_timeout(&self.core)))
             .chain(self.state.answered().and_then(|_| linked_pause::poll_timeout(&self.core)))
             .chain(self.core.media.playback_timeout())
+            .chain(steps::visit::poll_timeout(&self.core).filter(|_| self.state.connected().is_some()))
             .chain(self.core.media.bridge_timeout())
             .min()
     }

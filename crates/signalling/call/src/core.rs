@@ -25,6 +25,7 @@ pub(crate) mod sip_i;
 pub(crate) mod siprec;
 pub(crate) mod transactions;
 pub(crate) mod trunk_rules;
+pub(crate) mod visit;
 
 pub(crate) use request::Request;
 
@@ -307,6 +308,7 @@ impl Core {
         self.route = None;
         self.held = None;
         self.abandon_actions();
+        crate::effect::SIDES.into_iter().for_each(|side| self.end_visit(side, None));
         self.programs = None;
         self.media.set_stream(&mut self.out, None);
         self.media.leave_bridge(&mut self.out);

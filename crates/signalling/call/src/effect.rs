@@ -134,6 +134,8 @@ pub enum Effect {
     Siprec(Box<(schema::Name, siprec::Request)>),
     /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
     Stream(Box<StreamRequest>),
+    /// Deliver a report to the coordinator of a queue or room, which may send [`crate::Input::Visit`]. It may be lost.
+    Visit(Box<proto::VisitReport>),
     /// Deliver a report to another call of the bridge, as its [`crate::Input::Bridge`]. It may be lost.
     Bridge(Box<(crate::id::CallId, proto::BridgeReport)>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].

@@ -127,6 +127,8 @@ pub enum Input {
         /// `false` resumes.
         is_paused: bool,
     },
+    /// The decision of the coordinator of a queue or room ([`crate::Effect::Visit`]).
+    Visit(Box<proto::VisitVerdict>),
     /// The report of another call ([`crate::Effect::Bridge`]), with its ID.
     Bridge(Box<(crate::id::CallId, proto::BridgeReport)>),
     /// A part of the recording could not be stored.

@@ -17,6 +17,12 @@ impl Call {
         self.core.resources.channels()
     }
 
+    /// Whether a party is being mixed in a conference room.
+    #[must_use]
+    pub fn is_in_room(&self) -> bool {
+        self.core.media.is_in_room()
+    }
+
     /// The accounts against whose `channels` the call counts, possibly repeated: those of its parties, and those that
     /// placed, forwarded or transferred it, even if their own party has left.
     pub fn accounts(&self) -> impl Iterator<Item = &Name> {

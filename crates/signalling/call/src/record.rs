@@ -21,6 +21,12 @@ use std::sync::Arc;
 
 /// The CDR reason for a call that was rejected or ended because credit ran out.
 pub const NO_CREDIT: &str = "no credit left";
+/// The reason of a queue's row if an agent has taken the caller.
+pub const AGENT_ANSWERED: &str = "answered by agent";
+/// The reason if a full queue has no `on_overflow`.
+pub const QUEUE_FULL: &str = "queue full";
+/// The same after the maximum wait.
+pub const QUEUE_TIMEOUT: &str = "queue timeout";
 
 /// The CDR reason for a call that a party has ended on another node.
 pub const ENDED_ELSEWHERE: &str = "ended elsewhere";

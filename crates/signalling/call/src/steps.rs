@@ -6,6 +6,7 @@
 
 pub(crate) mod action;
 mod menu;
+pub(crate) mod visit;
 mod voicemail;
 
 use crate::context::Env;
@@ -22,7 +23,7 @@ use crate::media::NOT_RECORDED;
 use crate::records::answered::Connected;
 use crate::transfer::onward;
 use primitives::clock::Instant;
-use schema::{Destination, Name};
+use schema::{Destination, Name, Queue};
 use sip::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,10 @@ pub(crate) enum Step {
     Wait(Duration),
     /// Exchanges audio and digits with a WebSocket service.
     Stream(Name),
+    /// Repeats music until the coordinator of a queue or room lets the caller go on.
+    Hold(Name),
+    /// Exchanges audio with a conference room, and takes digits.
+    Mix,
     /// Returns audio and digits until the call ends.
     Echo,
     /// Has the node use a mailbox, until its reply.
@@ -54,6 +59,8 @@ pub(crate) enum Step {
 pub(crate) enum Dialled {
     /// A trunk, user, number, ring group or further local party, at the cost of the DID that led to the program.
     Destination(Destination),
+    /// These agents of a queue, on the same terms.
+    Agents(Arc<Queue>, Vec<String>),
     /// The target of this REFER, at the cost of its sender.
     Referred(Arc<Message>),
     /// What the party that is replaced would dial, at its cost.
@@ -80,6 +87,7 @@ pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Ste
         _ if let Some(step) = action::step(core, side) => step,
         (_, Some(Program { next: Some(to), .. })) => Step::Dial(Dialled::Destination(to.clone())),
         (_, Some(Program { menu: Some(position), .. })) => menu::step(env, position)?,
+        (_, Some(Program { visit: Some(visit), .. })) => visit::step(env, &visit.at),
         _ if let Some(name) = core.trunk_at(side)?.stream() => Step::Stream(name.into()),
         _ if voicemail::is_on(core, side) => voicemail::step(core.media.mailbox(side)?, side),
         _ if core.trunk_at(side)?.is_echo() => Step::Echo,
@@ -90,6 +98,9 @@ pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Ste
 /// Starts the steps of the local party that has answered `attempt`.
 pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try) {
     let target = &attempt.plan.target;
+    if let Some(venue) = target.trunk().filter(|trunk| trunk.is_queue_or_room()) {
+        return visit::start(core, env, attempt, &venue.name);
+    }
     let mut program = target.menu().or(target.stream()).and_then(|_| onward::program(core, env, attempt));
     let entered = program.as_mut().zip(target.menu()).map_or(Ok(()), |(program, name)| menu::enter(program, name));
     core.set_program(attempt.side(), program);
@@ -112,6 +123,7 @@ pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: O
         }
         (Some(program), outcome) if program.menu.is_some() => menu::next(env, program, outcome),
         (_, outcome) if is_mailbox => voicemail::next(core, env, side, outcome),
+        (Some(Program { visit: Some(visit), .. }), outcome) => visit::next(env, visit, outcome),
         (_, Outcome::Failed(reason)) => Err(reason),
         _ => Err("announcement ended"),
     };
@@ -124,6 +136,8 @@ fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, moved: Result<(), &'st
     let (prompt, repeats) = match moved.map(|()| current(core, env, side)) {
         Err(reason) => return core.events.push_back(Event::Hangup { reason }),
         Ok(Some(Step::Play(name) | Step::Collect(name))) => (Some(name), false),
+        Ok(Some(Step::Hold(music))) => (Some(music), true),
+        Ok(Some(Step::Dial(Dialled::Agents(queue, _)))) => (Some(visit::music(Some(&queue))), true),
         Ok(Some(Step::Dial(_) | Step::Join(_))) => (core.program(side).map(|it| onward::ringback(env, it)), true),
         Ok(Some(Step::Mailbox(request))) => (voicemail::tone(&request), false),
         Ok(_) => (None, false),
@@ -138,6 +152,9 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
         return Some(event);
     }
     core.media.services.as_ref()?;
+    if call.is_some_and(|call| visit::update(core, env, call)) {
+        return core.events.pop_front().or(Some(Event::Timer));
+    }
     let recording = core.media.has_recording().then_some((MediaSide::A, Step::Record));
     let sides = [MediaSide::B, MediaSide::A].map(|side| Some((side, call.and(current(core, env, side))?)));
     for (side, step) in [MediaSide::B, MediaSide::A].into_iter().zip(&sides) {
@@ -157,7 +174,7 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
             }
             // The engine's plan follows from the party's profile.
             Step::Echo => false,
-            Step::Mailbox(_) => false,
+            Step::Mailbox(_) | Step::Hold(_) | Step::Mix => false,
             Step::Record => {
                 if core.media.update_recording(&mut core.out, call.is_some()) && !core.has_emergency_service() {
                     return Some(Event::Hangup { reason: NOT_RECORDED });
@@ -203,6 +220,8 @@ pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Dig
             finish(core, env, to, Outcome::Done)
         }
         (Some(Step::Mailbox(_)), _) => {}
+        (Some(Step::Mix), Some(key)) => visit::on_key(core, to, key),
+        (Some(Step::Hold(_)), _) => {}
         (Some(Step::Echo), _) => core.out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from: to, digit }))),
         (_, Some(key)) if core.media.stream().is_some_and(|(side, _)| side == to) => {
             core.out.push_back(Effect::Stream(Box::new(StreamRequest::Digit(key))));

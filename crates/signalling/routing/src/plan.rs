@@ -417,6 +417,12 @@ impl Attempt {
         self.member.as_deref().filter(|member| member.ring == Ring::All).map(|member| &member.group)
     }
 
+    /// Whether a queue makes this attempt to one of its agents.
+    #[must_use]
+    pub fn calls_agent(&self) -> bool {
+        self.parallel_group().is_some_and(|group| group.starts_with(Trunk::QUEUE))
+    }
+
     /// What is needed to continue the call after this attempt has answered it. `originator` is the account that placed
     /// the call, or empty. `None` unless a DID led here.
     #[must_use]

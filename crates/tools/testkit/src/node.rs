@@ -5,6 +5,7 @@ mod failover;
 mod policy;
 mod resources;
 mod siprec;
+mod visits;
 
 pub use policy::Policy;
 
@@ -109,6 +110,8 @@ pub struct Node {
     pub streams: Vec<call::effect::StreamRequest>,
     /// The requests to mailboxes, which a test answers.
     pub voicemail: Vec<call::effect::voicemail::Request>,
+    /// The coordinator of queues and rooms, which fails with the node.
+    pub coordinator: coordinator::Coordinator,
     /// Gateway outcomes.
     pub outcomes: Vec<(String, Outcome)>,
     /// Metric events.
@@ -205,6 +208,7 @@ impl Node {
             restored: 0,
             effects: None,
             reports: Vec::new(),
+            coordinator: Default::default(),
             seed,
         }
     }
@@ -298,6 +302,7 @@ impl Node {
         if self.is_dead {
             return;
         }
+        self.distribute(now);
         for (_, to, input) in std::mem::take(&mut self.reports) {
             if let Some(at) = self.calls.iter().position(|call| call.id() == to) {
                 self.input(now, net, at, input);
@@ -327,6 +332,7 @@ impl Node {
                 self.keep(now, at, point);
                 continue;
             }
+            self.coordinate(now, &effect);
             if let Effect::Bridge(report) = effect {
                 reports.push(*report);
                 continue;
@@ -467,6 +473,7 @@ impl Node {
             | Effect::Watch { .. }
             | Effect::Checkpoint(_)
             | Effect::Bridge(_)
+            | Effect::Visit(_)
             | Effect::Note(_) => {}
             Effect::Ended => *ended = true,
         }

@@ -127,6 +127,7 @@ impl Worker {
                 slot.drive(now, &mut self.tally, |engine, _| engine.play(now, to.index(), playback));
             }
         }
+        slot.service.iter_mut().for_each(|service| service.engine.enter_room(&self.handle.shared.rooms));
         self.timers.arm(slot);
         self.report_load(load);
     }

@@ -417,6 +417,10 @@ impl Turn<'_> {
                 // A recorder must not get this node's streams besides those of the new owner.
                 if let Some(session) = self.slot.media() {
                     self.here.effects.media.relay.close_forks(session);
+                    // Nor must a participant hear itself through its former place in a room.
+                    if self.call.is_in_room() {
+                        self.here.effects.media.relay.command_engine(session, relay::EngineCommand::Configure(None));
+                    }
                 }
                 self.here.effects.records.abandon(self.id);
                 let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
@@ -493,6 +497,7 @@ impl Turn<'_> {
                 }
                 Effect::Bridge(report) if !permission.may_report(report.1.status != 0 && !asked) => {}
                 Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
+                Effect::Visit(report) => super::visits::report(self.here, self.here.cluster.me(), *report),
                 Effect::Event(Event::Moved { remote, outcome }) => {
                     self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
                     self.call.note_moved(now);

@@ -46,6 +46,11 @@ impl Epochs {
         self.0.store(Arc::new(seen.collect()));
     }
 
+    /// When a shard last changed its owner, or this node returned.
+    pub(super) fn last_move(&self) -> Option<Instant> {
+        self.0.load().iter().filter_map(|seen| seen.since).max()
+    }
+
     /// Whether every call of one of this node's shards must have been handed over to it by now, so that an unknown call
     /// ID from `epoch` means that the call does not exist.
     pub(super) fn is_complete(&self, shard: u16, epoch: u32, now: Instant) -> bool {

@@ -3,7 +3,7 @@
 
 use super::carried::Carried;
 use super::{Wire as _, auth_events};
-use crate::calls::{Calls, bridges, dependents};
+use crate::calls::{Calls, bridges, dependents, visits};
 use crate::dispatch::Dispatcher;
 use crate::registrations::Registrations;
 use bytes::Bytes;
@@ -72,6 +72,7 @@ impl Receiver for MessageReceiver {
             }),
             Kind::Auth => auth_events::receive(&inside.calls.contexts.auth, &message.body),
             Kind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
+            Kind::Visit => visits::receive(&inside.calls, from, &message.body, reply).is_some(),
             Kind::Bridge => bridges::receive(&inside.calls, &message.body).is_some(),
             Kind::Lines => inside.dispatcher.subscriptions.answer(&message.body, reply),
             Kind::Subscriptions => inside.dispatcher.subscriptions.receive(&message.body, reply),

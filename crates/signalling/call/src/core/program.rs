@@ -1,6 +1,7 @@
 //! The checkpointed state from which the steps of a menu or stream follow ([`crate::steps`]).
 
 use crate::core::Core;
+use crate::core::visit::Visit;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
 pub(crate) use crate::stored::{StoredOrigin as Origin, StoredPosition as Position};
@@ -21,6 +22,8 @@ pub(crate) struct Program {
     pub(crate) next: Option<Destination>,
     /// The caller's position, if the local party is a menu.
     pub(crate) menu: Option<Position>,
+    /// The same for a queue or conference room.
+    pub(crate) visit: Option<Box<Visit>>,
     /// When the current wait ends. It is not replicated: a caller gets the full time again after a takeover.
     pub(crate) until: Option<Instant>,
 }
@@ -32,6 +35,13 @@ impl Core {
 
     pub(crate) fn program_mut(&mut self, side: MediaSide) -> Option<&mut Program> {
         self.programs.as_mut()?[side.index()].as_mut()
+    }
+
+    /// Leaves the queue or room on `side`, if there is one. `agent` has taken the caller.
+    pub(crate) fn end_visit(&mut self, side: MediaSide, agent: Option<&str>) {
+        if let Some((visit, attempt)) = self.program_mut(side).and_then(|it| Some((it.visit.take()?, it.attempt))) {
+            self.out.push_back(visit.farewell(self.id, attempt, agent));
+        }
     }
 
     /// Replaces the program of `side`. A call without programs allocates nothing.

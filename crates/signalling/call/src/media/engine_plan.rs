@@ -12,7 +12,7 @@ use sip::sdp::{Media as Stream, Payload, Protocol, Session};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::mem::discriminant;
-use transcoder::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Link, Plan};
+use transcoder::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Link, Plan, RoomLeg};
 
 /// The audio of a call with services.
 pub(super) struct Audio {
@@ -183,10 +183,23 @@ impl Media {
         let (needs_engine, pause) = (!is_passive || bridge.is_shared(), bridge.pause());
         let (stream, is_paused, unpaused) = (u8::try_from(stream).ok()?, pause.is_some(), pause.unwrap_or_default());
         let shares_clips = [of_b, of_a].map(|speaker| speaker.is_local() && !speaker.is_stream);
-        let is_echo = of_a.is_echo || of_b.is_echo;
-        let plan =
-            Plan { stream, legs: [leg(0), leg(1)], is_passive, is_paused, unpaused, links, shares_clips, is_echo };
         let receives = legs.each_ref().map(|leg| leg.received.direction().receives() && leg.sent.direction().sends());
+        let room = services.profiles.iter().enumerate().find_map(|(leg, profile)| {
+            // A participant that holds the call may be sending music.
+            Some(RoomLeg { name: profile.room.clone()?, leg, is_muted: profile.is_room_muted || !receives[1 - leg] })
+        });
+        let is_echo = of_a.is_echo || of_b.is_echo;
+        let plan = Plan {
+            stream,
+            legs: [leg(0), leg(1)],
+            is_passive,
+            is_paused,
+            unpaused,
+            links,
+            shares_clips,
+            room,
+            is_echo,
+        };
         let sends = legs.map(|leg| leg.sent.direction().receives());
         Some(Audio { plan, transcoded, held, receives, sends, needs_engine })
     }
@@ -194,6 +207,19 @@ impl Media {
     /// The audio of the negotiated session.
     pub(super) fn current_audio(&self, services: &Services) -> Option<Audio> {
         self.audio(services, [&self.received(MediaSide::A)?, &self.received(MediaSide::B)?])
+    }
+
+    /// Has the local party on `side` exchange its audio with the conference room `name`.
+    pub(crate) fn set_room(&mut self, out: &mut VecDeque<Effect>, side: MediaSide, name: &str, is_muted: bool) {
+        let Some(profile) = self.services.as_mut().map(|it| &mut it.profiles[side.index()]) else { return };
+        if (profile.room.as_deref(), profile.is_room_muted) != (Some(name), is_muted) {
+            (profile.room, profile.is_room_muted) = (Some(name.to_owned()), is_muted);
+            self.reconfigure_engine(out);
+        }
+    }
+
+    pub(crate) fn is_in_room(&self) -> bool {
+        self.services.iter().flat_map(|services| &services.profiles).any(|profile| profile.room.is_some())
     }
 
     /// Switches the engine on or off for this audio.

@@ -80,6 +80,10 @@ impl Media {
     ) {
         let Some(services) = self.services.as_deref_mut() else { return };
         let speaker = &mut services.profiles[from.index()];
+        // Music continues from one step to the next.
+        if repeats && speaker.repeats && prompt.is_some() && speaker.announcement.as_deref() == prompt.as_deref() {
+            return;
+        }
         (speaker.announcement, speaker.repeats) = (prompt.as_deref().map(String::from), repeats);
         services.bridge.resumed = None;
         services.bridge.stop(out, from.other(), &[Cue::Destination]);

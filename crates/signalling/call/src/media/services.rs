@@ -32,7 +32,8 @@ impl Profile {
     /// The settings of a party. Codec lists do not restrict emergency calls, and nothing is played into them.
     pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
         let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
-        let is_menu = trunk.is_some_and(|trunk| trunk.menu().or(trunk.voicemail()).is_some());
+        let is_menu =
+            trunk.is_some_and(|trunk| trunk.menu().or(trunk.voicemail()).is_some() || trunk.is_queue_or_room());
         let is_echo = trunk.is_some_and(Trunk::is_echo);
         let is_stream = is_echo || trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE);
         let codecs = codecs_of(party).filter(|_| !is_emergency).unwrap_or_default();

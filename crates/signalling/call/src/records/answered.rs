@@ -54,7 +54,8 @@ impl Connected {
         call.callee.answer(core, env, attempt, leaving.as_ref().map(|(old, _)| *old));
         former.iter().for_each(|(former, _)| former.record_wait(core, env));
         if let Some((old, then)) = leaving {
-            core.close_row(&then, old, &Ending::new(200, 16, EndedBy::Callee, "transferred"));
+            let reason = if attempt.plan.calls_agent() { crate::record::AGENT_ANSWERED } else { "transferred" };
+            core.close_row(&then, old, &Ending::new(200, 16, EndedBy::Callee, reason));
             call.callee.begin_to_pay(core, env);
         }
         if let Some((former, side)) = former {

@@ -17,6 +17,7 @@ use crate::state::State;
 use crate::state::join::{Party, join};
 use crate::steps::{self, Dialled, Outcome, Step, action};
 use crate::transfer::attended::{self, Link};
+use crate::transfer::onward::Onward;
 use crate::transfer::refer;
 use crate::transfer::{blind, onward, progress, refused, reinvite};
 use bytes::Bytes;
@@ -60,7 +61,10 @@ impl NewParty {
             }
             Some(Step::Dial(Dialled::Number(number))) => dial(core, &number, None)?,
             Some(Step::Dial(Dialled::Destination(to))) => {
-                onward::plan(core, env, call, by, &to).map_err(refused::by_gate)?
+                onward::plan(core, env, call, by, Onward::Destination(&to)).map_err(refused::by_gate)?
+            }
+            Some(Step::Dial(Dialled::Agents(queue, agents))) => {
+                onward::plan(core, env, call, by, Onward::Agents(&queue, &agents)).map_err(refused::by_gate)?
             }
             _ => crate::bridge::stand_in(core, env, by).ok_or_else(no_target)?,
         };

@@ -19,6 +19,11 @@ const NO_CHOICE: &str = "no menu option chosen";
 /// Moves to the start of the menu with this name. Fails with the reason for ending the call.
 pub(super) fn enter(program: &mut Program, name: &str) -> Result<(), &'static str> {
     program.menu = Some(Position { menu: name.to_owned(), ..Position::default() });
+    count(program)
+}
+
+/// Counts a menu or queue that the call enters. Fails with the reason for ending the call.
+pub(super) fn count(program: &mut Program) -> Result<(), &'static str> {
     program.origin.menus += 1;
     if program.origin.menus > MAX_MENUS { Err("too many menus") } else { Ok(()) }
 }

@@ -6,6 +6,7 @@ use crate::core::leg::Leg;
 use crate::core::pending::Transfer;
 use crate::core::program::Program;
 use crate::core::resources::LegPayers;
+use crate::core::visit::Visit;
 use crate::dialog::replaces;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::source::Source;
@@ -72,6 +73,7 @@ impl StoredOnward {
                 payers: program.answered.payer.chain().map(|payer| AttemptPayer::of(0, payer)).collect(),
                 next: program.next.as_ref().map(ToString::to_string),
                 menu: program.menu.clone(),
+                visit: program.visit.as_ref().map(|visit| visit.at.clone()),
                 other,
             }))
         })
@@ -85,7 +87,19 @@ impl StoredOnward {
         let answered = Answered { number: E164::of_word(self.did)?, payer };
         let source = Source::named(env.view, &origin.source, origin.is_user);
         let next = self.next.and_then(|next| next.parse().ok());
-        core.set_program(side, Some(Program { attempt, source, origin, answered, next, menu: self.menu, until: None }));
+        core.set_program(
+            side,
+            Some(Program {
+                attempt,
+                source,
+                origin,
+                answered,
+                next,
+                menu: self.menu,
+                visit: self.visit.map(Visit::new),
+                until: None,
+            }),
+        );
         self.other?.restore(core, env)
     }
 }

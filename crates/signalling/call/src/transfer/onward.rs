@@ -14,7 +14,7 @@ use crate::identity::asserted::CallerDetails;
 use crate::records::answered::Connected;
 use crate::setup::{gate, lookups};
 use routing::Refusal;
-use schema::{Destination, Name};
+use schema::{Destination, Name, Queue};
 use sip::Message;
 use std::sync::Arc;
 use trunk::Identity;
@@ -42,7 +42,16 @@ pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Progr
         menus: 0,
     });
     let (source, answered) = (party.source.clone(), attempt.plan.answered(&party.source.account())?);
-    Some(Program { attempt: attempt.number, source, origin, answered, next: None, menu: None, until: None })
+    Some(Program {
+        attempt: attempt.number,
+        source,
+        origin,
+        answered,
+        next: None,
+        menu: None,
+        visit: None,
+        until: None,
+    })
 }
 
 /// What the caller hears while the destination rings: the ringback of the DID's account, or the built-in one.
@@ -52,13 +61,19 @@ pub(crate) fn ringback(env: &Env<'_>, program: &Program) -> Name {
     owner.and_then(|owner| owner.announcements.as_ref()?.ringback.clone()).unwrap_or_else(|| "ringback".into())
 }
 
+/// Whom a local party calls.
+pub(crate) enum Onward<'a> {
+    Destination(&'a Destination),
+    Agents(&'a Queue, &'a [String]),
+}
+
 /// Routes the leg to the chosen destination.
 pub(crate) fn plan(
     core: &mut Core,
     env: &Env<'_>,
     call: &Connected,
     by: MediaSide,
-    to: &Destination,
+    to: Onward<'_>,
 ) -> Result<Route, Refusal> {
     let seed = core.rng.next();
     let Program { source, origin, answered, .. } = core.program(by).ok_or(Refusal::NoRoute)?;
@@ -67,7 +82,10 @@ pub(crate) fn plan(
     let identity = Identity { from, asserted, privacy, names, extension: extension.map(Box::from) };
     let did = answered.number.to_string();
     let query = gate::query(env, source.origin(), &did, seed);
-    let plan = env.view.plan_onward(identity.caller_id(), &query, answered, to)?;
+    let plan = match to {
+        Onward::Destination(to) => env.view.plan_onward(identity.caller_id(), &query, answered, to)?,
+        Onward::Agents(queue, agents) => env.view.plan_agents(identity.caller_id(), &query, answered, queue, agents)?,
+    };
     let caller = Caller {
         source: source.clone(),
         identity,

@@ -46,6 +46,7 @@ mod payers;
 mod phones;
 mod preconditions;
 mod prices;
+mod queues;
 mod rerouting;
 mod restart_setup;
 mod services;

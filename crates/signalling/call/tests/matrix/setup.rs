@@ -103,6 +103,7 @@ group = [
   { name = 'outside', members = ['number:+447700900123', 'number:+447800900123'] },
   { name = 'hunt', members = ['trunk:pbx', 'number:+447700900123'], ring = 'in_order' },
 ]
+queue = [{ name = 'empty', max_wait_seconds = 1, on_overflow = 'number:+447700900123' }]
 zone = [{ name = 'premium', prefixes = ['447'] }]
 stream = [{ name = 'agent', url = 'wss://agent.example', on_disconnect = 'number:+447700900123' }]
 [[menu]]

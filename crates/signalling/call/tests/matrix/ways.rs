@@ -22,6 +22,7 @@ pub(super) const WAYS: &[Feature] = &[
     ("ring-all group", |it| did(it, "to = 'group:outside'").party(RIVAL, answers_too_late)),
     ("menu", |it| did(it, TO_MENU).step(press::<1>)),
     ("menu to group", |it| did(it, TO_MENU).step(press::<2>).party(PBX, rings)),
+    ("queue overflow", |it| did(it, "to = 'queue:empty'").step(|_| {})),
     ("stream fallback", |it| did(it, "to = 'stream:agent'").step(lose_stream)),
     ("blind transfer", |it| dialled(did(it, TO_PBX)).step(refer)),
     ("transfer after menu", |it| dialled(did(it, TO_MENU)).step(press::<3>).step(refer)),

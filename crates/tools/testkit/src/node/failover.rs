@@ -21,6 +21,7 @@ impl Node {
             (local.bound, local.advertised) = (address, address.to_string().into());
         }
         self.books = Books::default();
+        self.coordinator = Default::default();
         for call in std::mem::take(&mut self.calls) {
             let kept = self.kept.get(&call.id()).map(|kept| &kept.replicated).filter(|(_, bytes)| !bytes.is_empty());
             let Some((written, bytes)) = kept else {

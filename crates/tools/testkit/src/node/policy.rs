@@ -36,6 +36,8 @@ pub struct Policy {
     pub has_v6: bool,
     /// Contacts of SIP users and registered trunks, best first.
     pub contacts: Vec<SocketAddr>,
+    /// The SIP user of each contact. A user that is not listed has all contacts.
+    pub users: Vec<&'static str>,
     /// Each contact's q-value in thousandths; equal by default.
     pub preferences: Vec<u16>,
     /// The contacts' transport, if not UDP.

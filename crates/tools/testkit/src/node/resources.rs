@@ -50,6 +50,9 @@ impl Node {
         let trunk = match target {
             Target::Trunk(trunk) if trunk.is_local_party() => return Ok([Hop::to_announcement()].into()),
             Target::Trunk(trunk) => trunk,
+            Target::User(user) if let Some(at) = self.policy.users.iter().position(|name| **name == *user.name) => {
+                return Ok(self.registered()?.into_iter().skip(at).take(1).collect());
+            }
             Target::Registered(_) | Target::User(_) => return self.registered(),
         };
         if flags.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {

@@ -1,0 +1,86 @@
+//! Mixes one conference room of G.711 participants on one thread, through UDP sockets, and prints its CPU time.
+//!
+//! `cargo run --release -p relay --example conference -- [PARTICIPANTS] [SECONDS]`. Everybody sends all the time: three
+//! a constant level, and the others faint noise. So each received packet shows whether it has the right speakers. The
+//! generator is another thread, whose time is not counted. The program fails if over 1 % of the audio is wrong or lost.
+#![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
+
+use relay::{EngineCommand, Options, Relay, Side, Update};
+use std::error::Error;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::{Duration, Instant};
+use transcoder::{Codec, Encoding, FRAME_SAMPLES, Leg, Plan, RoomLeg, from_ulaw, to_ulaw};
+
+const FRAME: Duration = Duration::from_millis(20);
+const WARM_UP_FRAMES: u32 = 100;
+const SPEAKERS: [i16; 3] = [1000, 2000, 4000];
+/// Covers the noise and the steps of G.711.
+const TOLERANCE: u16 = 400;
+const HEADER: usize = 12;
+
+struct Participant {
+    socket: UdpSocket,
+    packet: Vec<u8>,
+    /// The level of the other speakers together.
+    expected: i16,
+}
+
+impl Participant {
+    fn join(relay: &Relay, index: usize) -> Result<Self, Box<dyn Error>> {
+        let (handle, socket) = (relay.handle(), UdpSocket::bind((Ipv4Addr::new(127, 0, 8, 100), 0))?);
+        let session = handle.allocate(1, Box::new(drop))?;
+        socket.connect(session.local[0][0])?;
+        socket.set_nonblocking(true)?;
+        handle.update(session.id, Update::new(0, Side::A, Some(socket.local_addr()?)))?;
+        handle.update(session.id, Update::new(0, Side::B, None))?;
+        let encoding = Some(Encoding { codec: Codec::Pcmu, number: 0, ptime_ms: 20, max_bitrate: None });
+        let room = Some(RoomLeg { name: "all".to_owned(), leg: 1, is_muted: false });
+        let plan = Plan { legs: [(); 2].map(|()| Leg { encoding, ..Leg::default() }), room, ..Plan::default() };
+        handle.command_engine(session.id, EngineCommand::Configure(Some(plan)));
+        let level = SPEAKERS.get(index).copied().unwrap_or(0);
+        let audio: [i16; FRAME_SAMPLES] = std::array::from_fn(|at| level + ((at * 7 + index) % 33) as i16 - 16);
+        let packet = [&[0x80, 0, 0, 0, 0, 0, 0, 0][..], &(index as u32).to_be_bytes(), &to_ulaw(&audio)].concat();
+        Ok(Self { socket, packet, expected: SPEAKERS.iter().sum::<i16>() - level })
+    }
+
+    /// Sends a frame, and returns how many right ones have arrived.
+    fn exchange(&mut self, frame: u32) -> std::io::Result<u32> {
+        self.packet[2..4].copy_from_slice(&(frame as u16).to_be_bytes());
+        self.packet[4..8].copy_from_slice(&(frame * FRAME_SAMPLES as u32).to_be_bytes());
+        self.socket.send(&self.packet)?;
+        let (mut buffer, mut right) = ([0; HEADER + FRAME_SAMPLES], 0);
+        while let Ok(length) = self.socket.recv(&mut buffer) {
+            let is_right = from_ulaw(&buffer[HEADER..]).iter().all(|it| it.abs_diff(self.expected) < TOLERANCE);
+            right += u32::from(length == buffer.len() && is_right);
+        }
+        Ok(right)
+    }
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let mut arguments = std::env::args().skip(1).map(|text| text.parse::<u32>());
+    let mut next = |default| arguments.next().unwrap_or(Ok(default));
+    let (count, seconds) = (next(500)?.max(SPEAKERS.len() as u32), next(20)?.max(1));
+    let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 8, 1).into()], 20000..=29999);
+    (options.workers, options.engine_workers) = (1, 1);
+    let relay = Relay::start(options)?;
+    let mut all = (0..count as usize).map(|index| Participant::join(&relay, index)).collect::<Result<Vec<_>, _>>()?;
+    let (began, mut cpu_before, mut right) = (Instant::now(), Duration::ZERO, 0);
+    for frame in 0..WARM_UP_FRAMES + seconds * 50 {
+        if frame == WARM_UP_FRAMES {
+            (cpu_before, right) = (relay.handle().gauges().cpu, 0);
+        }
+        for (index, participant) in (0..).zip(&mut all) {
+            // Real phones are not in phase.
+            std::thread::sleep((FRAME * frame + FRAME * index / count).saturating_sub(began.elapsed()));
+            right += participant.exchange(frame)?;
+        }
+    }
+    let cpu_percent = (relay.handle().gauges().cpu - cpu_before).as_secs_f64() * 100.0 / f64::from(seconds);
+    let right_percent = f64::from(right) * 100.0 / f64::from(count * seconds * 50);
+    relay.stop();
+    println!(
+        "conference of {count}: {cpu_percent:.1} % of one core, {right_percent:.2} % of packets with the right mix"
+    );
+    if right_percent < 99.0 { Err("the mixer did not keep up".into()) } else { Ok(()) }
+}

@@ -1,0 +1,223 @@
+//! Queues and conference rooms as steps. A queue is hold and dial in turn, and a room is collect, hold and mix.
+//!
+//! Whatever depends on other callers is decided by the `coordinator` crate, to which the call reports its position.
+
+use super::{Dialled, Outcome, Step, begin, menu};
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Try;
+use crate::core::visit::Visit;
+use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::record::{QUEUE_FULL, QUEUE_TIMEOUT};
+use crate::records::answered::Connected;
+use crate::stored::{StoredVisit, VisitPhase as Phase};
+use crate::transfer::onward;
+use primitives::clock::Instant;
+use proto::{RoomAction, VisitRefusal, VisitReport, VisitVerdict};
+use schema::{Name, Queue, Room, Trunk};
+use std::sync::Arc;
+use std::time::Duration;
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a caller waits to be admitted to a room. It covers a change of coordinator.
+const ADMISSION: Duration = Duration::from_secs(15);
+/// The silence that ends a PIN like `#`.
+const DIGIT_TIMEOUT: Duration = Duration::from_secs(6);
+const PIN_TRIES: u32 = 3;
+const DELETED: &str = "queue or room deleted";
+
+/// A change of position, or the reason for ending the call.
+type Moved = Result<(), &'static str>;
+
+fn queue<'v>(env: &Env<'v>, at: &StoredVisit) -> Option<&'v Arc<Queue>> {
+    env.view.tables().queues().get(at.venue.strip_prefix(Trunk::QUEUE)?)
+}
+
+fn room<'v>(env: &Env<'v>, at: &StoredVisit) -> Option<&'v Arc<Room>> {
+    env.view.tables().rooms().get(at.venue.strip_prefix(Trunk::ROOM)?)
+}
+
+fn visit_mut(core: &mut Core, side: MediaSide) -> Option<&mut Visit> {
+    core.program_mut(side)?.visit.as_deref_mut()
+}
+
+pub(super) fn music(queue: Option<&Arc<Queue>>) -> Name {
+    queue.and_then(|queue| queue.music.clone()).unwrap_or_else(|| "hold-music".into())
+}
+
+/// Starts the visit to the `venue` that has answered `attempt`.
+pub(super) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try, venue: &str) {
+    let (side, mut program) = (attempt.side(), onward::program(core, env, attempt));
+    let mut at = StoredVisit { venue: venue.to_owned(), ..StoredVisit::default() };
+    if room(env, &at).is_some_and(|room| room.pin.is_some()) {
+        at.set_phase(Phase::PinPrompt);
+    }
+    let entered = match &mut program {
+        // Nobody could hang such a call up, and a room would hear itself.
+        _ if visit_mut(core, side.other()).is_some() => Err("no caller left"),
+        Some(program) => menu::count(program).map(|()| program.visit = Some(Visit::new(at))),
+        None => Err(DELETED),
+    };
+    core.set_program(side, program);
+    begin(core, env, side, entered);
+}
+
+/// The step at a position.
+pub(super) fn step(env: &Env<'_>, at: &StoredVisit) -> Step {
+    match (queue(env, at), at.phase()) {
+        (Some(queue), _) if !at.agents.is_empty() => Step::Dial(Dialled::Agents(Arc::clone(queue), at.agents.clone())),
+        (queue @ Some(_), _) | (queue, Phase::Waiting) => Step::Hold(music(queue)),
+        (None, Phase::Arriving) => Step::Wait(ADMISSION),
+        (None, Phase::Mixed) => Step::Mix,
+        (None, Phase::PinPrompt) if at.has_wrong_pin => Step::Collect("say:wrong-pin room-pin".into()),
+        (None, Phase::PinPrompt) => Step::Collect("say:room-pin".into()),
+        (None, Phase::PinDigits) => Step::Wait(DIGIT_TIMEOUT),
+        (None, Phase::Full | Phase::Locked) => Step::Play("say:room-unavailable".into()),
+        (None, Phase::WrongPin) => Step::Play("say:wrong-pin goodbye".into()),
+    }
+}
+
+/// Moves to the position that follows a step's `outcome`.
+pub(super) fn next(env: &Env<'_>, visit: &mut Visit, outcome: Outcome) -> Moved {
+    let at = &mut visit.at;
+    match (at.phase(), outcome) {
+        (Phase::PinPrompt | Phase::PinDigits, Outcome::Digit(key))
+            if key != '#' && at.digits.len() <= Room::MAX_PIN_DIGITS =>
+        {
+            at.digits.push(key);
+            at.set_phase(Phase::PinDigits);
+        }
+        (Phase::PinPrompt, Outcome::Done) => at.set_phase(Phase::PinDigits),
+        (Phase::PinPrompt | Phase::PinDigits, _) if at.digits.is_empty() => retry_pin(at),
+        // The caller learns the result only from the coordinator, which counts the guesses of all calls.
+        (Phase::PinPrompt | Phase::PinDigits, _) => {
+            let (room, pin) = (room(env, at).ok_or(DELETED)?, std::mem::take(&mut at.digits));
+            at.is_moderator = room.moderator_pin.as_deref() == Some(pin.as_str());
+            at.has_wrong_pin = !at.is_moderator && room.pin.as_deref().is_some_and(|right| right != pin);
+            at.set_phase(Phase::Arriving);
+        }
+        (Phase::Arriving, Outcome::Done) => at.set_phase(Phase::Full),
+        (Phase::Arriving | Phase::Mixed, _) => {}
+        // No agent has answered.
+        (Phase::Waiting, _) => (at.round, at.agents) = (at.round + 1, Vec::new()),
+        (Phase::Full, _) => return Err("room unavailable"),
+        (Phase::Locked, _) => return Err("room locked"),
+        (Phase::WrongPin, _) => return Err("wrong room PIN"),
+    }
+    visit.due = env.now.mono;
+    Ok(())
+}
+
+fn retry_pin(at: &mut StoredVisit) {
+    at.round += 1;
+    at.set_phase(if at.round < PIN_TRIES { Phase::PinPrompt } else { Phase::WrongPin });
+}
+
+/// Follows the coordinator, unless its verdict is outdated.
+pub(crate) fn on_verdict(core: &mut Core, env: &Env<'_>, verdict: VisitVerdict) {
+    let is_meant = |side: &MediaSide| core.program(*side).is_some_and(|it| it.attempt == verdict.attempt);
+    let Some(side) = SIDES.into_iter().find(is_meant) else { return };
+    let Some(Visit { at, due, .. }) = visit_mut(core, side).filter(|it| it.at.round == verdict.round) else { return };
+    let before = at.clone();
+    match (at.phase(), verdict.refusal()) {
+        (_, VisitRefusal::Removed) => return begin(core, env, side, Err("removed from room")),
+        (Phase::Arriving, VisitRefusal::Full) if let Some(queue) = queue(env, &before) => {
+            return overflow(core, env, side, queue, QUEUE_FULL);
+        }
+        (Phase::Arriving, VisitRefusal::Full) => at.set_phase(Phase::Full),
+        (Phase::Arriving, VisitRefusal::Locked) => at.set_phase(Phase::Locked),
+        (Phase::Arriving, VisitRefusal::WrongPin) => retry_pin(at),
+        (Phase::Arriving | Phase::Waiting, _) if verdict.is_admitted && at.agents.is_empty() => {
+            at.set_phase(if verdict.is_mixed { Phase::Mixed } else { Phase::Waiting });
+            at.agents = verdict.agents;
+        }
+        _ => {}
+    }
+    at.is_muted = verdict.is_muted.unwrap_or(at.is_muted);
+    if *at == before {
+        return;
+    }
+    *due = env.now.mono;
+    let (phase, is_muted) = (at.phase(), at.is_muted);
+    core.program_mut(side).into_iter().for_each(|program| program.until = None);
+    match phase == Phase::Mixed {
+        true if before.phase() == phase || is_muted => confirm(core, side, mute_prompt(is_muted)),
+        true => confirm(core, side, "say:room-joined"),
+        false => {
+            begin(core, env, side, Ok(()));
+            core.out.push_back(Effect::Checkpoint(Point::C4));
+        }
+    }
+}
+
+/// Handles a key of a room's participant. A command is `*` and a digit.
+pub(super) fn on_key(core: &mut Core, side: MediaSide, key: char) {
+    let Some(Visit { at, due, action }) = visit_mut(core, side) else { return };
+    let is_command = !std::mem::take(&mut at.digits).is_empty();
+    match key {
+        '*' => return at.digits.push(key),
+        _ if !is_command => return,
+        '6' => at.is_muted = !at.is_muted,
+        '5' if at.is_moderator => *action = RoomAction::Mute,
+        '4' if at.is_moderator => *action = RoomAction::Unmute,
+        '3' if at.is_moderator => *action = RoomAction::Remove,
+        _ => return,
+    }
+    *due = Instant::ORIGIN;
+    let prompt = if key == '6' { mute_prompt(at.is_muted) } else { "say:beep" };
+    confirm(core, side, prompt);
+}
+
+const fn mute_prompt(is_muted: bool) -> &'static str {
+    if is_muted { "say:room-muted" } else { "say:room-unmuted" }
+}
+
+/// Announces a change to a participant, who remains in the mix.
+fn confirm(core: &mut Core, side: MediaSide, prompt: &str) {
+    core.media.set_prompt(&mut core.out, side, Some(prompt.into()), false);
+    core.out.push_back(Effect::Checkpoint(Point::C4));
+}
+
+/// Sends the caller to the queue's `on_overflow`, or ends the call with `reason`.
+fn overflow(core: &mut Core, env: &Env<'_>, side: MediaSide, queue: &Queue, reason: &'static str) {
+    core.end_visit(side, None);
+    core.program_mut(side).into_iter().for_each(|program| program.next.clone_from(&queue.on_overflow));
+    core.out.extend(queue.on_overflow.is_some().then_some(Effect::Checkpoint(Point::C4)));
+    begin(core, env, side, if queue.on_overflow.is_some() { Ok(()) } else { Err(reason) });
+}
+
+/// Sends the report if it is due. Returns `true` if the visit has ended instead.
+pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &Connected) -> bool {
+    let (now, id, is_transferring) = (env.now.mono, core.id, core.transfer.is_some());
+    let Some(side) = SIDES.into_iter().find(|side| visit_mut(core, *side).is_some()) else { return false };
+    let Some(visit) = visit_mut(core, side).filter(|visit| visit.due <= now) else { return false };
+    visit.due = now + REPORT_INTERVAL;
+    let Some(leg) = call.callee_of(side) else { return false };
+    let (elapsed, report) = (leg.duration(now).unwrap_or_default(), visit.report(id, leg.attempt));
+    visit.action = RoomAction::None;
+    let is_reported = report.is_admitted || visit.at.phase() == Phase::Arriving;
+    let is_overdue = |queue: &Queue| elapsed.as_secs() >= u64::from(queue.max_wait_seconds);
+    match (queue(env, &visit.at), room(env, &visit.at)) {
+        (None, None) => {
+            core.end_visit(side, None);
+            begin(core, env, side, Err(DELETED));
+            return true;
+        }
+        (Some(queue), _) if is_overdue(queue) && report.agents.is_empty() && !is_transferring => {
+            overflow(core, env, side, queue, QUEUE_TIMEOUT);
+            return true;
+        }
+        (_, Some(room)) if report.is_mixed => core.media.set_room(&mut core.out, side, &room.name, report.is_muted),
+        _ => {}
+    }
+    let is_shown = core.program(side).is_some_and(|program| !program.origin.is_hidden);
+    let caller = if is_shown { leg.caller_out.to_string() } else { String::new() };
+    let report = VisitReport { caller, elapsed_ms: elapsed.as_millis() as u64, ..report };
+    core.out.extend(is_reported.then(|| Effect::Visit(Box::new(report))));
+    false
+}
+
+/// When [`update`] is due.
+pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+    core.programs.as_ref()?.iter().flatten().find_map(|program| Some(program.visit.as_ref()?.due))
+}
