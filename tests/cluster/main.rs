@@ -51,6 +51,7 @@ mod overload;
 mod phones;
 mod portal;
 mod presence;
+mod queues;
 mod raw;
 mod recording;
 mod records;

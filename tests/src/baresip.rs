@@ -102,6 +102,13 @@ impl Baresip {
         self.command("dial", &format!("sip:{number}@{node}"));
     }
 
+    /// Adds the account of a SIP user, which registers at a node.
+    #[track_caller]
+    pub fn register(&mut self, user: &str, password: &str, node: &str) {
+        self.command("uanew", &format!("<sip:{user}@{node}>;auth_pass={password};answermode=auto;regint=600"));
+        wait_until("baresip has registered", START_LIMIT, || self.count_events("REGISTER_OK", "") > 0);
+    }
+
     /// Puts its call on hold.
     #[track_caller]
     pub fn hold(&mut self) {

@@ -31,6 +31,7 @@ pub mod pcap;
 mod principal;
 mod problem;
 mod provisioning;
+mod queues;
 mod reconciliation;
 mod recordings;
 mod rejections;
@@ -89,6 +90,9 @@ pub use operations::{
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
 pub use provisioning::{Resynced, SetupLink, SetupLinks};
+pub use queues::{
+    Participant, ParticipantChange, QueueAgent, QueueCaller, QueueStatistics, QueueStatus, QueueWaits, RoomStatus,
+};
 pub use reconciliation::{ReconcileQuery, Reconciliation, ReconciliationDifference, ReconciliationFinding};
 pub use recordings::{Recording, RecordingChange, RecordingGap};
 pub use rejections::{RejectedSource, Rejections};

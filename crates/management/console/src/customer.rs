@@ -95,7 +95,7 @@ async fn service(cx: &Cx, account: &Account, is_customer: bool) -> Result<Markup
             (cards::trunks(cx, &account.name, &registered).await?)
             @if is_customer {
                 (cards::numbers(cx, account)?)
-                @for kind in [Kind::User, Kind::Group, Kind::Menu, Kind::Announcement] {
+                @for kind in [Kind::User, Kind::Group, Kind::Menu, Kind::Queue, Kind::Room, Kind::Announcement] {
                     (pbx::card(cx, kind, &registered)?)
                 }
             }

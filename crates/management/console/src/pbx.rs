@@ -1,4 +1,4 @@
-//! The editors of an account's phones, ring groups, menus and announcements.
+//! The editors of an account's phones, ring groups, menus, queues, conference rooms and announcements.
 //!
 //! Each page exists for staff below `/customers/NAME` and for the customer below `/portal`, with one handler. What a
 //! customer may change is decided by the tables, as for the API.
@@ -7,6 +7,7 @@ mod audio;
 mod editor;
 mod hours;
 mod lists;
+mod live;
 mod owner;
 
 pub(crate) use lists::{Registered, card, list};
@@ -34,6 +35,11 @@ pub(crate) fn pages() -> Vec<Page> {
         let post = Page::post(path, move |cx| hours::submit(cx, kind));
         vec![Page::get(path, move |cx| hours::page(cx, kind)).scope(Scope::Tables), post]
     };
+    let status = |kind, path| {
+        let scope = if kind == Kind::Room { Scope::Calls } else { Scope::Tables };
+        let post = Page::post(path, move |cx| live::submit(cx, kind)).scope(scope);
+        vec![Page::get(path, move |cx| live::page(cx, kind)).scope(Scope::Records), post]
+    };
     let sound = |_, path| vec![Page::get(path, audio::download)];
     let listing = |kind, path| vec![Page::get(path, move |cx| list(cx, kind)).scope(Scope::Records)];
     let pages = [
@@ -45,6 +51,12 @@ pub(crate) fn pages() -> Vec<Page> {
         twice(Kind::Menu, paths!("/new/menu"), row),
         twice(Kind::Menu, paths!("/menus/{id}"), row),
         twice(Kind::Menu, paths!("/menus/{id}/hours"), opening),
+        twice(Kind::Queue, paths!("/new/queue"), row),
+        twice(Kind::Queue, paths!("/queues/{id}"), row),
+        twice(Kind::Queue, paths!("/queues/{id}/live"), status),
+        twice(Kind::Room, paths!("/new/room"), row),
+        twice(Kind::Room, paths!("/rooms/{id}"), row),
+        twice(Kind::Room, paths!("/rooms/{id}/live"), status),
         twice(Kind::Announcement, paths!("/new/announcement"), row),
         twice(Kind::Announcement, paths!("/announcements/{id}"), row),
         twice(Kind::Announcement, paths!("/announcements/{id}/audio"), sound),

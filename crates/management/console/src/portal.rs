@@ -54,6 +54,8 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/portal/phones", |cx| pbx::list(cx, Kind::User)).menu(Menu::Service, "Phones", icon::PHONE),
         call_flows("/portal/groups", Kind::Group, "Ring groups", icon::USERS),
         call_flows("/portal/menus", Kind::Menu, "Voice menus", icon::ROUTE),
+        call_flows("/portal/queues", Kind::Queue, "Queues", icon::CLOCK),
+        call_flows("/portal/rooms", Kind::Room, "Conference rooms", icon::USERS),
         call_flows("/portal/announcements", Kind::Announcement, "Announcements", icon::LIST),
         Page::get("/portal/equipment", equipment::list).menu(Menu::Service, "Trunks and devices", icon::TRUNK),
         Page::get("/portal/equipment/trunks/{name}", equipment::trunk_form),

@@ -38,6 +38,7 @@ pub mod operations;
 pub mod payments;
 mod plane;
 mod policy;
+pub mod queues;
 mod rate_terms;
 mod rates;
 pub mod reconciliation;

@@ -340,6 +340,10 @@ impl ControlPlane for Control {
         Box::pin(async move { self.locate_recording(&id).await })
     }
 
+    fn query_venue(&self, query: proto::VisitQuery) -> Answer<'_, Option<proto::VisitStatus>> {
+        Box::pin(async move { Ok(self.parts.calls.query_venue(query).await) })
+    }
+
     fn pause_recording(
         &self,
         id: String,

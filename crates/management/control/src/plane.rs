@@ -71,6 +71,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         Box::pin(async { Err(Problem::new(503, "this node stores no voicemail")) })
     }
 
+    /// Asks the coordinator of a queue or room; `None` if it does not respond.
+    fn query_venue(&self, _query: proto::VisitQuery) -> Answer<'_, Option<proto::VisitStatus>> {
+        Box::pin(async { Ok(Some(proto::VisitStatus::default())) })
+    }
+
     /// The recording of a live or ended call. Otherwise as [`ControlPlane::call`].
     fn recording(&self, _id: String) -> Answer<'_, Option<Recording>> {
         Box::pin(async { Ok(None) })

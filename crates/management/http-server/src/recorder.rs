@@ -190,6 +190,7 @@ pub(crate) const GAUGES: &[(&str, &str, &str)] = &[
         "",
         "1 if this node's tables have diverged from the cluster's and are being resynchronised",
     ),
+    ("tandem_coordinated_calls", "", "Calls in the queues and conference rooms that this node coordinates"),
     ("tandem_starved", "", "Whether the node has waited so much for a CPU that it leaves its calls to other nodes"),
     (
         "tandem_uplink_lost",

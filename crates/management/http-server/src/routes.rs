@@ -23,6 +23,7 @@ mod messages;
 mod operations;
 mod paging;
 mod parameters;
+mod queues;
 mod recordings;
 mod reference;
 mod rejections;
@@ -81,6 +82,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(live::routes());
     routes.extend(operations::routes());
     routes.extend(bans::routes());
+    routes.extend(queues::routes());
     routes.extend(rejections::routes());
     routes.extend(incidents::routes());
     routes.extend(events::routes());

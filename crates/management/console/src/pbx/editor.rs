@@ -15,6 +15,10 @@ use serde_json::{Value, json};
 /// The columns of a group's and a menu's form, with the list first. Opening hours have a page of their own.
 const GROUP: &[&str] = &["members", "ring", "ring_seconds", "on_failure"];
 const MENU: &[&str] = &["options", "on_failure", "timeout_seconds", "retries", "invalid_prompt"];
+/// The same for a queue and a room. Agents log in and pause on the queue's live page.
+const QUEUE: &[&str] =
+    &["ring", "ring_seconds", "wrap_up_seconds", "music", "max_callers", "max_wait_seconds", "on_overflow"];
+const ROOM: &[&str] = &["pin", "moderator_pin", "wait_for_moderator", "max_participants"];
 
 struct Editor<'c> {
     cx: &'c Cx,
@@ -41,7 +45,8 @@ impl<'c> Editor<'c> {
     }
 
     fn columns(&self) -> &'static [&'static str] {
-        if self.kind == Kind::Menu { MENU } else { GROUP }
+        let own = [(Kind::Menu, MENU), (Kind::Queue, QUEUE), (Kind::Room, ROOM)];
+        own.into_iter().find(|(kind, _)| *kind == self.kind).map_or(GROUP, |(_, columns)| columns)
     }
 
     fn form(&self) -> Result<RowForm, Problem> {
@@ -76,6 +81,8 @@ impl<'c> Editor<'c> {
             @if *kind == Kind::Announcement {
                 @if let Some(key) = key { (audio::player(owner, key)) }
                 (audio::field(cx, "Audio file"))
+            } @else if matches!(kind, Kind::Queue | Kind::Room) {
+                (self.form()?.only(self.columns()).fields(cx))
             } @else {
                 @if *kind == Kind::Menu { (self.greeting_fields()) }
                 (self.form()?.only(list).fields(cx))
@@ -179,6 +186,10 @@ pub(super) async fn submit(cx: Cx, kind: Kind) -> Reply {
             editor.change(&name).await?.apply(&cx).await.map(|_| "is added. You can now send a number's calls to it")?
         }
     };
+    if kind == Kind::Queue && editor.key.is_none() {
+        let live = format!("{}/live", editor.owner.row_url(&RowKey::Queue(name.as_str().into())));
+        return cx.redirect(live, "The queue is added. Log its agents in, and then send a number's calls to it.");
+    }
     if kind != Kind::User || editor.key.is_some() {
         return cx.redirect(list, &ui::capitalised(&format!("{what} {outcome}.")));
     }

@@ -46,6 +46,8 @@ fn table(cx: &Cx, owner: &Owner, kind: Kind, registered: &Registered, page_size:
         Kind::User => (vec![text("Extension"), wide("Caller ID"), text("State")], "Each desk phone or app needs one."),
         Kind::Group => (vec![text("Members"), text("Hours")], "A ring group calls several phones, at once or in turn."),
         Kind::Menu => (vec![text("Options"), text("Hours")], "A menu greets callers and lets them choose with a key."),
+        Kind::Queue => (vec![text("Agents"), text("Now")], "A queue lets callers wait in line for a free agent."),
+        Kind::Room => (vec![text("Access"), text("Now")], "Everybody who calls a conference room hears the others."),
         _ => (vec![Column::number("Length").wide_only(), Column::actions()], "Upload greetings and closing messages."),
     };
     let destination = |value: &Value| ui::destination(value.as_str().unwrap_or_default());
@@ -62,6 +64,7 @@ fn table(cx: &Cx, owner: &Owner, kind: Kind, registered: &Registered, page_size:
             let state = Cell::text(opening.map_or("Always open", state_now));
             if manages(cx, kind) { state.link(format!("{url}/hours")) } else { state }
         };
+        let live = |label: &str| Cell::text(label).link(format!("{url}/live"));
         let details = match &row {
             Row::User(user) => vec![
                 user.extension.as_ref().map_or_else(Cell::none, Cell::mono),
@@ -70,6 +73,8 @@ fn table(cx: &Cx, owner: &Owner, kind: Kind, registered: &Registered, page_size:
             ],
             Row::Group(group) => vec![listed("members", &destination), hours(group.opening.as_ref())],
             Row::Menu(menu) => vec![listed("options", &option), hours(menu.opening.as_ref())],
+            Row::Queue(_) => vec![listed("agents", &destination), live("Callers and agents")],
+            Row::Room(room) => vec![Cell::text(if room.pin.is_some() { "PIN" } else { "Open" }), live("Participants")],
             Row::Announcement(own) => vec![
                 Cell::duration((own.audio.duration().as_millis() as u64).next_multiple_of(1000)),
                 Cell::markup("", audio::player(owner, &key)),

@@ -12,14 +12,22 @@ pub(super) fn word(kind: Kind) -> &'static str {
 
 /// What pages call a row of a table.
 pub(super) fn noun(kind: Kind) -> &'static str {
-    if kind == Kind::Group { "ring group" } else { word(kind) }
+    if kind == Kind::Group {
+        "ring group"
+    } else if kind == Kind::Room {
+        "conference room"
+    } else {
+        word(kind)
+    }
 }
 
 /// The staff's editor of a row, if it has one here.
 pub(crate) fn staff_url(row: &Row) -> Option<String> {
     let key = row.key();
     let root = match (key.kind(), row.account()) {
-        (Kind::User | Kind::Group | Kind::Menu | Kind::Announcement, Some(account)) => customer_root(account),
+        (Kind::User | Kind::Group | Kind::Menu | Kind::Queue | Kind::Room | Kind::Announcement, Some(account)) => {
+            customer_root(account)
+        }
         (Kind::Announcement, None) => String::new(),
         _ => return None,
     };

@@ -125,6 +125,8 @@ fn own_destinations(tables: &schema::Tables, account: &str) -> Vec<String> {
     all.extend(tables.users().find(Term::Account(account)).map(|user| Destination::User(user.name.clone())));
     all.extend(tables.groups().keys().cloned().map(Destination::Group));
     all.extend(tables.menus().keys().cloned().map(Destination::Menu));
+    all.extend(tables.queues().keys().cloned().map(Destination::Queue));
+    all.extend(tables.rooms().keys().cloned().map(Destination::Room));
     all.extend(tables.announcements().keys().cloned().map(Destination::Announcement));
     all.retain(|to| tables.owner_of(to).is_some_and(|owner| **owner == *account) && !tables.pays_vendor(to, account));
     all.iter().map(ToString::to_string).collect()

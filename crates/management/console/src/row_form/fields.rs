@@ -158,7 +158,7 @@ impl<'f> Fields<'f> {
         match refers {
             Refers::Destination => Field::destination_among(cx, name, label, account, |kind| match column.key {
                 "members" => matches!(kind, Kind::User | Kind::Trunk),
-                _ => kind != Kind::Plan || !matches!(layout.kind, Kind::Group | Kind::Menu),
+                _ => kind != Kind::Plan || !matches!(layout.kind, Kind::Group | Kind::Menu | Kind::Queue),
             }),
             Refers::CallerId | Refers::Number => Field::row(cx, name, label, Kind::Number, account),
             Refers::Table(table) => match Kind::of_word(table) {

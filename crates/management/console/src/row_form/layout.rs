@@ -21,6 +21,10 @@ const USUAL: &[(Kind, &str)] = &[
     (Kind::Number, "number account label to on_busy on_no_answer on_unreachable ring_seconds"),
     (Kind::Group, "name account ring ring_seconds on_failure hours on_closed holidays members"),
     (Kind::Menu, "name account prompt on_failure hours on_closed holidays options"),
+    (
+        Kind::Queue,
+        "name account ring ring_seconds wrap_up_seconds music max_callers max_wait_seconds on_overflow agents",
+    ),
     (Kind::Deck, "name currency base"),
     (Kind::Rate, "prefix destination rate connect_fee initial next from"),
     (Kind::Plan, "name order margin"),

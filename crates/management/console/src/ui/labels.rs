@@ -4,7 +4,7 @@ use schema::Kind;
 use schema::resource::MASKED;
 
 /// The words of keys that are written in capitals.
-const ACRONYMS: &str = "api bic cdr cps dtmf iban id isup lrn prack sdp sip siprec srtp tls udp uri url";
+const ACRONYMS: &str = "api bic cdr cps dtmf iban id isup lrn pin prack sdp sip siprec srtp tls udp uri url";
 
 /// The labels that do not follow from a key. Each applies to the paths that end with its own, and the first one wins.
 const LABELS: &[(&str, &str)] = &[
@@ -56,16 +56,19 @@ const LABELS: &[(&str, &str)] = &[
     ("on_no_answer", "If unanswered"),
     ("on_unreachable", "If unreachable"),
     ("on_closed", "When closed"),
+    ("on_overflow", "Overflow goes to"),
     ("group.hours", "Opening hours"),
     ("menu.hours", "Opening hours"),
 ];
 
 /// The tables whose rows can be destinations.
-pub(super) const DESTINATIONS: [(Kind, &str); 7] = [
+pub(super) const DESTINATIONS: [(Kind, &str); 9] = [
     (Kind::User, "Phone"),
     (Kind::Trunk, "Trunk"),
     (Kind::Group, "Ring group"),
     (Kind::Menu, "Menu"),
+    (Kind::Queue, "Queue"),
+    (Kind::Room, "Conference room"),
     (Kind::Announcement, "Announcement"),
     (Kind::Stream, "Stream"),
     (Kind::Plan, "Routing plan"),
