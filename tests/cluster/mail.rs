@@ -47,14 +47,14 @@ currency = "EUR"
 base = "retail"
 "#;
 
-struct Server {
+pub(crate) struct Server {
     process: Process,
     host: IpAddr,
     certificate: String,
 }
 
 impl Server {
-    fn start(lab: &Lab, last: u8) -> Self {
+    pub(crate) fn start(lab: &Lab, last: u8) -> Self {
         let host = lab.host(last);
         let made = rcgen::generate_simple_self_signed([host.to_string()]).expect("a certificate");
         lab.write("smtp.pem", &(made.cert.pem() + &made.signing_key.serialize_pem()));
@@ -68,14 +68,14 @@ impl Server {
         Self { process, host, certificate: made.cert.pem() }
     }
 
-    fn mailer(&self, port: u16, keys: &str) -> String {
+    pub(crate) fn mailer(&self, port: u16, keys: &str) -> String {
         format!(
             "[[mailer]]\nname = 'relay'\nserver = '{}:{port}'\nfrom = 'billing@carrier.example'\n{keys}\n",
             self.host
         )
     }
 
-    fn received(&self, subject: &str) -> Vec<Value> {
+    pub(crate) fn received(&self, subject: &str) -> Vec<Value> {
         let output = self.process.output();
         let messages = output.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         messages.filter(|message| message["subject"] == subject).collect()

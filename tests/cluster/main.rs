@@ -74,4 +74,5 @@ mod trust;
 mod uplink;
 mod uploads;
 mod views;
+mod voicemail;
 mod warnings;

@@ -9,6 +9,7 @@ mod hours;
 mod lists;
 mod live;
 mod owner;
+pub(crate) mod voicemail;
 
 pub(crate) use lists::{Registered, card, list};
 pub(crate) use owner::staff_url;
@@ -60,6 +61,8 @@ pub(crate) fn pages() -> Vec<Page> {
         twice(Kind::Announcement, paths!("/new/announcement"), row),
         twice(Kind::Announcement, paths!("/announcements/{id}"), row),
         twice(Kind::Announcement, paths!("/announcements/{id}/audio"), sound),
+        twice(Kind::User, paths!("/voicemail/{id}"), |_, path| voicemail::mailbox_pages(path)),
+        twice(Kind::User, paths!("/voicemail/{id}/{message}"), |_, path| voicemail::message_pages(path)),
         // The provider's own announcements.
         listing(Kind::Announcement, "/announcements"),
         row(Kind::Announcement, "/new/announcement"),

@@ -39,6 +39,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/portal/calls", calls::history).menu(Menu::Calls, "Call history", icon::PHONE),
         Page::get("/portal/messages", messages::show).menu(Menu::Calls, "Presence and texts", icon::USERS),
         Page::post("/portal/messages", messages::change),
+        Page::get("/portal/voicemail", pbx::voicemail::list).menu(Menu::Calls, "Voicemail", icon::MAIL),
         Page::get("/portal/reports", crate::reports::page).menu(Menu::Calls, "Reports", icon::CHART),
         Page::get("/portal/calls/{id}", calls::show),
         Page::get("/portal/calls/{id}/pcap", calls::pcap),

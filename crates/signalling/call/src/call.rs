@@ -125,7 +125,7 @@ impl Call {
             Input::FraudBlock => event = self.enforce(FRAUD),
             Input::RecordingLost if core.media.is_recording_required() => event = self.enforce(NOT_RECORDED),
             Input::RecordingLost | Input::MediaHeard(_) | Input::MediaMeasured(_) => {}
-            Input::Voicemail(it) => steps::on_mailbox_reply(core, &env, *it),
+            Input::Voicemail(it) => steps::voicemail::on_reply(core, &env, *it),
             Input::Siprec(reply) => siprec::on_reply(core, &env, *reply),
             Input::Stream { attempt, end } => steps::on_stream_end(core, &env, attempt, end),
             Input::Unreachable { mark, tls } => receive::unreachable(core, &env, mark, tls),

@@ -7,7 +7,7 @@
 pub(crate) mod action;
 mod menu;
 pub(crate) mod visit;
-mod voicemail;
+pub(crate) mod voicemail;
 
 use crate::context::Env;
 use crate::core::Core;
@@ -101,7 +101,8 @@ pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try) {
     if let Some(venue) = target.trunk().filter(|trunk| trunk.is_queue_or_room()) {
         return visit::start(core, env, attempt, &venue.name);
     }
-    let mut program = target.menu().or(target.stream()).and_then(|_| onward::program(core, env, attempt));
+    let mut program =
+        target.menu().or(target.stream()).or(target.voicemail()).and_then(|_| onward::program(core, env, attempt));
     let entered = program.as_mut().zip(target.menu()).map_or(Ok(()), |(program, name)| menu::enter(program, name));
     core.set_program(attempt.side(), program);
     voicemail::enter(core, attempt);
@@ -216,10 +217,7 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
 pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Digit) {
     match (current(core, env, to), digit.key()) {
         (Some(Step::Collect(_) | Step::Wait(_)), Some(key)) => finish(core, env, to, Outcome::Digit(key)),
-        (Some(Step::Mailbox(request)), Some('#')) if voicemail::is_recording(&request) => {
-            finish(core, env, to, Outcome::Done)
-        }
-        (Some(Step::Mailbox(_)), _) => {}
+        (Some(Step::Mailbox(request)), _) => voicemail::on_early_digit(core, env, &request, digit),
         (Some(Step::Mix), Some(key)) => visit::on_key(core, to, key),
         (Some(Step::Hold(_)), _) => {}
         (Some(Step::Echo), _) => core.out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from: to, digit }))),
@@ -228,13 +226,6 @@ pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Dig
         }
         _ if action::has_floor(core, to) => {}
         _ => digits::queue(core, to, digit),
-    }
-}
-
-/// Handles the reply of a mailbox, unless the call has moved on.
-pub(crate) fn on_mailbox_reply(core: &mut Core, env: &Env<'_>, (request, reply): (MailboxRequest, MailboxReply)) {
-    if core.media.mailbox(request.side).is_some_and(|session| session.pending.as_ref() == Some(&request)) {
-        finish(core, env, request.side, Outcome::Mailbox(reply));
     }
 }
 

@@ -149,6 +149,11 @@ pub(super) async fn page(cx: Cx, kind: Kind) -> Reply {
     }
     let actions = html! {
         (ui::link_button(owner.list_url(kind), "Cancel"))
+        @if let Some(RowKey::User(name)) = key {
+            @if cx.may(Scope::Recordings) && cx.tables().voicemail_counts(name).is_some() {
+                (ui::link_button(owner.mailbox_url(name), "Voicemail"))
+            }
+        }
         @if let Some(key) = key.as_ref().filter(|_| manages(&cx, kind)) {
             @if is_staff { (ui::link_button(row_url(key), "Details and history")) }
             @if matches!(kind, Kind::Group | Kind::Menu) {

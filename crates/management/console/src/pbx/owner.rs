@@ -86,6 +86,10 @@ impl Owner {
         format!("{}{}{}s", self.root, if self.root.starts_with("/customers/") { '#' } else { '/' }, word(kind))
     }
 
+    pub(super) fn mailbox_url(&self, user: &str) -> String {
+        format!("{}/voicemail/{}", self.root, segment(user))
+    }
+
     pub(super) fn new_url(&self, kind: Kind) -> String {
         format!("{}/new/{}", self.root, word(kind))
     }

@@ -123,6 +123,8 @@ fn own_destinations(tables: &schema::Tables, account: &str) -> Vec<String> {
     let trunks = tables.trunks().find(Term::Account(account)).filter(|trunk| trunk.takes_calls());
     let mut all: Vec<_> = trunks.map(|trunk| Destination::Trunk(trunk.name.clone())).collect();
     all.extend(tables.users().find(Term::Account(account)).map(|user| Destination::User(user.name.clone())));
+    let with_mailbox = tables.users().find(Term::Account(account)).filter(|user| user.voicemail.is_some());
+    all.extend(with_mailbox.map(|user| Destination::Voicemail(user.name.clone())));
     all.extend(tables.groups().keys().cloned().map(Destination::Group));
     all.extend(tables.menus().keys().cloned().map(Destination::Menu));
     all.extend(tables.queues().keys().cloned().map(Destination::Queue));

@@ -41,6 +41,11 @@ const LABELS: &[(&str, &str)] = &[
     ("account.plan", "Routing plan"),
     ("user.plan", "Routing plan"),
     ("user.caller", "Caller ID"),
+    ("voicemail_pin", "Voicemail PIN"),
+    ("voicemail_email", "Mail voicemail to"),
+    ("voicemail_messages", "Most voicemail messages"),
+    ("voicemail_seconds", "Longest voicemail"),
+    ("voicemail_days", "Days to keep voicemail"),
     ("default_caller", "Default caller ID"),
     ("caller_policy", "Caller ID policy"),
     ("location", "Emergency location"),
@@ -106,6 +111,7 @@ pub(crate) fn destination(value: &str) -> String {
     match DESTINATIONS.iter().find(|(kind, _)| kind.as_str() == table) {
         Some((_, noun)) => format!("{noun} {name}"),
         None if table == "number" => name.to_owned(),
+        None if table == "voicemail" => format!("Voicemail of {name}"),
         None => value.to_owned(),
     }
 }

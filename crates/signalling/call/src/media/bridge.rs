@@ -105,6 +105,8 @@ pub(crate) struct MailboxSession {
     pub(crate) at: StoredMailbox,
     /// The request that this node is executing.
     pub(crate) pending: Option<Request>,
+    /// The keys that were pressed meanwhile.
+    pub(crate) typed: Vec<transcoder::Digit>,
     /// The message or greeting that the prompt [`Self::LOADED`] plays.
     pub(crate) sound: Option<Sound>,
 }

@@ -10,11 +10,14 @@ use crate::media::MailboxSession;
 use crate::stored::{MailboxPhase as Phase, StoredMailbox as Position};
 use primitives::clock::Wall;
 use schema::{Name, Trunk, Voicemail};
+use transcoder::Digit;
 
 /// The timeouts or wrong PINs in a row that end the call.
 const MAX_ERRORS: u32 = 3;
 /// The most characters of a caller ID that are kept.
 const MAX_CALLER: usize = 32;
+/// The most keys that wait for a request.
+const MAX_TYPED: usize = 16;
 /// The time to press a key.
 const WAIT: &str = "pause pause pause pause pause";
 
@@ -66,7 +69,31 @@ pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: Medi
     }
 }
 
-pub(super) const fn is_recording(request: &Request) -> bool {
+/// Handles the reply to a request, unless the call has moved on, and then the keys that have waited for it.
+pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (request, reply): (Request, Reply)) {
+    if core.media.mailbox(request.side).is_none_or(|session| session.pending.as_ref() != Some(&request)) {
+        return;
+    }
+    let session = core.media.mailbox_mut(request.side);
+    // A recording stays pending until it is saved.
+    session.pending.take_if(|it| !is_recording(it));
+    let typed = std::mem::take(&mut session.typed);
+    super::finish(core, env, request.side, Outcome::Mailbox(reply));
+    typed.into_iter().for_each(|digit| super::on_digit(core, env, request.side, digit));
+}
+
+/// Handles a digit during a request. `#` ends a recording, and otherwise a party may type ahead.
+pub(super) fn on_early_digit(core: &mut Core, env: &Env<'_>, request: &Request, digit: Digit) {
+    if !is_recording(request) {
+        let typed = &mut core.media.mailbox_mut(request.side).typed;
+        typed.push(digit);
+        typed.truncate(MAX_TYPED);
+    } else if digit.key() == Some('#') {
+        super::finish(core, env, request.side, Outcome::Done);
+    }
+}
+
+const fn is_recording(request: &Request) -> bool {
     matches!(request.action, Action::Record(_))
 }
 

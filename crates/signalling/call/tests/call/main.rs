@@ -63,3 +63,4 @@ mod transfer;
 mod trunk_options;
 mod trunk_rules;
 mod unconfirmed;
+mod voicemail;

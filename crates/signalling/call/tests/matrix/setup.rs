@@ -106,6 +106,11 @@ group = [
 queue = [{ name = 'empty', max_wait_seconds = 1, on_overflow = 'number:+447700900123' }]
 zone = [{ name = 'premium', prefixes = ['447'] }]
 stream = [{ name = 'agent', url = 'wss://agent.example', on_disconnect = 'number:+447700900123' }]
+[[user]]
+name = 'absent'
+account = 'acme'
+password = 'secret'
+voicemail = true
 [[menu]]
 name = 'main'
 prompt = 'no-credit'

@@ -29,6 +29,7 @@ pub(super) const WAYS: &[Feature] = &[
     ("API transfer", |it| dialled(did(it, TO_PBX)).step(actions::transfer).ignore(Check::Ringback)),
     ("API transfer, phone leaves", |it| dialled(did(it, TO_PBX)).step(actions::transfer_and_leave)),
     ("API transfer from menu", |it| did(it, TO_MENU).step(actions::transfer)),
+    ("API transfer from mailbox", |it| did(it, "to = 'voicemail:absent'").step(actions::transfer)),
     ("agent transfer", |it| did(it, "to = 'stream:agent'").step(actions::hand_over)),
     ("attended transfer", |it| dialled(did(it, TO_PBX)).step(consult::<5>).step(join_lines).ignore(Check::Ringback)),
     ("transfer while ringing", |it| dialled(did(it, TO_PBX)).step(consult::<0>).step(join_lines_and_leave)),

@@ -122,6 +122,13 @@ impl<'c> Field<'c> {
             }
             query.push(("destinations", kind.as_str()));
         }
+        // A mailbox answers at once, so it fits wherever an announcement does.
+        if is_offered(Kind::Announcement)
+            && let Some(users) = listed(cx, Kind::User, account)
+        {
+            let owners = users.iter().filter(|user| cx.tables().voicemail_counts(user).is_some());
+            choices.extend(owners.map(|user| format!("voicemail:{user}")).map(|to| (to.clone(), destination(&to))));
+        }
         // Staff may also name the row of another account.
         let source = (!is_complete).then(|| url("/suggestions", &query));
         let other = if is_complete { "A phone number…" } else { "A phone number, or another name…" };

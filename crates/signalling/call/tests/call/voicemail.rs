@@ -1,0 +1,207 @@
+//! Mailboxes: the ways to them, who may listen, and what survives a takeover. The tests reply in place of the node.
+
+use call::Input;
+use call::effect::voicemail::{Action, Pin, Reply};
+use call::effect::{EngineRequest, MediaSide};
+use primitives::clock::Wall;
+use prompts::Sound;
+use std::time::Duration;
+use testkit::tables::view;
+use testkit::{Agent, Faults, Script, World};
+use transcoder::Digit;
+
+const SECOND: Duration = Duration::from_secs(1);
+const DID: &str = "+442071230000";
+const TO_MAILBOX: &str = "to = 'voicemail:alice'";
+const TABLES: &str = "
+account = [{ name = 'acme', currency = 'EUR', plan = 'all' }]
+plan = [{ name = 'all', route = [{ prefix = '44', trunks = ['carrier'] }] }]
+trunk = [
+  { name = 'ingress', ingress = { from = ['INGRESS'], caller_policy = 'pass' } },
+  { name = 'pbx', account = 'acme', refer = 'follow', egress = { gateways = ['192.0.2.2:5060'] } },
+  { name = 'carrier', egress = { gateways = ['192.0.2.3:5060'] } },
+]
+user = [
+  { name = 'alice', account = 'acme', password = 'p', extension = '201', voicemail = true, caller = '+442071230000' },
+  { name = 'bob', account = 'acme', password = 'p' },
+]
+group = [{ name = 'all', members = ['user:bob'], on_failure = 'voicemail:alice' }]
+menu = [{ name = 'main', prompt = 'no-credit', on_failure = 'voicemail:alice' }]
+[[number]]
+number = '+442071230000'
+account = 'acme'
+";
+
+fn dial(did: &str, caller: Script, number: &str) -> World {
+    let ingress = if caller.password.is_some() { "192.0.2.99" } else { "192.0.2.1" };
+    let mut world = World::new(7, Faults::default(), caller, vec![Script::default(), Script::refuses(486)]);
+    world.node.view = view(&(TABLES.replace("INGRESS", ingress) + did));
+    world.call(number);
+    world.run_for(SECOND * 10);
+    world
+}
+
+fn phone(user: &'static str) -> Script {
+    Script { user, password: Some((user, "p")), ..Script::default() }
+}
+
+fn opened(is_full: bool) -> Reply {
+    Reply::Opened { since: 3, deletions: 0, new_messages: 2, is_full, greeting: None }
+}
+
+#[track_caller]
+fn asked(world: &World) -> Action {
+    let Some(request) = world.node.voicemail.last() else { panic!("no request\n{}", world.trace()) };
+    request.action.clone()
+}
+
+/// Replies to the last request, which must be `action`.
+#[track_caller]
+fn reply(world: &mut World, action: Action, reply: Reply) {
+    assert_eq!(asked(world), action);
+    let request = world.node.voicemail.pop().expect("a request");
+    world.node.input(world.now, &mut world.net, 0, Input::Voicemail(Box::new((request, reply))));
+    world.run_for(SECOND / 2);
+}
+
+fn press(world: &mut World, keys: &str) {
+    for code in keys.bytes().filter_map(Digit::code_of) {
+        let input = Input::MediaDigit { to: MediaSide::B, digit: Digit { code, duration_ms: 80 } };
+        world.node.input(world.now, &mut world.net, 0, input);
+        world.run_for(SECOND / 2);
+    }
+}
+
+fn played(world: &World) -> Sound {
+    let sound = |request: &EngineRequest| {
+        let EngineRequest::Play { playback: Some(playback), .. } = request else { return None };
+        Some(playback.sound.clone())
+    };
+    world.node.engine.iter().rev().find_map(sound).unwrap_or_default()
+}
+
+#[track_caller]
+fn assert_says(world: &World, words: &str) {
+    let start = prompts::built_in(&format!("say:{words}")).expect("known words");
+    assert!(played(world).ulaw().starts_with(start.ulaw()), "{words}");
+}
+
+fn take_over(world: &mut World) {
+    world.node.voicemail.clear();
+    world.fail_over(SECOND);
+    world.run_for(SECOND);
+}
+
+#[track_caller]
+fn assert_ends(world: &mut World) {
+    world.run_for(SECOND * 300);
+    world.assert_settled();
+    assert_eq!(world.node.rows.last().map(|row| &*row.reason), Some("voicemail ended"));
+}
+
+#[test]
+fn every_way_leads_to_one_recording_that_continues_after_a_takeover() {
+    let failed_forward = "to = 'user:alice'\non_unreachable = 'number:+447700900123'";
+    for did in
+        [TO_MAILBOX, "to = 'group:all'", "to = 'menu:main'", "to = 'trunk:pbx'", "to = 'user:alice'", failed_forward]
+    {
+        println!("{did}");
+        let mut world = dial(did, Script::default(), DID);
+        if world.agents[1].is_talking() {
+            world.act(1, |agent, now| agent.refer(now, "<sip:*98201@192.0.2.100>"));
+            world.run_for(SECOND * 2);
+        }
+        take_over(&mut world);
+        reply(&mut world, Action::Open, opened(false));
+        assert_says(&world, "leave-message");
+        world.run_for(SECOND * 10);
+        let Action::Record(take) = asked(&world) else { panic!("{}", world.trace()) };
+        take_over(&mut world);
+        assert_eq!((asked(&world), take.is_greeting), (Action::Record(take.clone()), false));
+        world.act(0, Agent::hang_up);
+        world.run_for(SECOND * 300);
+        assert_eq!((asked(&world), world.node.voicemail.len()), (Action::Save(take.id), 2));
+        world.assert_settled();
+    }
+}
+
+#[test]
+fn message_has_the_caller_id_unless_it_is_withheld() {
+    for (privacy, shown) in [("none", "+447700900555"), ("id", "")] {
+        let caller = Script { user: "+447700900555", headers: vec![("Privacy", privacy.into())], ..Script::default() };
+        let mut world = dial(TO_MAILBOX, caller, DID);
+        reply(&mut world, Action::Open, opened(false));
+        press(&mut world, "#");
+        let Action::Record(take) = asked(&world) else { panic!("{}", world.trace()) };
+        assert_eq!(take.caller, shown);
+        press(&mut world, "#");
+        reply(&mut world, Action::Save(take.id), Reply::Done);
+        assert_says(&world, "saved");
+        assert_ends(&mut world);
+    }
+}
+
+#[test]
+fn only_the_users_own_phone_needs_no_pin() {
+    let forged = Script { user: DID, ..Script::default() };
+    for (caller, number, words) in [
+        (phone("alice"), "*97", "you-have 2 new-messages mailbox-menu"),
+        (phone("bob"), "*98201", "leave-message"),
+        (forged, DID, "leave-message"),
+    ] {
+        let mut world = dial(TO_MAILBOX, caller, number);
+        reply(&mut world, Action::Open, opened(false));
+        assert_says(&world, words);
+    }
+    for (caller, number) in [(phone("bob"), "*97"), (Script::default(), "*98201")] {
+        assert!(dial(TO_MAILBOX, caller, number).node.voicemail.is_empty());
+    }
+}
+
+#[test]
+fn full_mailbox_records_nothing_and_three_wrong_pins_end_the_call() {
+    let mut world = dial(TO_MAILBOX, Script::default(), DID);
+    reply(&mut world, Action::Open, opened(true));
+    assert_says(&world, "mailbox-full");
+    press(&mut world, "*");
+    for _ in 0..3 {
+        press(&mut world, "27");
+        take_over(&mut world);
+        press(&mut world, "18#");
+        reply(&mut world, Action::Verify(Pin("2718".into())), Reply::Nothing);
+        assert_says(&world, "wrong-pin");
+    }
+    press(&mut world, "1");
+    assert_ends(&mut world);
+    assert!(world.node.voicemail.is_empty());
+}
+
+#[test]
+fn owner_types_ahead_hears_a_message_across_a_takeover_and_deletes_it() {
+    let mut world = dial(TO_MAILBOX, Script::default(), DID);
+    let (sound, id) = (Sound::from_ulaw(vec![7; 40_000]), || "m".to_owned());
+    let find = |at, id| Action::Find { is_heard: false, after: (Wall(at), id) };
+    press(&mut world, "*2718#1");
+    reply(&mut world, Action::Open, opened(false));
+    reply(&mut world, Action::Verify(Pin("2718".into())), Reply::Done);
+    reply(&mut world, Action::Open, opened(false));
+    reply(&mut world, find(0, String::new()), Reply::Found(Wall(5), id(), "+4420".into()));
+    reply(&mut world, Action::Load(id()), Reply::Audio(sound.clone()));
+    take_over(&mut world);
+    reply(&mut world, Action::Load(id()), Reply::Audio(sound.clone()));
+    assert_eq!((played(&world), world.node.voicemail.len()), (sound, 0));
+    world.run_for(SECOND * 6);
+    reply(&mut world, Action::Mark(id()), Reply::Done);
+    assert_says(&world, "message-menu");
+    press(&mut world, "5");
+    assert_says(&world, "4 4 2 0");
+    press(&mut world, "7");
+    reply(&mut world, Action::Delete(id()), Reply::Done);
+    assert_says(&world, "deleted");
+    world.run_for(SECOND * 4);
+    reply(&mut world, find(5, id()), Reply::Nothing);
+    assert_says(&world, "no-more");
+    world.run_for(SECOND * 4);
+    reply(&mut world, Action::Open, opened(false));
+    assert_ends(&mut world);
+}
