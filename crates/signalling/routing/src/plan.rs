@@ -131,6 +131,8 @@ pub struct Hints<'a> {
     pub route: &'a [String],
     /// The call may be a callback from an emergency service, so it reaches the dialled DID whatever blocks it.
     pub is_callback: bool,
+    /// The forwarding and mailboxes of SIP users do not apply, as for a text message.
+    pub is_direct: bool,
     /// The index of the only gateway that a test call may use. Without one, it uses the trunk's registration.
     pub tested_gateway: Option<usize>,
 }
@@ -319,7 +321,7 @@ pub struct AttemptDetails {
     pub prefix: Prefix,
     /// How many seconds this attempt may ring before the next one is tried.
     pub ring_seconds: Option<u32>,
-    /// The DID that forwarded the call here.
+    /// The DID that forwarded the call here, or the [stand-in](Number::of_user) of the SIP user that did.
     pub forwarded_by: Option<Arc<Number>>,
     /// The accounts that are charged. Absent if the party that placed the call is the only one, and pays for `called`
     /// by its account's sell deck.

@@ -45,11 +45,20 @@ impl Core {
 
 /// Routes the call that `caller` dialled or requested by REFER.
 pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
+    plan_as(env, caller, seed, false)
+}
+
+/// Routes a text message, which is for the SIP user itself wherever its calls go.
+pub(crate) fn plan_text(env: &Env<'_>, sender: &Caller, seed: u64) -> Result<Plan, Refusal> {
+    plan_as(env, sender, seed, true)
+}
+
+fn plan_as(env: &Env<'_>, caller: &Caller, seed: u64, is_direct: bool) -> Result<Plan, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     let query = Query { caller: shown, ..query(env, caller.source.origin(), &caller.called, seed) };
     let route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
     let tested_gateway = env.settings.test_calls.gateway(&caller.call_id);
-    let hints = Hints { ported: caller.ported(), route, is_callback: caller.is_callback(), tested_gateway };
+    let hints = Hints { ported: caller.ported(), route, is_callback: caller.is_callback(), is_direct, tested_gateway };
     let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
     match plan(hints) {
         // A routing number without a route is ignored (RFC 4694 §5.1).

@@ -99,7 +99,7 @@ impl PagerMessage {
         if message.max_forwards() == Some(0) {
             return answer(core, env, &sender, (483, ""));
         }
-        let plan = match gate::plan(env, &sender, core.rng.next()) {
+        let plan = match gate::plan_text(env, &sender, core.rng.next()) {
             Ok(plan) => plan,
             Err(refusal) => return answer(core, env, &sender, (refusal.sip_code(), "")),
         };

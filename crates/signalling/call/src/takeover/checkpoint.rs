@@ -127,6 +127,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
     let callees = state.answered().into_iter().flat_map(Connected::callees);
     let setup = if let Progress::Setup(setup) = &progress { Some(setup) } else { None };
     let (attempt_payers, attempt_members) = setup.map(|setup| setup.details()).unwrap_or_default();
+    let forwarding_users = setup.map(|setup| setup.forwarding_users()).unwrap_or_default();
     let (callee, other) = state.answered().map_or((None, None), |call| (Some(&call.callee), call.other.as_deref()));
     Some(Checkpoint(Snapshot {
         version: VERSION,
@@ -153,6 +154,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
             attempt_payers,
             leg_payers: core.resources.payers().iter().map(StoredLegPayers::of).collect(),
             attempt_members,
+            forwarding_users,
             missed: core.route.as_ref().and_then(|route| Some(diversion_reason(route.missed?).to_owned())),
             is_group_ringing: matches!(state, State::Calling(state) if !state.dialling.group.is_empty()),
             onward: StoredOnward::of(core),
@@ -326,6 +328,7 @@ fn attempt_part(attempt: &Attempt) -> AttemptPart {
         prefix: attempt.prefix,
         ring_seconds: attempt.ring_seconds,
         forwarded_by: attempt.forwarded_by.as_ref().map(|number| number.number),
+        forwarding_user: attempt.forwarded_by.as_ref().and_then(|row| row.user().cloned()),
         bill_to: attempt.bill_to.clone(),
         member: attempt.member.clone(),
     }

@@ -224,11 +224,20 @@ impl Setup {
         (payers, members)
     }
 
-    /// The reverse of [`Self::details`].
-    pub(crate) fn complete(&mut self, Extension { attempt_payers, attempt_members: members, .. }: &Extension) {
+    /// The SIP user that forwarded each attempt; empty if there is none at all.
+    pub(crate) fn forwarding_users(&self) -> Vec<String> {
+        let users = || self.attempt.iter().map(|it| &it.plan).chain(&self.route.attempts).map(|it| &it.forwarding_user);
+        let has_any = users().any(Option::is_some);
+        users().filter(|_| has_any).map(|user| user.as_deref().unwrap_or_default().to_owned()).collect()
+    }
+
+    /// The reverse of [`Self::details`] and [`Self::forwarding_users`].
+    pub(crate) fn complete(&mut self, Extension { attempt_payers, attempt_members: members, forwarding_users, .. }: &Extension) {
         let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
         for (index, attempt) in (0..).zip(attempts) {
             attempt.bill_to = AttemptPayer::chain(attempt_payers, index);
+            let user = forwarding_users.get(index as usize).filter(|user| !user.is_empty());
+            attempt.forwarding_user = user.map(|user| user.as_str().into());
             attempt.member = members.iter().find(|member| member.index == index).map(|member| {
                 let ring = Ring::of_word(&member.ring).unwrap_or_default();
                 Arc::new(Member { group: member.group.as_str().into(), index: member.position, ring })
@@ -270,6 +279,9 @@ pub(crate) struct AttemptPart {
     pub(crate) prefix: Prefix,
     pub(crate) ring_seconds: Option<u32>,
     pub(crate) forwarded_by: Option<E164>,
+    /// The SIP user that `forwarded_by` stands in for. Stored in the extension block.
+    #[serde(skip)]
+    pub(crate) forwarding_user: Option<Arc<str>>,
     /// The paying account and billed number. Stored in the extension block.
     #[serde(skip)]
     pub(crate) bill_to: Option<Arc<BillTo>>,

@@ -19,7 +19,7 @@ use crate::takeover::undo::{Restored, Undone, moved, recall, release_spare_egres
 use primitives::clock::{Instant, Now, Wall};
 use rating::Role;
 use routing::{Attempt, AttemptDetails, BillTo, CallerId, Missed};
-use schema::Ported;
+use schema::{Number, Ported};
 use sip::{Builder, Method, Transport};
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,7 +127,11 @@ fn restore_try(env: &Env<'_>, part: TryPart, caller: (CallerId, Option<Ported>),
 }
 
 fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerId, Option<Ported>)) -> Attempt {
-    let forwarded_by = part.forwarded_by.and_then(|number| env.view.number(number).cloned());
+    let user = part.forwarding_user.as_ref().and_then(|name| env.view.user(name));
+    let forwarded_by = part.forwarded_by.and_then(|number| match user {
+        Some(user) => Some(Arc::new(Number::of_user(user, number))),
+        None => env.view.number(number).cloned(),
+    });
     // An older release does not store the payer. Its rule was that the account of a forwarding DID pays.
     let by_forwarder = || {
         let account = forwarded_by.as_ref().filter(|_| part.plan.is_some())?.account.clone()?;

@@ -1,14 +1,15 @@
-//! Decides whether an attempt is the fallback for one that failed. A DID may forward on busy, no answer or unreachable, and
-//! a ring group goes on after any failure.
+//! Decides whether an attempt is the fallback for one that failed. A DID or SIP user may forward on busy, no answer or
+//! unreachable, and a ring group goes on after any failure.
 //!
 //! As in [`super::forwarders`], this is derived from the tables and the attempts, so the call stores nothing for it.
 
-use super::{Attempt, MAX_NUMBERS, gate};
+use super::{Attempt, MAX_NUMBERS, Target, gate};
 use crate::view::View;
 use schema::MAX_CHAIN;
 use schema::digits::E164;
-use schema::{Destination, Number};
+use schema::{Destination, Name, Number, User};
 use smallvec::SmallVec;
+use std::sync::Arc;
 
 /// Why a destination did not take a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,17 +28,26 @@ pub(super) enum Branch {
     To,
     When(Missed),
     Failure,
+    /// The mailbox of the user, or of the DID's user.
+    Mailbox,
 }
 
-/// The path to an attempt: each DID with the branch taken.
-type AttemptPath = SmallVec<[(E164, Branch); 4]>;
+/// A row that has branches.
+#[derive(Clone, PartialEq, Eq)]
+enum Fork {
+    Did(E164),
+    User(Name),
+}
+
+/// The path to an attempt: each DID and SIP user with the branch taken.
+type AttemptPath = SmallVec<[(Fork, Branch); 4]>;
 
 /// Maximum paths examined per attempt, since DIDs may lead to it many times.
 const MOST_WAYS: usize = 16;
 
 /// A DID's destinations with their conditions, in the order in which they are tried. A diversion replaces them all.
 pub(super) fn branches<'v>(view: &'v View, number: &'v Number) -> impl Iterator<Item = (Branch, &'v Destination)> {
-    let diversion = gate::diversion(view, number);
+    let diversion = gate::diversion(view, number).filter(|_| number.user().is_none());
     let by_reason = number.by_reason.as_deref();
     let when = |missed, destination: Option<_>| Some((Branch::When(missed), destination?));
     [
@@ -52,7 +62,27 @@ pub(super) fn branches<'v>(view: &'v View, number: &'v Number) -> impl Iterator<
     .filter(move |(branch, _)| diversion.is_none() || *branch == Branch::To)
 }
 
-/// Whether `next` is the fallback when `failed` fails for this reason; `None` if no DID decides that.
+/// Like [`branches`], for a SIP user. Its own phones are [`Branch::To`] unless that is listed, which replaces all others.
+pub(super) fn user_branches(user: &User) -> impl Iterator<Item = (Branch, &Destination)> {
+    user.forwarding.iter().flat_map(|forwarding| {
+        let all = [
+            (Branch::To, &forwarding.forward_to),
+            (Branch::When(Missed::Busy), &forwarding.on_busy),
+            (Branch::When(Missed::NoAnswer), &forwarding.on_no_answer),
+            (Branch::When(Missed::Unreachable), &forwarding.on_unreachable),
+        ];
+        let count = if forwarding.forward_to.is_some() { 1 } else { all.len() };
+        all.into_iter().take(count).filter_map(|(branch, to)| Some((branch, to.as_ref()?)))
+    })
+}
+
+/// The SIP user to which a DID leads, unless it is diverted.
+pub(super) fn user_of<'v>(view: &'v View, row: &Number) -> Option<&'v Arc<User>> {
+    let Destination::User(name) = &row.to else { return None };
+    view.user(name).filter(|_| gate::diversion(view, row).is_none())
+}
+
+/// Whether `next` is the fallback when `failed` fails for this reason; `None` if no DID or user decides that.
 pub(crate) fn stands_in(
     view: &View,
     dialled: &str,
@@ -69,28 +99,45 @@ pub(crate) fn stands_in(
             return Some(true);
         }
     }
-    let first = E164::dialled(dialled).and_then(|number| view.number(number)).or(failed.forwarded_by.as_ref())?;
-    let [from, to] = [failed, next].map(|attempt| {
-        let mut search = Search::new(view, attempt);
-        search.through_number(first, first.reached_as(E164::dialled(dialled)));
-        search.found
+    let dialled = E164::dialled(dialled);
+    let first = dialled.and_then(|number| view.number(number)).or(failed.forwarded_by.as_ref());
+    let by_did = first.and_then(|first| {
+        decide(view, [failed, next], why, |search| search.through_number(first, first.reached_as(dialled)))
     });
-    let pairs = from.iter().flat_map(|from| to.iter().map(move |to| (from, to)));
-    let parted = pairs.filter_map(|(from, to)| from.iter().zip(to).find(|(from, to)| from != to));
-    parted.map(|((number, from), (_, to))| fits(view, *number, *from, *to, why)).reduce(|some, other| some || other)
+    // An extension, a menu or a redirect reaches a user on no path from a DID.
+    let called = if let Target::User(user) = &failed.target { Some(&user.name) } else { None };
+    let [earlier, later] = [failed, next].map(|attempt| attempt.forwarded_by.as_ref().and_then(|row| row.user()));
+    let mut users = [later, earlier, called].into_iter().flatten().filter_map(|name| view.user(name));
+    by_did.or_else(|| users.find_map(|user| decide(view, [failed, next], why, |search| search.through_user(user))))
 }
 
-/// Whether a DID falls back from one of its branches to another for this reason.
-fn fits(view: &View, number: E164, from: Branch, to: Branch, why: Option<Missed>) -> bool {
+/// [`stands_in`], for the paths that `begin` finds to the failed attempt and to the next.
+fn decide(view: &View, attempts: [&Attempt; 2], why: Option<Missed>, begin: impl Fn(&mut Search<'_>)) -> Option<bool> {
+    let [from, to] = attempts.map(|attempt| {
+        let mut search = Search::new(view, attempt);
+        begin(&mut search);
+        search.found
+    });
+    let pairs = || from.iter().flat_map(|from| to.iter().map(move |to| (from, to)));
+    let parted = pairs().filter_map(|(from, to)| from.iter().zip(to).find(|(from, to)| from != to));
+    let verdicts = parted.map(|((fork, from), (other, to))| fork == other && fits(view, fork, *from, *to, why));
+    // The carriers of one number are alternatives to each other, even if several branches lead to it.
+    verdicts.reduce(|some, other| some || other).filter(|follows| *follows || pairs().all(|(from, to)| from != to))
+}
+
+/// Whether a DID or user falls back from one of its branches to another for this reason.
+fn fits(view: &View, fork: &Fork, from: Branch, to: Branch, why: Option<Missed>) -> bool {
     let applies = |missed| {
-        view.number(number).is_some_and(|row| branches(view, row).any(|(branch, _)| branch == Branch::When(missed)))
+        let Fork::Did(number) = fork else { return false };
+        view.number(*number).is_some_and(|row| branches(view, row).any(|(branch, _)| branch == Branch::When(missed)))
     };
     match (from, to) {
+        (_, Branch::Mailbox) => true,
         (Branch::To, Branch::When(missed)) => why == Some(missed),
         // `on_failure` does not apply to busy.
         (Branch::To, Branch::Failure) => why.is_some_and(|why| why != Missed::Busy && !applies(why)),
         (Branch::When(_), Branch::Failure) => why.is_some(),
-        (_, Branch::To) | (Branch::When(_) | Branch::Failure, _) => false,
+        (_, Branch::To) | (Branch::When(_) | Branch::Failure | Branch::Mailbox, _) => false,
     }
 }
 
@@ -99,6 +146,17 @@ pub(super) fn reaches(view: &View, row: &Number, destination: &Destination, atte
     let mut search = Search::new(view, attempt);
     search.follow(row, destination);
     !search.found.is_empty()
+}
+
+/// The branch on which the SIP user that `to` names has forwarded a call to this attempt, if it has.
+pub(super) fn forwarded_by_user(view: &View, to: &Destination, attempt: &Attempt) -> Option<Branch> {
+    let Destination::User(name) = to else { return None };
+    if matches!(&attempt.target, Target::User(user) if user.name == *name) {
+        return None;
+    }
+    let mut search = Search::new(view, attempt);
+    search.through_user(view.user(name)?);
+    Some(search.found.first()?.first()?.1)
 }
 
 /// A search for the paths to an attempt.
@@ -123,15 +181,53 @@ impl<'s> Search<'s> {
         has_step
     }
 
+    /// Whether the path may continue through `fork`. Like the planner, it allows a chain of DIDs and one of users.
+    fn enters(&mut self, fork: &Fork) -> bool {
+        self.way.len() <= 2 * MAX_CHAIN && self.way.iter().all(|(passed, _)| passed != fork) && self.step()
+    }
+
+    fn take(&mut self, fork: &Fork, branch: Branch, go_on: impl FnOnce(&mut Self)) {
+        self.way.push((fork.clone(), branch));
+        go_on(self);
+        self.way.pop();
+    }
+
+    fn end_if(&mut self, is_end: bool) {
+        if is_end && self.found.len() < MOST_WAYS {
+            self.found.push(self.way.clone());
+        }
+    }
+
     fn through_number(&mut self, row: &Number, reached: E164) {
-        if self.way.len() == MAX_CHAIN || self.way.iter().any(|(number, _)| *number == reached) || !self.step() {
-            return;
+        // The stand-in of a user must not hide the DID whose number it has.
+        if row.user().is_some() {
+            return self.follow(row, &row.to);
         }
-        for (branch, destination) in branches(self.view, row) {
-            self.way.push((reached, branch));
-            self.follow(row, destination);
-            self.way.pop();
+        let fork = Fork::Did(reached);
+        if self.enters(&fork) {
+            for (branch, destination) in branches(self.view, row) {
+                self.take(&fork, branch, |search| search.follow(row, destination));
+            }
+            user_of(self.view, row).into_iter().for_each(|user| self.try_mailbox(&fork, user));
         }
+    }
+
+    fn through_user(&mut self, user: &User) {
+        let fork = Fork::User(user.name.clone());
+        if self.enters(&fork) {
+            let is_called = matches!(&self.attempt.target, Target::User(called) if called.name == user.name);
+            self.take(&fork, Branch::To, |search| search.end_if(is_called && search.attempt.member.is_none()));
+            let row = Number::of_user(user, self.attempt.did().unwrap_or_else(E164::unassigned));
+            for (branch, destination) in user_branches(user) {
+                self.take(&fork, branch, |search| search.follow(&row, destination));
+            }
+            self.try_mailbox(&fork, user);
+        }
+    }
+
+    fn try_mailbox(&mut self, fork: &Fork, user: &User) {
+        let is_its = self.attempt.target.voicemail() == Some(&*user.name);
+        self.take(fork, Branch::Mailbox, |search| search.end_if(is_its));
     }
 
     /// Follows one destination. The same attempt may have been planned for another DID first.
@@ -152,6 +248,7 @@ impl<'s> Search<'s> {
                 let opening = view.tables().menus().get(name).and_then(|menu| menu.opening.as_ref());
                 return self.fall_back(row, opening.map(|opening| &opening.on_closed).into_iter());
             }
+            Destination::User(name) => return view.user(name).into_iter().for_each(|user| self.through_user(user)),
             _ if attempt.member.is_some() => false,
             Destination::Unassigned => false,
             Destination::Queue(_) | Destination::Room(_) => {
@@ -160,7 +257,6 @@ impl<'s> Search<'s> {
             Destination::Trunk(name) => {
                 attempt.plan.is_none() && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
             }
-            Destination::User(name) => matches!(&attempt.target, super::Target::User(user) if user.name == *name),
             Destination::Voicemail(user) => attempt.target.voicemail() == Some(user),
             Destination::Stream(name) => attempt.target.stream() == Some(name),
             Destination::Announcement(name) => attempt.target.announcement() == Some(name),
@@ -169,9 +265,7 @@ impl<'s> Search<'s> {
             }
             Destination::Number(number) => *attempt.called == *number.to_string(),
         };
-        if is_end && self.found.len() < MOST_WAYS {
-            self.found.push(self.way.clone());
-        }
+        self.end_if(is_end);
     }
 
     /// Follows the fallbacks of a group or menu.

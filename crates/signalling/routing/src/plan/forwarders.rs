@@ -1,7 +1,7 @@
 //! Finds the DIDs that forwarded a call on its way to an attempt, for Diversion (RFC 5806).
 //!
 //! This is derived from the tables and the attempt, so the call stores nothing for it. A DID that routes to its own SIP
-//! user or trunk does not count as forwarding.
+//! user or trunk does not count as forwarding, but it stands for a user that forwards.
 
 use super::fallback::{self, Branch, Missed, branches};
 use super::{Attempt, MAX_NUMBERS};
@@ -31,12 +31,13 @@ pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> Small
     let first = first.unwrap_or(last);
     let reached = first.reached_as(E164::dialled(dialled).filter(|it| first.covers(*it)).or_else(|| attempt.did()));
     if follow(view, (&**first, reached), attempt, &mut found, MAX_CHAIN, &mut { MAX_NUMBERS }) {
+        found.retain(|forwarder| forwarder.number != E164::unassigned());
         return found;
     }
     // The tables have changed since planning, or a called party redirected the call.
     found.clear();
     let number = last.reached_as(Some(reached));
-    if *attempt.called != *number.to_string() {
+    if *attempt.called != *number.to_string() && number != E164::unassigned() {
         found.push(Forwarder { number, on_failure: false, missed: None });
     }
     found
@@ -57,6 +58,11 @@ fn follow(
     let Some(rest) = numbers.checked_sub(1) else { return false };
     *numbers = rest;
     for (branch, destination) in branches(view, row) {
+        if let Some(own) = fallback::forwarded_by_user(view, destination, attempt) {
+            let missed = if let Branch::When(missed) = own { Some(missed) } else { None };
+            found.push(Forwarder { number: reached, on_failure: own != Branch::To, missed });
+            return true;
+        }
         let next = if let Destination::Number(number) = destination {
             view.active_number(*number).map(|next| (&**next, *number))
         } else {

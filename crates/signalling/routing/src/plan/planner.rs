@@ -2,11 +2,13 @@
 
 mod extensions;
 mod groups;
+mod led;
 mod routes;
 mod service;
+mod users;
 mod voicemail;
 
-use super::fallback::{Branch, branches};
+use super::fallback::{Branch, branches, user_of};
 use super::gate;
 use super::restrictions::Restrictions;
 use super::{
@@ -16,6 +18,7 @@ use super::{
 use crate::CallerId;
 use crate::called::Called;
 use crate::view::View;
+use led::{Led, by_words, when};
 use rating::Role;
 use schema::country::Country;
 use schema::digits::{E164, Prefix};
@@ -25,7 +28,7 @@ use std::sync::Arc;
 
 /// Maximum attempts per call, regardless of its DIDs and plans. The members of ring groups have their own limit.
 const MAX_ATTEMPTS: usize = 32;
-/// Default ring time in seconds for a DID that forwards on no answer.
+/// Default ring time in seconds before a forwarding on no answer, or a mailbox.
 const RING_SECONDS: u32 = 30;
 
 /// Routes a call. Also returns the candidates, so that they are available when routing fails. `redirected` is the
@@ -107,17 +110,6 @@ pub(crate) fn ported(view: &View, query: &Query<'_>, attempt: &Attempt, ported: 
     planner.finish(outcome).0
 }
 
-/// The context that a forwarding DID adds to an attempt.
-#[derive(Clone, Copy, Default)]
-struct Led<'p> {
-    by: Option<&'p Arc<Number>>,
-    /// The forwarding condition, for explanations.
-    when: &'static str,
-    /// The group or menu that the call passed last, and its role there, for explanations.
-    via: &'p str,
-    ring_seconds: Option<u32>,
-}
-
 struct Planner<'a> {
     view: &'a View,
     query: &'a Query<'a>,
@@ -150,6 +142,10 @@ struct Planner<'a> {
     room: usize,
     /// The ring groups that have been planned.
     groups: Vec<&'a Name>,
+    /// The stand-ins of the users that are forwarding the call, each with the length of `chain` before it.
+    users: Vec<(usize, Arc<Number>)>,
+    /// The user whose mailbox will follow the attempts that are being planned.
+    mailbox: Option<&'a Name>,
 }
 
 impl<'a> Planner<'a> {
@@ -173,6 +169,8 @@ impl<'a> Planner<'a> {
             member: None,
             room: MAX_ATTEMPTS,
             groups: Vec::new(),
+            users: Vec::new(),
+            mailbox: None,
         }
     }
 
@@ -288,7 +286,8 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
         let (view, what) = (self.view, || (format!("number {}", row.number), String::new()));
-        let forwarder = self.chain.last().and_then(|did| view.number(*did)).map(|row| &**row);
+        let user = self.users.last().filter(|(dids, _)| *dids == self.chain.len()).map(|(_, row)| row);
+        let forwarder = user.or_else(|| view.number(*self.chain.last()?)).map(|row| &**row);
         let restrictions =
             Restrictions::of(view, view.account(account).map(|row| &**row), self.query.origin, forwarder);
         let verdict = gate::authorize(view, payer, &Called::parse(number)?, None, self.caller, self.query.at);
@@ -311,7 +310,7 @@ impl<'a> Planner<'a> {
 
     /// The routing plan for a call that a DID forwards to an outside number: the plan of the DID's owner, not the
     /// caller's.
-    fn plan_of_number(&self, row: &'a Number) -> Option<&'a str> {
+    fn plan_of_number(&self, row: &Number) -> Option<&'a str> {
         let of_trunk = || match &row.to {
             Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
             Destination::User(name) => self.view.user(name)?.plan.as_deref(),
@@ -366,6 +365,7 @@ impl<'a> Planner<'a> {
         let rings = if self.is_diverted(row) || self.member.is_some() { ring_seconds } else { rings };
         let mut first = Err(Refusal::NoRoute);
         let mut leads = false;
+        let mailbox = self.reserve_mailbox(user_of(self.view, row));
         for (branch, destination) in branches(self.view, row) {
             // A destination that was not called cannot be busy or unanswered.
             let may_follow =
@@ -375,35 +375,27 @@ impl<'a> Planner<'a> {
                 continue;
             }
             let rings = if branch == Branch::To { rings } else { None };
-            let led = Led { by: Some(row), when: when(branch), via: "", ring_seconds: rings };
+            let led = Led { by: Some(row), when: when(branch), via: "", ring_seconds: rings, called: None };
             let led = self.lead_to(row, destination, led);
             leads |= led.is_ok();
             if branch == Branch::To {
                 first = led;
             }
         }
+        if let Some(user) = mailbox {
+            let led = Led { by: Some(row), ..Led::default() };
+            leads |= self.end_at_mailbox(user, &reached.to_string().into(), led).is_ok();
+        }
         self.chain.pop();
         self.inbound.truncate(charged);
         if leads { Ok(()) } else { first }
     }
 
-    fn lead_to(&mut self, row: &'a Arc<Number>, destination: &Destination, led: Led<'_>) -> Result<(), Refusal> {
+    fn lead_to(&mut self, row: &Arc<Number>, destination: &Destination, led: Led<'_>) -> Result<(), Refusal> {
         let reached = row.reached_as(self.reached);
-        let text = |number: E164| -> Arc<str> { number.to_string().into() };
+        let text = |number: E164| -> Arc<str> { led.called.cloned().unwrap_or_else(|| number.to_string().into()) };
+        self.check_destination(row, destination, led)?;
         match destination {
-            Destination::Group(_)
-            | Destination::Menu(_)
-            | Destination::Queue(_)
-            | Destination::Room(_)
-            | Destination::Announcement(_)
-            | Destination::Stream(_)
-            | Destination::Voicemail(_)
-                if self.member.is_some() =>
-            {
-                let why = || "it cannot be a member of a group".to_owned();
-                self.note(false, || (destination.to_string(), by_words(None, Prefix::EMPTY, led), why()));
-                Err(Refusal::NoRoute)
-            }
             Destination::Unassigned => Err(Refusal::UnknownNumber),
             Destination::Group(name) => self.through_group(row, name, led),
             Destination::Menu(name) => self.enter_menu(row, name, led),
@@ -420,6 +412,8 @@ impl<'a> Planner<'a> {
                 Ok(())
             }
             Destination::User(user) => self.push_user(user, &text(reached), led),
+            // It follows all fallbacks anyway.
+            Destination::Voicemail(user) if self.mailbox == Some(user) && !led.when.is_empty() => Ok(()),
             Destination::Voicemail(user) => self.push_mailbox(user, &text(reached), led),
             Destination::Announcement(name) => {
                 let trunk = Trunk::of_announcement(name, gate::owner(self.view, row).cloned());
@@ -519,14 +513,6 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn push_user(&mut self, name: &Name, called: &Arc<str>, led: Led<'_>) -> Result<(), Refusal> {
-        if let Some(user) = self.view.user(name) {
-            self.check_callee(user.account.as_ref(), || format!("user {name}"))?;
-            self.push(Target::User(user.clone()), called, None, Prefix::EMPTY, led);
-        }
-        Ok(())
-    }
-
     fn push(&mut self, target: Target, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
         let attempts = &self.plan.attempts;
         if self.is_full() {
@@ -567,7 +553,7 @@ impl<'a> Planner<'a> {
                 called: called.clone(),
                 plan: plan.cloned(),
                 prefix,
-                ring_seconds: led.ring_seconds,
+                ring_seconds: led.ring_seconds.or(self.mailbox.map(|_| RING_SECONDS)),
                 forwarded_by: led.by.cloned(),
                 bill_to,
                 caller: self.caller,
@@ -591,24 +577,3 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// The forwarding condition, worded like the DID's columns.
-const fn when(branch: Branch) -> &'static str {
-    match branch {
-        Branch::To => "",
-        Branch::When(Missed::Busy) => " on busy",
-        Branch::When(Missed::NoAnswer) => " on no answer",
-        Branch::When(Missed::Unreachable) => " when unreachable",
-        Branch::Failure => " on failure",
-    }
-}
-
-fn by_words(plan: Option<&Name>, prefix: Prefix, led: Led<'_>) -> String {
-    match (plan, led.by) {
-        (Some(plan), None) => format!("plan {plan} prefix {prefix:?}"),
-        (Some(plan), Some(number)) => {
-            format!("number {}{}{} plan {plan} prefix {prefix:?}", number.number, led.when, led.via)
-        }
-        (None, Some(number)) => format!("number {}{}{}", number.number, led.when, led.via),
-        (None, None) => String::new(),
-    }
-}

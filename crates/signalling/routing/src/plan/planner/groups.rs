@@ -41,9 +41,9 @@ impl View {
     }
 }
 
-impl<'a> Planner<'a> {
+impl Planner<'_> {
     /// Plans a group's members, then its fallback. `row` is the DID that leads to it.
-    pub(super) fn through_group(&mut self, row: &'a Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
+    pub(super) fn through_group(&mut self, row: &Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
         let group = self.view.tables().groups().get(name).ok_or(Refusal::NoRoute)?;
         if let Some(planned) = self.if_closed(row, ("group", name), group.opening.as_ref(), led) {
             return planned;
@@ -75,7 +75,7 @@ impl<'a> Planner<'a> {
 
     fn call_member(
         &mut self,
-        row: &'a Arc<Number>,
+        row: &Arc<Number>,
         (group, ring): (&Name, Ring),
         (index, member): (u32, &Destination),
         led: Led<'_>,
@@ -99,7 +99,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Plans the leg to a menu. Its options are planned once the caller has chosen.
-    pub(super) fn enter_menu(&mut self, row: &'a Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
+    pub(super) fn enter_menu(&mut self, row: &Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
         let menu = self.view.tables().menus().get(name).ok_or(Refusal::NoRoute)?;
         if let Some(planned) = self.if_closed(row, ("menu", name), menu.opening.as_ref(), led) {
             return planned;
@@ -142,7 +142,7 @@ impl<'a> Planner<'a> {
     /// Plans `on_closed` of the group or menu with this table and name; `None` if it is open.
     fn if_closed(
         &mut self,
-        row: &'a Arc<Number>,
+        row: &Arc<Number>,
         (table, name): (&str, &str),
         opening: Option<&OpeningHours>,
         led: Led<'_>,
