@@ -58,7 +58,7 @@ impl Event {
 
 /// Derives an event ID from text. It is a hash, because the webhook signature scheme reserves `.` and IDs must reveal
 /// nothing.
-fn id(text: &str) -> String {
+pub(crate) fn id(text: &str) -> String {
     format!(
         "evt_{}",
         primitives::secret::hex(&ring::digest::digest(&ring::digest::SHA256, text.as_bytes()).as_ref()[..16])
@@ -112,7 +112,7 @@ pub struct Message {
 }
 
 impl Message {
-    fn new(id: String, kind: &str, timestamp: &str, data: &str) -> Self {
+    pub(crate) fn new(id: String, kind: &str, timestamp: &str, data: &str) -> Self {
         let (quoted, timestamp) = (json!(kind), json!(timestamp));
         let body = format!(r#"{{"id":"{id}","type":{quoted},"timestamp":{timestamp},"data":{data}}}"#);
         Self { id, kind: kind.to_owned(), body }
@@ -120,8 +120,13 @@ impl Message {
 
     /// The `gap` message, which tells a subscriber that it has missed events up to this time.
     pub(crate) fn gap(until: Wall) -> Self {
-        let time = i64::try_from(until.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-        let time = format!("{:.3}", time.unwrap_or_default());
+        let time = timestamp(until);
         Self::new(id(&format!("gap\0{time}")), "gap", &time, "{}")
     }
+}
+
+/// A time in RFC 3339, with milliseconds.
+pub(crate) fn timestamp(at: Wall) -> String {
+    let time = i64::try_from(at.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    format!("{:.3}", time.unwrap_or_default())
 }

@@ -9,6 +9,7 @@ mod cursor;
 mod engine;
 mod event;
 mod log;
+mod push;
 mod replication;
 mod stream;
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod webhook;
 pub use cursor::Cursor;
 pub use engine::{Memory, Storage};
 pub use event::{Event, Filter, Message};
+pub use push::PushGateways;
 pub use replication::{Reply, Request};
 pub use stream::Subscription;
 pub use webhook::attempts::Attempt;

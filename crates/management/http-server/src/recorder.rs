@@ -71,6 +71,7 @@ pub(crate) const COUNTERS: &[(&str, &str, &str)] = &[
     ("tandem_cdr_sync_failed_total", "", "Failed attempts to sync the CDR log to disk"),
     ("tandem_sources_banned_total", "", "Source addresses temporarily banned for password guessing or scanning"),
     ("tandem_users_banned_total", "", "Users temporarily banned after too many wrong passwords"),
+    ("tandem_push_calls_total", "result", "Calls to sleeping apps: `woken`, `timeout` or `gateway_failed`"),
     ("tandem_flow_searches_total", "result", "Registrar searches for the party of an unanswered in-dialog request"),
     ("tandem_calls_passed_total", "", "New calls that this node could not accept and forwarded to another node"),
     (

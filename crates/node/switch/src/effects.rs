@@ -311,6 +311,15 @@ impl CallEffects {
                 supervise::spawn(async move { later(Reply::Messaging(crate::texts::commit(&tables, change).await)) });
                 None
             }
+            Inquiry::Push(push) => {
+                let registrar = Arc::clone(&self.registrar);
+                supervise::spawn(async move {
+                    if let Some(hop) = registrations::wake(&registrar, &push).await {
+                        later(Reply::Woken(hop.into()));
+                    }
+                });
+                None
+            }
             Inquiry::Lookup(request) => {
                 self.lookups.start(request, move |outcome| later(Reply::Lookup(outcome))).map(Reply::Lookup)
             }

@@ -411,6 +411,7 @@ fn assemble(
     let asking = (Arc::clone(&clients), resolver.clone());
     let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&kept), asking));
     let registrar = Arc::new(Registrar {
+        push: events::PushGateways::default(),
         updates: Default::default(),
         contacts: contacts.clone(),
         cluster: Arc::clone(&cluster),

@@ -13,6 +13,7 @@ mod keepalive;
 mod keeper;
 mod pending;
 mod placed;
+mod push;
 mod reader;
 mod returning;
 mod shard;
@@ -36,6 +37,7 @@ use mesh::{Kind, Reply};
 use pending::{Pending, Waiting};
 pub(crate) use placed::{find, known};
 use placement::{NodeId, shard_of};
+pub(crate) use push::wake;
 pub(crate) use returning::returned;
 use schema::{Trunk, User};
 use shard::Ask;
@@ -68,6 +70,7 @@ pub(crate) struct Registrar {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) contexts: Arc<Contexts>,
     pub(crate) outlet: Arc<Outlet>,
+    pub(crate) push: events::PushGateways,
 }
 
 /// The entry point for REGISTERs.

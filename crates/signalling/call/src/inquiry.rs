@@ -1,6 +1,9 @@
-//! The questions for external servers that a new call waits for before it is routed, and their replies.
+//! The questions for external servers that a call waits for before it is routed or sent, and their replies.
 
+use crate::input::Hop;
+use schema::User;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A question that the driver answers, with [`crate::Input::Replied`].
 #[derive(Clone, Debug)]
@@ -11,6 +14,8 @@ pub enum Inquiry {
     Messaging(messaging::Change),
     /// Fetch the certificates at these URLs into the cache of [`crate::Settings::stir`].
     Certificates(Vec<Arc<str>>),
+    /// Wake an app with a push notification, and wait for it to register (RFC 8599 §5.6.2).
+    Push(Box<Push>),
 }
 
 /// The reply to an [`Inquiry`] of the same kind.
@@ -22,6 +27,26 @@ pub enum Reply {
     Messaging(Option<messaging::Outcome>),
     /// The downloads are over, and their results are in the cache.
     Certificates,
+    /// Where to call the app now. There is no reply if it stays asleep.
+    Woken(Box<Hop>),
     /// The decision of the call that a Join header names: a SIP status and a CDR reason, or 0 if it accepts.
     Join(u16, String),
+}
+
+/// A call for a sleeping app.
+#[derive(Clone, Debug)]
+pub struct Push {
+    /// The app's SIP user.
+    pub user: Arc<User>,
+    /// Its registered contact, with the push parameters.
+    pub hop: Hop,
+    /// The Call-ID of the INVITE that will follow.
+    pub call_id: Arc<str>,
+    /// The caller ID that the app may show; `None` if it is withheld.
+    pub caller: Option<Arc<str>>,
+}
+
+impl Push {
+    /// How long a call waits for the app to register.
+    pub const TIMEOUT: Duration = Duration::from_secs(15);
 }

@@ -138,7 +138,11 @@ impl Note {
             to: Party::at(&plan.target),
             plan: plan.plan.clone(),
             prefix: plan.prefix.to_string().into(),
-            forwarded_by: plan.forwarded_by.as_ref().filter(|row| row.user().is_none()).map_or_else(Box::default, |row| row.number.to_string().into()),
+            forwarded_by: plan
+                .forwarded_by
+                .as_ref()
+                .filter(|row| row.user().is_none())
+                .map_or_else(Box::default, |row| row.number.to_string().into()),
         }
     }
 }

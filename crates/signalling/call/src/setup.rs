@@ -19,6 +19,7 @@ pub(crate) mod pickup;
 pub(crate) mod portability;
 pub(crate) mod preconditions;
 pub(crate) mod provisional;
+mod push;
 pub(crate) mod redirect;
 pub(crate) mod shaken;
 pub(crate) mod write_invite;

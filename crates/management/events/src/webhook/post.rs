@@ -17,7 +17,7 @@ const RESPONSE_BYTES: u64 = 64 << 10;
 type Headers = Vec<(&'static str, String)>;
 
 /// What matters of a receiver's response.
-pub(super) struct Response {
+pub(crate) struct Response {
     pub(super) status: u16,
     /// The `Retry-After` of a failure.
     pub(super) retry_after: Option<Duration>,
@@ -48,7 +48,7 @@ impl Client {
 
     /// Posts a body and returns the response. The concurrency permit `slot` is held until the blocking thread
     /// is free, even if the caller has gone.
-    pub(super) async fn post_holding(
+    pub(crate) async fn post_holding(
         &self,
         slot: impl Send + 'static,
         mut headers: Headers,
@@ -79,7 +79,7 @@ fn delay(value: &str, now: Wall) -> Option<Duration> {
     u64::try_from(date.as_millisecond()).ok()?.checked_sub(now.0).map(Duration::from_millis)
 }
 
-pub(super) fn accepted(response: Result<Response, String>) -> Result<(), String> {
+pub(crate) fn accepted(response: Result<Response, String>) -> Result<(), String> {
     match response?.status {
         200..300 => Ok(()),
         status => Err(format!("HTTP status {status}")),

@@ -2,7 +2,7 @@
 
 use super::reader::{self, Asked};
 use super::shard::Registering;
-use super::{Registrar, placed};
+use super::{Registrar, placed, push};
 use crate::{counters, random};
 use ::registrar::{Accepted, Aor, Limits, Reject};
 use bytes::Bytes;
@@ -99,9 +99,13 @@ impl State {
                 self.aor = self.registrar.contacts.wake(self.aor.name(), now);
                 let before = placed::edges(&self.aor);
                 let flow = placed::absolute(&self.registrar.cluster, *flow);
+                let mut services = Vec::new();
                 let outcome = reader::with_register(request, flow, (&name, grant), |register| {
                     let shorten_permille = (random::seed() % (SPREAD_PERMILLE + 1)) as u16;
-                    self.aor.register(now, register, &Limits { shorten_permille, ..Limits::default() })
+                    services = push::services(&self.registrar, self.aor.name(), request)?;
+                    let max_expires =
+                        if services.is_empty() { Limits::default().max_expires } else { push::MAX_EXPIRES };
+                    self.aor.register(now, register, &Limits { shorten_permille, max_expires, ..Limits::default() })
                 });
                 let turn = placed::turn(&self.registrar.cluster, self.aor.name());
                 let stored = self.registrar.contacts.store(&self.aor, turn, now);
@@ -112,7 +116,7 @@ impl State {
                             placed::protect(&self.registrar, self.aor.name()),
                             self.registrar.contacts.written()
                         );
-                        self.accept(request, &accepted)
+                        self.accept(request, &accepted, &services)
                     }
                     (Ok(_), Err(_)) => {
                         Builder::response(request, 503, Some("Too many registrations"), &self.tag()).finish()
@@ -178,14 +182,20 @@ impl State {
         builder.finish()
     }
 
-    fn accept(&self, request: &Message, accepted: &Accepted) -> Bytes {
+    fn accept(&self, request: &Message, accepted: &Accepted, push_services: &[schema::Name]) -> Bytes {
         let mut builder = Builder::response(request, 200, None, &self.tag());
         builder.copy_ref(request, &[Name::Path]);
         if reader::uses_outbound(request) {
             builder.add(Name::Require, "outbound");
         }
+        for service in push_services {
+            builder.add_as("Feature-Caps", format_args!("*;+sip.pns=\"{service}\""));
+        }
         for binding in &accepted.bindings {
-            let mut value = format!("<{}>;expires={}", binding.uri, binding.expires);
+            // The user's other phones must not learn an app's token.
+            let is_own = request.values(Name::Contact).any(|contact| contact.contains(&*binding.uri));
+            let uri = if is_own { (&*binding.uri).into() } else { sip::push::without_token(&binding.uri) };
+            let mut value = format!("<{uri}>;expires={}", binding.expires);
             if binding.q < 1000 {
                 value.push_str(&format!(";q=0.{:03}", binding.q));
             }

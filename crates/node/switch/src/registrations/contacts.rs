@@ -2,7 +2,6 @@
 //! actors write them.
 
 use super::disk::Disk;
-use super::keepalive;
 use super::wire::{Copies, PAGE, PAGE_BYTES, UNSTAMPED};
 use crate::error::Error;
 use crate::feed::{Feed, Report};
@@ -149,22 +148,25 @@ impl Contacts {
         })
     }
 
-    /// The bindings of phones behind NAT that are due for a keepalive in round `round` out of `rounds`. Only every
+    /// The bindings that are `wanted`, with their AoRs, of the shards due in round `round` out of `rounds`. Only every
     /// `of`-th shard is searched, starting at index `share`, and only if `acts` returns `true` for it.
-    pub(super) fn behind_nat(
+    pub(super) fn in_round(
         &self,
         (share, of): (usize, usize),
         (round, rounds): (usize, usize),
         now: Now,
         acts: impl Fn(u16) -> bool,
-    ) -> Vec<Binding> {
+        wanted: impl Fn(&Binding) -> bool,
+    ) -> Vec<(Arc<str>, Binding)> {
         let shards = self.shards.iter().zip(0_u16..).skip(share).step_by(of).skip(round).step_by(rounds);
         let mut found = Vec::new();
         for (rows, _) in shards.filter(|(_, shard)| acts(*shard)) {
             let rows = rows.lock();
             let aors = rows.rows().filter_map(|(name, row)| Aor::wake(Arc::clone(name), row, steady(now)).ok());
-            let bindings = aors.flat_map(|aor| aor.contacts(now.mono).into_iter().cloned().collect::<Vec<_>>());
-            found.extend(bindings.filter(keepalive::is_behind_nat));
+            for aor in aors {
+                let bindings = aor.contacts(now.mono).into_iter().filter(|binding| wanted(binding));
+                found.extend(bindings.map(|binding| (Arc::clone(aor.name()), binding.clone())));
+            }
         }
         found
     }
@@ -483,7 +485,7 @@ pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> boo
 fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {
     Listed {
         name: ::registrar::owner_of(aor).to_owned(),
-        contact: binding.contact.to_string(),
+        contact: sip::push::without_token(&binding.contact).into_owned(),
         expires: binding.seconds_left(now.mono),
         transport: binding.flow.transport.param(),
         user_agent: binding.user_agent.as_deref().unwrap_or("").to_owned(),
@@ -495,7 +497,7 @@ fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {
 /// Builds the next hop for calling a binding, on the flow of its REGISTER so that it passes the phone's NAT or uses its
 /// connection. A PBX that registered all its numbers with one Contact (RFC 6140 §7.1) is addressed by the called
 /// number.
-fn hop(binding: &Binding) -> Option<Hop> {
+pub(super) fn hop(binding: &Binding) -> Option<Hop> {
     let uri = Uri::parse(&binding.contact)?;
     let holds_numbers = uri.user.is_none() && uri.params.has("bnc");
     let host = uri.port.map_or_else(|| uri.host.to_owned(), |port| format!("{}:{port}", uri.host));

@@ -2,13 +2,14 @@
 //! unreachable until it registers again. The phone's response to an OPTIONS also satisfies NATs that only count
 //! outbound traffic (RFC 4787 §4.3).
 
-use super::{Registrar, SHARDS};
+use super::{Registrar, SHARDS, push};
 use crate::cluster::ShardOwner;
 use crate::random;
 use ::registrar::Binding;
 use sip::uri::Uri;
 use sip::{Builder, Method, Name, Transport};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// The interval between NAT keepalives to one phone, in rounds of one second. NATs may drop a mapping after 30 seconds.
 pub(super) const ROUNDS: usize = 27;
@@ -30,12 +31,19 @@ pub(super) fn is_behind_nat(binding: &Binding) -> bool {
     binding.flow.transport == Transport::Udp && binding.path.is_none() && reported() != Some(binding.flow.remote)
 }
 
-/// Sends the NAT keepalives that are due in `round`, for the phones of supervisor number `share` out of [`SHARDS`].
-pub(super) fn send(registrar: &Registrar, share: usize, round: usize) {
+/// Sends the NAT keepalives and pushes that are due in `round`, for the phones of supervisor `share` out of [`SHARDS`].
+pub(super) fn send(registrar: &Arc<Registrar>, share: usize, round: usize) {
     let now = supervise::now();
     // An isolated node serves no shard, but is the only node that its phones can reach.
     let acts = |shard| registrar.cluster.shard_owner(shard, now.mono) == ShardOwner::Ours;
-    for phone in registrar.contacts.behind_nat((share, SHARDS), (round % ROUNDS, ROUNDS), now, acts) {
+    let wanted = |phone: &Binding| is_behind_nat(phone) || push::is_refresh_due(phone, now.mono);
+    for (aor, phone) in registrar.contacts.in_round((share, SHARDS), (round % ROUNDS, ROUNDS), now, acts, wanted) {
+        if push::is_refresh_due(&phone, now.mono) {
+            supervise::spawn(push::refresh(Arc::clone(registrar), aor, phone.contact.clone()));
+        }
+        if !is_behind_nat(&phone) {
+            continue;
+        }
         let Some(local) = registrar.outlet.locals.at(Transport::Udp, phone.flow.local) else { continue };
         let (us, seed) = (format!("<sip:ping@{}>", local.advertised), random::seed());
         let request = Builder::request(Method::Options, &phone.contact)

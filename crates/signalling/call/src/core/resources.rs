@@ -21,6 +21,13 @@ impl GrantedHops {
         Self(hops.into())
     }
 
+    /// Replaces the first hop with the same phone's new address.
+    pub(crate) fn relocate(&mut self, hop: Hop) {
+        if let Some(first) = self.0.front_mut() {
+            *first = hop;
+        }
+    }
+
     /// Removes and returns all hops but the first.
     pub(crate) fn split_rest(&mut self) -> Self {
         Self(self.0.split_off(self.0.len().min(1)))

@@ -14,6 +14,8 @@ use crate::core::transactions::Purpose;
 use crate::core::{Core, trunk_rules};
 use crate::dialog::abandoned_invite;
 use crate::effect::{Effect, Outcome};
+use crate::input::Hop;
+use crate::inquiry::Push;
 use crate::setup::redirect::{self, Followed};
 use crate::setup::write_invite;
 use primitives::clock::{Instant, Now};
@@ -88,13 +90,14 @@ pub(crate) enum AttemptAction {
 }
 
 impl Branch {
-    /// Creates the branch for an INVITE that was just sent.
+    /// Creates the branch for an INVITE that was just sent, or that waits for an app to wake.
     fn called(core: &mut Core, env: &Env<'_>, attempt: Try) -> Self {
         if let Some(client) = core.tx.client(attempt.client) {
             client.credentials = attempt.login.clone().or_else(|| Credentials::of(attempt.plan.target.trunk()));
             client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
         }
-        let [silence, progress] = attempt.timeout(env).map(|timeout| env.now.mono + timeout);
+        let timeouts = if core.tx.client(attempt.client).is_some() { attempt.timeout(env) } else { [Push::TIMEOUT; 2] };
+        let [silence, progress] = timeouts.map(|timeout| env.now.mono + timeout);
         Self { attempt, silent_until: Some(silence), progress_until: progress, heard: false, absent: None }
     }
 
@@ -426,6 +429,13 @@ impl OutgoingInvite {
         self.refusal.take()?.message
     }
 
+    /// Handles the app that has registered at `hop` after the push `id`.
+    pub(crate) fn on_woken(&mut self, id: u32, hop: Hop) -> AttemptAction {
+        let Some(attempt) = self.turn(id) else { return AttemptAction::Wait };
+        attempt.hops.relocate(hop);
+        AttemptAction::Again
+    }
+
     /// Handles an INVITE that got no response.
     pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) -> AttemptAction {
         if self.turn(client).is_none() {
@@ -530,6 +540,8 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
         if attempt.egress().is_some_and(|egress| egress.buy_deck.is_some()) {
             client.abandoned = Some(Box::new(Abandoned { attempt: attempt.clone(), holds_credit: false }));
         }
+    } else if !keeps_channel {
+        core.resources.release_egress(&mut core.out, attempt.number);
     }
     abandoned_invite::give_up(core, env, attempt.client, reason);
 }

@@ -17,7 +17,7 @@ use crate::input::Hop;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted};
 use crate::message::{body, pidf};
 use crate::note::Note;
-use crate::setup::{emergency, forwarding, gate, lookups, offer, portability, redirect, shaken};
+use crate::setup::{emergency, forwarding, gate, lookups, offer, portability, push, redirect, shaken};
 use bytes::Bytes;
 use routing::Target;
 use rules::Number;
@@ -77,13 +77,16 @@ fn notation_of(env: &Env<'_>, attempt: &Try) -> Notation {
 }
 
 /// The caller ID to write in From.
-fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
+pub(super) fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
     caller.identity.shown_to(caller.source.origin(), &attempt.plan)
 }
 
-/// Sends an attempt's INVITE to its first hop.
+/// Sends an attempt's INVITE to its first hop, unless that must be woken first.
 pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
     let offer = offer::write(core, env, attempt)?;
+    if push::wake(core, env, attempt).is_some() {
+        return Ok(());
+    }
     if let Some(requester) = attempt.requester.clone() {
         return originate(core, env, &requester, attempt, &offer.unwrap_or_default());
     }

@@ -232,7 +232,10 @@ impl Setup {
     }
 
     /// The reverse of [`Self::details`] and [`Self::forwarding_users`].
-    pub(crate) fn complete(&mut self, Extension { attempt_payers, attempt_members: members, forwarding_users, .. }: &Extension) {
+    pub(crate) fn complete(
+        &mut self,
+        Extension { attempt_payers, attempt_members: members, forwarding_users, .. }: &Extension,
+    ) {
         let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
         for (index, attempt) in (0..).zip(attempts) {
             attempt.bill_to = AttemptPayer::chain(attempt_payers, index);

@@ -576,4 +576,3 @@ impl<'a> Planner<'a> {
         }
     }
 }
-

@@ -164,6 +164,7 @@ impl Collector {
             "trunk.invalid" => ("trunk", view.trunk(name).and_then(|trunk| trunk.account.as_deref())),
             _ => ("user", view.user(name).and_then(|user| user.account.as_deref())),
         };
+        let contact = sip::push::without_token(contact);
         let account = account.unwrap_or_default();
         let data = json!({ table: name, "account": account, "contact": contact, "reason": reason });
         Event::new(kind, (aor, &format!("{} {contact}", at.0)), show_time(at), &data).visible_to(account, &data)

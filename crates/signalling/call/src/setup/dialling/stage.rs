@@ -7,7 +7,7 @@ use crate::core::event::{Event, Incoming};
 use crate::core::{Core, trunk_rules};
 use crate::effect::{Effect, Event as Count, Point, Wanted};
 use crate::input::Refused;
-use crate::inquiry::Inquiry;
+use crate::inquiry::{Inquiry, Reply};
 use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
@@ -149,6 +149,7 @@ impl Stage {
                 *number == attempt.number
             }
             (Event::Replied(replied, _), Self::Inquiring { id, .. }) => replied == id,
+            (Event::Replied(id, _), Self::Trying(outgoing)) => outgoing.awaits(*id),
             (Event::Anchored(_), Self::Anchoring { .. }) => true,
             (Event::Response { about, .. } | Event::Lost { about, .. }, Self::Trying(outgoing)) => {
                 outgoing.awaits(about.client)
@@ -233,6 +234,10 @@ impl Stage {
             (Self::Trying(mut outgoing), event) => {
                 let action = if let Event::Lost { about, loss } = event {
                     outgoing.on_lost(core, env, about.client, loss)
+                } else if let Event::Replied(id, reply) = event
+                    && let Reply::Woken(hop) = *reply
+                {
+                    outgoing.on_woken(id, *hop)
                 } else {
                     outgoing.on_timer(core, env)
                 };

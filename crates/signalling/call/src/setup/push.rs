@@ -1,0 +1,27 @@
+//! Holds back the INVITE to a sleeping app until a push notification has woken it (RFC 8599 §5.6.2).
+//!
+//! The waiting app is an ordinary branch of its attempt that has no transaction yet, so the user's other phones ring
+//! meanwhile. A node that takes over looks the contacts up again, and sends another push.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::core::attempt::Try;
+use crate::effect::Effect;
+use crate::inquiry::{Inquiry, Push};
+use crate::setup::write_invite::shown_to;
+use routing::Target;
+use sip::push::PushAddress;
+
+/// Asks for the attempt's first hop to be woken; `None` if that needs no push, or no gateway can send one. The reply
+/// has the ID `attempt.client`.
+pub(super) fn wake(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<()> {
+    let (Target::User(user), Some(hop)) = (&attempt.plan.target, attempt.hops.front()) else { return None };
+    env.view.tables().push_gateway(user, PushAddress::of(hop.uri.as_deref()?)?.provider)?;
+    let caller = attempt.payer().or(core.caller.as_deref())?;
+    let is_shown = !caller.hidden && shown_to(caller, attempt).is_some();
+    let (call_id, caller) = (attempt.call_id.clone(), is_shown.then(|| attempt.caller_out.clone()));
+    let inquiry = Inquiry::Push(Box::new(Push { user: user.clone(), hop: hop.clone(), call_id, caller }));
+    attempt.client = core.number();
+    core.out.push_back(Effect::Inquire { id: attempt.client, inquiry: Box::new(inquiry) });
+    Some(())
+}
