@@ -9,6 +9,7 @@ mod hours;
 mod lists;
 mod live;
 mod owner;
+mod provisioning;
 pub(crate) mod voicemail;
 
 pub(crate) use lists::{Registered, card, list};
@@ -46,6 +47,8 @@ pub(crate) fn pages() -> Vec<Page> {
     let pages = [
         twice(Kind::User, paths!("/new/phone"), row),
         twice(Kind::User, paths!("/phones/{id}"), row),
+        twice(Kind::User, paths!("/phones/{id}/setup"), |_, path| vec![Page::post(path, provisioning::create)]),
+        twice(Kind::User, paths!("/phones/{id}/resync"), |_, path| vec![Page::post(path, provisioning::resync)]),
         twice(Kind::Group, paths!("/new/group"), row),
         twice(Kind::Group, paths!("/groups/{id}"), row),
         twice(Kind::Group, paths!("/groups/{id}/hours"), opening),

@@ -4,6 +4,7 @@ mod field;
 mod format;
 mod labels;
 mod message;
+mod qr;
 mod revision;
 
 pub(crate) use field::{
@@ -12,6 +13,7 @@ pub(crate) use field::{
 pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, shortened, simulated, time};
 pub(crate) use labels::{destination, label, words};
 pub(crate) use message::Wording;
+pub(crate) use qr::qr_code;
 pub(crate) use revision::revision_line;
 
 use crate::context::Cx;

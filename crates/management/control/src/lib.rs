@@ -39,6 +39,7 @@ pub mod payments;
 mod plane;
 mod policy;
 pub mod queues;
+pub mod provisioning;
 mod rate_terms;
 mod rates;
 pub mod reconciliation;

@@ -258,6 +258,16 @@ impl ControlPlane for Control {
         api::SipAddresses { addresses }
     }
 
+    fn serves_tcp(&self) -> bool {
+        let locals = self.parts.transports.locals();
+        let ports = |wanted: sip::Transport| locals.iter().filter(move |it| it.0 == wanted).map(|it| it.2.port());
+        ports(sip::Transport::Udp).all(|udp| ports(sip::Transport::Tcp).any(|tcp| tcp == udp))
+    }
+
+    fn check_sync(&self, user: Arc<schema::User>) -> Answer<'_, usize> {
+        Box::pin(async move { Ok(self.parts.notify_phones(&user, "check-sync;reboot=false", None).await) })
+    }
+
     fn bans(&self) -> Vec<api::Ban> {
         bans::list(&self.parts)
     }

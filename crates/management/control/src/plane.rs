@@ -173,6 +173,16 @@ pub trait ControlPlane: Send + Sync + 'static {
         api::SipAddresses::default()
     }
 
+    /// Whether this node accepts SIP over TCP on every port on which it accepts UDP.
+    fn serves_tcp(&self) -> bool {
+        false
+    }
+
+    /// Sends a NOTIFY for the event `check-sync` to a user's phones, and returns how many accepted it.
+    fn check_sync(&self, _user: Arc<schema::User>) -> Answer<'_, usize> {
+        Box::pin(async { Ok(0) })
+    }
+
     /// The cluster as this node sees it.
     fn cluster(&self) -> Answer<'_, api::Cluster>;
 

@@ -24,6 +24,7 @@ mod operations;
 mod paging;
 mod parameters;
 mod queues;
+mod provisioning;
 mod recordings;
 mod reference;
 mod rejections;
@@ -100,6 +101,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(enrolment::routes());
     routes.extend(tokens::routes());
     routes.extend(logins::routes());
+    routes.extend(provisioning::routes());
     routes.extend(rows::routes(&routes));
     routes.extend(reference::routes());
     routes

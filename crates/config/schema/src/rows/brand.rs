@@ -1,6 +1,7 @@
 //! `[[brand]]`: how the provider appears to its customers.
 
 use super::{Name, Transport};
+use crate::column::fields::Fields;
 use crate::column::syntax::{HOST, NAME, Syntax, TEXT, keyword};
 use crate::column::table::table;
 use crate::column::value::{Read, Value, http_url, problem, text};
@@ -13,6 +14,7 @@ use std::hash::BuildHasher as _;
 table! {
     /// Your name and logo in the [customer portal](../console/self-service.md#your-brand). There can be only one.
     #[section(heading = "`[[brand]]`", since = 19)]
+    #[check(check)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Brand {
         /// The name of this row.
@@ -46,6 +48,12 @@ impl Brand {
     #[must_use]
     pub fn logo_file(&self) -> Option<(&'static str, Vec<u8>)> {
         image(self.logo.as_ref()?)
+    }
+}
+
+fn check(row: &Brand, fields: &Fields<'_, '_>) {
+    if row.sip_transport == Some(Transport::Tls) && row.sip_servers.is_empty() {
+        fields.wrong("sip_transport", "TLS needs the name in your SIP certificate", "write it in `sip_servers`");
     }
 }
 

@@ -41,8 +41,7 @@ table! {
     #[section(heading = "`[[template]]`", since = 20)]
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Template {
-        /// The file's name, such as `snom.xml`. It replaces a built-in template of that name. Values are escaped in
-        /// `.xml` and `.json` files.
+        /// The file's name, such as `snom.xml`. It replaces a built-in template of that name.
         name: Name = NAME.read_by(file_name).required(),
         /// The file's text of up to 64 KiB, with placeholders such as `{{user}}`. Every customer can download it.
         content: String = STRING.read_by(content).required(),

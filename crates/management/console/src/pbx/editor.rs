@@ -165,9 +165,10 @@ pub(super) async fn page(cx: Cx, kind: Kind) -> Reply {
         }
     };
     let may_edit =
-        kind != Kind::User || [Right::Passwords, Right::Phones, Right::Countries].iter().any(|it| cx.has(*it));
+        kind != Kind::User || [Right::Passwords, Right::Phones, Right::Countries, Right::Forwarding].iter().any(|it| cx.has(*it));
     let body = html! {
         @if may_edit { div.card { (ui::form(&cx, "", if key.is_some() { "Preview" } else { "Save" }, editor.fields()?)) } }
+        @if let Some(key @ RowKey::User(_)) = key { (super::provisioning::card(&cx, owner, key)) }
         @if let Some(RowKey::User(name)) = key { (phone_settings(&cx, name, "(as set; it cannot be shown)")) }
     };
     cx.page_with(editor.title(), actions, body)
@@ -204,13 +205,14 @@ pub(super) async fn submit(cx: Cx, kind: Kind) -> Reply {
             (ui::notice(Tone::Warn, "It has no caller ID, so the emergency services could not call it back."))
         }
         (phone_settings(&cx, &name, cx.value("password").unwrap_or_default()))
+        (super::provisioning::card(&cx, &editor.owner, &RowKey::User(name.as_str().into())))
     };
     let actions =
         html! { (ui::link_button(editor.owner.new_url(kind), "Add another")) (ui::primary_link(list, "Done")) };
     cx.page_with(ui::capitalised(&what), actions, body)
 }
 
-fn phone_settings(cx: &Cx, name: &str, password: &str) -> Markup {
+pub(super) fn phone_settings(cx: &Cx, name: &str, password: &str) -> Markup {
     let (login, domain) = schema::split_user(name);
     let servers = cx.control().sip_addresses().addresses;
     let mut lines = vec![format!("User name   {login}"), format!("Password    {password}")];

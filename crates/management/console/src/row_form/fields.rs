@@ -146,6 +146,7 @@ impl<'f> Fields<'f> {
             (_, Some(words), _) => select(words.into_iter().map(|word| (word, word.replace('_', " "))).collect()),
             (Type::Boolean, ..) => select(vec![("true", "yes".to_owned()), ("false", "no".to_owned())]),
             _ if is_country(column) => Field::country(cx, name, label),
+            _ if column.key == "content" => Field::area(cx, name, label),
             _ if column.key == "timezone" => Field::zone(cx, name, label),
             _ if column.is_list && default.is_empty() => Field::area(cx, name, label).placeholder("One per line"),
             _ if column.is_list => Field::area(cx, name, label).placeholder(&default),
@@ -158,7 +159,7 @@ impl<'f> Fields<'f> {
         match refers {
             Refers::Destination => Field::destination_among(cx, name, label, account, |kind| match column.key {
                 "members" => matches!(kind, Kind::User | Kind::Trunk),
-                _ => kind != Kind::Plan || !matches!(layout.kind, Kind::Group | Kind::Menu | Kind::Queue),
+                _ => kind != Kind::Plan || !matches!(layout.kind, Kind::User | Kind::Group | Kind::Menu | Kind::Queue),
             }),
             Refers::CallerId | Refers::Number => Field::row(cx, name, label, Kind::Number, account),
             Refers::Table(table) => match Kind::of_word(table) {

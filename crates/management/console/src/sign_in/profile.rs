@@ -5,8 +5,7 @@ use crate::ui::{self, Field, Tone};
 use crate::{Cx, Page, Reply, segment};
 use access::logins::{Login, Operation, Totp};
 use api::Problem;
-use maud::{Markup, html};
-use qrcodegen::{QrCode, QrCodeEcc};
+use maud::html;
 
 pub(super) fn pages() -> Vec<Page> {
     vec![
@@ -86,7 +85,7 @@ async fn totp_form(cx: Cx) -> Reply {
     // Authenticator apps do not read `+` as a space.
     let [issuer, name, key] = [issuer, &login.name, &secret].map(segment);
     let uri = format!("otpauth://totp/{issuer}:{name}?secret={key}&issuer={issuer}");
-    let scan = html! { (qr_code(&uri)) p { "Or enter this key:" } (ui::code(&secret)) };
+    let scan = html! { (ui::qr_code(&uri)) p { "Or enter this key:" } (ui::code(&secret)) };
     let form = ui::form(&cx, "", "Turn on", html! { (ui::hidden("secret", &secret)) (code) (current_password(&cx)) });
     if cx.user.lacks_second_factor {
         let why = "Your role requires a second factor. Scan this code with an authenticator app to continue.";
@@ -114,13 +113,3 @@ async fn change_totp(cx: Cx) -> Reply {
     renew(&cx, &name, |session| Operation::SetTotp { version, totp, session }, ("/profile", done)).await
 }
 
-/// Black on white in both themes, with the quiet zone that scanners need.
-fn qr_code(text: &str) -> Markup {
-    let Ok(code) = QrCode::encode_text(text, QrCodeEcc::Medium) else { return html! {} };
-    let size = code.size();
-    let modules = (0..size).flat_map(|y| (0..size).map(move |x| (x, y))).filter(|&(x, y)| code.get_module(x, y));
-    let squares: Vec<String> = modules.map(|(x, y)| format!("M{x} {y}h1v1h-1z")).collect();
-    html! {
-        svg.qr role="img" aria-label="QR code" viewBox=(format!("-4 -4 {0} {0}", size + 8)) { path d=(squares.concat()) {} }
-    }
-}

@@ -40,6 +40,8 @@ const LABELS: &[(&str, &str)] = &[
     ("stir", "STIR/SHAKEN"),
     ("account.plan", "Routing plan"),
     ("user.plan", "Routing plan"),
+    ("forward_to", "Forward all calls to"),
+    ("webrtc_video", "Video in browsers"),
     ("user.caller", "Caller ID"),
     ("voicemail_pin", "Voicemail PIN"),
     ("voicemail_email", "Mail voicemail to"),

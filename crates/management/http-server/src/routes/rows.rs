@@ -88,7 +88,7 @@ impl FromRequestParts<AppState> for Target {
 }
 
 /// Confines a request to the token's account, or else to the one in the parameter `account`.
-fn audience(principal: &Principal, account: Option<String>) -> Result<Audience, Problem> {
+pub(super) fn audience(principal: &Principal, account: Option<String>) -> Result<Audience, Problem> {
     Ok(match principal.account_filter(account)? {
         Some(account) if principal.account.is_some() => Audience::Customer(account.into()),
         Some(account) => Audience::Account(account.into()),

@@ -1,0 +1,67 @@
+//! A phone's setup links and QR code.
+
+use super::owner::Owner;
+use crate::change::Review;
+use crate::ui::{self, Tone};
+use crate::{Cx, Reply};
+use control::logins::portal_url;
+use control::provisioning;
+use maud::{Markup, html};
+use schema::{Kind, Right, RowKey};
+
+/// The card on a phone's page.
+pub(super) fn card(cx: &Cx, owner: &Owner, key: &RowKey) -> Markup {
+    let url = owner.row_url(key);
+    let body = html! {
+        p { "An app or desk phone can fetch all its settings from a link or QR code." }
+        div.row {
+            (ui::action(cx, format!("{url}/setup"), "Create setup links", Tone::Neutral))
+            (ui::action(cx, format!("{url}/resync"), "Reload settings on the phone", Tone::Neutral))
+        }
+    };
+    html! { @if cx.has(Right::Passwords) { (ui::card("Automatic setup", body)) } }
+}
+
+pub(super) async fn create(cx: Cx) -> Reply {
+    let owner = Owner::requested(&cx)?;
+    let key = owner.row(&cx, Kind::User, cx.param("id"))?.key();
+    let name = key.id();
+    let effect = "The phone gets a new password. Devices with the old password or an older link stop working.";
+    let review = Review::new(format!("Create setup links for {name}")).effect(ui::notice(Tone::Warn, effect));
+    let by = review.button("Create links").without_comment().confirm(&cx)?;
+    let own = cx.headers.get("origin").and_then(|origin| origin.to_str().ok()).unwrap_or_default();
+    let origin = portal_url(cx.tables(), cx.app.options.portal_url.as_deref()).unwrap_or_else(|| own.to_owned());
+    let created = provisioning::create_links((cx.tables(), cx.control()), (cx.audience(), by), &name, &origin).await?;
+    let body = html! {
+        (ui::notice(Tone::Good, "Use or copy a link now: it is not shown again. Keep it as secret as a password."))
+        @for warning in &created.warnings { (ui::warning(warning)) }
+        @for link in &created.links {
+            @let (title, hint, is_scanned) = described(&link.template);
+            (ui::card(title, html! { p { (hint) } @if is_scanned { (ui::qr_code(&link.url)) } (ui::code(&link.url)) }))
+        }
+        (super::editor::phone_settings(&cx, &name, &created.password))
+    };
+    cx.page_with(format!("Set up phone {name}"), ui::primary_link(owner.row_url(&key), "Done"), body)
+}
+
+/// A template's title and instructions, and whether its phones may have a camera.
+fn described(template: &str) -> (&str, &'static str, bool) {
+    match template {
+        "linphone.xml" => ("Linphone", "In the app's assistant, scan the code or fetch this remote configuration.", true),
+        "yealink.cfg" => ("Yealink", "Enter this as the server URL under Settings, Auto Provision.", false),
+        "settings.json" => ("Other apps", "For an app that reads these settings as JSON.", true),
+        other => (other, "Enter this as the phone's provisioning URL.", true),
+    }
+}
+
+pub(super) async fn resync(cx: Cx) -> Reply {
+    let owner = Owner::requested(&cx)?;
+    let key = owner.row(&cx, Kind::User, cx.param("id"))?.key();
+    let resynced = provisioning::resync((cx.tables(), cx.control()), &cx.audience(), &key.id()).await?;
+    cx.audit(format!("Reload the settings of phone {}", key.id()));
+    let notice = match resynced.phones {
+        0 => "No device accepted the request. Restart the phone to reload its settings.",
+        _ => "The phone has accepted the request to reload its settings.",
+    };
+    cx.redirect(owner.row_url(&key), notice)
+}
