@@ -136,6 +136,18 @@ impl Browser {
         });
     }
 
+    /// Ticks or clears the box for its camera.
+    pub fn switch_camera(&self) {
+        self.command(json!({ "click": "camera" }));
+    }
+
+    /// Waits until it has decoded 20 further video frames.
+    #[track_caller]
+    pub fn wait_video(&self) {
+        let before = self.report()["frames"].as_u64().unwrap_or(0);
+        self.wait("video", |report| report["frames"].as_u64() >= Some(before + 20));
+    }
+
     /// From now on silence is measured.
     pub fn listen(&self) {
         self.command(json!({ "listen": null }));

@@ -407,7 +407,9 @@ impl Front {
             (None, "/readyz") => None,
             (None, _) => self.open.wait_for(Option::is_some).await.ok().and_then(|router| router.clone()),
         };
-        let is_api = is_health || matches!(path, "/metrics" | "/api") || ["/api/", "/provision/"].iter().any(|it| path.starts_with(it));
+        let is_api = is_health
+            || matches!(path, "/metrics" | "/api")
+            || ["/api/", "/provision/"].iter().any(|it| path.starts_with(it));
         let peer = self.peer(guest, request.headers());
         request.extensions_mut().insert(peer);
         let router = router.map(|Routers { api, portal_api, pages }| {

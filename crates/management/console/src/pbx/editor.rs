@@ -164,8 +164,8 @@ pub(super) async fn page(cx: Cx, kind: Kind) -> Reply {
             }
         }
     };
-    let may_edit =
-        kind != Kind::User || [Right::Passwords, Right::Phones, Right::Countries, Right::Forwarding].iter().any(|it| cx.has(*it));
+    let may_edit = kind != Kind::User
+        || [Right::Passwords, Right::Phones, Right::Countries, Right::Forwarding].iter().any(|it| cx.has(*it));
     let body = html! {
         @if may_edit { div.card { (ui::form(&cx, "", if key.is_some() { "Preview" } else { "Save" }, editor.fields()?)) } }
         @if let Some(key @ RowKey::User(_)) = key { (super::provisioning::card(&cx, owner, key)) }

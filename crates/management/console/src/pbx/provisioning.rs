@@ -47,7 +47,9 @@ pub(super) async fn create(cx: Cx) -> Reply {
 /// A template's title and instructions, and whether its phones may have a camera.
 fn described(template: &str) -> (&str, &'static str, bool) {
     match template {
-        "linphone.xml" => ("Linphone", "In the app's assistant, scan the code or fetch this remote configuration.", true),
+        "linphone.xml" => {
+            ("Linphone", "In the app's assistant, scan the code or fetch this remote configuration.", true)
+        }
         "yealink.cfg" => ("Yealink", "Enter this as the server URL under Settings, Auto Provision.", false),
         "settings.json" => ("Other apps", "For an app that reads these settings as JSON.", true),
         other => (other, "Enter this as the phone's provisioning URL.", true),

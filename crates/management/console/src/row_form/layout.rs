@@ -17,8 +17,11 @@ const USUAL: &[(Kind, &str)] = &[
         "name account profile channels ingress.from ingress.username ingress.password ingress.registers ingress.plan \
          egress.buy_deck egress.gateways",
     ),
-    (Kind::User, "name account password extension caller channels webrtc_video forward_to on_busy on_no_answer on_unreachable \
-         ring_seconds voicemail"),
+    (
+        Kind::User,
+        "name account password extension caller channels webrtc_video forward_to on_busy on_no_answer on_unreachable \
+         ring_seconds voicemail",
+    ),
     (Kind::Number, "number account label to on_busy on_no_answer on_unreachable ring_seconds"),
     (Kind::Group, "name account ring ring_seconds on_failure hours on_closed holidays members"),
     (Kind::Menu, "name account prompt on_failure hours on_closed holidays options"),

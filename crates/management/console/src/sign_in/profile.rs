@@ -112,4 +112,3 @@ async fn change_totp(cx: Cx) -> Reply {
     };
     renew(&cx, &name, |session| Operation::SetTotp { version, totp, session }, ("/profile", done)).await
 }
-

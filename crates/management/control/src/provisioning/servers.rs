@@ -38,7 +38,8 @@ impl Servers {
     /// Warnings about what delays or prevents a phone's failover.
     pub(super) fn weaknesses(&self) -> impl Iterator<Item = &'static str> + use<> {
         let is_fixed = self.addresses.len() > 1 && host_ip(self.host_and_port(0).0).is_some();
-        let fixed = "Linphone has no backup server, and fails over only by DNS: put a name in the brand's `sip_servers`";
+        let fixed =
+            "Linphone has no backup server, and fails over only by DNS: put a name in the brand's `sip_servers`";
         let udp = "over UDP, a phone may take over a minute to notice a failed node: use TCP or TLS";
         is_fixed.then_some(fixed).into_iter().chain((self.transport == Transport::Udp).then_some(udp))
     }
