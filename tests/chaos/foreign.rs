@@ -1,6 +1,7 @@
 //! Calls by third-party user agents through three sites, of which the one that carries them fails. SIPp, pjsua2,
 //! baresip and Chromium follow the call to another node by re-INVITE, as the load generator does in `faults.rs`.
 
+mod apps;
 mod baresip;
 mod browser;
 mod load_balancer;

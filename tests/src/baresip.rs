@@ -64,6 +64,14 @@ impl Baresip {
         Self::launch(lab, host, number, seed, SPEECH_S, [&format!(";mediaenc={encryption}"), &config])
     }
 
+    /// Starts a phone that decodes VP8, and sends each picture back.
+    #[track_caller]
+    pub fn start_with_video(lab: &Lab, host: u8, number: &str) -> Self {
+        let config = "module vp8.so\nmodule vidbridge.so\nvideo_source vidbridge,echo\nvideo_display vidbridge,echo\n\
+                      video_size 640x480\nvideo_fps 20\n";
+        Self::launch(lab, host, number, 1, SPEECH_S, ["", config])
+    }
+
     /// Starts it with more in its account and its configuration.
     #[track_caller]
     fn launch(lab: &Lab, host: u8, number: &str, seed: u32, seconds: usize, [more, further]: [&str; 2]) -> Self {

@@ -11,7 +11,7 @@ use tests::{Baresip, Browser, Cdr, Lab, Tool};
 
 const BROWSER: u8 = 40;
 /// The line of the browser, as the tables of the three sites have it.
-const LINE: [&str; 3] = ["alice", "alice-secret", "+442071230001"];
+const LINE: [&str; 2] = ["alice", "+442071230001"];
 /// The pitches of the browser's microphone input and of the phone's audio, in hertz.
 const PITCHES: [f64; 2] = [440.0, 1_000.0];
 /// Audio is back within so many milliseconds where the connection breaks: the page has to connect and to register first.
@@ -30,12 +30,16 @@ fn start(lab: &Lab) -> Sites<'_> {
 
 /// A browser that is registered at the node that will die, and knows the others.
 fn browser(lab: &Lab, sites: &Sites<'_>) -> Browser {
+    browser_of(lab, sites, BROWSER, LINE[0], PITCHES[0])
+}
+
+fn browser_of(lab: &Lab, sites: &Sites<'_>, host: u8, user: &str, pitch: f64) -> Browser {
     let (mut servers, others): (Vec<_>, Vec<_>) =
         sites.cluster.members().iter().partition(|member| member.name() == sites.carrier);
     servers.extend(others);
     let servers: Vec<String> = servers.iter().map(|member| format!("wss://{}:{WSS}", member.node().ip())).collect();
-    let browser = Browser::start(lab, BROWSER, &servers.join(","), LINE[0], PITCHES[0]);
-    browser.register(LINE[1]);
+    let browser = Browser::start(lab, host, &servers.join(","), user, pitch);
+    browser.register(&format!("{user}-secret"));
     browser.wait_state("Registered");
     browser
 }
@@ -123,7 +127,7 @@ fn a_browser_that_is_called_goes_on_when_its_site_falls_silent() {
     let mut sites = start(&lab);
     let mut telephone = telephone(&lab, CALLERS[0], "+442071230000");
     let browser = browser(&lab, &sites);
-    telephone.dial(LINE[2], &sites.sip());
+    telephone.dial(LINE[1], &sites.sip());
     browser.click("answer");
     browser.wait_state("Connected");
     // As in a power failure, the connections are not closed.
@@ -134,5 +138,66 @@ fn a_browser_that_is_called_goes_on_when_its_site_falls_silent() {
     let mut telephone = outlive(&mut sites, &browser, telephone, pause, SILENT_MS);
     telephone.hang_up();
     browser.wait_state("The call has ended");
+    assert_recorded(&sites);
+}
+
+fn start_with_video(lab: &Lab) -> Sites<'_> {
+    let sites = start(lab);
+    let user = |name| {
+        format!("[[user]]\nname = '{name}'\naccount = 'acme'\npassword = '{name}-secret'\nwebrtc_video = true\n")
+    };
+    let revision = sites.cluster.apply("fra-1", &["alice", "bob"].map(user).concat());
+    sites.cluster.wait_revision(revision, LIMIT);
+    sites
+}
+
+/// Kills the node of the one call, and waits until its successor relays it. Only then do new frames prove anything,
+/// because the browsers' buffers outlast the node.
+fn take_over(sites: &mut Sites<'_>) {
+    sites.kill(1);
+    let others = || sites.cluster.members().iter().filter(|member| member.name() != sites.carrier);
+    wait_until("another node relays the call", LIMIT, || {
+        others().any(|it| it.metric("tandem_relay_sessions", "") > 0.0)
+    });
+}
+
+#[test]
+fn video_between_browsers_goes_on_when_their_site_is_killed() {
+    if !tests::has(Tool::Chromium) {
+        return;
+    }
+    let lab = Lab::alone();
+    let mut sites = start_with_video(&lab);
+    let both = [browser_of(&lab, &sites, BROWSER + 1, "bob", PITCHES[1]), browser(&lab, &sites)];
+    both.iter().for_each(Browser::switch_camera);
+    both[0].dial(LINE[1]);
+    both[1].click("answer");
+    both.iter().for_each(Browser::wait_video);
+    take_over(&mut sites);
+    for (browser, pitch) in both.iter().zip(PITCHES) {
+        browser.wait_video();
+        browser.wait_pitch(pitch);
+    }
+    both[0].click("hangup");
+    assert_recorded(&sites);
+}
+
+#[test]
+fn video_with_a_sip_phone_goes_on_when_their_site_is_killed() {
+    if !tests::has(Tool::Chromium) {
+        return;
+    }
+    let lab = Lab::alone();
+    let mut sites = start_with_video(&lab);
+    let telephone = Baresip::start_with_video(&lab, CALLEES[0], NUMBERS[0]);
+    telephone.set_audio(&tone(PITCHES[1], 120));
+    let browser = browser(&lab, &sites);
+    browser.switch_camera();
+    browser.dial(NUMBERS[0]);
+    browser.wait_video();
+    take_over(&mut sites);
+    browser.wait_video();
+    assert_both_hear(&browser, &telephone);
+    browser.click("hangup");
     assert_recorded(&sites);
 }

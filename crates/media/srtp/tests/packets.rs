@@ -316,3 +316,29 @@ fn rollover_counter_of_a_running_stream_is_found_only_on_request() {
         assert_eq!(opened, if searches { 8 } else { 0 });
     }
 }
+
+#[test]
+fn video_is_resumed_although_its_rate_has_changed() {
+    let (mut protector, mut unprotector) = pair(Suite::AeadAes128Gcm);
+    let mut next = (1_u32..).map(|step| seal(&mut protector, &rtp((step * 20_000) as u16)).expect("sealed"));
+    let mut progress = Progress::default();
+    for second in [0, 40, 80] {
+        for packet in next.by_ref().take(2) {
+            open(&mut unprotector, &packet).expect("opened");
+        }
+        assert!(unprotector.has_news(), "half of the sequence numbers are used");
+        progress = unprotector.progress(Wall(NOW.0 + second * 1000));
+    }
+    // The camera was off for the five minutes before the takeover.
+    let mut resumed = Unprotector::new(&keys(Suite::AeadAes128Gcm), &progress, Wall(NOW.0 + 380_000));
+    assert!(open(&mut resumed, &next.next().expect("endless")).is_ok());
+}
+
+#[test]
+fn request_for_a_key_frame_names_the_original_ssrc() {
+    let mut protector = Protector::with_new_ssrcs(&keys(Suite::AeadAes128Gcm), &[1]);
+    let sealed = seal(&mut protector, &rtp(1)).expect("sealed");
+    let mut request = [bytes("84ce0004 00000001 00000000"), sealed[8..12].to_vec(), bytes("01000000")].concat();
+    protector.restore_ssrcs(&mut request);
+    assert_eq!(request, bytes("84ce0004 00000001 00000000 00000007 01000000"));
+}

@@ -11,6 +11,7 @@ mod imports;
 mod live;
 mod operations;
 mod programs;
+mod provisioning;
 mod reports;
 mod roles;
 mod rows;

@@ -36,8 +36,15 @@ pub(crate) fn with_media(media: &'static str) -> Script {
 
 /// A partner calls a line, or is called by a browser; the node has a certificate.
 pub(crate) fn call(alice: &'static str, bob: Script, is_web: bool) -> World {
-    let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\n\
-                [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
+    call_user("", alice, bob, is_web)
+}
+
+/// [`call()`], with further `keys` in the user's row.
+pub(crate) fn call_user(keys: &str, alice: &'static str, bob: Script, is_web: bool) -> World {
+    let line = format!(
+        "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\n{keys}\n\
+         [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n"
+    );
     let mut world = World::new(4, Faults::default(), with_media(alice), vec![bob]);
     world.node.view = view(&format!("{PARTNERS}\n{line}"));
     world.node.settings.fingerprint = Some(OURS.into());

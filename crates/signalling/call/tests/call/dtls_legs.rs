@@ -13,16 +13,16 @@ const CRYPTO: &str = "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwg
 const VIDEO: &str = "m=video 4010 RTP/AVP 102\r\na=rtpmap:102 VP8/90000\r\n";
 const FAX: &str = "m=image 4012 udptl t38\r\na=T38FaxVersion:0\r\n";
 
-fn joined(parts: &[&str]) -> &'static str {
+pub(crate) fn joined(parts: &[&str]) -> &'static str {
     parts.concat().leak()
 }
 
-fn text(world: &World, who: usize) -> String {
+pub(crate) fn text(world: &World, who: usize) -> String {
     String::from_utf8_lossy(sent_sdp(world, who).body()).into_owned()
 }
 
 /// The kind of each `m=` line in the last SDP to a party; in brackets if it is refused.
-fn streams(world: &World, who: usize) -> String {
+pub(crate) fn streams(world: &World, who: usize) -> String {
     let session = sent_sdp(world, who);
     let kind = |media: sip::sdp::Media<'_>| match media.is_rejected() {
         true => format!("({})", media.kind()),
@@ -39,7 +39,7 @@ fn dtls_stream(world: &World, side: MediaSide) -> MediaUpdate {
     found[0].clone()
 }
 
-fn secure(world: &mut World, side: MediaSide, stream: usize) -> Protection {
+pub(crate) fn secure(world: &mut World, side: MediaSide, stream: usize) -> Protection {
     let [ours, theirs] = keys();
     let secured = Input::MediaSecured { side, stream, ours: ours.clone(), theirs: theirs.clone() };
     world.node.input(world.now, &mut world.net, 0, secured);

@@ -59,13 +59,13 @@ const LIMITS: &[Feature] = &[
     ("blocked number", |it| refused(it).key(Screen, "block_called = ['4477', '11']")),
     ("blocking lookup", |it| looked_up(refused(it), Answer { is_blocked: true, ..Answer::default() })),
     ("blocked LRN", |it| ported(refused(it), "+447900000000").key(Screen, "block_called = ['4479']")),
-    ("trunk deny", |it| refused(it).key(AcmeIngress, "deny = ['4477', '11']")),
+    ("trunk deny", |it| refused(on_trunk(it)).key(AcmeIngress, "deny = ['4477', '11']")),
     ("no rate", |it| prepaid(refused(it), 9_000_000).with(|it| it.rates = "")),
     ("maximum rate", |it| refused(it).key(Acme, "max_rate = '0.1'")),
     ("no credit", |it| prepaid(refused(it), 0)),
-    ("no credit, deck on trunk", |it| prepaid(refused(it), 0).with(|it| it.has_deck_on_trunk = true)),
+    ("no credit, deck on trunk", |it| prepaid(refused(on_trunk(it)), 0).with(|it| it.has_deck_on_trunk = true)),
     ("credit runs out", |it| prepaid(it, 300_000).expect(Outcome, "cut")),
-    ("customer's time limit", |it| it.key(AcmeTrunks, "max_call_seconds = 35").expect(Outcome, "cut")),
+    ("customer's time limit", |it| on_trunk(it).key(AcmeTrunks, "max_call_seconds = 35").expect(Outcome, "cut")),
     ("carrier's time limit", |it| it.key(TargetTrunk, "max_call_seconds = 35").expect(Outcome, "cut")),
     ("carrier full", |it| refused(it).with(|it| it.policy.full.push("target"))),
     ("account full", account_full),
@@ -91,6 +91,11 @@ fn emergency(setup: Setup) -> Setup {
     // Nothing is played into an emergency call.
     let setup = if setup.expected[&Audio].contains("playback") { setup.ignore(Audio) } else { setup };
     setup.ignore(Ringback).expect(Price, "free").expect(FraudCount, "")
+}
+
+/// For a limit of acme's trunks.
+fn on_trunk(setup: Setup) -> Setup {
+    setup.with(|it| it.is_excluded |= it.is_by_user)
 }
 
 fn takeover(setup: Setup, when: Takeover) -> Setup {

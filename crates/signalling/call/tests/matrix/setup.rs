@@ -88,6 +88,8 @@ pub(super) struct Setup {
     pub(super) is_excluded: bool,
     /// The PBX may transfer only to an emergency number.
     pub(super) refuses_refer: bool,
+    /// A SIP user orders the target's leg, so the terms of acme's trunks do not apply.
+    pub(super) is_by_user: bool,
     pub(super) has_first_carrier: bool,
     pub(super) has_deck_on_trunk: bool,
     /// Sell rates besides that of the DID.
@@ -111,6 +113,11 @@ name = 'absent'
 account = 'acme'
 password = 'secret'
 voicemail = true
+[[user]]
+name = 'away'
+account = 'acme'
+password = 'secret'
+on_unreachable = 'number:+447700900123'
 [[menu]]
 name = 'main'
 prompt = 'no-credit'

@@ -17,6 +17,7 @@ pub(super) const WAYS: &[Feature] = &[
     (DIRECT, |it| dialled(direct(it)).step(dial_target)),
     ("forward", |it| did(it, "to = 'number:+447700900123'")),
     ("forward on busy", |it| did(it, TO_PBX).key(Table::Did, "on_busy = 'number:+447700900123'").party(PBX, busy)),
+    ("forward by user", |it| did(it, "to = 'user:away'").with(|it| it.is_by_user = true)),
     ("redirect", |it| did(it, TO_PBX).party(PBX, redirects)),
     ("hunt group", |it| did(it, "to = 'group:hunt'").party(PBX, busy)),
     ("ring-all group", |it| did(it, "to = 'group:outside'").party(RIVAL, answers_too_late)),

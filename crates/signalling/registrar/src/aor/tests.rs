@@ -351,3 +351,15 @@ fn only_long_expiries_are_shortened() {
         assert_eq!(accepted.bindings[0].expires, granted);
     }
 }
+
+#[test]
+fn app_keeps_one_binding_that_outlives_its_websocket() {
+    let mut aor = alice();
+    for (connection, host) in [(1, "first.invalid"), (2, "second.invalid")] {
+        let uri = format!("sip:a@{host};pn-provider=webpush;pn-prid=token");
+        let (contacts, flow) = ([contact(&uri)], Flow { transport: Transport::Wss, ..flow(4000, connection) });
+        aor.register(at(0), &Register { flow, ..request(&contacts, host, 1) }, &LIMITS).expect("accepted");
+        assert!(aor.handle_closed(0, connection));
+        assert_eq!(Vec::from_iter(aor.contacts(at(1).mono).iter().map(|it| &*it.contact)), [uri.as_str()]);
+    }
+}

@@ -40,6 +40,8 @@ pub struct Policy {
     pub users: Vec<&'static str>,
     /// Each contact's q-value in thousandths; equal by default.
     pub preferences: Vec<u16>,
+    /// The contact that has registered with push parameters for `apns` (RFC 8599).
+    pub app: Option<SocketAddr>,
     /// The contacts' transport, if not UDP.
     pub over: Option<Transport>,
     /// The node that holds their connections; 0 for this one.

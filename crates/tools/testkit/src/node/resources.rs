@@ -26,10 +26,11 @@ impl Node {
         let preferences = self.policy.preferences.iter().copied().chain(std::iter::repeat(1000));
         let transport = self.policy.over.unwrap_or(Transport::Udp);
         let connection = u64::from(transport.is_reliable());
+        let push = |remote| if self.policy.app == Some(remote) { ";pn-provider=apns;pn-prid=token" } else { "" };
         let hop = |(remote, q): (&SocketAddr, u16)| Hop {
             gateway: None,
             host: remote.to_string().into(),
-            uri: Some(format!("sip:line@{remote};ob").into()),
+            uri: Some(format!("sip:line@{remote};ob{}", push(*remote)).into()),
             route: None,
             transport,
             remote: *remote,
