@@ -10,6 +10,7 @@ use tests::process::wait_until;
 
 pub(crate) const TASKS: &[Task] = &[
     ("finish a voice menu", finish_a_voice_menu),
+    ("staff a queue and open a room", staff_a_queue_and_open_a_room),
     ("schedule a diversion", schedule_a_diversion),
     ("find a Call-ID", find_a_call_id),
     ("control a call", control_a_call),
@@ -64,6 +65,30 @@ fn finish_a_voice_menu(demo: &Demo<'_>) {
     let menu = api(demo, "menus/bakery.main");
     let stored = json!([menu["prompt"], menu["hours"], menu["holidays"]]);
     assert_eq!(stored, json!(["bakery.main-greeting", "Mon 09:00-17:00 Europe/London", ["12-25"]]));
+}
+
+fn staff_a_queue_and_open_a_room(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    add_account(demo, "clinic");
+    demo.sign_in_as("customer", Some("clinic"));
+    browser.open("/portal/new/phone");
+    submit(browser, &[("Name", "anna")], &["Save"]);
+    browser.open("/portal/new/queue");
+    browser.check("queue-editor");
+    submit(browser, &[("Name", "desk")], &["Save", "Log in"]);
+    browser.expect("clinic.anna offline");
+    browser.click("Pause");
+    browser.expect("clinic.anna paused");
+    browser.check("queue-live");
+    browser.open("/portal/new/room");
+    submit(browser, &[("Name", "team"), ("PIN", "1234")], &["Save"]);
+    browser.expect("PIN is not valid");
+    submit(browser, &[("PIN", "481516")], &["Save", "Participants"]);
+    browser.expect("Nobody is in the room");
+    browser.check("room-live");
+    demo.sign_in_as("admin", None);
+    assert_eq!(browser.fetch("/customers/acme/rooms/clinic.team/live").0, 404);
+    assert_eq!(api(demo, "queues/clinic.desk")["paused"], json!(["clinic.anna"]));
 }
 
 fn control_a_call(demo: &Demo<'_>) {

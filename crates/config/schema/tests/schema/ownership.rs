@@ -96,6 +96,25 @@ fn every_declared_reference_stays_within_its_account() {
 }
 
 #[test]
+fn queue_has_only_agents_and_rooms_of_its_account() {
+    let tables = tables_of(
+        "account = [{ name = 'a', currency = 'EUR' }, { name = 'b', currency = 'EUR' }]
+         user = [{ name = 'a', account = 'a', password = 'p' }, { name = 'b', account = 'b', password = 'p' }]
+         room = [{ name = 'a', account = 'a' }, { name = 'b', account = 'b' }]
+         queue = [{ name = 'a', account = 'a', agents = ['a'], on_overflow = 'room:a' }]",
+    );
+    let moved = || json!({ "account": "b" });
+    for (row, fields) in [
+        ("queue:a", json!({ "agents": ["b"] })),
+        ("queue:a", json!({ "on_overflow": "room:b" })),
+        ("user:a", moved()),
+        ("room:a", moved()),
+    ] {
+        assert_eq!(patch(&tables, "", row, fields).map(drop).expect_err(row)[0].code, Code::Foreign);
+    }
+}
+
+#[test]
 fn names_and_numbers_in_an_accounts_rows_declare_what_they_refer_to() {
     // Keys, headers, announcements, zones and signing keys have no owner, and a seller is another account by design.
     let exempt = "name number no_credit unknown_number not_allowed low_balance ringback hold record_notice group sign \

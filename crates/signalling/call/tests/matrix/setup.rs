@@ -105,7 +105,11 @@ group = [
   { name = 'outside', members = ['number:+447700900123', 'number:+447800900123'] },
   { name = 'hunt', members = ['trunk:pbx', 'number:+447700900123'], ring = 'in_order' },
 ]
-queue = [{ name = 'empty', max_wait_seconds = 1, on_overflow = 'number:+447700900123' }]
+room = [{ name = 'board' }]
+queue = [
+  { name = 'empty', max_wait_seconds = 1, on_overflow = 'number:+447700900123' },
+  { name = 'staffed', agents = ['absent'] },
+]
 zone = [{ name = 'premium', prefixes = ['447'] }]
 stream = [{ name = 'agent', url = 'wss://agent.example', on_disconnect = 'number:+447700900123' }]
 [[user]]

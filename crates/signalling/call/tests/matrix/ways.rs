@@ -37,6 +37,9 @@ pub(super) const WAYS: &[Feature] = &[
     ("Replaces", |it| target_calls(did(it, TO_PBX)).step(replace)),
     ("Replaces, old phone leaves", |it| target_calls(did(it, TO_PBX)).step(replace_and_leave)),
     ("pickup", |it| target_calls(did(it, TO_PBX)).step(pick_up).party(PBX, rings)),
+    ("pickup in queue", |it| target_calls(queue(it)).step(pick_up).party(PBX, rings)),
+    ("Replaces after queue", |it| target_calls(queue(it)).step(replace)),
+    ("API transfer from room", |it| did(it, "to = 'room:board'").step(actions::transfer)),
     ("pickup after menu", |it| target_calls(did(it, TO_MENU)).step(press::<3>).step(pick_up).party(PBX, rings)),
 ];
 
@@ -47,6 +50,15 @@ fn direct(setup: Setup) -> Setup {
 
 fn did(setup: Setup, to: &'static str) -> Setup {
     setup.key(Table::Did, to).step(dial_did)
+}
+
+/// The PBX is the phone of the queue's agent.
+fn queue(setup: Setup) -> Setup {
+    setup.key(Table::Did, "to = 'queue:staffed'").step(|scene| {
+        scene.world.node.policy.contacts = vec![scene.world.agents[PBX].address];
+        dial_did(scene);
+        scene.wait(1);
+    })
 }
 
 fn dialled(setup: Setup) -> Setup {

@@ -278,8 +278,10 @@ fn send(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Turn {
             return abort(core, attempt, NO_PORTS, "no capacity for an echo test", Failover::Never);
         }
     }
-let is_room = is_local && attempt.plan.target.trunk().is_some_and(|it| it.name.starts_with(schema::Trunk::ROOM));
-if is_room && env.settings.engine_budget.is_spent() { return abort(core, attempt, NO_PORTS, "no capacity for a conference", Failover::ByCause); }
+    let is_room = is_local && attempt.plan.target.trunk().is_some_and(|it| it.name.starts_with(schema::Trunk::ROOM));
+    if is_room && env.settings.engine_budget.is_spent() {
+        return abort(core, attempt, NO_PORTS, "no capacity for a conference", Failover::ByCause);
+    }
     let sent = if is_local {
         offer::write(core, env, &mut attempt)
     } else {
