@@ -54,11 +54,12 @@ pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &Push) -> Option<Hop>
     let registered = async {
         loop {
             sleep(POLL).await;
-            for (binding, flow) in placed::bindings(registrar, &aor).await {
+            for (mut binding, flow) in placed::bindings(registrar, &aor).await {
                 if let Some(flow) = flow.filter(|_| binding.refreshed_at >= began)
                     && binding.push_address() == Some(address)
                 {
-                    return contacts::hop(&Binding { flow, ..binding });
+                    binding.flow = flow;
+                    return contacts::hop(&binding);
                 }
             }
         }
