@@ -67,7 +67,9 @@ pub(crate) struct PagerMessage {
 /// Whether an attempt leaves for a carrier, which may bill the text, rather than for a customer's PBX or phone.
 fn is_to_carrier(attempt: &Attempt) -> bool {
     let sells = attempt.target.trunk().and_then(|it| it.egress.as_ref()).is_some_and(|it| it.buy_deck.is_some());
-    sells || (attempt.plan.is_some() && matches!(attempt.target, Target::Trunk(_)))
+    let owner = attempt.forwarded_by.as_ref().and_then(|did| did.account.as_ref());
+    let is_foreign = owner.is_some() && owner != attempt.target.as_origin().account();
+    sells || ((attempt.plan.is_some() || is_foreign) && matches!(attempt.target, Target::Trunk(_)))
 }
 
 /// The attempts for the first recipient in a plan that takes texts.
@@ -147,7 +149,7 @@ impl PagerMessage {
             }
             (Event::Response { message, .. }, _) => match message.code().unwrap_or(0) {
                 code @ 200..300 => return Err((code, "")),
-                ..200 | 300..400 | 408 | 480 | 500 | 502..=504 => {}
+                ..200 | 300..400 | 408 | 480 | 500 | 502 | 503 | 504 => {}
                 // The sender cannot answer the recipient's challenge.
                 401 | 407 => self.refused = self.refused.or(Some(403)),
                 code => self.refused = self.refused.or(Some(code)),

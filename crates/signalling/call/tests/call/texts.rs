@@ -73,6 +73,7 @@ fn text_reaches_no_carrier_without_price_permission_and_screening() {
         (priced.replace("'EUR'", "'EUR'\nsuspended = true"), MOBILE, 403),
         (priced.replace("caller_policy", "deny = ['447']\ncaller_policy"), MOBILE, 403),
         (priced.clone(), DID, 404),
+        (tables(PRICE, "to = 'trunk:second'").replace("\"second\"\naccount = \"acme\"", "'second'"), DID, 404),
     ] {
         assert_eq!(send(&tables, to, Script::default(), DONE), (code, [false; 2], String::new()), "{tables}");
     }
