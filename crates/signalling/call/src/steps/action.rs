@@ -182,7 +182,8 @@ fn acting_side(core: &Core, call: &Connected, action: &CallAction) -> Result<Med
     if local == Some(side.other()) {
         return Err("party is not a person");
     }
-    let is_audio = matches!(action.kind(), ActionKind::Play | ActionKind::Collect);
+    // Playing must not stop another account's stream.
+    let is_audio = local.is_none() && matches!(action.kind(), ActionKind::Play | ActionKind::Collect);
     let is_allowed = action.account.is_none() || is_own[side.index()] || (is_audio && is_own[side.other().index()]);
     if is_allowed { Ok(side) } else { Err("peer is not the account's") }
 }
