@@ -5,7 +5,6 @@
     <entry name="keepalive_period" overwrite="true">10000</entry>
     <entry name="tcp_tls_keepalive" overwrite="true">1</entry>
     <entry name="refresher_retry_after" overwrite="true">2000</entry>
-    <entry name="unreliable_connection_timeout" overwrite="true">20</entry>
     <entry name="transport_timeout" overwrite="true">4000</entry>
     <entry name="media_encryption" overwrite="true">{{srtp off=none optional=srtp required=srtp}}</entry>
   </section>
