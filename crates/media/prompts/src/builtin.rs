@@ -18,10 +18,13 @@ pub const BUILT_IN: [&str; 8] = [
 
 const RATE: f32 = 8000.0;
 
-/// The built-in announcement with this name.
+/// The built-in announcement with this name, or the phrase after `say:`. No row can have such a name.
 #[must_use]
 pub fn built_in(name: &str) -> Option<Sound> {
     static SOUNDS: [OnceLock<Sound>; BUILT_IN.len()] = [const { OnceLock::new() }; BUILT_IN.len()];
+    if let Some(text) = name.strip_prefix("say:") {
+        return crate::phrase::phrase(text);
+    }
     let spoken = |file: &[u8]| Sound::from_wav(file).expect("a test reads every built-in prompt");
     let create = || match name {
         "no-credit" => spoken(include_bytes!("../prompts/no-credit.wav")),

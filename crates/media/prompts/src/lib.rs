@@ -1,6 +1,7 @@
 //! The audio of announcements: reading and writing WAV files, and the built-in prompts, tones and music.
 
 mod builtin;
+mod phrase;
 mod wav;
 
 pub use builtin::{BUILT_IN, built_in};
