@@ -93,7 +93,7 @@ impl Media {
         let ports = ports(wanted);
         let holds_some = ports.iter().flatten().any(|port| port.held.is_some());
         let given = match me.slot.media().filter(|_| holds_some) {
-            _ if !is_emergency && !(self.relay.has_spare(&ports) && self.may_allocate(id, wanted)) => {
+            _ if !(is_emergency || self.relay.has_spare(&ports) && self.may_allocate(id, wanted)) => {
                 Err(relay::Error::PortsExhausted)
             }
             Some(session) => self.relay.reallocate(session, &ports),

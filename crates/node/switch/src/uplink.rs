@@ -230,11 +230,13 @@ impl Monitor {
             observed.pinged = if has_calls { trunks.pinged() } else { Vec::new() };
         }
         let Health { is_lost, is_unreachable, is_starved } = observed.health;
+        let has_only_media = observed.sip.is_unreachable() && !is_unreachable;
+        let quiet = if has_only_media { observed.sip.quiet(now) } else { now.since(observed.traffic_at) };
         let is_here = |call| here.takeover.may_have(here, call) || here.directory.find(call).is_some();
         Report {
             is_lost,
             is_unreachable,
-            quiet_ms: u32::try_from(now.since(observed.traffic_at).as_millis()).unwrap_or(u32::MAX),
+            quiet_ms: u32::try_from(quiet.as_millis()).unwrap_or(u32::MAX),
             has_calls,
             has_guests: here.cluster.reach.has_guests(is_here),
             unreachable: trunks.unreachable(now),

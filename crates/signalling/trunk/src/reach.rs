@@ -17,7 +17,7 @@ pub struct Report {
     pub is_lost: bool,
     /// Whether the node currently receives nothing from its SIP peers; see [`crate::uplink::Uplink::is_unreachable`].
     pub is_unreachable: bool,
-    /// Milliseconds since the node last received SIP or media.
+    /// Milliseconds since the node last received SIP or media; if it has lost only SIP, since the last response.
     pub quiet_ms: u32,
     /// The node has calls.
     pub has_calls: bool,

@@ -81,10 +81,10 @@ impl Reach {
         self.report_matches(node, |report| report.is_unreachable)
     }
 
-    /// When `node` last received SIP or media, if it reports that no SIP peer reaches it; otherwise `None`.
-    pub(crate) fn unreachable_since(&self, node: NodeId) -> Option<Instant> {
+    /// If `node` has lost its uplink, the time since when it may have missed a BYE.
+    pub(crate) fn lost_since(&self, node: NodeId) -> Option<Instant> {
         let received = self.received.lock();
-        let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_unreachable)?.quiet_ms;
+        let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_lost)?.quiet_ms;
         Some(Instant::from_micros(received.get(&node)?.as_micros().saturating_sub(u64::from(quiet_ms) * 1000)))
     }
 

@@ -346,10 +346,10 @@ impl Claims {
             call.leave_node(incarnation.node, matches!(why, MoveReason::Drain));
         }
         here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (incarnation.node, why));
-        // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
-        let unreachable = here.cluster.reach.unreachable_since(incarnation.node);
-        let alive = unreachable.map_or(entry.alive, |since| since.min(entry.alive));
-        call.adopt_audio(now, (has_failed || unreachable.is_some()).then_some(alive));
+        // A node without an uplink is still reachable within the cluster, but may have missed hangups and audio.
+        let reach = &here.cluster.reach;
+        let alive = reach.lost_since(incarnation.node).map_or(entry.alive, |since| since.min(entry.alive));
+        call.adopt_audio(now, (has_failed || reach.is_unreachable(incarnation.node)).then_some(alive));
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &slot, entry, alive);
         slot.replica(|replica| replica.came(alive));

@@ -207,7 +207,7 @@ impl State {
 /// The parties for which the takeover of a call must wait.
 fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<TiedParty> {
     let (cluster, replicated) = (&here.cluster, here.cluster.replicated());
-    let may_relay = former.node != cluster.me() && cluster.reach.unreachable_since(former.node).is_none();
+    let may_relay = former.node != cluster.me() && !cluster.reach.is_unreachable(former.node);
     // An older node would not see that the call is postponed here, and pass on another replica of it.
     if !may_relay || !former.is_over(&replicated) || others(here, &replicated).any(|it| it.protocol < POSTPONES) {
         return Vec::new();
