@@ -22,7 +22,7 @@ impl Phone {
     fn start(lab: &Lab, (name, host): (&str, u8), node: &str, mwi: &str) -> Self {
         let (path, label) = (lab.path(&format!("commands-{host}")), format!("{name}-{host}"));
         let (commands, mut python) =
-            (File::create(&path).unwrap(), Command::new(tests::pjsua::folder().join("bin/python")));
+            (File::create(&path).expect("a file"), Command::new(tests::pjsua::folder().join("bin/python")));
         python.args(["-u", concat!(env!("CARGO_MANIFEST_DIR"), "/peers/pjsua/messenger.py")]);
         python.args([name, &lab.host(host).to_string(), node, mwi]).arg(path);
         let phone = Self { process: Process::start(&mut python, lab.dir(), &label), commands };
@@ -31,14 +31,14 @@ impl Phone {
     }
 
     fn run(&self, command: &str) -> &Self {
-        (&self.commands).write_all(format!("{command}\n").as_bytes()).unwrap();
+        (&self.commands).write_all(format!("{command}\n").as_bytes()).expect("it is written");
         self
     }
 
     /// Waits until this is the phone's last line with its first word.
     #[track_caller]
     fn shows(&self, line: &str) {
-        let subject = line.split(' ').next().unwrap();
+        let subject = line.split(' ').next().unwrap_or(line);
         wait_until(line, WAIT, || self.process.output().lines().rfind(|it| it.starts_with(subject)) == Some(line));
     }
 }

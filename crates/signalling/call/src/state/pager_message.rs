@@ -149,7 +149,7 @@ impl PagerMessage {
             }
             (Event::Response { message, .. }, _) => match message.code().unwrap_or(0) {
                 code @ 200..300 => return Err((code, "")),
-                ..200 | 300..400 | 408 | 480 | 500 | 502 | 503 | 504 => {}
+                ..200 | 300..=399 | 408 | 480 | 500 | 502..=504 => {}
                 // The sender cannot answer the recipient's challenge.
                 401 | 407 => self.refused = self.refused.or(Some(403)),
                 code => self.refused = self.refused.or(Some(code)),
