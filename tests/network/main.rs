@@ -19,7 +19,7 @@ use tests::network::Network;
 use tests::process::{report, sleep_until};
 use tests::{Lab, Tool};
 
-use outcome::{Cell, Outcome};
+use outcome::Cell;
 use sites::{KINDS, Kind, ONE_WAY, Sites};
 use trial::Failure;
 

@@ -481,59 +481,64 @@ impl Turn<'_> {
                 break;
             }
             let Some(effect) = self.store_before(now, effect) else { continue };
-            match effect {
-                Effect::Ended => self.over = true,
-                Effect::Record(Record::Close(row))
-                    if permission != SendPermission::Free && self.may_be_written_twice(&row) =>
-                {
-                    self.hold_row(*row);
-                }
-                Effect::Record(Record::Close(row)) => self.close_row(now, row),
-                Effect::Checkpoint(point) => self.checkpoint(now, point),
-                Effect::Send { bytes, to, outline, .. } if to.is_between_calls() => {
-                    let sent = trace::Sent { bytes: &bytes, to: &to, outline, handed: true };
-                    self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
-                    inter_call::send(self.here, bytes);
-                }
-                Effect::Bridge(report) if !permission.may_report(report.1.status != 0 && !asked) => {}
-                Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
-                Effect::Visit(report) => super::visits::report(self.here, self.here.cluster.me(), *report),
-                Effect::Event(Event::Moved { remote, outcome }) => {
-                    self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
-                    self.call.note_moved(now);
-                    self.here.takeover.moved(self.id, self.slot, now.mono, remote, outcome);
-                }
-                other @ (Effect::Send { .. }
-                | Effect::AcquireIngress { .. }
-                | Effect::Watch { .. }
-                | Effect::Delivered(_)
-                | Effect::CheckDelivery(_)
-                | Effect::Inquire { .. }
-                | Effect::ExpectCallback { .. }
-                | Effect::AcquireEgress { .. }
-                | Effect::Reserve { .. }
-                | Effect::AwaitReconnect(_)
-                | Effect::ReleaseIngress { .. }
-                | Effect::ReleaseEgress { .. }
-                | Effect::Outcome { .. }
-                | Effect::Anchor { .. }
-                | Effect::UpdateMedia(_)
-                | Effect::Engine(_)
-                | Effect::Voicemail(_)
-                | Effect::StartRecording { .. }
-                | Effect::Siprec(_)
-                | Effect::Stream(_)
-                | Effect::FreeMedia
-                | Effect::Record(_)
-                | Effect::ActionEnded(_)
-                | Effect::Event(_)
-                | Effect::Note(_)) => match self.perform(now, other) {
-                    Performed::Done => {}
-                    Performed::Answer(input) => self.input(now, input),
-                },
-            }
+            self.execute(now, effect, permission, asked);
         }
         self.await_input(now, permission);
+    }
+
+    /// Executes one effect, for which a party may have `asked`.
+    fn execute(&mut self, now: Now, effect: Effect, permission: SendPermission, asked: bool) {
+        match effect {
+            Effect::Ended => self.over = true,
+            Effect::Record(Record::Close(row))
+                if permission != SendPermission::Free && self.may_be_written_twice(&row) =>
+            {
+                self.hold_row(*row);
+            }
+            Effect::Record(Record::Close(row)) => self.close_row(now, row),
+            Effect::Checkpoint(point) => self.checkpoint(now, point),
+            Effect::Send { bytes, to, outline, .. } if to.is_between_calls() => {
+                let sent = trace::Sent { bytes: &bytes, to: &to, outline, handed: true };
+                self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
+                inter_call::send(self.here, bytes);
+            }
+            Effect::Bridge(report) if !permission.may_report(report.1.status != 0 && !asked) => {}
+            Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
+            Effect::Visit(report) => super::visits::report(self.here, self.here.cluster.me(), *report),
+            Effect::Event(Event::Moved { remote, outcome }) => {
+                self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
+                self.call.note_moved(now);
+                self.here.takeover.moved(self.id, self.slot, now.mono, remote, outcome);
+            }
+            other @ (Effect::Send { .. }
+            | Effect::AcquireIngress { .. }
+            | Effect::Watch { .. }
+            | Effect::Delivered(_)
+            | Effect::CheckDelivery(_)
+            | Effect::Inquire { .. }
+            | Effect::ExpectCallback { .. }
+            | Effect::AcquireEgress { .. }
+            | Effect::Reserve { .. }
+            | Effect::AwaitReconnect(_)
+            | Effect::ReleaseIngress { .. }
+            | Effect::ReleaseEgress { .. }
+            | Effect::Outcome { .. }
+            | Effect::Anchor { .. }
+            | Effect::UpdateMedia(_)
+            | Effect::Engine(_)
+            | Effect::Voicemail(_)
+            | Effect::StartRecording { .. }
+            | Effect::Siprec(_)
+            | Effect::Stream(_)
+            | Effect::FreeMedia
+            | Effect::Record(_)
+            | Effect::ActionEnded(_)
+            | Effect::Event(_)
+            | Effect::Note(_)) => match self.perform(now, other) {
+                Performed::Done => {}
+                Performed::Answer(input) => self.input(now, input),
+            },
+        }
     }
 
     /// Prepares the call for its next input, or for the time at which its held effects may resume.
