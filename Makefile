@@ -89,6 +89,7 @@ KERNEL_TESTS = binary_id(tests::chaos) | binary_id(tests::cluster) & test(/^(cal
 kernel:
 	@scripts/install build test
 	@TANDEM_TEST_KERNEL=1 scripts/test --ignore-default-filter -E '$(KERNEL_TESTS)' $(ARGS)
+	@TANDEM_TEST_KERNEL=shared scripts/test --ignore-default-filter -E '$(KERNEL_TESTS)' $(ARGS)
 
 qemu: release
 	@scripts/install test qemu

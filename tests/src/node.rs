@@ -290,12 +290,14 @@ pub fn finals(rows: &[Cdr]) -> HashMap<&str, &Cdr> {
     finals
 }
 
-/// A node's configuration, with the kernel fast path if `TANDEM_TEST_KERNEL` is set, as by `make kernel`.
+/// A node's configuration, with the kernel fast path if `TANDEM_TEST_KERNEL` is set, as by `make kernel`. The value
+/// `shared` adds shared sockets.
 pub(crate) fn on_chosen_path(config: String) -> String {
-    if std::env::var_os("TANDEM_TEST_KERNEL").is_none() || config.contains("kernel = ") {
+    let Some(path) = std::env::var_os("TANDEM_TEST_KERNEL").filter(|_| !config.contains("kernel = ")) else {
         return config;
-    }
-    config.replacen("[media]\n", "[media]\nkernel = \"required\"\n", 1)
+    };
+    let shared = if path == "shared" { "shared_sockets = true\n" } else { "" };
+    config.replacen("[media]\n", &format!("[media]\nkernel = \"required\"\n{shared}"), 1)
 }
 
 fn config(lab: &Lab, drain_seconds: u32) -> String {

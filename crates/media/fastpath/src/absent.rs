@@ -1,13 +1,17 @@
-//! The types of a build without the `ebpf` feature. They have no values; `loaded.rs` documents the methods.
-#![allow(missing_docs, clippy::missing_errors_doc, reason = "the same interface as in `loaded.rs`")]
+//! The types of a build without the `ebpf` feature. They have no values; the other modules document the methods.
+#![allow(missing_docs, clippy::missing_errors_doc, reason = "the same interface as with the feature")]
 
 use crate::{Error, Forwarded, Rule, Settings};
+use std::net::SocketAddr;
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub enum FastPath {}
 
 pub enum Flow {}
+
+pub struct Steering(std::convert::Infallible);
 
 pub const fn drop_capabilities() {}
 
@@ -50,5 +54,23 @@ impl FastPath {
 
     pub fn drain(&self, _: usize, _: impl FnMut(&Forwarded)) {
         match *self {}
+    }
+}
+
+impl Steering {
+    pub fn load(_: u32, _: u32) -> Result<Self, Error> {
+        Err(Error::NotBuilt)
+    }
+
+    pub fn add_socket(&mut self, _: u32, _: BorrowedFd<'_>) -> Result<(), Error> {
+        match self.0 {}
+    }
+
+    pub fn steer(&self, _: SocketAddr, _: u32) -> bool {
+        match self.0 {}
+    }
+
+    pub fn release(&self, _: SocketAddr) {
+        match self.0 {}
     }
 }

@@ -2,7 +2,8 @@
 
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
-const NEEDED: CapabilitySet = CapabilitySet::BPF.union(CapabilitySet::NET_ADMIN).union(CapabilitySet::PERFMON);
+const NEEDED: CapabilitySet =
+    CapabilitySet::BPF.union(CapabilitySet::NET_ADMIN).union(CapabilitySet::PERFMON).union(CapabilitySet::NET_RAW);
 
 /// Makes them effective if they are only permitted, as in the container image. If this fails, so does loading.
 pub(crate) fn raise() {
@@ -16,8 +17,8 @@ pub(crate) fn has_perfmon() -> bool {
     capabilities(None).is_ok_and(|held| held.effective.intersects(CapabilitySet::PERFMON | CapabilitySet::SYS_ADMIN))
 }
 
-/// Gives up `CAP_BPF`, `CAP_NET_ADMIN` and `CAP_PERFMON` for good, in this thread and in those that it starts. A loaded
-/// fast path needs none of them.
+/// Gives up `CAP_BPF`, `CAP_NET_ADMIN`, `CAP_PERFMON` and `CAP_NET_RAW` for good, in this thread and in those that it
+/// starts. Loaded programs and open sockets need none of them.
 pub fn drop_capabilities() {
     // Dropping needs no privilege.
     let _ = capabilities(None).and_then(|CapabilitySets { effective, permitted, inheritable }| {

@@ -44,10 +44,6 @@ mod plain {
 
 impl From<Ends> for Tuple {
     fn from(Ends { local, remote }: Ends) -> Self {
-        let mapped = |address: SocketAddr| match address.ip() {
-            IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
-            IpAddr::V6(ip) => ip.octets(),
-        };
         Self { addresses: [local, remote].map(mapped), ports: [local, remote].map(|end| end.port().to_be_bytes()) }
     }
 }
@@ -56,6 +52,14 @@ impl Flow {
     pub(crate) const fn new(rule: &Rule, worker: u16, cookie: [u64; 2]) -> Self {
         let payload_types = [rule.payload_types as u64, (rule.payload_types >> 64) as u64];
         Self { cookie, payload_types, worker, phase_ms: rule.phase_ms, learnt: [0; 84] }
+    }
+}
+
+/// An IP address as the programs read it.
+pub(crate) const fn mapped(address: SocketAddr) -> [u8; 16] {
+    match address.ip() {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
+        IpAddr::V6(ip) => ip.octets(),
     }
 }
 

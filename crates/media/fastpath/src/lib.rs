@@ -6,7 +6,9 @@
 //! kernel detaches the program when the process ends, or [`AFTER_CRASH`] later with [`FastPath::ensure_keeper`]. This
 //! crate knows nothing about sessions or calls.
 //!
-//! Without the `ebpf` feature, [`FastPath::load`] always fails.
+//! [`Steering`] is a second, independent program, for the packets that the relay handles itself.
+//!
+//! Without the `ebpf` feature, loading either always fails.
 
 #[cfg(not(feature = "ebpf"))]
 mod absent;
@@ -20,15 +22,19 @@ mod keeper;
 mod layout;
 #[cfg(feature = "ebpf")]
 mod loaded;
+#[cfg(feature = "ebpf")]
+mod steering;
 
 #[cfg(not(feature = "ebpf"))]
-pub use absent::{FastPath, Flow, drop_capabilities, run_if_keeper};
+pub use absent::{FastPath, Flow, Steering, drop_capabilities, run_if_keeper};
 #[cfg(feature = "ebpf")]
 pub use capabilities::drop_capabilities;
 #[cfg(feature = "ebpf")]
 pub use keeper::run_if_keeper;
 #[cfg(feature = "ebpf")]
 pub use loaded::{FastPath, Flow};
+#[cfg(feature = "ebpf")]
+pub use steering::Steering;
 
 use rustix::time::{ClockId, clock_gettime};
 use std::net::{IpAddr, SocketAddr};
@@ -36,8 +42,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The longest that a worker with flows should wait between calls of [`FastPath::drain`]. Its ring then holds the
-/// records of more than a million packets per second.
-pub const DRAIN_EVERY: Duration = Duration::from_millis(25);
+/// records of 290,000 packets per second; further packets take the socket, which wakes the worker. Reading
+/// several records of a session at once saves cache misses.
+pub const DRAIN_EVERY: Duration = Duration::from_millis(100);
 
 /// How long the flows of a dead process are forwarded, so that its calls have audio until they have moved.
 pub const AFTER_CRASH: Duration = Duration::from_secs(10);

@@ -208,7 +208,7 @@ impl Drop for Flow {
 }
 
 /// Fails at once where loading would fail slowly, or with an obscure message from the verifier.
-fn check_support() -> Result<(), Error> {
+pub(crate) fn check_support() -> Result<(), Error> {
     let is_before = |major, minor| KernelVersion::current().is_ok_and(|it| it < KernelVersion::new(major, minor, 0));
     // The version alone does not decide, because distributions backport tcx.
     if is_before(6, 6) && SchedClassifier::query_tcx("lo", TcAttachType::Ingress).is_err() {
@@ -245,7 +245,7 @@ fn classifier<'e>(programs: &'e mut Ebpf, name: &str) -> Result<&'e mut SchedCla
     program.try_into().map_err(explain)
 }
 
-fn take<T: TryFrom<Map, Error = MapError>>(programs: &mut Ebpf, name: &str) -> Result<T, Error> {
+pub(crate) fn take<T: TryFrom<Map, Error = MapError>>(programs: &mut Ebpf, name: &str) -> Result<T, Error> {
     programs.take_map(name).ok_or_else(|| Error::Other(format!("no map `{name}`")))?.try_into().map_err(explain)
 }
 
@@ -265,7 +265,7 @@ fn errno(error: &(dyn std::error::Error + 'static)) -> Option<i32> {
     causes(error).find_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error())
 }
 
-fn explain(error: impl std::error::Error + 'static) -> Error {
+pub(crate) fn explain(error: impl std::error::Error + 'static) -> Error {
     if errno(&error) == Some(libc::EPERM) {
         return Error::Denied;
     }

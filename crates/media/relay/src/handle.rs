@@ -428,7 +428,9 @@ impl Handle {
             let pair = self.shared.take(peer).ok_or(Error::PortsExhausted)?;
             let opened = open_pair(options.addresses[usize::from(pair.address)], pair.port, options.dscp);
             match opened {
-                Ok([rtp, rtcp]) => return Ok(Endpoint { offloaded: None, rtp, rtcp: Some(rtcp), pair }),
+                Ok([rtp, rtcp]) => {
+                    return Ok(Endpoint { offloaded: None, shared: None, rtp: Some(rtp), rtcp: Some(rtcp), pair });
+                }
                 Err(error) => {
                     self.shared.pool.lock().put(pair);
                     if !is_taken(&error) {

@@ -1,7 +1,7 @@
 //! Relay settings, set by the operator or at node assembly.
 
 use crate::interfaces::Interfaces;
-use crate::{Error, Network};
+use crate::{Error, Network, SharedSockets};
 use dtls::Identity;
 use fastpath::FastPath;
 use primitives::clock::Instant;
@@ -16,6 +16,8 @@ use transcoder::Budget;
 pub const AUDIO_DSCP: u8 = 46;
 /// The default DSCP of video: AF41 (RFC 4594 §4.3).
 pub const VIDEO_DSCP: u8 = 34;
+/// With shared sockets, the streams for which descriptors are planned: those of video and of calls being set up.
+const UNSHARED: u64 = 2_500;
 
 /// The relay's configuration.
 #[derive(Clone, Debug)]
@@ -47,6 +49,8 @@ pub struct Options {
     pub workers: usize,
     /// The kernel fast path from [`Self::load_fast_path`], if it is used. It also needs [`crate::Handle::follow_lease`].
     pub kernel: Option<Arc<FastPath>>,
+    /// The sockets that replace those of each call, if they are used.
+    pub shared_sockets: Option<Arc<SharedSockets>>,
     /// The number of threads for sessions that use the media engine: at least one.
     pub engine_workers: usize,
     /// The CPU budget of the engine workers, which they keep up to date.
@@ -88,6 +92,7 @@ impl Options {
             listens: Duration::ZERO,
             workers: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
             kernel: None,
+            shared_sockets: None,
             engine_workers: 1,
             budget: Arc::default(),
             silence: Duration::from_secs(60),
@@ -140,7 +145,8 @@ impl Options {
     #[must_use]
     pub fn descriptors(&self) -> u64 {
         let pairs = u64::try_from(self.pairs().count()).unwrap_or(u64::MAX);
-        pairs * 2 * Interfaces::new(self).used().count() as u64 + self.descriptors_for(0)
+        let all = pairs * 2 * Interfaces::new(self).used().count() as u64 + self.descriptors_for(0);
+        if self.shared_sockets.is_some() { all.min(self.descriptors_for(UNSHARED)) } else { all }
     }
 
     /// File descriptors needed for `sessions` single-stream sessions: at most four per session, two per worker.

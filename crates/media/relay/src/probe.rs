@@ -31,7 +31,7 @@ impl Handle {
     /// As [`Self::allocate_for`].
     pub fn probe_port(&self, peer: IpAddr) -> Result<(ProbePort, UdpSocket), Error> {
         let endpoint = self.bind_endpoint(peer)?;
-        let socket = endpoint.rtp.as_fd().try_clone_to_owned();
+        let socket = endpoint.rtp.as_ref().expect("a new endpoint has its sockets").as_fd().try_clone_to_owned();
         let port = ProbePort { relay: self.clone(), endpoint: Some(endpoint) };
         Ok((port, socket.map_err(Error::Io)?.into()))
     }

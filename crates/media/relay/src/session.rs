@@ -332,6 +332,11 @@ impl Session {
         self.streams.get(usize::from(stream)).is_some_and(Stream::is_video)
     }
 
+    /// Whether a stream is in use for anything but video.
+    pub(crate) fn is_audio_or_fax(&self, stream: u8) -> bool {
+        self.streams.get(usize::from(stream)).is_some_and(|stream| stream.is_live() && !stream.is_video())
+    }
+
     /// Records the DSCP of a side's RTP, unless it is known. `peek` returns the source and DSCP of the next packet.
     pub(crate) fn sample_dscp(&mut self, side: Side, stream: u8, peek: impl FnOnce() -> Option<(SocketAddr, u8)>) {
         if let Some(stream) = self.streams.get_mut(usize::from(stream)) {

@@ -4,6 +4,7 @@ use crate::event::{Events, Tap};
 use crate::listeners::Listeners;
 use crate::port_pool::Pair;
 use crate::session::Session;
+use crate::shared_sockets::SharedPort;
 use crate::socket::MediaSocket;
 use crate::{Component, SessionId, Side};
 use primitives::clock::Instant;
@@ -17,7 +18,9 @@ use transcoder::Engine;
 pub(crate) struct Endpoint {
     /// The kernel's rule for the RTP that arrives here.
     pub(crate) offloaded: Option<Box<Offloaded>>,
-    pub(crate) rtp: MediaSocket,
+    /// Replaces both sockets.
+    pub(crate) shared: Option<Box<SharedPort>>,
+    pub(crate) rtp: Option<MediaSocket>,
     /// Closed while the party multiplexes RTCP with RTP (RFC 5761).
     pub(crate) rtcp: Option<MediaSocket>,
     /// The port pair, returned to the pool when the sockets are closed.
@@ -27,7 +30,7 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     pub(crate) const fn socket(&self, component: Component) -> Option<&MediaSocket> {
         match component {
-            Component::Rtp => Some(&self.rtp),
+            Component::Rtp => self.rtp.as_ref(),
             Component::Rtcp => self.rtcp.as_ref(),
         }
     }
@@ -38,7 +41,26 @@ impl Endpoint {
     }
 
     pub(crate) fn send_to(&self, component: Component, packet: &[u8], to: SocketAddr) -> io::Result<usize> {
-        self.socket(component).ok_or(io::ErrorKind::NotConnected)?.send_to(packet, to)
+        match &self.shared {
+            Some(port) => port.send_to(component, packet, to),
+            None => self.socket(component).ok_or(io::ErrorKind::NotConnected)?.send_to(packet, to),
+        }
+    }
+
+    pub(crate) fn local(&self, component: Component) -> Option<SocketAddr> {
+        match &self.shared {
+            Some(port) => Some(port.local(component)),
+            None => self.socket(component)?.local_addr().ok(),
+        }
+    }
+
+    /// Sets the DSCP of the packets sent from now on.
+    pub(crate) fn mark(&mut self, dscp: u8) {
+        self.shared.iter_mut().for_each(|port| port.dscp = dscp);
+        for (_, socket) in self.sockets() {
+            // The stream works with its former marking too.
+            let _ = socket.mark(dscp);
+        }
     }
 
     /// See [`MediaSocket::confirm`].

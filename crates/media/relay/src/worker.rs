@@ -12,6 +12,7 @@
 mod offload;
 mod packets;
 mod services;
+mod sharing;
 
 use crate::command::{Change, Command, Found, Opening};
 use crate::counters::Tally;
@@ -23,6 +24,7 @@ use crate::sys::{Poller, Ready, thread_cpu, yield_to_other_threads};
 use crate::{Component, Event, Events, SessionId, Side, Stats, Update, socket};
 use primitives::clock::{Instant, Wall};
 use services::Timers;
+use sharing::Sharing;
 use smallvec::{SmallVec, smallvec};
 use std::collections::VecDeque;
 use std::io;
@@ -43,12 +45,13 @@ const STALL: Duration = Duration::from_millis(1100);
 const BATCH: usize = 512;
 /// The size of the receive buffer, which is larger than any Ethernet packet. A packet that fills the buffer was
 /// truncated and is dropped.
-const PACKET_BYTES: usize = 2048;
+pub(crate) const PACKET_BYTES: usize = 2048;
 
 pub(crate) struct Worker {
     handle: Handle,
     index: usize,
     poller: Poller,
+    sharing: Option<Sharing>,
     slots: Slots,
     commands: VecDeque<Command>,
     tally: Tally,
@@ -69,7 +72,23 @@ impl Worker {
         let (slots, commands, tally) = (Slots::default(), VecDeque::new(), Tally::default());
         let (next_tick, deadlines) = (Instant::ORIGIN, HandshakeTimers::default());
         let (cpu, timers, measured) = (Duration::ZERO, Timers::default(), Instant::ORIGIN);
-        Ok(Self { handle, index, poller, slots, commands, tally, cpu, next_tick, deadlines, timers, load: 0, measured })
+        let sockets = handle.shared.options.shared_sockets.clone();
+        let sharing = sockets.map(|sockets| Sharing::new(sockets, index, &poller)).transpose()?;
+        Ok(Self {
+            handle,
+            index,
+            poller,
+            sharing,
+            slots,
+            commands,
+            tally,
+            cpu,
+            next_tick,
+            deadlines,
+            timers,
+            load: 0,
+            measured,
+        })
     }
 
     /// Runs until stopped.
@@ -101,6 +120,8 @@ impl Worker {
                 self.handle_commands(now);
             }
             self.handle_ready(now, round, &ready, &mut buffer);
+            self.share_changed(now, &mut buffer);
+            let has_more = self.read_shared(now, &ready) || ready.is_full();
             if now >= self.next_tick {
                 self.handle_tick(now);
             }
@@ -108,7 +129,7 @@ impl Worker {
             self.handle_timers(now);
             self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
             // Sleeping costs an extra wakeup, so it only pays off if several packets will accumulate.
-            if now.since(before) < nap / 2 && !ready.is_full() {
+            if now.since(before) < nap / 2 && !has_more {
                 std::thread::sleep(nap);
             }
         }
@@ -171,6 +192,7 @@ impl Worker {
     /// the audio is too old to be played anyway.
     fn skip_backlog(&mut self, now: Instant, buffer: &mut [u8]) {
         self.slots.iter_mut().for_each(|slot| slot.skip_backlog(now, buffer));
+        self.skip_shared_backlog(now);
     }
 
     fn handle_commands(&mut self, now: Instant) {
@@ -232,6 +254,7 @@ impl Worker {
     /// closed and their ports freed.
     fn change(&mut self, id: SessionId, change: Change) {
         let Change { endpoints: changes, hosts } = change;
+        self.note_change(id);
         if let Some(slot) = self.slots.by_id(id) {
             slot.session.expect(hosts);
         }
@@ -282,6 +305,7 @@ impl Worker {
 
     fn update(&mut self, now: Instant, id: SessionId, update: Update) {
         let stream = update.stream;
+        self.note_change(id);
         if let Some(slot) = self.slots.by_id(id) {
             slot.session.handle_update(now, update);
         }
@@ -289,11 +313,7 @@ impl Worker {
         if let Some(slot) = self.slots.by_id(id) {
             let options = &self.handle.shared.options;
             let dscp = if slot.session.is_video(stream) { options.video_dscp } else { options.dscp };
-            for (_, socket) in slot.endpoints.get(usize::from(stream)).into_iter().flatten().flat_map(Endpoint::sockets)
-            {
-                // The stream works with its former marking too.
-                let _ = socket.mark(dscp);
-            }
+            slot.endpoints.get_mut(usize::from(stream)).into_iter().flatten().for_each(|endpoint| endpoint.mark(dscp));
             slot.answer(now);
             self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
         }
@@ -305,10 +325,10 @@ impl Worker {
         let Some(index) = self.slots.index_of(id) else { return };
         let Some(slot) = self.slots.at(index) else { return };
         let Some(sides) = slot.endpoints.get_mut(usize::from(stream)) else { return };
-        let (Endpoint { rtcp, pair, .. }, options) = (&mut sides[side.index()], &self.handle.shared.options);
+        let (Endpoint { rtcp, pair, shared, .. }, options) = (&mut sides[side.index()], &self.handle.shared.options);
         if slot.session.is_muxed(side, stream) {
             *rtcp = None;
-        } else if rtcp.is_none() {
+        } else if rtcp.is_none() && shared.is_none() {
             let local = SocketAddr::new(options.addresses[usize::from(pair.address)], pair.port | 1);
             let token = Token { slot: index, stream, side, component: Component::Rtcp }.pack();
             let opened = socket::open(local, options.dscp).and_then(|socket| {
@@ -323,7 +343,7 @@ impl Worker {
     /// as that side's socket.
     fn locate(&mut self, now: Instant, id: SessionId, found: &Found) {
         let Some(slot) = self.slots.by_id(id) else { return };
-        let local = slot.endpoints.first().and_then(|sides| sides[found.side.index()].rtp.local_addr().ok());
+        let local = slot.endpoints.first().and_then(|sides| sides[found.side.index()].local(Component::Rtp));
         let is_ipv4 = local.is_none_or(|local| local.is_ipv4());
         if let Some(address) = found.addresses.iter().find(|address| address.is_ipv4() == is_ipv4) {
             slot.session.locate(now, found.side, &found.host, *address);

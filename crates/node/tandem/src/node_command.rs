@@ -73,16 +73,23 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     }
     allocator::configure();
     store_memory::set_budget(config.node.store_megabytes);
-    let fast_path = fast_path::Outcome::load(config.media.kernel, &media(&config)).map_err(|error| {
+    let mut relay = media(&config);
+    // Before the fast path, which drops the capabilities.
+    let shared_sockets = config.media.shared_sockets.then(|| relay::SharedSockets::open(&relay)).transpose();
+    relay.shared_sockets = shared_sockets.map_err(|error| {
+        let text = format!("[media] shared_sockets is set, but is unavailable: {error}");
+        Problem::found(&arguments.config, "media.shared_sockets", text)
+    })?;
+    let fast_path = fast_path::Outcome::load(config.media.kernel, &relay).map_err(|error| {
         let text = format!("[media] kernel is \"required\", but the kernel fast path is unavailable: {error}");
         Problem::found(&arguments.config, "media.kernel", text)
     })?;
     // Dropped last, so that all shutdown messages are written.
     let log = logging::start(arguments.log);
     warnings.iter().for_each(|line| tracing::warn!("{line}"));
-    check_files(&config);
+    check_files(&relay);
     let runtime = allocator::runtime().enable_all().thread_name("tandem").build()?;
-    let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path));
+    let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path, relay.shared_sockets));
     // A thread blocked on disk or network must not delay the exit.
     runtime.shutdown_timeout(TIMEOUT);
     drop(log);
@@ -159,9 +166,9 @@ pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
 }
 
 /// Warns at startup about a low descriptor limit, which would otherwise show only later as rejected calls.
-fn check_files(config: &Config) {
+fn check_files(relay: &relay::Options) {
     let allowed = limits::raise_open_files();
-    let needed = media(config).descriptors() + OTHER_FILES;
+    let needed = relay.descriptors() + OTHER_FILES;
     if allowed < needed {
         tracing::warn!(
             allowed,
@@ -278,13 +285,14 @@ async fn serve(
     config: &Config,
     http: http_server::Options,
     fast_path: fast_path::Outcome,
+    shared_sockets: Option<Arc<relay::SharedSockets>>,
 ) -> anyhow::Result<u8> {
     // Install handlers first: as PID 1 in a container, the process gets no signal that it has no handler for
     // (pid_namespaces(7)).
     let (mut signals, hangup) = (Signals::new()?, Hangup::new()?);
     let recorder = recorder(&config.node.name, &config.node.site)?;
     let (listener, mut options) = (Listener::bind(&http).await?, options(config)?);
-    options.media.kernel = fast_path.report();
+    (options.media.kernel, options.media.shared_sockets) = (fast_path.report(), shared_sockets);
     let cluster = options.mesh.as_ref().map(|_| ClusterRuntime::start(cluster_runtime::HUNG)).transpose()?;
     if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
         mesh.runtime = cluster.handle();

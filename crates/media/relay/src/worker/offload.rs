@@ -74,7 +74,7 @@ impl Slot {
         let direct = self.session.direct(side, stream).filter(|_| self.service.is_none())?;
         let ends = |Endpoint { rtp, pair, .. }: &Endpoint, remote| {
             let bound = shared.options.addresses[usize::from(pair.address)];
-            let ip = if bound.is_unspecified() { rtp.confirmed()? } else { bound };
+            let ip = if bound.is_unspecified() { rtp.as_ref()?.confirmed()? } else { bound };
             Some(Ends { local: SocketAddr::new(ip, pair.port), remote })
         };
         let sides = self.endpoints.get(usize::from(stream))?;

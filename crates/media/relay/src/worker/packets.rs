@@ -3,6 +3,7 @@
 use super::PACKET_BYTES;
 use crate::counters::Tally;
 use crate::session::{Session, Transmit, Verdict};
+use crate::shared_sockets::Outbox;
 use crate::slots::{Slot, Token};
 use crate::{Component, Reason, Rtcp, Side};
 use primitives::clock::Instant;
@@ -13,6 +14,29 @@ const BURST: usize = 16;
 /// The most packets skipped on one socket after a pause: over a minute of audio. It keeps a flood from holding the worker.
 const BACKLOG: usize = 4096;
 
+/// Where the outcome of a packet goes.
+pub(super) struct Output<'w> {
+    pub(super) tally: &'w mut Tally,
+    /// Takes a packet that leaves through a shared socket. Whoever flushes it counts that packet.
+    pub(super) outbox: Option<&'w mut Outbox>,
+}
+
+/// Shows a session a packet that is not forwarded.
+pub(super) fn skip(
+    session: &mut Session,
+    now: Instant,
+    (side, stream, component): (Side, u8, Component),
+    source: SocketAddr,
+    packet: &mut [u8],
+) {
+    if !session.handle_handshake(now, side, stream, component, source, packet)
+        && let Ok(length) = session.open(now, side, stream, component, packet)
+    {
+        let stream = session.demultiplex(side, stream, &packet[..length]);
+        session.handle_packet(now, side, stream, component, source, &packet[..length]);
+    }
+}
+
 impl Slot {
     /// Reads a ready socket once, or in a burst if it was also ready in the previous round.
     pub(super) fn read(&mut self, now: Instant, round: u16, token: Token, buffer: &mut [u8], tally: &mut Tally) {
@@ -21,19 +45,34 @@ impl Slot {
         let last = std::mem::replace(&mut sides[side][token.component as usize], round);
         let burst = if last == round.wrapping_sub(1) { BURST } else { 1 };
         if self.service.is_some() && token.component == Component::Rtp {
-            self.session.sample_dscp(token.side, token.stream, || self.endpoints[stream][side].rtp.peek_dscp());
+            self.session
+                .sample_dscp(token.side, token.stream, || self.endpoints[stream][side].rtp.as_ref()?.peek_dscp());
         }
+        self.read_burst(now, burst, token, buffer, tally);
+    }
+
+    fn read_burst(&mut self, now: Instant, burst: usize, token: Token, buffer: &mut [u8], tally: &mut Tally) {
         for _ in 0..burst {
-            let Some(socket) = self.endpoints[stream][side].socket(token.component) else { break };
-            match socket.recv_from(&mut buffer[..PACKET_BYTES]) {
-                Ok((PACKET_BYTES, _)) => {
-                    self.session.handle_drop(token.side, token.stream, Reason::Malformed);
-                    tally.dropped(Reason::Malformed);
-                }
-                Ok((length, source)) => self.pass(now, token, source, buffer, length, tally),
-                Err(_) => break,
-            }
+            let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
+            let Some(socket) = endpoint.socket(token.component) else { break };
+            let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BYTES]) else { break };
+            self.pass(now, token, source, buffer, length, Output { tally, outbox: None });
         }
+    }
+
+    /// Forwards what is left in the sockets of an endpoint that has become shared, and closes them.
+    pub(super) fn close_sockets(&mut self, now: Instant, token: Token, buffer: &mut [u8], tally: &mut Tally) {
+        for component in [Component::Rtp, Component::Rtcp] {
+            self.read_burst(now, BACKLOG, Token { component, ..token }, buffer, tally);
+        }
+        let endpoint = &mut self.endpoints[usize::from(token.stream)][token.side.index()];
+        (endpoint.rtp, endpoint.rtcp) = (None, None);
+    }
+
+    /// Counts a packet that the worker dropped without the session's verdict.
+    pub(super) fn count_drop(&mut self, token: Token, reason: Reason, tally: &mut Tally) {
+        self.session.handle_drop(token.side, token.stream, reason);
+        tally.dropped(reason);
     }
 
     /// Empties all sockets. The session sees the packets, so that the pause does not count as silence or loss.
@@ -43,13 +82,7 @@ impl Slot {
                 for (component, socket) in endpoint.sockets() {
                     for _ in 0..BACKLOG {
                         let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BYTES]) else { break };
-                        let session = &mut self.session;
-                        if !session.handle_handshake(now, side, stream, component, source, &buffer[..length])
-                            && let Ok(length) = session.open(now, side, stream, component, &mut buffer[..length])
-                        {
-                            let stream = session.demultiplex(side, stream, &buffer[..length]);
-                            session.handle_packet(now, side, stream, component, source, &buffer[..length]);
-                        }
+                        skip(&mut self.session, now, (side, stream, component), source, &mut buffer[..length]);
                     }
                 }
             }
@@ -57,15 +90,18 @@ impl Slot {
     }
 
     /// Processes one packet, held in the first `length` bytes of `buffer`.
-    fn pass(
+    pub(super) fn pass(
         &mut self,
         now: Instant,
         token: Token,
         source: SocketAddr,
         buffer: &mut [u8],
         length: usize,
-        tally: &mut Tally,
+        Output { tally, outbox }: Output<'_>,
     ) {
+        if length == PACKET_BYTES {
+            return self.count_drop(token, Reason::Malformed, tally);
+        }
         let Token { stream, side, component, .. } = token;
         if self.session.handle_handshake(now, side, stream, component, source, &buffer[..length]) {
             self.endpoints[usize::from(stream)][side.index()].confirm(component);
@@ -108,15 +144,13 @@ impl Slot {
                         // The party listens on one of the two destinations.
                         let _ = from.send_to(component, &buffer[..length], also);
                     }
-                    from.send_to(component, &buffer[..length], to).map_err(|_| Reason::Send)
+                    let sent = match from.shared.as_deref().zip(outbox) {
+                        Some((port, outbox)) => outbox.push(token, (port, component), &buffer[..length], to),
+                        None => from.send_to(component, &buffer[..length], to).map(|bytes| tally.forwarded(bytes)),
+                    };
+                    sent.map_err(|_| Reason::Send)
                 });
-                match sent {
-                    Ok(bytes) => tally.forwarded(bytes),
-                    Err(reason) => {
-                        self.session.handle_drop(side, stream, reason);
-                        tally.dropped(reason);
-                    }
-                }
+                sent.unwrap_or_else(|reason| self.count_drop(token, reason, tally));
             }
             Verdict::Drop(reason)
                 if self.is_for_engine(token, reason)
@@ -162,7 +196,7 @@ impl Slot {
     fn mirror_rtcp(&self, token: Token, from: SocketAddr, packet: &[u8]) {
         let Some(tap) = &self.tap else { return };
         let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
-        if let Some(to) = endpoint.socket(token.component).and_then(|socket| socket.local_addr().ok()) {
+        if let Some(to) = endpoint.local(token.component) {
             tap(Rtcp { from, to, packet });
         }
     }

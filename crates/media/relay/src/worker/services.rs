@@ -63,12 +63,15 @@ impl Worker {
     }
 
     fn move_to_engine_worker(&mut self, id: SessionId) {
-        let Some(slot) = self.slots.remove(id) else { return };
+        let Some(mut slot) = self.slots.remove(id) else { return };
         for (_, socket) in slot.endpoints.iter().flatten().flat_map(Endpoint::sockets) {
             self.poller.remove(socket.as_fd());
         }
         let shared = &self.handle.shared;
         let target = shared.least_loaded(shared.options.workers..shared.shards.len());
+        for port in slot.endpoints.iter_mut().flatten().filter_map(|endpoint| endpoint.shared.as_mut()) {
+            port.move_to(target);
+        }
         self.shard().moved.lock().insert(id, target);
         shared.shards[target].counters.sessions.fetch_add(1, Ordering::Relaxed);
         self.shard().counters.sessions.fetch_sub(1, Ordering::Relaxed);
@@ -83,6 +86,7 @@ impl Worker {
         }
         slot.answer(now);
         self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
+        self.note_change(slot.id);
         self.insert(slot);
     }
 

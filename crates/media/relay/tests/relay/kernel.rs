@@ -1,5 +1,7 @@
 //! The kernel fast path on loopback, compared with the userspace path. Skipped without the capabilities for it.
 
+mod shared;
+
 use relay::{Event, Options, Payload, PayloadKind, Port, Reason, Relay, Side, SideStats, Update};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};

@@ -31,6 +31,11 @@ pub(crate) struct Media {
     /// Type: `"auto"`, `"off"` or `"required"`. Default: `"auto"`.
     #[serde(default)]
     pub kernel: Kernel,
+    /// Whether calls use [shared sockets](../operate/kernel-forwarding.md#shared-sockets), which save CPU time and open
+    /// files. The node does not start without the capabilities for them.
+    /// Type: true or false. Default: `false`.
+    #[serde(default)]
+    pub shared_sockets: bool,
     /// CPU budget of the [media engine](../media/media-services.md#cpu-budget), in cores, such as `1.5`. While it is
     /// used up, new calls are not transcoded.
     /// Type: number. Default: half of the cores.
@@ -100,6 +105,7 @@ impl Media {
             ports: default_ports(),
             workers: None,
             kernel: Kernel::Off,
+            shared_sockets: false,
             engine_cores: None,
             clear_keys: true,
             latch_from: Vec::new(),
