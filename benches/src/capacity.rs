@@ -44,6 +44,10 @@ pub(crate) enum MediaPath {
     Userspace,
     /// SRTP with the caller and plain RTP with the callee.
     Srtp,
+    /// Like `userspace`, on shared sockets.
+    Shared,
+    /// Like `srtp`, on shared sockets.
+    SharedSrtp,
 }
 
 impl MediaPath {
@@ -52,18 +56,20 @@ impl MediaPath {
             Self::Kernel => "RTP in the kernel",
             Self::Userspace => "RTP in userspace",
             Self::Srtp => "SRTP",
+            Self::Shared => "RTP on shared sockets",
+            Self::SharedSrtp => "SRTP on shared sockets",
         }
     }
 
     fn is_srtp(self) -> bool {
-        self == Self::Srtp
+        matches!(self, Self::Srtp | Self::SharedSrtp)
     }
 
     /// The most that a packet may cost, relative to rtpengine.
     fn limit(self) -> f64 {
         match self {
-            Self::Kernel => 0.2,
-            Self::Userspace => 0.45,
+            Self::Kernel => 0.18,
+            Self::Userspace | Self::Shared | Self::SharedSrtp => 0.45,
             Self::Srtp => 0.55,
         }
     }
@@ -165,6 +171,8 @@ impl Bench<'_> {
             _ if self.options.binary().is_none() => return Ok(None),
             MediaPath::Kernel => "kernel = \"required\"\n",
             MediaPath::Userspace => "kernel = \"off\"\n",
+            MediaPath::Shared => "kernel = \"off\"\nshared_sockets = true\n",
+            MediaPath::SharedSrtp => node::SHARED_SOCKETS,
             MediaPath::Srtp => return Ok(Some("")),
         };
         let folder = tempfile::tempdir()?;

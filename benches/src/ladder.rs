@@ -11,8 +11,8 @@ use crate::signalling::{Switch, WARM};
 
 /// A call may cost so many times what it costs without its ladder; and without metrics and spans as well.
 const LIMIT: f64 = 1.05;
-/// Calls per second through each node.
-const RATE: f64 = 850.0;
+/// Calls per second through each node. All three must fit on one core, or each would cost a third of it.
+const RATE: f64 = 200.0;
 /// Seconds of calls that make one sample.
 const SAMPLE: u64 = 16;
 /// The nodes, in the order in which they are started and called.

@@ -65,6 +65,25 @@ enum Benchmark {
     All,
 }
 
+type Measure = fn(&Options) -> Result<Vec<figure::Figure>>;
+
+/// The benchmarks, in the order in which they run.
+const BENCHMARKS: [(Benchmark, Measure); 13] = [
+    (Benchmark::Signalling, signalling::measure),
+    (Benchmark::Setup, signalling::measure_relayed),
+    (Benchmark::Capacity, capacity::measure),
+    (Benchmark::Services, services::measure),
+    (Benchmark::Regression, |options| services::measure_without(options).map(Vec::from_iter)),
+    (Benchmark::Tls, tls::measure),
+    (Benchmark::Protection, protection::measure),
+    (Benchmark::Ladder, ladder::measure),
+    (Benchmark::Priced, priced::measure),
+    (Benchmark::Endurance, endurance::measure),
+    (Benchmark::Memory, memory::measure),
+    (Benchmark::Routing, routing::measure),
+    (Benchmark::Scale, scale::measure),
+];
+
 /// Compares Tandem's capacity with its peers'.
 #[derive(Clone, Debug, Parser)]
 struct Options {
@@ -124,50 +143,21 @@ fn main() -> Result<ExitCode> {
         eprintln!("no tandem binary (build it with `cargo build --release`, or name it with --tandem): peers alone");
     }
     let wanted = |what| options.what.contains(&Benchmark::All) || options.what.contains(&what);
-    let mut figures = Vec::new();
-    if wanted(Benchmark::Signalling) {
-        figures.extend(signalling::measure(&options)?);
-    }
-    if wanted(Benchmark::Setup) {
-        figures.extend(signalling::measure_relayed(&options)?);
-    }
-    if wanted(Benchmark::Capacity) {
-        figures.extend(capacity::measure(&options)?);
-    }
-    if wanted(Benchmark::Services) {
-        figures.extend(services::measure(&options)?);
-    }
-    if wanted(Benchmark::Regression) {
-        figures.extend(services::measure_without(&options)?);
-    }
-    if wanted(Benchmark::Tls) {
-        figures.extend(tls::measure(&options)?);
-    }
-    if wanted(Benchmark::Protection) {
-        figures.extend(protection::measure(&options)?);
-    }
-    if wanted(Benchmark::Ladder) {
-        figures.extend(ladder::measure(&options)?);
-    }
-    if wanted(Benchmark::Priced) {
-        figures.extend(priced::measure(&options)?);
-    }
-    if wanted(Benchmark::Endurance) {
-        figures.extend(endurance::measure(&options)?);
-    }
-    if wanted(Benchmark::Memory) {
-        figures.extend(memory::measure(&options)?);
-    }
-    if wanted(Benchmark::Routing) {
-        figures.extend(routing::measure(&options)?);
-    }
-    if wanted(Benchmark::Scale) {
-        figures.extend(scale::measure(&options)?);
+    let (mut figures, mut failures) = (Vec::new(), Vec::new());
+    for (what, measure) in BENCHMARKS.into_iter().filter(|(what, _)| wanted(*what)) {
+        eprintln!("{what:?}:");
+        // One failure must not cost the figures of the others.
+        match measure(&options) {
+            Ok(measured) => figures.extend(measured),
+            Err(error) => failures.push(format!("{what:?} failed: {error:#}")),
+        }
     }
     if options.json {
         println!("{}", serde_json::to_string_pretty(&figures)?);
     } else {
         print!("{}", figure::table(&figures));
     }
-    Ok(if figures.iter().any(figure::Figure::is_over) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    failures.iter().for_each(|failure| eprintln!("{failure}"));
+    let has_passed = failures.is_empty() && !figures.iter().any(figure::Figure::is_over);
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,6 +1,6 @@
 //! Memory a held call, signalling and media together.
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use load::Progress;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use crate::process::{Process, descriptors};
 use crate::signalling::ends;
 
 /// KB a call.
-const LIMIT: f64 = 16.0;
+const LIMIT: f64 = 14.0;
 /// Calls set up per second.
 const SETUP: u64 = 500;
 
@@ -30,9 +30,8 @@ const RUNS: usize = 2;
 
 /// Holds many calls and looks at the node's proportional set size before and after.
 ///
-/// A relayed call needs four sockets, so the open file limit bounds how many calls with media can be held. Sizes beyond
-/// it are reported as not measured. For the others, the marginal cost of one call is reported too, which excludes
-/// one-time allocations.
+/// A relayed call needs four sockets, so sizes beyond the open file limit use shared sockets. The marginal cost of one
+/// call is reported too, which excludes one-time allocations.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     if options.binary().is_none() {
         eprintln!("memory: skipped, no tandem binary");
@@ -42,7 +41,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     if fitting < options.held {
         eprintln!(
-            "memory: {} calls with media are not measured: they need {} descriptors, and the hard limit of open files here is \
+            "memory: {} calls with sockets of their own are not measured: they need {} descriptors, and the hard limit of open files here is \
              {}; measured with {fitting}, and the cost of one more",
             options.held,
             options.held * SOCKETS,
@@ -50,18 +49,28 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         );
         figures.push(figure(&format!("{} held, relay", options.held), &[], Limit::AtMost(LIMIT)));
     }
-    let many = held(options, fitting, "relay")?;
+    let many = held(options, fitting, "relay", "")?;
     if fitting > FEW {
-        let few = held(options, FEW, "relay")?;
+        let few = held(options, FEW, "relay", "")?;
         let more = |(many, few): (&f64, &f64)| (many - few) / (fitting - FEW) as f64;
         let marginal: Vec<f64> = many.iter().zip(&few).map(more).collect();
         figures.push(figure(&format!("one more, {FEW} to {fitting} held, relay"), &marginal, Limit::AtMost(LIMIT)));
     }
     let each = |total: &[f64], calls: u64| total.iter().map(|total| total / calls as f64).collect::<Vec<_>>();
     figures.push(figure(&format!("{fitting} held, relay"), &each(&many, fitting), Limit::AtMost(LIMIT)));
-    let without = held(options, options.held, "bypass")?;
+    if fitting < options.held && has_shared_sockets(options)? {
+        let shared = each(&held(options, options.held, "relay", node::SHARED_SOCKETS)?, options.held);
+        figures.push(figure(&format!("{} held, shared sockets", options.held), &shared, Limit::AtMost(LIMIT)));
+    }
+    let without = held(options, options.held, "bypass", "")?;
     figures.push(figure(&format!("{} held, bypass", options.held), &each(&without, options.held), Limit::None));
     Ok(figures)
+}
+
+fn has_shared_sockets(options: &Options) -> Result<bool> {
+    let (folder, binary) = (tempfile::tempdir()?, options.binary().context("the binary is gone")?);
+    let started = Node::with_media(binary, folder.path(), options.core, node::SHARED_SOCKETS)?.start();
+    Ok(started.inspect_err(|error| eprintln!("memory: shared sockets are not measured: {error:#}")).is_ok())
 }
 
 fn figure(what: &str, samples: &[f64], limit: Limit) -> Figure {
@@ -77,14 +86,14 @@ fn figure(what: &str, samples: &[f64], limit: Limit) -> Figure {
     }
 }
 
-/// KB of all calls together, in a new node each time.
-fn held(options: &Options, calls: u64, media: &str) -> Result<Vec<f64>> {
+/// KB of all calls together, in a new node each time. `keys` are added to its `[media]`.
+fn held(options: &Options, calls: u64, media: &str, keys: &str) -> Result<Vec<f64>> {
     let (caller, callee) = ends();
     let mut samples = Vec::new();
     for _ in 0..options.repeat.min(RUNS) {
         let Some(binary) = options.binary() else { bail!("the binary is gone") };
         let folder = tempfile::tempdir()?;
-        let node = Node::new(binary, folder.path(), options.core)?;
+        let node = Node::with_media(binary, folder.path(), options.core, keys)?;
         let process = node.start()?;
         node.apply(&node::tables(media, caller, callee))?;
         // A few calls first, so that what is allocated once is not counted.
@@ -96,14 +105,15 @@ fn held(options: &Options, calls: u64, media: &str) -> Result<Vec<f64>> {
     Ok(samples)
 }
 
-/// KB while `calls` are open. Media is set up but silent, so that the figure is of memory alone.
+/// KB while `calls` are open. Media is set up but on hold, so that no call reaches the media timeout.
 fn hold(process: &Process, calls: u64) -> Result<f64> {
     let (caller, callee) = ends();
     let mut options = load::Options::new(caller, Some(callee), node::ADDRESS.parse()?);
     options.rate = SETUP as f64;
     options.calls = Some(calls);
     options.duration = Duration::from_secs(calls / SETUP + 5);
-    options.hold = Duration::from_secs(600);
+    options.hold = options.duration + Duration::from_secs(600);
+    options.on_hold = true;
     let progress = Arc::new(Progress::default());
     let shared = Arc::clone(&progress);
     let before = process.pss_kb();
@@ -113,12 +123,15 @@ fn hold(process: &Process, calls: u64) -> Result<f64> {
         let now = progress.snapshot();
         if generator.is_finished() || now.failed > 0 || start.elapsed() > Duration::from_secs(calls / SETUP + 60) {
             progress.stop();
+            // The next benchmark needs its addresses.
+            drop(generator.join());
             bail!("the calls are not all answered: {now:?}");
         }
         std::thread::sleep(Duration::from_millis(50));
     }
     std::thread::sleep(QUIET);
     let cost = process.pss_kb() - before;
+    eprintln!("  {} calls with {} open files", progress.snapshot().in_flight, process.open_files());
     progress.stop();
     let Ok(report) = generator.join() else { bail!("the generator panicked") };
     eprint!("{}", report?);

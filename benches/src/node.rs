@@ -11,6 +11,8 @@ use crate::process::{Process, pinned};
 
 /// Where the node, or the first one of a cluster, takes calls.
 pub(crate) const ADDRESS: &str = "127.77.1.1:5060";
+/// The key of `[media]` that selects shared sockets.
+pub(crate) const SHARED_SOCKETS: &str = "shared_sockets = true\n";
 /// Nodes of a cluster, each in a site of its own.
 const SITES: u8 = 3;
 
@@ -70,6 +72,13 @@ impl Node {
         Ok(node)
     }
 
+    /// A standalone node with these further keys in `[media]`.
+    pub(crate) fn with_media(binary: PathBuf, folder: &Path, core: usize, media: &str) -> Result<Self> {
+        let node = Self::new(binary, folder, core)?;
+        node.launcher.configure(&node_toml(&node.folder.join("data"), 1, false, &(loopback_toml(1) + media)))?;
+        Ok(node)
+    }
+
     /// Where it takes calls.
     pub(crate) fn sip(&self) -> SocketAddr {
         SocketAddr::new(self.launcher.api.0.ip(), 5060)
@@ -88,7 +97,7 @@ impl Node {
     fn at(binary: PathBuf, folder: &Path, core: usize, (number, joins): (u8, bool), more: &str) -> Result<Self> {
         let folder = folder.join(format!("node-{number}"));
         fs::create_dir_all(&folder)?;
-        let network = network_toml(ip(number), &[ip(number), Ipv4Addr::new(127, 77, number, 2)]);
+        let network = loopback_toml(number);
         let mut launcher = Launcher::new(&binary, &folder, "node", (ip(number), 8060).into());
         launcher.wrapper = pinned(core).into();
         launcher.configure(&(node_toml(&folder.join("data"), number, joins, &network) + more))?;
@@ -216,6 +225,11 @@ fn ip(number: u8) -> Ipv4Addr {
 fn network_toml(sip: Ipv4Addr, media: &[Ipv4Addr]) -> String {
     let media = Vec::from_iter(media.iter().map(Ipv4Addr::to_string));
     format!("[sip]\nudp = [\"{sip}:5060\"]\n\n[media]\naddress = {media:?}\nports = [10000, 64999]\nworkers = 1\n")
+}
+
+/// The same on loopback, with two media addresses, whose ports suffice for 27,000 calls.
+fn loopback_toml(number: u8) -> String {
+    network_toml(ip(number), &[ip(number), Ipv4Addr::new(127, 77, number, 2)])
 }
 
 fn node_toml(data: &Path, number: u8, joins: bool, network: &str) -> String {

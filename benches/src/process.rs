@@ -64,6 +64,11 @@ impl Process {
         self.family().iter().filter_map(|&id| pss_kb(id)).sum()
     }
 
+    /// The number of files that the main process has open.
+    pub(crate) fn open_files(&self) -> usize {
+        fs::read_dir(format!("/proc/{}/fd", self.child.id())).map_or(0, Iterator::count)
+    }
+
     fn family(&self) -> Vec<u32> {
         let mut family = vec![self.child.id()];
         let all: Vec<(u32, u32)> = processes();

@@ -19,8 +19,8 @@ use crate::signalling::{self, WARM};
 
 /// With checkpoints a call may cost so many times what it costs without.
 const LIMIT: f64 = 1.3;
-/// Calls per second for each group of nodes.
-const RATE: f64 = 1000.0;
+/// Calls per second for each group of nodes. Both groups must fit on one core, or the cluster loses its leases.
+const RATE: f64 = 250.0;
 /// Seconds of calls that make one sample.
 const SAMPLE: u64 = 16;
 /// A state is confirmed after the round trip, which is nothing here, and so many milliseconds.

@@ -19,6 +19,8 @@ const LIMIT: f64 = 1.4;
 const RELAYED_LIMIT: f64 = 1.0;
 /// The CPS of the comparison with relayed media, at which both switches together fit on one core.
 const RELAYED: f64 = 200.0;
+/// The same without media.
+const TOGETHER: f64 = 500.0;
 /// The CPS at which every switch is measured.
 const LOW: f64 = 1000.0;
 /// The search for the peak starts here and multiplies by [`STEP`] until a short window fails, then halves the interval
@@ -220,7 +222,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let (first, second) = (folder.path().join("peak"), folder.path().join("pairs"));
     std::fs::create_dir_all(&first)?;
     std::fs::create_dir_all(&second)?;
-    let mut figures = Vec::new();
+    let mut figures = vec![together(options, folder.path(), TOGETHER, Media::Bypass)?];
     let ours_peak = peak_of(ours(options, &first, Media::Bypass)?, options.seconds)?;
     let peer_peak = peak_of(peer(options, &first, ends().1, Media::Bypass)?, options.seconds)?;
     figures.push(figure("clean peak", "calls/s", &[ours_peak, peer_peak], Limit::None));

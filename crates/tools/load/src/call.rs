@@ -286,7 +286,13 @@ impl Call {
         let silent = 16_384 + u16::try_from(self.serial % 20_000).unwrap_or(0) * 2;
         let port = cx.audio.as_ref().zip(self.leg).map_or(silent, |(audio, leg)| audio.port(leg));
         let codecs = if self.codecs[0] == self.codecs[1] { &self.codecs[..1] } else { &self.codecs[..] };
-        sdp::describe(SocketAddr::new(cx.own.ip(), port), self.serial, codecs, self.keys(cx.options).as_ref())
+        let sdp =
+            sdp::describe(SocketAddr::new(cx.own.ip(), port), self.serial, codecs, self.keys(cx.options).as_ref());
+        match self.role {
+            _ if !cx.options.on_hold => sdp,
+            Role::Caller => sdp.replace("a=sendrecv", "a=sendonly"),
+            Role::Callee => sdp.replace("a=sendrecv", "a=recvonly"),
+        }
     }
 }
 

@@ -225,7 +225,9 @@ impl<'a> Engine<'a> {
             return self.now >= end || (self.offered_until.is_some() && open == 0);
         }
         let Some(last) = self.offered_until else { return false };
-        open == 0 || self.now > last + micros(self.options.hold) + micros(self.options.ring) + DRAIN
+        // After a stop, a callee whose BYE was lost must not be awaited for the whole hold time.
+        let hold = if self.tally.stopping && self.tally.open_callers == 0 { 0 } else { micros(self.options.hold) };
+        open == 0 || self.now > last + hold + micros(self.options.ring) + DRAIN
     }
 
     fn snapshot(&self) -> Snapshot {

@@ -58,6 +58,9 @@ pub struct Options {
     /// Whether to fill [`Report::calls`](crate::Report::calls), which takes memory for every call of the run.
     #[serde(skip)]
     pub logs_calls: bool,
+    /// Whether the callers offer `a=sendonly`, so that a relay expects no audio.
+    #[serde(skip)]
+    pub on_hold: bool,
     /// The initial retransmission interval (T1 of RFC 3261 §17.1.1.1).
     pub t1: Duration,
 }
@@ -88,6 +91,7 @@ impl Options {
             failover: None,
             retries_503: false,
             logs_calls: false,
+            on_hold: false,
             t1: Duration::from_millis(500),
         }
     }
