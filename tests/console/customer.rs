@@ -10,6 +10,7 @@ use tests::process::wait_until;
 
 pub(crate) const TASKS: &[Task] = &[
     ("finish a voice menu", finish_a_voice_menu),
+    ("set up voicemail", set_up_voicemail),
     ("staff a queue and open a room", staff_a_queue_and_open_a_room),
     ("schedule a diversion", schedule_a_diversion),
     ("find a Call-ID", find_a_call_id),
@@ -26,6 +27,25 @@ fn add_account(demo: &Demo<'_>, name: &str) {
 fn submit(browser: &Browser, fields: &[(&str, &str)], buttons: &[&str]) {
     fields.iter().for_each(|(label, value)| browser.fill(label, value));
     buttons.iter().for_each(|button| browser.click(button));
+}
+
+fn set_up_voicemail(demo: &Demo<'_>) {
+    let browser = &demo.browser;
+    add_account(demo, "tailor");
+    let user = "[[user]]\nname = 'tom'\naccount = 'tailor'\npassword = 'a long secret'\nvoicemail = true";
+    demo.cli(&["apply", "-f", &demo.lab.write("tom.toml", user).to_string_lossy()]);
+    demo.sign_in_as("customer", Some("tailor"));
+    browser.open_until("/portal/voicemail", "Room for");
+    browser.open("/portal/voicemail/tom");
+    browser.expect("Callers hear the standard greeting");
+    browser.check("voicemail");
+    submit(browser, &[("Voicemail PIN", "1234")], &["Preview"]);
+    browser.expect("too easy to guess");
+    submit(browser, &[("Voicemail PIN", "271828"), ("Mail voicemail to", "tom@tailor.example")], &["Preview"]);
+    browser.expect("tom@tailor.example");
+    browser.expect_no("271828");
+    assert_eq!(browser.fetch("/portal/voicemail/alice").0, 404);
+    demo.sign_in_as("admin", None);
 }
 
 /// The customer begins, and the staff finish with the same editors.
