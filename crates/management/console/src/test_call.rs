@@ -54,7 +54,9 @@ async fn place(cx: Cx) -> Reply {
         caller: cx.value("caller").map(international),
         ..TestCall::default()
     };
-    cx.audit(format!("Test call through {trunk} to {number}"));
+    // Digits without a plus sign may have been read as a national number.
+    let called = asked.number.clone();
+    cx.audit(format!("Test call through {trunk} to {called}"));
     let report = cx.control().test_call(trunk.to_owned(), asked).await?;
     let headline = match report.verdict {
         TestVerdict::Passed => format!("Trunk {trunk} passed every check."),
@@ -63,6 +65,7 @@ async fn place(cx: Cx) -> Reply {
     };
     let body = html! {
         div.verdict { (ui::notice(tone(report.verdict), headline)) }
+        p { "Number called: " (called) }
         @for result in &report.gateways {
             @let actions = html! {
                 (badge(result.verdict))
