@@ -57,13 +57,13 @@ pub fn repriced(before: &View, after: &View, deck: &str, then: Wall, looks: usiz
     change.sold_below_cost(&change.ways())
 }
 
-/// Formats the changes, as in `codes that rise: 3 (44, 447, 49), that open: 1 (233)`.
+/// Formats the changes, as in `codes that rise: 3 (44, 447, 49), that fall: 1 (233)`.
 fn describe(ways: &[(Prefix, RateChange)]) -> Option<String> {
     let kinds = [
         (RateChange::Rises, "rise"),
         (RateChange::Falls, "fall"),
-        (RateChange::Opens, "open"),
-        (RateChange::Closes, "close"),
+        (RateChange::Opens, "become callable"),
+        (RateChange::Closes, "can no longer be called"),
     ];
     let kinds = kinds.into_iter().filter_map(|(wanted, word)| {
         let codes = || ways.iter().filter(move |(_, way)| *way == wanted).map(|(code, _)| code.to_string());
@@ -313,7 +313,8 @@ trunks = ["carrier"]
         let is = "33 0.04, 44 0.01 60, 447 0.02, 4470 closed, 4477 0.01, 49 0.01, 4930 0.01, 7 0.01, 77 0.01";
         assert_eq!(
             repriced(&was, &view("1 1", is), "buy", Wall(0), LOOKS).summary.as_slice(),
-            ["codes that rise: 1 (44), that fall: 2 (33, 4477), that open: 1 (4930), that close: 1 (4470)"],
+            ["codes that rise: 1 (44), that fall: 2 (33, 4477), that become callable: 1 (4930), \
+              that can no longer be called: 1 (4470)"],
             "longer steps are a rise, and a new code is held against the one whose price it had"
         );
         assert_eq!(repriced(&was, &was, "buy", Wall(0), LOOKS).summary, None);
