@@ -37,9 +37,13 @@ fn traffic(lab: &Lab, cluster: &Cluster<'_>, [caller, callee]: [u8; 2], options:
     Process::start(&mut command, lab.dir(), &format!("load-{caller}"))
 }
 
-/// Resident megabytes and open descriptors.
+/// Megabytes of anonymous memory, and open descriptors. The whole resident size would hide growth, because the kernel
+/// evicts unused pages of the executable meanwhile.
 fn usage(member: &Member) -> [f64; 2] {
-    [member.metric("process_resident_memory_bytes", "") / 1e6, member.metric("process_open_fds", "")]
+    let status = std::fs::read_to_string(format!("/proc/{}/status", member.process_id())).expect("it runs");
+    let kilobytes = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);
+    let kilobytes: f64 = kilobytes.and_then(|word| word.parse().ok()).expect("Linux reports it");
+    [kilobytes * 1024.0 / 1e6, member.metric("process_open_fds", "")]
 }
 
 /// Reduces the samples of one half of the run.
