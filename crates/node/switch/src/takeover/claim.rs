@@ -355,7 +355,7 @@ impl Claims {
         slot.replica(|replica| replica.came(alive));
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
         let requests = Requests { call: id.call, peers: call.peers(), is_ringing: !call.is_answered(), not_before };
-        let is_silent = is_ringing || call.is_relayed() && (has_failed || unreachable.is_some());
+        let is_silent = is_ringing || call.is_relayed() && (has_failed || reach.is_unreachable(incarnation.node));
         let priority = match (call.is_emergency(), is_silent) {
             (true, _) => Priority::Emergency,
             (false, true) => Priority::Silent,
