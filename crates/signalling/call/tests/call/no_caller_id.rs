@@ -92,3 +92,13 @@ fn login_is_shown_only_within_the_account() {
         assert_eq!(world.node.rows[0].extension.caller_shown, if callee == CARRIER { "" } else { shown });
     }
 }
+
+#[test]
+fn numeric_login_serves_as_the_caller_id() {
+    let phone = Script { user: "7001", password: Some(("7001", "p")), ..Script::default() };
+    let mut world = World::new(4, Faults::default(), phone, vec![Script::default()]);
+    world.node.view = view(&TABLES.replace("BOB", "").replace("DIDS", "").replace("bob", "7001"));
+    world.act(BOB, |agent, now| agent.call(now, "+12025550199"));
+    world.run_for(Duration::from_secs(3));
+    assert_from(&world, CARRIER, "7001");
+}
