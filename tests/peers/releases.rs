@@ -103,6 +103,11 @@ fn data_format_13_opens_whole() {
     opens_whole("51aa3cb2");
 }
 
+#[test]
+fn data_format_14_opens_whole() {
+    opens_whole("8a82cc3c");
+}
+
 /// Whether `now` has every value of `then`. Objects may have gained fields.
 fn keeps(now: &Value, then: &Value) -> bool {
     match (now, then) {
@@ -116,7 +121,7 @@ fn keeps(now: &Value, then: &Value) -> bool {
 
 #[test]
 fn invoices_since_data_format_9_are_unchanged() {
-    for release in ["c93a90f5", "e2cd7003", "7e5c8b32", "6a759a1e", "51aa3cb2"] {
+    for release in ["c93a90f5", "e2cd7003", "7e5c8b32", "6a759a1e", "51aa3cb2", "8a82cc3c"] {
         let lab = Lab::shared();
         unpack(&lab, release);
         let issued = std::fs::read(lab.path("invoice.json")).expect("unpacked");
