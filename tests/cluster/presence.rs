@@ -12,6 +12,7 @@ use tests::{Cluster, Lab, Tool};
 
 const WAIT: Duration = Duration::from_secs(20);
 const SERVER: u8 = 140;
+const DID: &str = "+442079460555";
 
 struct Phone {
     process: Process,
@@ -70,7 +71,8 @@ fn subscriptions_and_stored_texts_survive_their_site() {
     let (mut cluster, server) = (Cluster::serving(&lab), Datagrams::bind(&lab, SERVER, 5060));
     let user = |name| format!("[[user]]\nname = '{name}'\naccount = 'office'\npassword = '{name}-secret'\n");
     let tables = format!(
-        "[[account]]\nname = 'office'\ncurrency = 'EUR'\n{}\
+        "[[account]]\nname = 'office'\ncurrency = 'EUR'\nnumbering = {{ country = 'GB' }}\n{}\
+         [[number]]\nnumber = '{DID}'\naccount = 'office'\nto = 'user:cat'\n\
          [[trunk]]\nname = 'mail'\nmwi = true\ningress = {{ from = ['{}'] }}",
         ["ann", "ben", "cat"].map(user).concat(),
         lab.host(SERVER)
@@ -85,6 +87,9 @@ fn subscriptions_and_stored_texts_survive_their_site() {
     report(&server, &fra, "ann", 1);
     ann.shows("subscribed 1/0 (0/0)");
     ann.run("text cat first").shows("sent first 202");
+    ann.run(&format!("watch {DID}\ntext {DID} erased")).shows("sent erased 202");
+    let (code, output) = cluster.member("fra-1").cli(&["cdr", "--erase", DID, "--yes"]);
+    assert_eq!(code, Some(0), "{output}");
 
     cluster.kill("fra-1");
     ben.run("away dentist");

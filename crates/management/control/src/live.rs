@@ -473,7 +473,11 @@ impl ControlPlane for Control {
     fn erase_cdrs(&self, number: String) -> Answer<'_, u64> {
         let embedded = self.local.history.exists().then(|| Arc::new(self.local.history.clone()) as _);
         let stores: Vec<Arc<dyn cdr::Store>> = embedded.into_iter().chain(self.external_store.get().cloned()).collect();
-        Box::pin(local::blocking(move || crate::cdr_search::erase(&stores, &number)))
+        Box::pin(async move {
+            let erased = number.clone();
+            let cdrs = local::blocking(move || crate::cdr_search::erase(&stores, &erased)).await?;
+            crate::messages::erase(&self.parts.tables, &number).await.map(|()| cdrs)
+        })
     }
 
     fn backup_nodes(&self) -> Vec<String> {

@@ -117,3 +117,22 @@ pub async fn delete(tables: &Handle, principal: &Principal, account: &str, id: &
     tables.change_messaging(Change::Delete { user: text.to.into(), id }).await?;
     Ok(())
 }
+
+/// Deletes the waiting texts from and to a number that is being erased.
+pub(crate) async fn erase(tables: &Handle, number: &str) -> Result<(), Problem> {
+    let (view, digits) = (tables.view(), cdr::digits_to_erase(number).map_err(crate::cdr_search::problem)?);
+    let has_number = |text: &&Text| {
+        // A text has its numbers in its recipient's format.
+        let notation = view.user(&text.user).map(|user| view.notation(routing::Origin::User(user)));
+        [&text.from, &text.to].into_iter().any(|written| {
+            let normalised = notation.as_ref().and_then(|notation| trunk::translate::shown(written, notation));
+            normalised.iter().chain([written]).any(|form| form.ends_with(digits.as_str()))
+        })
+    };
+    let delete = |text: &Text| Change::Delete { user: text.user.clone(), id: text.id };
+    let changes: Vec<Change> = tables.messaging().all_texts().filter(has_number).map(delete).collect();
+    for change in changes {
+        tables.change_messaging(change).await?;
+    }
+    Ok(())
+}

@@ -146,6 +146,11 @@ impl Store {
         self.texts.get(user).into_iter().flat_map(BTreeMap::values)
     }
 
+    /// The texts of all users.
+    pub fn all_texts(&self) -> impl Iterator<Item = &Text> {
+        self.texts.values().flat_map(BTreeMap::values)
+    }
+
     /// What an external voicemail server last reported for a user.
     #[must_use]
     pub fn relayed(&self, user: &str) -> Option<Summary> {
