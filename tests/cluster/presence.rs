@@ -88,7 +88,7 @@ fn subscriptions_and_stored_texts_survive_their_site() {
     ann.shows("subscribed 1/0 (0/0)");
     ann.run("text cat first").shows("sent first 202");
     ann.run(&format!("watch {DID}\ntext {DID} erased")).shows("sent erased 202");
-    let (code, output) = cluster.member("fra-1").cli(&["cdr", "--erase", DID, "--yes"]);
+    let (code, output) = cluster.member("fra-1").cli(&["cdr", "--erase", DID]);
     assert_eq!(code, Some(0), "{output}");
 
     cluster.kill("fra-1");
