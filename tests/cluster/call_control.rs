@@ -137,6 +137,7 @@ fn customer_collects_in_and_listens_to_its_own_call_whose_recording_is_announced
         (&acme, &*actions, collect(33), 422),
         (&acme, &*actions, json!({ "action": "play" }), 422),
         (&acme, &*actions, json!({ "action": "play", "announcement": "absent" }), 422),
+        (&acme, &*actions, json!({ "action": "play", "announcement": "say:pause" }), 422),
         (&acme, &*actions, json!({ "action": "hangup", "to": "1" }), 422),
     ] {
         assert_eq!(api.send(path, Some(body.clone())).0, status, "{body}");

@@ -131,7 +131,11 @@ fn source(view: &View, by: &Principal, from: &str) -> Result<(String, bool), Pro
 fn target(field: &str, text: &str) -> Result<String, Problem> {
     let target = text.replace(' ', "");
     let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || "+*#-_.:@()".contains(sign);
-    if !(1..=MAX_TARGET).contains(&target.len()) || !target.chars().all(is_allowed) || target.ends_with(':') {
+    if !(1..=MAX_TARGET).contains(&target.len())
+        || !target.chars().all(is_allowed)
+        || target.ends_with(':')
+        || target.matches(':').count() > 1
+    {
         return Err(invalid(field, format!("`{field}` is not a number or name"), "write for example +442071230100"));
     }
     Ok(target)
@@ -167,7 +171,9 @@ async fn checked(
     check_fields(asked)?;
     if let Some(name) = &asked.announcement {
         let owner = view.tables().announcements().get(name.as_str()).and_then(|row| row.account.as_deref());
-        if view.tables().sound(name).is_none() || (owner.is_some() && !by.sees(owner)) {
+        // A name with a colon would be one of the phrases that the switch composes for itself.
+        let is_name = name.len() <= MAX_TARGET && !name.contains(':');
+        if !is_name || view.tables().sound(name).is_none() || (owner.is_some() && !by.sees(owner)) {
             return Err(invalid("announcement", format!("there is no announcement `{name}`"), "upload it first"));
         }
     }

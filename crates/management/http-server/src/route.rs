@@ -72,6 +72,8 @@ pub(crate) struct Route<S> {
     pub(crate) has_effect: bool,
     /// Whether the handler is [safe to run again](Route::repeatable).
     pub(crate) is_repeatable: bool,
+    /// Whether a repetition may cost money, so that a request whose key cannot be recorded must not run.
+    pub(crate) is_charged: bool,
     /// Object schemas whose properties are the query parameters.
     pub(crate) query: Vec<MakeSchema>,
     /// Optional request headers.
@@ -107,6 +109,7 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
             statuses: vec![if method == Method::DELETE { StatusCode::NO_CONTENT } else { StatusCode::OK }],
             has_effect: method != Method::GET,
             is_repeatable: false,
+            is_charged: false,
             method,
             path,
             summary,

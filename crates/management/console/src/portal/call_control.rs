@@ -11,7 +11,7 @@ use maud::{Markup, html};
 /// The choice among the account's SIP users; `None` if it has none.
 fn phone_field(cx: &Cx) -> Option<Markup> {
     let view = cx.view();
-    let own = view.tables().users().values().filter(|user| cx.principal().sees(user.account.as_deref()));
+    let own = view.users_of_account(cx.account().ok()?).iter();
     let phones: Vec<_> = own.map(|user| (format!("user:{}", user.name), user.login().to_owned())).collect();
     (!phones.is_empty()).then(|| html! { (Field::select(cx, "from", "Your phone", phones).hint("It rings first.")) })
 }

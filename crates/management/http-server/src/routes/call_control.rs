@@ -15,7 +15,7 @@ type Accepted = Result<(StatusCode, Json<CallActions>), Problem>;
 
 pub(super) fn routes() -> Vec<Route> {
     let common = |route: Route| route.scope(Scope::Calls).for_accounts().response::<CallActions>();
-    let change = |route: Route| Route { statuses: vec![StatusCode::ACCEPTED], ..common(route) };
+    let change = |route: Route| Route { statuses: vec![StatusCode::ACCEPTED], is_charged: true, ..common(route) };
     vec![
         change(Route::new(Method::POST, "/api/v1/calls", "Places a call", place).body::<NewCall>()),
         change(Route::new(Method::POST, ACTIONS, "Adds an action to an active call", act).body::<NewCallAction>()),

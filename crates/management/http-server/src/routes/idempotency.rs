@@ -80,7 +80,7 @@ impl Once {
     pub(super) fn new(route: &Route, tables: Handle) -> Self {
         let Route { is_repeatable, body_max, timeout, .. } = *route;
         // A key must not prevent ending a call or rescuing the cluster when its quorum is lost.
-        let needs_quorum = !matches!(route.scope, Some(Scope::Calls | Scope::Cluster));
+        let needs_quorum = route.is_charged || !matches!(route.scope, Some(Scope::Calls | Scope::Cluster));
         Self { tables, is_repeatable, needs_quorum, body_max, timeout }
     }
 
