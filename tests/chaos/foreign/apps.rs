@@ -24,20 +24,29 @@ fn registrations(node: &Member) -> Vec<Value> {
     node.json(&["registrations"])["registrations"].as_array().cloned().unwrap_or_default()
 }
 
+/// Waits for a registration from an address that is not yet among `sources`, and adds it.
+#[track_caller]
+fn wait_new_source(node: &Member, sources: &mut Vec<Value>) {
+    wait_until("a new registration", LIMIT, || {
+        let new = registrations(node).iter().map(|it| it["source"].clone()).find(|it| !sources.contains(it));
+        sources.extend(new.clone());
+        new.is_some()
+    });
+}
+
 fn post(node: &Member, path: &str) -> Value {
     let (status, text) = send("POST", &format!("http://{}/api/v1/{path}", node.node().http), "application/json", "");
     assert_eq!(status, 200, "{text}");
     serde_json::from_str(&text).expect("JSON")
 }
 
-/// Starts Linphone with nothing but `url`, in a mount namespace in which `sip.tandem.test` has these `hosts`.
-fn linphone(lab: &Lab, url: &str, hosts: [&Member; 2]) -> Process {
+/// Starts Linphone with the settings in `rc`, in a mount namespace in which `sip.tandem.test` has these `hosts`.
+fn linphone(lab: &Lab, hosts: [&Member; 2]) -> Process {
     lab.write("hosts", &hosts.map(|node| format!("{} sip.tandem.test\n", node.node().ip())).concat());
     lab.write("resolv.conf", &format!("nameserver {}\n", lab.host(APP)));
-    lab.write("rc", &format!("[misc]\nconfig-uri={url}\n[sip]\nsip_port=-1\nsip_tcp_port=-1\nsip_tls_port=-1\n"));
     let script = "mount --bind hosts /etc/hosts && mount --bind resolv.conf /etc/resolv.conf && \
-                  mkdir -p .local/share/linphone && mkfifo keys && exec 0<>keys && echo 'soundcard use files' >keys && \
-                  exec linphonec -a -c \"$HOME/rc\" -d 5 -l linphone.log";
+                  mkdir -p .local/share/linphone && rm -f keys && mkfifo keys && exec 0<>keys && \
+                  echo 'soundcard use files' >keys && exec linphonec -a -c \"$HOME/rc\" -d 5 -l linphone.log";
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", script]).current_dir(lab.dir()).env("HOME", lab.dir());
     Process::start(&mut command, lab.dir(), "linphone")
@@ -56,20 +65,29 @@ fn linphone_sets_itself_up_and_moves_when_its_site_is_killed() {
     sites.cluster.wait_revision(first.own_revision(), LIMIT);
     let url = links["links"][0]["url"].as_str().expect("a link");
     let url = url.replace(&first.node().http.to_string(), &second.node().http.to_string());
-    let _linphone = linphone(&lab, &url, [first, second]);
-    wait_until("Linphone registers", LIMIT, || !registrations(second).is_empty());
-    let source = registrations(second)[0]["source"].clone();
+    let rc =
+        lab.write("rc", &format!("[misc]\nconfig-uri={url}\n[sip]\nsip_port=-1\nsip_tcp_port=-1\nsip_tls_port=-1\n"));
+    let mut sources = Vec::new();
+    let mut started = linphone(&lab, [first, second]);
+    wait_new_source(second, &mut sources);
+    // Linphone reads its retry interval only when it starts.
+    let is_saved = || std::fs::read_to_string(&rc).is_ok_and(|rc| rc.contains("refresher_retry_after"));
+    wait_until("Linphone saves its settings", LIMIT, is_saved);
+    started.kill();
+    let _restarted = linphone(&lab, [first, second]);
+    wait_new_source(second, &mut sources);
     post(second, "users/alice/resync");
     let log = || String::from_utf8_lossy(&std::fs::read(lab.path("linphone.log")).unwrap_or_default()).into_owned();
     wait_until("Linphone gets the NOTIFY", LIMIT, || log().contains("Event: check-sync"));
 
     sites.cluster.kill(&sites.carrier);
     let (killed, second) = (Instant::now(), sites.cluster.other_than(&sites.carrier));
-    wait_until("Linphone registers again", LIMIT, || registrations(second).iter().any(|it| it["source"] != source));
+    wait_new_source(second, &mut sources);
     timing::within("Linphone's failover", killed.elapsed(), LIMIT);
     let mut caller = Baresip::start(&lab, CALLERS[0], "+442071230000", 1);
     caller.dial(ALICE, &second.sip());
     wait_until("Linphone answers", LIMIT, || caller.is_talking());
+    assert!(!sites.cluster.logs().contains(url.rsplit('/').nth(1).expect("the link's secret")));
 }
 
 /// Starts the app, and waits for this text in the response to its REGISTER.
@@ -134,5 +152,5 @@ fn forwarded_call_wakes_an_app_although_its_site_is_killed() {
     assert_eq!(calls, [push["call_id"].as_str().expect("a Call-ID")]);
     let listed = registrations(second);
     assert!(listed.len() == 1 && !listed[0].to_string().contains("token"), "{listed:?}");
-    assert!(!sites.cluster.logs().contains("secret%3Dtoken"));
+    assert!(!sites.cluster.logs().to_lowercase().contains("secret%3dtoken"));
 }

@@ -29,7 +29,7 @@ class App(pj.Account):
 
 def main() -> None:
     address, node, provider = sys.argv[1:]
-    endpoint, config, transport, account = pj.Endpoint(), pj.EpConfig(), pj.TransportConfig(), pj.AccountConfig()
+    endpoint, config, transport = pj.Endpoint(), pj.EpConfig(), pj.TransportConfig()
     endpoint.libCreate()
     config.uaConfig.threadCnt = 0
     config.uaConfig.mainThreadOnly = True
@@ -39,6 +39,8 @@ def main() -> None:
     transport.boundAddress = address
     endpoint.transportCreate(pj.PJSIP_TRANSPORT_TCP, transport)
     endpoint.libStart()
+    # Its defaults come from the initialised library.
+    account = pj.AccountConfig()
     account.idUri = f"sip:app@{node}"
     account.regConfig.registrarUri = f"sip:{node};transport=tcp"
     account.regConfig.contactUriParams = f";pn-provider={provider};pn-param=test.app;pn-prid=secret%3Dtoken"

@@ -48,7 +48,7 @@ pub(super) async fn create(cx: Cx) -> Reply {
 fn described(template: &str) -> (&str, &'static str, bool) {
     match template {
         "linphone.xml" => {
-            ("Linphone", "In the app's assistant, scan the code or fetch this remote configuration.", true)
+            ("Linphone", "Scan the code or enter the link in the app's assistant, then restart the app once.", true)
         }
         "yealink.cfg" => ("Yealink", "Enter this as the server URL under Settings, Auto Provision.", false),
         "settings.json" => ("Other apps", "For an app that reads these settings as JSON.", true),
