@@ -55,7 +55,7 @@ impl Call {
     pub fn teardown(&self, now: Now) -> Option<Vec<u8>> {
         let (core, is_answered) = (&self.core, self.is_answered());
         let caller = core.caller.as_deref().filter(|_| !self.has_ended())?;
-        let shortened = |out: Out| Some(Out { bytes: head(&Message::parse(out.bytes.clone()).ok()?), ..out });
+        let shortened = |out: Out| Out { bytes: own_head(&out.bytes), ..out };
         let path = core.paths.first().filter(|_| is_answered);
         let teardown = Teardown {
             version: VERSION,
@@ -63,7 +63,7 @@ impl Call {
             last_number: core.last_number,
             caller: caller_part(core, caller),
             invite: core.invite.as_deref().filter(|_| !is_answered).map(head),
-            invites: invites(core).into_iter().filter_map(shortened).collect(),
+            invites: invites(core).into_iter().map(shortened).collect(),
             legs: path.map(|path| SIDES.map(|side| LegPart { timer: None, ..leg_part(path.leg(side), now) })),
             targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
             extension: Extension { ruled_legs: core.ruled_legs(), ..Extension::default() },
@@ -136,4 +136,18 @@ fn hang_up(core: &mut Core, env: &Env<'_>, legs: [LegPart; 2]) {
 
 fn head(invite: &Message) -> Bytes {
     Builder::request(Method::Invite, invite.uri()).copy(invite, &HEADERS).finish()
+}
+
+/// Like [`head`] without parsing, for an INVITE of ours, in which these headers are not folded.
+fn own_head(invite: &[u8]) -> Bytes {
+    let mut lines = invite.split_inclusive(|byte| *byte == b'\n').take_while(|line| *line != b"\r\n");
+    let mut head = Vec::with_capacity(invite.len());
+    head.extend_from_slice(lines.next().unwrap_or_default());
+    for line in lines {
+        if line.split(|byte| *byte == b':').next().is_some_and(|name| HEADERS.contains(&Name::of(name))) {
+            head.extend_from_slice(line);
+        }
+    }
+    head.extend_from_slice(b"Content-Length: 0\r\n\r\n");
+    head.into()
 }
