@@ -130,11 +130,13 @@ impl Postponed {
         true
     }
 
-    /// Takes a call over because a party has sent this request to another site. Returns whether it was postponed.
+    /// Takes a call over because a party has sent this request to another site. Returns whether it did.
     pub(crate) fn on_request(&self, here: &Arc<Calls>, id: CallId, bytes: &[u8], flow: Flow) -> bool {
         let mut state = self.0.lock();
         let request = || CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
-        state.calls.contains_key(&id) && state.take_over(here, id, Some(request()), 0)
+        // Later, only the fenced node knows whether the time since was silent or must be billed.
+        let is_recent = |call: &Waiting| supervise::now().mono.since(call.since) < ABSENCE;
+        state.calls.get(&id).is_some_and(is_recent) && state.take_over(here, id, Some(request()), 0)
     }
 
     /// Leaves a call and its CDR to its former node.
