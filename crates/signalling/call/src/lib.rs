@@ -44,6 +44,7 @@ mod stored;
 mod summary;
 mod takeover;
 mod tcp_support;
+mod teardown;
 mod test_calls;
 mod transfer;
 

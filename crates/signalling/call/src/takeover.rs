@@ -12,7 +12,6 @@ pub(crate) mod moving;
 pub(crate) mod reinvite;
 pub(crate) mod restart_setup;
 pub(crate) mod restore;
-mod teardown;
 pub(crate) mod undo;
 
 use crate::context::past;

@@ -178,7 +178,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
     }))
 }
 
-pub(super) fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
+pub(crate) fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
     CallerPart {
         is_user: caller.source.trunk().is_none(),
         name: caller.source.name().clone(),
@@ -224,7 +224,7 @@ fn leg_charges((index, callee): (u32, &Callee)) -> Option<LegCharges> {
 
 /// Collects the call's INVITEs to callees that have no final response yet, both current and abandoned, for a
 /// checkpoint.
-pub(super) fn invites(core: &Core) -> Vec<Out> {
+pub(crate) fn invites(core: &Core) -> Vec<Out> {
     let out = core.tx.clients.iter().filter_map(|client| {
         let given_up = client.purpose == Purpose::Abandoned;
         let is_initial = given_up || client.purpose == Purpose::Setup;
@@ -251,7 +251,7 @@ fn answer_out(core: &Core) -> Option<AnswerPart> {
     Some(AnswerPart { bytes: answer.machine.response()?.clone(), invite, late: answer.late.is_some() })
 }
 
-pub(super) fn leg_part(leg: &Leg, now: Now) -> LegPart {
+pub(crate) fn leg_part(leg: &Leg, now: Now) -> LegPart {
     let Leg { flow, pinned, updates, attempt, gone, .. } = *leg;
     let timer = leg.timer.map(|timer| (timer.seconds(), timer.we_refresh(), now.mono.since(leg.timer_since)));
     LegPart { dialog: leg.dialog.clone(), flow, pinned, updates, attempt, gone, timer }

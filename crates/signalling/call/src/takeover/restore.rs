@@ -188,7 +188,7 @@ fn restore_held(core: &mut Core, env: &Env<'_>, held: Established, age: Duration
     call
 }
 
-pub(super) fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
+pub(crate) fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
     Caller {
         source: Source::named(env.view, &part.name, part.is_user),
         server: 0,
