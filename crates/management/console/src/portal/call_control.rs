@@ -83,9 +83,10 @@ fn forms(cx: &Cx, call: &api::Call) -> Markup {
     let view = cx.view();
     let own = view.tables().announcements().values().filter(|row| cx.principal().sees(row.account.as_deref()));
     let announcements: Vec<_> = own.map(|row| (row.name.to_string(), row.name.to_string())).collect();
-    let outside = if call.ingress_account.is_some() { "callee" } else { "caller" };
-    let party =
-        |label| Field::select(cx, "party", label, [("caller", "Caller"), ("callee", "Called party")]).value(outside);
+    // In any other call, an action is for the outside party.
+    let is_internal = call.ingress_account == call.egress_account;
+    let sides = [("caller", "Caller"), ("callee", "Called party")];
+    let party = |label: &str| html! { @if is_internal { (Field::select(cx, "party", label, sides)) } };
     let card = |title: &str, button: &str, fields: Markup| {
         ui::card(title, ui::form(cx, cx.path(), button, html! { div.fields { (fields) } }))
     };

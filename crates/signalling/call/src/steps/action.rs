@@ -114,6 +114,10 @@ pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &Connected) -> Optio
     if core.action().is_some() {
         return await_admission(core, env);
     }
+    // It would leave a message of silence.
+    if core.is_placed() && core.trunk_at(MediaSide::B).is_some_and(|trunk| trunk.voicemail().is_some()) {
+        return Some(Event::Hangup { reason: "party is not a person" });
+    }
     // A placed call that has reached a menu or a queue waits for a person.
     let has_party = core.paths[0].legs.iter().any(|leg| !leg.is_local());
     let can_start = has_party && core.transfer.is_none() && core.media.open_offer().is_none();
