@@ -12,6 +12,7 @@ mod codec;
 mod conceal;
 mod digits;
 mod fork;
+mod frames;
 mod g729;
 mod mixer;
 mod native;

@@ -4,7 +4,7 @@
 //! speaker. No node is central, so the loss of one silences only its own participants. A room has no thread: the first
 //! engine that needs a frame mixes it for all.
 
-use crate::mixer::{Buffer, SILENCE, Sum};
+use crate::frames::{Buffer, SILENCE, Sum};
 use crate::tap::Samples;
 use crate::{FRAME_SAMPLES, from_ulaw, to_ulaw};
 use parking_lot::Mutex;
