@@ -53,4 +53,3 @@ impl Sum {
         self.0.map(|sum| sum.clamp(i16::MIN.into(), i16::MAX.into()) as i16)
     }
 }
-

@@ -83,6 +83,7 @@ impl<'c> Editor<'c> {
                 (audio::field(cx, "Audio file"))
             } @else if matches!(kind, Kind::Queue | Kind::Room) {
                 (self.form()?.only(self.columns()).fields(cx))
+                @if matches!(key, Some(RowKey::Room(_))) { (Field::checkbox(cx, "open", "Remove both PINs")) }
             } @else {
                 @if *kind == Kind::Menu { (self.greeting_fields()) }
                 (self.form()?.only(list).fields(cx))
@@ -119,6 +120,11 @@ impl<'c> Editor<'c> {
         }
         let form = if *kind == Kind::User { self.form()? } else { self.form()?.only(self.columns()) };
         let mut row = form.value(cx)?;
+        if *kind == Kind::Room && cx.value("open").is_some() {
+            for column in ["pin", "moderator_pin", "wait_for_moderator"] {
+                row[column] = Value::Null;
+            }
+        }
         if *kind == Kind::Menu && cx.value(audio::FIELD).is_some() {
             let greeting = owner.new_name(cx, Kind::Announcement, &format!("{name}-greeting"));
             let replaces = owner.row(cx, Kind::Announcement, &greeting).is_ok();

@@ -34,6 +34,11 @@ fn buttons(cx: &Cx, who: &str, actions: &[&str]) -> Cell {
 }
 
 async fn queue(cx: &Cx, owner: &Owner, name: &str) -> Result<Markup, Halt> {
+    // The figures read a day of CDRs, which must not happen with every refresh.
+    let tabs = ui::tabs(cx, "show", &[("now", "Now"), ("figures", "Last 24 hours")]);
+    if cx.value("show") == Some("figures") {
+        return Ok(html! { (tabs) (figures(cx, name)) });
+    }
     let view = cx.view();
     let status = queues::queue(cx.control(), &view, cx.principal(), name).await?;
     let callers = status
@@ -62,7 +67,7 @@ async fn queue(cx: &Cx, owner: &Owner, name: &str) -> Result<Markup, Halt> {
         .live()
         .render(cx, agents)?;
     Ok(html! {
-        (ui::live("figures", figures(cx, name)))
+        (tabs)
         (ui::card("Waiting callers", ui::live("waiting", callers)))
         (ui::card("Agents", agents))
     })
@@ -72,7 +77,7 @@ fn figures(cx: &Cx, name: &str) -> Markup {
     let tile = |label: &str, waits: &QueueWaits| {
         let [average, longest] = [waits.total_wait_ms / waits.calls.max(1), waits.longest_wait_ms].map(ui::duration);
         let note = format!("Average wait {average}, longest {longest}");
-        ui::stat(format!("{label} in 24 hours"), ui::count(waits.calls), note, Tone::Neutral)
+        ui::stat(label, ui::count(waits.calls), note, Tone::Neutral)
     };
     match cx.blocking(|| queues::statistics(cx.control(), &cx.view(), cx.principal(), name)) {
         Ok(all) => ui::stats(html! {
