@@ -179,10 +179,14 @@ fn restore_returns_each_message_once_and_nothing_to_a_reused_name() {
     let (config, data) = (format!("{NO_RESERVE}{}", tests::node::backup_section(&lab)), lab.path("data"));
     let node = Node::start_with(&lab, &tables(&lab), &config);
     let (mailbox, caller) = (Mailbox(node.url()), Handset::bind(&lab, 10, PORT, Options::new(Pcma, TONE_HZ)));
-    for count in [1, 2] {
-        record(&caller, &node.sip(), &data, "#");
-        mailbox.wait(count);
-    }
+    record(&caller, &node.sip(), &data, "#");
+    mailbox.wait(1);
+    // A message in progress takes the last place.
+    enter(&caller, &node.sip(), "#");
+    let late = Handset::bind(&lab, 11, PORT, Options::new(Pcma, TONE_HZ));
+    enter(&late, &node.sip(), "#");
+    wait_until("the late caller is turned away", WAIT, || !late.is_talking());
+    assert_eq!(caller.hang_up(), 200);
     let ids = mailbox.wait(2);
     let newest = mailbox.url(&format!("/{}", ids[0]));
     assert_eq!(send("PATCH", &newest, "application/json", r#"{"heard":true}"#).0, 204);
@@ -200,7 +204,7 @@ fn restore_returns_each_message_once_and_nothing_to_a_reused_name() {
     restore();
     assert_eq!(mailbox.wait(1), ids[1..]);
 
-    for row in [format!("numbers/{DID}"), "users/ann".to_owned()] {
+    for row in [format!("numbers/{DID}"), "users/ann?confirm=true".to_owned()] {
         let (status, body) = send("DELETE", &format!("{}/api/v1/{row}", node.url()), "", "");
         assert!((200..300).contains(&status), "{body}");
     }

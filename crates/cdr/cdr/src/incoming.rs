@@ -10,7 +10,7 @@ const CHARGE_ONLY: [&str; 3] = ["answered too late", "answer not used", "waiting
 pub struct Incoming<'r> {
     /// The DID, as +E.164.
     pub did: &'r str,
-    /// No phone, trunk, forwarding target, stream or room answered. A menu, queue or announcement may have.
+    /// No phone, trunk, forwarding target, stream or room answered. A menu, queue, mailbox or announcement may have.
     pub is_missed: bool,
 }
 
@@ -43,7 +43,9 @@ impl Cdr {
     #[must_use]
     pub fn service(&self) -> Option<&str> {
         let (kind, _) = self.get(Column::EgressTrunk).split_once(':')?;
-        ["menu", "queue", "room", "announcement", "stream", "bridge", "echo"].contains(&kind).then_some(kind)
+        ["menu", "queue", "room", "voicemail", "announcement", "stream", "bridge", "echo"]
+            .contains(&kind)
+            .then_some(kind)
     }
 
     /// Whether the row only carries a charge, and is no leg of its call.

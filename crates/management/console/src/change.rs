@@ -217,7 +217,9 @@ impl Change {
         self.review.is_schedulable = later.is_some();
         let is_risky = !preview.losses.is_empty() || edits.permits.foreign;
         let lines = diff::lines(cx.view().tables(), &edits, &preview);
-        let warnings = if cx.principal().account.is_none() { [preview.losses, warnings].concat() } else { warnings };
+        // The other losses concern the provider's limits and prices.
+        let is_shown = |loss: &String| cx.principal().account.is_none() || loss.contains("voicemail is");
+        let warnings: Vec<String> = preview.losses.into_iter().filter(is_shown).chain(warnings).collect();
         let by = match is_previewed || !warnings.is_empty() {
             true => self.review.lines(lines).warnings(warnings).confirm(cx)?,
             false => cx.sign(&title),

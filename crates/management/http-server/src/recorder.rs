@@ -381,6 +381,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "tables",
             "transactions",
             "udp_send",
+            "voicemail",
             "workbook",
             "reports",
             "decks",

@@ -247,6 +247,12 @@ impl Queue {
     fn update(&mut self, selects: impl Fn(&Mail) -> bool, change: impl Fn(&mut Mail)) -> Vec<u64> {
         let apply = |mail: &mut Mail| {
             change(mail);
+            // Closed mails outlast their mailboxes, and a release without voicemail must be able to read them.
+            if let Content::Voicemail { user, .. } = &mail.message.content
+                && !mail.status.is_open()
+            {
+                mail.message.content = Content::Text { subject: format!("Voicemail for {user}"), body: String::new() };
+            }
             if let Content::Text { body, .. } = &mut mail.message.content
                 && !mail.status.is_open()
             {

@@ -16,11 +16,16 @@ words! {
     "5" "6" "7" "8" "9" "10" "11" "12" "13" "14" "15" "16" "17" "18" "19" "20" "30" "40" "50" "60" "70" "80" "90"
 }
 
+/// The longest phrase in bytes, which bounds its audio.
+const MAX_TEXT: usize = 128;
 /// One second of silence in µ-law.
 static PAUSE: [u8; 8000] = [0xff; 8000];
 
-/// Joins words, numbers up to 999, `beep` and `pause`; `None` if anything else is among them.
+/// Joins words, numbers up to 999, `beep` and `pause`; `None` if anything else is among them, or they are too many.
 pub(crate) fn phrase(text: &str) -> Option<Sound> {
+    if text.len() > MAX_TEXT {
+        return None;
+    }
     let mut ulaw = Vec::new();
     text.split_whitespace().try_for_each(|word| append(&mut ulaw, word))?;
     Some(Sound::from_ulaw(ulaw))
@@ -54,6 +59,7 @@ mod tests {
             assert!(phrase(&word).unwrap().duration().as_millis() > 150, "{word}");
         }
         assert_eq!(phrase("342"), phrase("3 hundred 40 2"));
+        assert_eq!(phrase(&"pause ".repeat(100)), None);
         assert_eq!([phrase("1000"), phrase("goodbye moon")], [None, None]);
     }
 }

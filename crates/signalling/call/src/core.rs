@@ -311,6 +311,7 @@ impl Core {
         crate::effect::SIDES.into_iter().for_each(|side| self.end_visit(side, None));
         self.programs = None;
         self.media.set_stream(&mut self.out, None);
+        crate::effect::SIDES.into_iter().for_each(|side| self.media.ask_mailbox(&mut self.out, side, None));
         self.media.leave_bridge(&mut self.out);
         self.media = Media::default();
     }

@@ -31,6 +31,11 @@ impl Tables {
         changed(Kind::Account, (self.accounts(), after.accounts()), of_account, &mut lines);
         changed(Kind::Trunk, (self.trunks(), after.trunks()), of_trunk, &mut lines);
         changed(Kind::User, (self.users(), after.users()), of_user, &mut lines);
+        self.users().differences(after.users(), |name, was, now| {
+            if now.is_none() && was.is_some_and(|user| user.voicemail.is_some()) {
+                lines.push(format!("user {name}: its voicemail is irreversibly deleted"));
+            }
+        });
         changed(Kind::Number, (self.numbers(), after.numbers()), of_number, &mut lines);
         self.realms(after, &mut lines);
         self.storage_losses(after, &mut lines);

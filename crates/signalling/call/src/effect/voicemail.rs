@@ -26,6 +26,7 @@ pub enum Action {
     /// Fetch the audio with this ID. Answered by [`Reply::Audio`].
     Load(String),
     /// Record the other side's voice. [`Reply::Done`] follows a long silence, or the time limit.
+    /// [`Reply::Nothing`] if other callers have filled the mailbox.
     Record(Take),
     /// Stop the recording with this ID, and deliver it. [`Reply::Nothing`] if it is empty or must wait.
     Save(String),

@@ -18,8 +18,8 @@ const MAX_ERRORS: u32 = 3;
 const MAX_CALLER: usize = 32;
 /// The most keys that wait for a request.
 const MAX_TYPED: usize = 16;
-/// The time to press a key.
-const WAIT: &str = "pause pause pause pause pause";
+/// The seconds to press a key.
+const WAIT_SECONDS: usize = 5;
 
 /// Whether the party on `side` is a mailbox.
 pub(super) fn is_on(core: &Core, side: MediaSide) -> bool {
@@ -43,6 +43,7 @@ pub(super) fn enter(core: &mut Core, attempt: &Try) {
 /// The step at a position.
 pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: MediaSide) -> Step {
     let say = |words: &str| Step::Collect(format!("say:{words}").into());
+    let wait = ["pause"; WAIT_SECONDS].join(" ");
     let ask = |action| Step::Mailbox(at.request(side, action));
     let (id, received) = (at.id.clone(), Wall(at.received_ms));
     match at.phase() {
@@ -57,13 +58,13 @@ pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: Medi
             ask(Action::Record(Take { id, received, caller, is_greeting: at.is_owner, deletions: at.deletions }))
         }
         Phase::Saving => ask(Action::Save(id)),
-        Phase::Pin if at.digits.is_empty() => say(&format!("enter-pin {WAIT}")),
-        Phase::Pin => say(WAIT),
+        Phase::Pin if at.digits.is_empty() => say(&format!("enter-pin {wait}")),
+        Phase::Pin => say(&wait),
         Phase::Verifying => ask(Action::Verify(Pin(at.digits.clone()))),
-        Phase::Menu if at.new_messages == 1 => say(&format!("you-have 1 new-message mailbox-menu {WAIT}")),
-        Phase::Menu => say(&format!("you-have {} new-messages mailbox-menu {WAIT}", at.new_messages.min(999))),
+        Phase::Menu if at.new_messages == 1 => say(&format!("you-have 1 new-message mailbox-menu {wait}")),
+        Phase::Menu => say(&format!("you-have {} new-messages mailbox-menu {wait}", at.new_messages.min(999))),
         Phase::Finding => ask(Action::Find { is_heard: at.plays_heard, after: (received, id) }),
-        Phase::Options => say(&format!("message-menu {WAIT}")),
+        Phase::Options => say(&format!("message-menu {wait}")),
         Phase::Deleting => ask(Action::Delete(id)),
         Phase::Goodbye => say("goodbye"),
     }
@@ -211,6 +212,7 @@ impl Position {
                 Phase::Greeting
             }
             (Phase::Recording, Reply::Done) => Phase::Saving,
+            (Phase::Recording, Reply::Nothing) => Phase::Full,
             (Phase::Saving, Reply::Done) => self.say("saved", home),
             (Phase::Saving, _) => home,
             (Phase::Verifying, Reply::Done) => {

@@ -25,14 +25,20 @@ const TONE_MS: u64 = 800;
 /// Runs each request in a task of its own. A call has at most a few at a time.
 pub(super) async fn serve(control: &Arc<Control>) {
     let mut jobs = control.parts.calls.voicemail().jobs.lock().await;
-    // Each is closed when its recording has been written.
-    let mut writing = BTreeMap::<String, oneshot::Sender<()>>::new();
+    // By user and ID. Each is closed when its recording has been written.
+    let mut writing = BTreeMap::<(String, String), oneshot::Sender<()>>::new();
     while let Some(mut job) = jobs.recv().await {
         let (control, (written, guard)) = (Arc::clone(control), oneshot::channel());
-        let earlier = if let Action::Save(id) = &job.request.action { writing.remove(id) } else { None };
+        let user = job.request.user.clone();
+        let earlier =
+            if let Action::Save(id) = &job.request.action { writing.remove(&(user.clone(), id.clone())) } else { None };
         if let Action::Record(take) = &job.request.action {
             writing.retain(|_, written| !written.is_closed());
-            writing.insert(take.id.clone(), written);
+            if !has_room(&control, &user, take, writing.keys().filter(|(of, _)| *of == user).count()) {
+                job.reply = Reply::Nothing;
+                continue;
+            }
+            writing.insert((user, take.id.clone()), written);
         }
         supervise::spawn(async move {
             let Job { request, audio, reply, .. } = &mut job;
@@ -47,6 +53,15 @@ pub(super) async fn serve(control: &Arc<Control>) {
             drop((guard, job));
         });
     }
+}
+
+/// Whether a recording fits beside the `running` ones of this node. One that continues after a takeover always does.
+fn has_room(control: &Control, user: &str, take: &Take, running: usize) -> bool {
+    let (view, (new, heard)) =
+        (control.parts.tables.view(), control.parts.tables.voicemail_counts(user).unwrap_or_default());
+    let quota = view.user(user).and_then(|user| user.voicemail.as_ref()).map_or(0, |it| it.max_messages);
+    let has_begun = supervise::now().wall.0.abs_diff(take.received.0) >= TONE_MS;
+    take.is_greeting || has_begun || running < quota.saturating_sub(new + heard) as usize
 }
 
 /// `None` if the request fails. The sweep delivers a recording that is not saved here.
