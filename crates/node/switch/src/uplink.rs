@@ -172,9 +172,9 @@ impl Monitor {
     /// Records the SIP and media that have arrived since the last sample.
     fn sample(&self) {
         let (reach, gauges) = (&self.here.cluster.reach, self.here.effects.media.relay.gauges());
-        let ((has_sip, sender), is_answered) = (reach.take_heard(), reach.take_answered());
+        let ((has_sip, senders), is_answered) = (reach.take_heard(), reach.take_answered());
         self.update(|it, now| {
-            if let Some(flow) = sender.filter(|flow| !flow.transport.is_reliable()) {
+            for flow in senders.into_iter().filter(|flow| !flow.transport.is_reliable()) {
                 it.recent.retain(|address| *address != flow.remote);
                 it.recent.push_front(flow.remote);
                 it.recent.truncate(RECENT);

@@ -11,21 +11,25 @@ use rustc_hash::FxHashSet;
 use sip::Flow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
 /// How long a node's reachability report stays valid.
 const REPORT_TTL: Duration = Duration::from_secs(6);
+/// How many SIP messages are examined between two samples. With only one, a gateway's responses could hide the peer
+/// whose answer shows that the uplink works.
+const SAMPLED: usize = 8;
 
 /// The reachability reports of all nodes, and this node's recent SIP activity.
 #[derive(Default)]
 pub(crate) struct Reach {
-    is_heard: AtomicBool,
+    /// The SIP messages since the last sample, up to about [`SAMPLED`].
+    heard: AtomicUsize,
     /// A response or an ACK has arrived, so SIP passes in both directions.
     is_answered: AtomicBool,
-    /// The flow of the SIP message that set `is_heard`, if its sender may be probed with OPTIONS.
-    sample: Mutex<Option<Flow>>,
+    /// The flows of those whose senders may be probed with OPTIONS.
+    senders: Mutex<Vec<Flow>>,
     reports: ArcSwap<Reports>,
     /// When each node's reachability report arrived. This lock also orders the writers of `reports`.
     received: Mutex<BTreeMap<NodeId, Instant>>,
@@ -38,27 +42,27 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    /// Records that a SIP message arrived, as evidence that SIP peers can reach this node. After one has been recorded,
+    /// Records that a SIP message arrived, as evidence that SIP peers can reach this node. After the first few,
     /// further ones cost two atomic loads until the next [`Self::take_heard`].
     pub(crate) fn hear(&self, bytes: &[u8], classify: impl FnOnce() -> Sender) {
         if !self.is_answered.load(Ordering::Relaxed) && (bytes.starts_with(b"SIP/2.0 ") || bytes.starts_with(b"ACK ")) {
             self.is_answered.store(true, Ordering::Relaxed);
         }
-        if self.is_heard.load(Ordering::Relaxed) {
+        if self.heard.load(Ordering::Relaxed) >= SAMPLED {
             return;
         }
         match classify() {
             Sender::Irrelevant => return,
             Sender::Unknown => {}
-            Sender::Partner(flow) => *self.sample.lock() = Some(flow),
+            Sender::Partner(flow) => self.senders.lock().push(flow),
         }
-        self.is_heard.store(true, Ordering::Relaxed);
+        self.heard.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether a SIP message has arrived since this method last ran, and the flow of one peer that sent one.
-    pub(crate) fn take_heard(&self) -> (bool, Option<Flow>) {
-        let sample = self.sample.lock().take();
-        (self.is_heard.swap(false, Ordering::Relaxed), sample)
+    /// Whether a SIP message has arrived since this method last ran, and the flows of some senders.
+    pub(crate) fn take_heard(&self) -> (bool, Vec<Flow>) {
+let senders = std::mem::take(&mut *self.senders.lock());
+(self.heard.swap(0, Ordering::Relaxed) > 0, senders)
     }
 
     /// Whether a response or an ACK has arrived since this method last ran.
