@@ -61,8 +61,8 @@ impl Reach {
 
     /// Whether a SIP message has arrived since this method last ran, and the flows of some senders.
     pub(crate) fn take_heard(&self) -> (bool, Vec<Flow>) {
-let senders = std::mem::take(&mut *self.senders.lock());
-(self.heard.swap(0, Ordering::Relaxed) > 0, senders)
+        let senders = std::mem::take(&mut *self.senders.lock());
+        (self.heard.swap(0, Ordering::Relaxed) > 0, senders)
     }
 
     /// Whether a response or an ACK has arrived since this method last ran.
