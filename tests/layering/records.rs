@@ -91,9 +91,11 @@ fn arms<'s>(source: &'s str, function: &str) -> Vec<(&'s str, &'s str)> {
 #[test]
 fn the_page_has_each_reason_that_is_given_and_no_other() {
     let (page, endings, writers) = (read(PAGE), code(&ENDINGS), code(&WRITERS));
-    // The call also gives the reasons for which its actions fail.
+    // The call also gives the reasons for which its actions fail and texts are rejected.
     let actions = read("docs/integrate/call-control.md");
-    let documented = [names(&page, "## Reasons"), names(&actions, "## Failures")].concat();
+    let texts = read("docs/partners/messages.md");
+    let documented =
+        [names(&page, "## Reasons"), names(&actions, "## Failures"), names(&texts, "## Rejected texts")].concat();
     let given: BTreeSet<&str> = reasons(&endings).into_iter().map(|(reason, _)| reason).collect();
     assert!(given.len() > 50, "only {given:?} were found: the test looks for the wrong signs");
     let undocumented: Vec<_> = given.iter().filter(|reason| !documented.contains(reason)).collect();

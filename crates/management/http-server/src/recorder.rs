@@ -378,6 +378,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "registrations",
             "relay",
             "releases",
+            "subscriptions",
             "tables",
             "transactions",
             "udp_send",

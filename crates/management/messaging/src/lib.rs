@@ -4,14 +4,16 @@
 //! servers, and each account's texts to carriers. [`Presence`] and [`Summary`] are the bodies of notifications.
 
 mod charges;
+mod outcome;
 mod presence;
 mod store;
 mod summary;
 mod text;
 
 pub use charges::Usage;
+pub use outcome::Outcome;
 pub use presence::{Presence, Status};
-pub use store::{Applied, Change, Key, Notice, Outcome, Record, Store};
+pub use store::{Applied, Change, Key, Notice, Record, Store};
 pub use summary::Summary;
 pub use text::{MAX_TEXT_BYTES, Text, is_typing_indication, sms_segments};
 

@@ -1,6 +1,6 @@
 //! The replicated state and its changes. A change may be repeated, because a request is resent to a new Raft leader.
 
-use crate::{MAX_TEXT_BYTES, Summary, Text, Usage};
+use crate::{MAX_TEXT_BYTES, Outcome, Summary, Text, Usage};
 use ledger::LedgerEntry;
 use ledger::credit::{Books, Day, Money};
 use schema::{Name, Tables};
@@ -56,26 +56,6 @@ pub enum Change {
         /// Whether a carrier has accepted the text. If not, its price is refunded.
         is_sent: bool,
     },
-}
-
-/// The outcome of a change. Unless it is `Done`, nothing has changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum Outcome {
-    /// The change is applied.
-    #[default]
-    Done,
-    /// The user or account does not exist.
-    NotFound,
-    /// The text exceeds [`MAX_TEXT_BYTES`].
-    TooLarge,
-    /// The user, its account or the cluster has no room for the text.
-    Full,
-    /// The account has no `message_price`.
-    Unpriced,
-    /// The account has reached its `daily_messages`.
-    OverLimit,
-    /// The price exceeds the account's credit or its daily spending limit.
-    NoCredit,
 }
 
 /// Something new for a user's phones.
