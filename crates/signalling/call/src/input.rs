@@ -2,22 +2,19 @@
 
 mod media_stats;
 
+pub use crate::hop::Hop;
+pub(crate) use crate::hop::{LOCAL_FLOW, LOCAL_HOST};
 pub use media_stats::{Gaps, MediaStats, SideStats};
 
 use crate::effect::MediaSide;
 use crate::record::UNREADABLE;
 use ledger::credit::Money;
 use serde::{Deserialize, Serialize};
-use sip::{Builder, Flow, Message, Method, Name, Transport};
+use sip::{Flow, Message};
 use smallvec::SmallVec;
 use srtp::{Keys, Progress};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
-
-/// The pseudo-flow to an announcement. Like the one between calls, it has no socket and no address.
-pub(crate) const LOCAL_FLOW: Flow = Flow { connection: 1, ..Flow::between_calls() };
-/// The host in an announcement's URIs.
-pub(crate) const LOCAL_HOST: &str = "announcement.invalid";
 
 /// One input to a call.
 #[derive(Clone, Debug)]
@@ -224,76 +221,6 @@ pub enum Refused {
     NoService,
     /// An account that pays for the leg or receives it has reached its channel or CPS limit.
     AccountLimit,
-}
-
-/// One next hop to which an attempt can be sent.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Hop {
-    /// The gateway's name in the tables, for health tracking; `None` for a registered contact.
-    pub gateway: Option<Arc<str>>,
-    /// The host part of the Request-URI, with its port if one was written.
-    pub host: Arc<str>,
-    /// The complete Request-URI, for a registered contact. It overrides `host`.
-    pub uri: Option<Arc<str>>,
-    /// The Path header of a registration, to be sent as the Route header.
-    pub route: Option<Arc<str>>,
-    /// The transport.
-    pub transport: Transport,
-    /// The resolved address.
-    pub remote: SocketAddr,
-    /// The flow of a registration, to be used instead of a new one.
-    pub flow: Option<Flow>,
-    /// A registered contact's q-value, in thousandths. Contacts with equal values are called in parallel (RFC 3261
-    /// §16.6). A node that takes over looks the contacts up again.
-    #[serde(skip)]
-    pub q: u16,
-}
-
-impl Hop {
-    /// The hop to an announcement. The call answers that leg itself, and no message is sent.
-    #[must_use]
-    pub fn to_announcement() -> Self {
-        let (flow, host) = (LOCAL_FLOW, LOCAL_HOST.into());
-        Self {
-            gateway: None,
-            host,
-            uri: None,
-            route: None,
-            transport: flow.transport,
-            remote: flow.remote,
-            flow: Some(flow),
-            q: 0,
-        }
-    }
-
-    /// The Route header value that sends a request through an outbound proxy (RFC 3261 §8.1.2).
-    #[must_use]
-    pub fn route_through(proxy: &str, transport: Transport) -> Arc<str> {
-        let parameter = if transport == Transport::Udp { ["", ""] } else { [";transport=", transport.param()] };
-        ["<sip:", proxy, parameter[0], parameter[1], ";lr>"].concat().into()
-    }
-
-    /// Begins a request to this hop outside a dialog.
-    pub(crate) fn request(&self, method: Method, uri: &str, via: String, max_forwards: u8) -> Builder {
-        let mut builder = Builder::request(method, uri).header(Name::Via, via);
-        self.route.iter().for_each(|route| builder.add(Name::Route, route));
-        builder.header(Name::MaxForwards, max_forwards)
-    }
-
-    /// The address for which relay ports are chosen. An announcement has none, so it uses the `other` party's.
-    pub(crate) fn media_peer(&self, other: IpAddr) -> IpAddr {
-        if self.flow == Some(LOCAL_FLOW) { other } else { self.remote.ip() }
-    }
-
-    /// The transport actually used to reach the hop.
-    pub(crate) fn carrier(&self) -> Transport {
-        self.flow.map_or(self.transport, |flow| flow.transport)
-    }
-
-    /// Whether the hop is reached over WebSocket, like a WebRTC client.
-    pub(crate) fn is_web(&self) -> bool {
-        self.carrier().is_web()
-    }
 }
 
 impl Input {

@@ -1,6 +1,6 @@
 //! The questions for external servers that a call waits for before it is routed or sent, and their replies.
 
-use crate::input::Hop;
+use crate::hop::Hop;
 use schema::User;
 use std::sync::Arc;
 use std::time::Duration;

@@ -27,6 +27,7 @@ mod context;
 mod core;
 mod dialog;
 mod error;
+mod hop;
 mod identity;
 mod inspect;
 mod lines;

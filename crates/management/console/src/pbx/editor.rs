@@ -2,6 +2,7 @@
 
 use super::audio;
 use super::owner::{Owner, manages, noun};
+use super::provisioning::phone_settings;
 use crate::change::Change;
 use crate::row_form::RowForm;
 use crate::ui::{self, Field, Tone};
@@ -216,13 +217,4 @@ pub(super) async fn submit(cx: Cx, kind: Kind) -> Reply {
     let actions =
         html! { (ui::link_button(editor.owner.new_url(kind), "Add another")) (ui::primary_link(list, "Done")) };
     cx.page_with(ui::capitalised(&what), actions, body)
-}
-
-pub(super) fn phone_settings(cx: &Cx, name: &str, password: &str) -> Markup {
-    let (login, domain) = schema::split_user(name);
-    let servers = cx.control().sip_addresses().addresses;
-    let mut lines = vec![format!("User name   {login}"), format!("Password    {password}")];
-    lines.extend(domain.map(|domain| format!("Domain      {domain}")));
-    lines.extend(servers.iter().map(|it| format!("SIP server  {} ({})", it.address, it.transport.to_uppercase())));
-    ui::card("Enter this in the phone", ui::code(lines.join("\n")))
 }

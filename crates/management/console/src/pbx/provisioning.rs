@@ -22,6 +22,15 @@ pub(super) fn card(cx: &Cx, owner: &Owner, key: &RowKey) -> Markup {
     html! { @if cx.has(Right::Passwords) { (ui::card("Automatic setup", body)) } }
 }
 
+pub(super) fn phone_settings(cx: &Cx, name: &str, password: &str) -> Markup {
+    let (login, domain) = schema::split_user(name);
+    let servers = cx.control().sip_addresses().addresses;
+    let mut lines = vec![format!("User name   {login}"), format!("Password    {password}")];
+    lines.extend(domain.map(|domain| format!("Domain      {domain}")));
+    lines.extend(servers.iter().map(|it| format!("SIP server  {} ({})", it.address, it.transport.to_uppercase())));
+    ui::card("Enter this in the phone", ui::code(lines.join("\n")))
+}
+
 pub(super) async fn create(cx: Cx) -> Reply {
     let owner = Owner::requested(&cx)?;
     let key = owner.row(&cx, Kind::User, cx.param("id"))?.key();
@@ -39,7 +48,7 @@ pub(super) async fn create(cx: Cx) -> Reply {
             @let (title, hint, is_scanned) = described(&link.template);
             (ui::card(title, html! { p { (hint) } @if is_scanned { (ui::qr_code(&link.url)) } (ui::code(&link.url)) }))
         }
-        (super::editor::phone_settings(&cx, &name, &created.password))
+        (phone_settings(&cx, &name, &created.password))
     };
     cx.page_with(format!("Set up phone {name}"), ui::primary_link(owner.row_url(&key), "Done"), body)
 }

@@ -8,7 +8,6 @@ use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::effect::Effect;
 use crate::inquiry::{Inquiry, Push};
-use crate::setup::write_invite::shown_to;
 use routing::Target;
 use sip::push::PushAddress;
 
@@ -18,7 +17,7 @@ pub(super) fn wake(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<
     let (Target::User(user), Some(hop)) = (&attempt.plan.target, attempt.hops.front()) else { return None };
     env.view.tables().push_gateway(user, PushAddress::of(hop.uri.as_deref()?)?.provider)?;
     let caller = attempt.payer().or(core.caller.as_deref())?;
-    let is_shown = !caller.hidden && shown_to(caller, attempt).is_some();
+    let is_shown = !caller.hidden && caller.identity.shown_to(caller.source.origin(), &attempt.plan).is_some();
     let (call_id, caller) = (attempt.call_id.clone(), is_shown.then(|| attempt.caller_out.clone()));
     let inquiry = Inquiry::Push(Box::new(Push { user: user.clone(), hop: hop.clone(), call_id, caller }));
     attempt.client = core.number();

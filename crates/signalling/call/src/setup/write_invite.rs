@@ -77,7 +77,7 @@ fn notation_of(env: &Env<'_>, attempt: &Try) -> Notation {
 }
 
 /// The caller ID to write in From.
-pub(super) fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
+fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
     caller.identity.shown_to(caller.source.origin(), &attempt.plan)
 }
 
