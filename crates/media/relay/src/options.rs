@@ -113,13 +113,26 @@ impl Options {
     ///
     /// Why it is unavailable.
     pub fn load_fast_path(&self) -> Result<Arc<FastPath>, fastpath::Error> {
-        let settings = fastpath::Settings {
+        FastPath::load(&self.kernel_settings()).map(Arc::new)
+    }
+
+    /// Opens shared sockets for these addresses, ports and workers. This needs the capabilities of the fast path, and
+    /// `CAP_NET_RAW`; using the sockets needs none.
+    ///
+    /// # Errors
+    ///
+    /// Why they are unavailable.
+    pub fn open_shared_sockets(&self) -> Result<Arc<SharedSockets>, fastpath::Error> {
+        SharedSockets::open(&self.kernel_settings())
+    }
+
+    fn kernel_settings(&self) -> fastpath::Settings<'_> {
+        fastpath::Settings {
             addresses: &self.addresses,
             ports: self.ports.clone(),
             flows: (self.pairs().count() * self.addresses.len()) as u32,
             workers: (self.workers + self.engine_workers) as u32,
-        };
-        FastPath::load(&settings).map(Arc::new)
+        }
     }
 
     /// The address advertised outside the local networks for the bound address at `index`.

@@ -9,8 +9,8 @@ mod wire;
 
 pub(crate) use batch::{BATCH, Inbox, Outbox};
 
-use crate::{Component, Options};
-use fastpath::{Error, Steering};
+use crate::Component;
+use fastpath::{Error, Settings, Steering};
 use rustix::net::sockopt::{set_socket_recv_buffer_size_force, set_socket_send_buffer_size_force};
 use socket2::{Domain, MsgHdr, Protocol, Socket, Type};
 use std::io::{self, IoSlice};
@@ -52,20 +52,13 @@ pub(crate) struct SharedPort {
 }
 
 impl SharedSockets {
-    /// Opens the sockets for these addresses, ports and workers. It needs the capabilities of the kernel fast path, and
-    /// `CAP_NET_RAW`; using the sockets needs none.
-    ///
-    /// # Errors
-    ///
-    /// Why they are unavailable.
-    pub fn open(options: &Options) -> Result<Arc<Self>, Error> {
-        if options.addresses.iter().any(IpAddr::is_unspecified) {
+    pub(crate) fn open(settings: &Settings<'_>) -> Result<Arc<Self>, Error> {
+        if settings.addresses.iter().any(IpAddr::is_unspecified) {
             return Err(Error::Other("a media address is a wildcard; list the machine's addresses instead".into()));
         }
-        let mut workers = Vec::from_iter((0..options.workers + options.engine_workers).map(|_| Vec::new()));
-        let pairs = options.pairs().count() * options.addresses.len();
-        let mut steering = Steering::load((workers.len() * NOWHERE.len() * 2) as u32, pairs as u32)?;
-        let is_used = |family: &IpAddr| options.addresses.iter().any(|ip| ip.is_ipv4() == family.is_ipv4());
+        let mut workers = Vec::from_iter((0..settings.workers).map(|_| Vec::new()));
+        let mut steering = Steering::load((workers.len() * NOWHERE.len() * 2) as u32, settings.flows)?;
+        let is_used = |family: &IpAddr| settings.addresses.iter().any(|ip| ip.is_ipv4() == family.is_ipv4());
         let mut index = 0;
         for groups in &mut workers {
             for nowhere in NOWHERE.into_iter().filter(is_used) {

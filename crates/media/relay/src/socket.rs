@@ -8,6 +8,10 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
 
+/// The size of the receive buffer, which is larger than any Ethernet packet. A packet that fills the buffer was
+/// truncated and is dropped.
+pub(crate) const PACKET_BYTES: usize = 2048;
+
 /// A socket for RTP or RTCP.
 pub(crate) struct MediaSocket {
     socket: UdpSocket,

@@ -5,7 +5,7 @@
 
 use crate::Options;
 use crate::port_pool::Pair;
-use crate::socket::open;
+use crate::socket::{MediaSocket, open};
 use std::collections::HashSet;
 use std::net::SocketAddr;
 
@@ -14,6 +14,8 @@ const AT_ONCE: usize = 2_048;
 /// How often they are read meanwhile. A port is closed at its first packet, because the kernel forwards the calls of a
 /// crashed process only on ports without a socket.
 const READS: u32 = 6;
+/// Opening them all takes several packet intervals, so they are also read in between.
+const OPENED_PER_READ: usize = 256;
 
 /// The port pairs whose RTP port receives a packet within [`Options::listens`].
 pub(crate) fn find(options: &Options, pairs: &[Pair]) -> HashSet<Pair> {
@@ -24,9 +26,12 @@ pub(crate) fn find(options: &Options, pairs: &[Pair]) -> HashSet<Pair> {
             let address = options.addresses[usize::from(pair.address)];
             Some((*pair, open(SocketAddr::new(address, pair.port), options.dscp).ok()?))
         };
-        let mut sockets: Vec<_> = some.iter().filter_map(opened).collect();
-        for _ in 0..READS {
-            std::thread::sleep(options.listens / READS);
+        let (mut sockets, mut unopened) = (Vec::<(Pair, MediaSocket)>::new(), some.chunks(OPENED_PER_READ));
+        for _ in 0..unopened.len() + READS as usize {
+            match unopened.next() {
+                Some(pairs) => sockets.extend(pairs.iter().filter_map(opened)),
+                None => std::thread::sleep(options.listens / READS),
+            }
             let heard = sockets.extract_if(.., |(_, socket)| socket.recv_from(&mut [0; 16]).is_ok());
             found.extend(heard.map(|(pair, _)| pair));
         }

@@ -20,6 +20,7 @@ use crate::dtls_timers::HandshakeTimers;
 use crate::handle::{Handle, ShardState};
 use crate::session::Session;
 use crate::slots::{Endpoint, Endpoints, Slot, Slots, Token};
+use crate::socket::PACKET_BYTES;
 use crate::sys::{Poller, Ready, thread_cpu, yield_to_other_threads};
 use crate::{Component, Event, Events, SessionId, Side, Stats, Update, socket};
 use primitives::clock::{Instant, Wall};
@@ -43,9 +44,6 @@ const STALL: Duration = Duration::from_millis(1100);
 
 /// The most sockets reported per epoll wait.
 const BATCH: usize = 512;
-/// The size of the receive buffer, which is larger than any Ethernet packet. A packet that fills the buffer was
-/// truncated and is dropped.
-pub(crate) const PACKET_BYTES: usize = 2048;
 
 pub(crate) struct Worker {
     handle: Handle,

@@ -75,7 +75,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     store_memory::set_budget(config.node.store_megabytes);
     let mut relay = media(&config);
     // Before the fast path, which drops the capabilities.
-    let shared_sockets = config.media.shared_sockets.then(|| relay::SharedSockets::open(&relay)).transpose();
+    let shared_sockets = config.media.shared_sockets.then(|| relay.open_shared_sockets()).transpose();
     relay.shared_sockets = shared_sockets.map_err(|error| {
         let text = format!("[media] shared_sockets is set, but is unavailable: {error}");
         Problem::found(&arguments.config, "media.shared_sockets", text)

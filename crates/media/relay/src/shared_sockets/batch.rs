@@ -5,8 +5,7 @@
 use super::wire::{self, CONTROL_BYTES, Envelope};
 use super::{SharedPort, SharedSockets};
 use crate::Component;
-use crate::slots::Token;
-use crate::worker::PACKET_BYTES;
+use crate::socket::PACKET_BYTES;
 use socket2::Socket;
 use std::io;
 use std::net::SocketAddr;
@@ -31,18 +30,17 @@ pub(crate) struct Incoming {
     pub(crate) buffer: [u8; PACKET_BYTES + srtp::TRAILER],
 }
 
-/// The forwarded packets that wait to be sent together.
-#[derive(Default)]
-pub(crate) struct Outbox {
-    packets: Vec<Outgoing>,
+/// The forwarded packets that wait to be sent together. `T` identifies where each arrived.
+pub(crate) struct Outbox<T> {
+    packets: Vec<Outgoing<T>>,
     bytes: Vec<u8>,
 }
 
-struct Outgoing {
+struct Outgoing<T> {
     envelope: Envelope,
     /// The UDP header and the packet, in [`Outbox::bytes`].
     bytes: Range<usize>,
-    origin: Token,
+    origin: T,
 }
 
 impl Incoming {
@@ -80,11 +78,15 @@ impl Inbox {
     }
 }
 
-impl Outbox {
+impl<T: Copy> Outbox<T> {
+    pub(crate) const fn new() -> Self {
+        Self { packets: Vec::new(), bytes: Vec::new() }
+    }
+
     /// Queues a packet that arrived at `origin`. Fails if it cannot be sent to such an address.
     pub(crate) fn push(
         &mut self,
-        origin: Token,
+        origin: T,
         (from, component): (&SharedPort, Component),
         packet: &[u8],
         to: SocketAddr,
@@ -97,8 +99,8 @@ impl Outbox {
     }
 
     /// Sends all packets. `done` gets the origin of each, and its length unless the kernel refused it.
-    pub(crate) fn flush(&mut self, sockets: &SharedSockets, worker: usize, mut done: impl FnMut(Token, Option<usize>)) {
-        let is_ipv4 = |packet: &Outgoing| packet.envelope.host.is_ipv4();
+    pub(crate) fn flush(&mut self, sockets: &SharedSockets, worker: usize, mut done: impl FnMut(T, Option<usize>)) {
+        let is_ipv4 = |packet: &Outgoing<T>| packet.envelope.host.is_ipv4();
         for mut rest in self.packets.chunk_by(|one, next| is_ipv4(one) == is_ipv4(next)) {
             while let Some(first) = rest.first() {
                 let sent = self.send(&sockets.group(worker, is_ipv4(first)).sender, rest);
@@ -116,7 +118,7 @@ impl Outbox {
     }
 
     /// Sends up to [`BATCH`] packets, as far as the first that the kernel refuses. Returns their number.
-    fn send(&self, socket: &Socket, packets: &[Outgoing]) -> usize {
+    fn send(&self, socket: &Socket, packets: &[Outgoing<T>]) -> usize {
         let (mut headers, mut parts) = empty();
         for ((header, part), Outgoing { envelope, bytes, .. }) in headers.iter_mut().zip(&mut parts).zip(packets) {
             let (bytes, control, message) = (&self.bytes[bytes.clone()], envelope.control(), &mut header.msg_hdr);

@@ -18,7 +18,7 @@ const BACKLOG: usize = 4096;
 pub(super) struct Output<'w> {
     pub(super) tally: &'w mut Tally,
     /// Takes a packet that leaves through a shared socket. Whoever flushes it counts that packet.
-    pub(super) outbox: Option<&'w mut Outbox>,
+    pub(super) outbox: Option<&'w mut Outbox<Token>>,
 }
 
 /// Shows a session a packet that is not forwarded.

@@ -25,7 +25,7 @@ const BACKLOG: usize = 512;
 pub(super) struct Sharing {
     sockets: Arc<SharedSockets>,
     inbox: Inbox,
-    outbox: Outbox,
+    outbox: Outbox<Token>,
     owners: Owners,
     /// The sessions that have changed in this round.
     changed: Vec<SessionId>,
@@ -49,7 +49,7 @@ impl Owners {
 impl Sharing {
     pub(super) fn new(sockets: Arc<SharedSockets>, worker: usize, poller: &Poller) -> io::Result<Self> {
         receivers(&sockets, worker).try_for_each(|(token, (socket, _))| poller.add(socket.as_fd(), token))?;
-        Ok(Self { sockets, inbox: Inbox::new(), outbox: Outbox::default(), owners: Owners::default(), changed: vec![] })
+        Ok(Self { sockets, inbox: Inbox::new(), outbox: Outbox::new(), owners: Owners::default(), changed: vec![] })
     }
 }
 

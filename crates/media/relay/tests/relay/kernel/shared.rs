@@ -1,13 +1,13 @@
 //! Calls on shared sockets.
 
 use super::*;
-use relay::{EngineCommand, SharedSockets};
+use relay::EngineCommand;
 use std::sync::{Arc, Barrier};
 
 /// Options for one worker with shared sockets.
 fn shared(ip: IpAddr, ports: std::ops::RangeInclusive<u16>) -> Option<Options> {
     let options = Options { workers: 1, ports, ..options(ip) };
-    match SharedSockets::open(&options) {
+    match options.open_shared_sockets() {
         Err(why @ (fastpath::Error::Denied | fastpath::Error::OldKernel)) => {
             testenv::skip(&format!("shared sockets: {why}"));
             None
