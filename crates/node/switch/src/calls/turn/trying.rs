@@ -34,6 +34,11 @@ impl Turn<'_> {
             if now.mono < due {
                 return;
             }
+            // A call with a checkpoint could no longer be passed to a node that reaches its carrier.
+            let cluster = &self.here.cluster;
+            if cluster.reach.reports().is_shut_out(cluster.me(), &cluster.in_service()) {
+                return self.memory.trying.iter_mut().for_each(|trying| trying.1 = now.mono + TIMEOUT);
+            }
             self.checkpoint(now, Point::C0);
         }
         if self.slot.held_until().is_none() {
