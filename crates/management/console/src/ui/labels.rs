@@ -4,7 +4,7 @@ use schema::Kind;
 use schema::resource::MASKED;
 
 /// The words of keys that are written in capitals.
-const ACRONYMS: &str = "api bic cdr cps dtmf iban id isup lrn pin prack sdp sip siprec srtp tls udp uri url";
+const ACRONYMS: &str = "api bic cdr cps dtmf iban id isup lrn mwi pin prack sdp sip siprec srtp tls udp uri url";
 
 /// The labels that do not follow from a key. Each applies to the paths that end with its own, and the first one wins.
 const LABELS: &[(&str, &str)] = &[
