@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 /// The key prefix in [`Family::Cluster`], followed by a user's name.
 const PREFIX: &[u8] = b"$v";
+/// The unsent mails of an account at which its messages are no longer mailed.
+const ACCOUNT_MAILS: usize = 1000;
 
 pub(super) fn load(engine: &Engine, revision: u64) -> Result<Index, Error> {
     Ok(Index { revision, mailboxes: store::read_all(engine, PREFIX)?.into_iter().collect() })
@@ -27,6 +29,7 @@ impl Replica {
             && mailbox.messages.len() > count
             && !envelope.is_restored
             && let Some(mail) = mail_of(&state.tables, user, &message.id)
+            && self.has_room_for(&mail)
         {
             self.change_mail(state, batch, &mail_queue::Change::Enqueue(vec![mail]))?;
         }
@@ -55,6 +58,18 @@ impl Replica {
         }
         self.voicemail.write().revision = state.revision;
         Ok(())
+    }
+
+    /// Callers can fill neither the mail queue nor another account's part of it. Their messages stay in the mailbox.
+    fn has_room_for(&self, new: &mail_queue::Message) -> bool {
+        let queue = self.mail.read();
+        let open = || queue.mails.values().filter(|mail| mail.status.is_open());
+        let has_room = open().count() < mail_queue::MAX_UNSENT / 2
+            && open().filter(|mail| mail.message.account == new.account).count() < ACCOUNT_MAILS;
+        if !has_room {
+            metrics::counter!("tandem_queue_full_total", "queue" => "mail").increment(1);
+        }
+        has_room
     }
 
     fn mailbox(&self, user: &str) -> Option<Mailbox> {
