@@ -134,7 +134,11 @@ pub(crate) fn run(sites: &mut Sites<'_>, failure: Failure, kinds: &[&'static Kin
     trial.cause_failure();
     sleep_until((began + watch).max(Instant::now() + watch / 4));
     trial.wait_for(RECOVERY, Trial::has_settled);
-    if failure == Failure::Restart {
+    if failure == Failure::SipLost {
+        // Calls behind NAT stay at the site for their audio, and cannot be hung up until its SIP returns.
+        trial.sites.network.heal();
+    }
+    if matches!(failure, Failure::Restart | Failure::SipLost) {
         trial.wait_for(RECOVERY, |trial, probe| trial.sites.peer(probe.kind).is_registered());
     }
     if failure.is_partition() {

@@ -230,8 +230,10 @@ impl Monitor {
             observed.pinged = if has_calls { trunks.pinged() } else { Vec::new() };
         }
         let Health { is_lost, is_unreachable, is_starved } = observed.health;
-        let has_only_media = observed.sip.is_unreachable() && !is_unreachable;
-        let quiet = if has_only_media { observed.sip.quiet(now) } else { now.since(observed.traffic_at) };
+        let has_lost_only_sip = observed.sip.is_unreachable() && !is_unreachable;
+        let has_only_media = has_lost_only_sip && observed.media.quiet(now) < QUIET;
+        here.cluster.reach.has_only_media.store(has_only_media, Ordering::Relaxed);
+        let quiet = if has_lost_only_sip { observed.sip.quiet(now) } else { now.since(observed.traffic_at) };
         let is_here = |call| here.takeover.may_have(here, call) || here.directory.find(call).is_some();
         Report {
             is_lost,

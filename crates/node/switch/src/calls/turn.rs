@@ -385,7 +385,9 @@ impl Turn<'_> {
     fn move_on(&mut self, now: Now, step: Move) {
         match step {
             Move::Pack(reply) => {
-                let free = self.permission(now) == SendPermission::Free && self.slot.held_until().is_none();
+                let free = self.permission(now) == SendPermission::Free
+                    && self.slot.held_until().is_none()
+                    && !self.here.cluster.reach.must_keep(self.call, &self.here.contexts.locals);
                 // Without an uplink, pending transactions cannot finish here, so move the call as after a crash.
                 let is_stranded = || self.here.cluster.has_lost_uplink() && self.call.snapshot(now).is_some();
                 let packed =

@@ -1,7 +1,7 @@
 //! Which SIP peers this node and the others can reach. The state is shared by dispatch, takeover and the uplink
 //! monitor.
 
-use ::call::CallId;
+use ::call::{Call, CallId, Locals};
 use ::trunk::reach::{Report, Reports};
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
@@ -37,6 +37,8 @@ pub(crate) struct Reach {
     guests: Mutex<FxHashSet<CallId>>,
     /// Signalled when this node's reachability report should be sent at once.
     pub(crate) changed: Notify,
+    /// This node has lost its SIP, but still receives media.
+    pub(crate) has_only_media: AtomicBool,
     /// An operator has drained this node, so the return of its uplink must not end the drain.
     pub(crate) is_kept_drained: AtomicBool,
 }
@@ -83,6 +85,12 @@ impl Reach {
     /// Whether a node reports that no SIP peer reaches its sockets.
     pub(crate) fn is_unreachable(&self, node: NodeId) -> bool {
         self.report_matches(node, |report| report.is_unreachable)
+    }
+
+    /// Whether a drain would silence a call that has audio here, because a party could get its re-INVITE only through
+    /// this node's SIP ports.
+    pub(crate) fn must_keep(&self, call: &Call, locals: &Locals) -> bool {
+        self.has_only_media.load(Ordering::Relaxed) && call.tied_parties(locals).iter().any(|it| it.flow.edge == 0)
     }
 
     /// If `node` has lost its uplink, the time since when it may have missed a BYE.
