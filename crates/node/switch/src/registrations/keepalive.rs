@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The interval between NAT keepalives to one phone, in rounds of one second. NATs may drop a mapping after 30 seconds.
-pub(super) const ROUNDS: usize = 27;
+const ROUNDS: usize = 27;
 /// The branch prefix of keepalives. Their responses are ignored.
 const PREFIX: &str = "z9hG4bKk-";
 
@@ -36,9 +36,10 @@ pub(super) fn send(registrar: &Arc<Registrar>, share: usize, round: usize) {
     let now = supervise::now();
     // An isolated node serves no shard, but is the only node that its phones can reach.
     let acts = |shard| registrar.cluster.shard_owner(shard, now.mono) == ShardOwner::Ours;
-    let wanted = |phone: &Binding| is_behind_nat(phone) || push::is_refresh_due(phone, now.mono);
+    let needs_push = |phone: &Binding| push::is_refresh_due(phone, now.mono, ROUNDS as u32);
+    let wanted = |phone: &Binding| is_behind_nat(phone) || needs_push(phone);
     for (aor, phone) in registrar.contacts.in_round((share, SHARDS), (round % ROUNDS, ROUNDS), now, acts, wanted) {
-        if push::is_refresh_due(&phone, now.mono) {
+        if needs_push(&phone) {
             supervise::spawn(push::refresh(Arc::clone(registrar), aor, phone.contact.clone()));
         }
         if !is_behind_nat(&phone) {

@@ -1,6 +1,6 @@
 //! Wakes sleeping apps through a webhook, for a call or before their registration expires (RFC 8599).
 
-use super::{Registrar, contacts, keepalive, placed, user_aor};
+use super::{Registrar, contacts, placed, user_aor};
 use crate::random;
 use ::call::input::Hop;
 use ::call::inquiry::Push;
@@ -12,15 +12,14 @@ use sip::addr::NameAddr;
 use sip::push::{PushAddress, without_token};
 use sip::uri::unescape;
 use sip::{Message, Name};
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The longest registration of an app that can be woken, in seconds. Phones drop many pushes that announce no call.
 pub(super) const MAX_EXPIRES: u32 = 30 * 86_400;
-/// How many seconds before its registration expires an app is woken (§5.5): in two rounds of keepalives.
-const REFRESH: Range<u32> = 120..120 + 2 * keepalive::ROUNDS as u32;
+/// How many seconds before its registration expires an app is woken at the latest (§5.5).
+const REFRESH_SECONDS: u32 = 120;
 /// How long a gateway may take to accept a push.
 const GATEWAY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which a call asks the registrar for the app, which may register at any node.
@@ -78,9 +77,11 @@ pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &Push) -> Option<Hop>
 }
 
 /// Whether an app must be woken to keep its registration. One with a short expiry refreshes by itself.
-pub(super) fn is_refresh_due(binding: &Binding, now: Instant) -> bool {
-    REFRESH.contains(&binding.seconds_left(now))
-        && now.since(binding.refreshed_at) > Duration::from_secs(REFRESH.start.into())
+///
+/// A caller that asks every `interval` seconds gets `true` twice.
+pub(super) fn is_refresh_due(binding: &Binding, now: Instant, interval: u32) -> bool {
+    (REFRESH_SECONDS..REFRESH_SECONDS + 2 * interval).contains(&binding.seconds_left(now))
+        && now.since(binding.refreshed_at) > Duration::from_secs(REFRESH_SECONDS.into())
         && binding.push_address().is_some()
 }
 
@@ -88,7 +89,7 @@ pub(super) fn is_refresh_due(binding: &Binding, now: Instant) -> bool {
 pub(super) async fn refresh(registrar: Arc<Registrar>, aor: Arc<str>, contact: Box<str>) {
     let user = registrar.contexts.tables.view().user(owner_of(&aor)).cloned();
     if let Some((user, address)) = user.filter(|user| *user_aor(user) == *aor).zip(PushAddress::of(&contact)) {
-        send(&registrar, &user, address, "push.refresh", json!({ "ttl_seconds": REFRESH.start })).await;
+        send(&registrar, &user, address, "push.refresh", json!({ "ttl_seconds": REFRESH_SECONDS })).await;
     }
 }
 
