@@ -10,6 +10,7 @@ mod indexed;
 mod named;
 mod number_filter;
 mod ported;
+mod push_gateways;
 
 pub use bodies::{Opening, PlanRows};
 pub use chain::{DeckChain, MAX_DECK_CHAIN, Matched, Selection};

@@ -264,13 +264,6 @@ impl Number {
         self.status.in_service()
     }
 
-    /// The stand-in DID on whose terms a SIP user forwards a call, under `number`. It is not in the tables.
-    #[must_use]
-    pub fn of_user(user: &super::User, number: E164) -> Self {
-        let (account, to) = (user.account.clone(), Destination::User(user.name.clone()));
-        Self { account, to, ..Self::bare(number, NumberStatus::Reserved) }
-    }
-
     /// The name of the SIP user, if this is its stand-in. No DID in the tables has a destination while out of service.
     #[must_use]
     pub fn user(&self) -> Option<&Name> {

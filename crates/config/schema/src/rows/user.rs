@@ -1,5 +1,6 @@
 //! `[[user]]`: a SIP user, that is, one phone.
 
+use super::number::{Number, NumberStatus};
 use super::password::{Password, check_digest};
 use super::{Destination, Extension, Forwarding, Location, Name, Numbering, Recording, Srtp, UserMedia, Voicemail};
 use crate::column::Refers;
@@ -96,6 +97,15 @@ table! {
         /// The user's codecs and media services.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         media: Option<Box<UserMedia>> = flattened().if_any_set(),
+    }
+}
+
+impl Number {
+    /// The stand-in DID on whose terms a SIP user forwards a call, under `number`. It is not in the tables.
+    #[must_use]
+    pub fn of_user(user: &User, number: E164) -> Self {
+        let (account, to) = (user.account.clone(), Destination::User(user.name.clone()));
+        Self { account, to, ..Self::bare(number, NumberStatus::Reserved) }
     }
 }
 
