@@ -249,3 +249,14 @@ fn what_means_nothing_without_a_country_is_refused() {
         &["write `account`"],
     );
 }
+
+#[test]
+fn assistant_reaches_the_user_that_forwards_to_it() {
+    let user = |name: &str| format!("[[user]]\nname = '{name}'\naccount = 'acme'\npassword = 'x'\n");
+    let users = ["assistant", "colleague", "boss"].map(user).concat();
+    let view = view_of(&format!("{TABLES}{users}extension = '109'\nforward_to = 'user:assistant'"));
+    for (from, reached) in [("assistant", "user boss "), ("colleague", "user assistant ")] {
+        let attempts = tries(&view, from, "109");
+        assert!(attempts.len() == 1 && attempts[0].starts_with(reached), "{attempts:?}");
+    }
+}

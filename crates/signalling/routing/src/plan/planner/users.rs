@@ -4,7 +4,7 @@
 
 use super::{Led, Planner, RING_SECONDS, by_words, when};
 use crate::plan::fallback::{Branch, user_branches};
-use crate::plan::{MAX_NUMBERS, Missed, Refusal, Target, gate};
+use crate::plan::{MAX_NUMBERS, Missed, Origin, Refusal, Target, gate};
 use schema::tables::Term;
 use schema::{Destination, E164, Forwarding, MAX_CHAIN, Name, Number, Prefix, User};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ impl<'a> Planner<'a> {
         let Some(user) = self.view.user(name) else { return Ok(()) };
         self.check_callee(user.account.as_ref(), || format!("user {name}"))?;
         let mailbox = self.reserve_mailbox(Some(user));
-        let planned = match user.forwarding.as_deref().filter(|_| self.follows_users()) {
+        let planned = match user.forwarding.as_deref().filter(|it| self.follows_users() && !self.is_to_caller(it)) {
             Some(forwarding) => self.through_user(user, forwarding, called, led),
             None => {
                 self.push(Target::User(user.clone()), called, None, Prefix::EMPTY, led);
@@ -28,6 +28,12 @@ impl<'a> Planner<'a> {
     /// an emergency service that calls back needs the phone itself (RFC 7090 §1).
     fn follows_users(&self) -> bool {
         self.member.is_none() && !self.hints.is_callback && !self.hints.is_direct
+    }
+
+    /// Whether all calls are forwarded to the calling user, such as an assistant, who must be able to put them through.
+    fn is_to_caller(&self, forwarding: &Forwarding) -> bool {
+        let Origin::User(caller) = self.query.origin else { return false };
+        matches!(&forwarding.forward_to, Some(Destination::User(name)) if *name == caller.name)
     }
 
     /// Returns `user` if its mailbox is to take the call after all else. That is the first mailbox on the way, because
