@@ -129,12 +129,14 @@ fn customer_collects_in_and_listens_to_its_own_call_whose_recording_is_announced
     callee.wait_tone(tone_of(10));
     let call = acme.send("", None).1["calls"][0]["id"].as_str().expect("a call").to_owned();
     let (actions, listen) = (format!("/{call}/actions"), json!({ "action": "listen", "call": call }));
+    let to_queue = json!({ "action": "transfer", "to": "queue:sales" });
     for (api, path, body, status) in [
         (&plain, "", json!({ "from": "trunk:t10", "to": "1" }), 403),
         (&rival, "", json!({ "from": "trunk:t10", "to": "1" }), 422),
         (&rival, &*actions, collect(1), 404),
         (&acme, "", json!({ "from": "trunk:t10", "to": "1\r\nVia: x" }), 422),
         (&acme, &*actions, collect(33), 422),
+        (&acme, "", json!({ "from": "trunk:t10", "to": "1", "actions": [to_queue] }), 422),
         (&acme, &*actions, json!({ "action": "play" }), 422),
         (&acme, &*actions, json!({ "action": "play", "announcement": "absent" }), 422),
         (&acme, &*actions, json!({ "action": "play", "announcement": "say:pause" }), 422),

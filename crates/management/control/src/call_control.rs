@@ -32,13 +32,9 @@ pub async fn place(
         ));
     }
     let called = target("to", &call.to)?;
-    if called.split_once(':').is_some_and(|(kind, _)| !["user", "number"].contains(&kind)) {
-        return Err(invalid(
-            "to",
-            format!("`{called}` cannot be dialled"),
-            "write a number, an extension or user:NAME",
-        ));
-    }
+    require_dialled(&called)?;
+    // The first transfer is dialled by `from` too, and must not fail only after the callee has answered.
+    call.actions.iter().find_map(|action| action.to.as_deref()).map_or(Ok(()), require_dialled)?;
     let caller = call.caller.as_deref().map(|caller| target("caller", caller)).transpose()?.unwrap_or_default();
     let mut actions = Vec::new();
     for asked in &call.actions {
@@ -125,6 +121,14 @@ fn source(view: &View, by: &Principal, from: &str) -> Result<(String, bool), Pro
             "write user:NAME or trunk:NAME",
         )),
     }
+}
+
+/// Refuses a destination that only a DID can lead to.
+fn require_dialled(to: &str) -> Result<(), Problem> {
+    if to.split_once(':').is_none_or(|(kind, _)| ["user", "number"].contains(&kind)) {
+        return Ok(());
+    }
+    Err(invalid("to", format!("`{to}` cannot be dialled"), "write its DID, an extension or user:NAME"))
 }
 
 /// A number or name without its spaces.
