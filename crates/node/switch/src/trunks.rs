@@ -7,6 +7,7 @@ mod leading;
 mod lines;
 mod measuring;
 mod media_probe;
+mod notices;
 mod outages;
 mod probe;
 pub(crate) mod reach;

@@ -154,18 +154,6 @@ impl Trunks {
         true
     }
 
-    /// Stores a node's report, and notifies the trunks whose registration it may move.
-    pub(crate) fn store_report(&self, node: NodeId, report: Report) {
-        let (reach, report) = (&self.cluster.reach, Arc::new(report));
-        let last = reach.reports().0.get(&node).cloned().unwrap_or_default();
-        reach.store(supervise::now().mono, node, Arc::clone(&report));
-        let (old, new) = (&last.registrar_penalties, &report.registrar_penalties);
-        let changed = old.keys().chain(new.keys()).filter(|trunk| old.get(*trunk) != new.get(*trunk));
-        for gate in changed.filter_map(|trunk| self.known(trunk)) {
-            gate.mailbox.cast(super::Ask::Follow);
-        }
-    }
-
     /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
     pub fn keep_drained(&self, node: NodeId) {
         if self.speaks_reach(node) {

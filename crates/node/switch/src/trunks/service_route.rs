@@ -72,17 +72,6 @@ impl Gate {
 }
 
 impl Trunks {
-    /// Stores a service route received from the node that registered with the carrier.
-    pub(super) fn store_binding(&self, trunk: &str, binding: Binding) {
-        if let Some(gate) = self.known(trunk) {
-            let is_bound = binding.source.is_some();
-            *gate.binding.lock() = binding;
-            if is_bound {
-                gate.mailbox.cast(super::Ask::RegisteredElsewhere);
-            }
-        }
-    }
-
     /// Adds the carrier's service route to an attempt's targets, and puts the server of the registration first among
     /// those of its gateway. With `same_source`, that server is reached through the node that has registered.
     pub(crate) fn guide(&self, trunk: &Trunk, mut hops: Hops) -> Hops {
