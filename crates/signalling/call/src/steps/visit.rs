@@ -10,8 +10,9 @@ use crate::core::visit::Visit;
 use crate::effect::{Effect, MediaSide, Point, SIDES};
 use crate::record::{QUEUE_FULL, QUEUE_TIMEOUT};
 use crate::records::answered::Connected;
+use crate::records::charging::Callee;
 use crate::stored::{StoredVisit, VisitPhase as Phase};
-use crate::transfer::onward;
+use crate::transfer::{blind, onward};
 use primitives::clock::Instant;
 use proto::{RoomAction, VisitRefusal, VisitReport, VisitVerdict};
 use schema::{Name, Queue, Room, Trunk};
@@ -210,11 +211,27 @@ pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &Connected) -> bool {
         (_, Some(room)) if report.is_mixed => core.media.set_room(&mut core.out, side, &room.name, report.is_muted),
         _ => {}
     }
-    let is_shown = core.program(side).is_some_and(|program| !program.origin.is_hidden);
-    let caller = if is_shown { leg.caller_out.to_string() } else { String::new() };
+    let caller = caller_id(core, env, side, leg).unwrap_or_default();
     let report = VisitReport { caller, elapsed_ms: elapsed.as_millis() as u64, ..report };
     core.out.extend(is_reported.then(|| Effect::Visit(Box::new(report))));
     false
+}
+
+/// The caller ID of whoever is now connected to the `venue` on `side`, unless the venue's account must not see it.
+fn caller_id(core: &Core, env: &Env<'_>, side: MediaSide, venue: &Callee) -> Option<String> {
+    if core.paths.first()?.leg(side.other()).attempt < venue.attempt {
+        return (!core.program(side)?.origin.is_hidden).then(|| venue.caller_out.to_string());
+    }
+    // The caller has been replaced. The other call of an attended transfer has applied its party's privacy.
+    let is_shown = core.party(side.other()).is_none_or(|party| *party.account() == *venue.account);
+    blind::number_of(core, env, side.other()).filter(|_| is_shown)
+}
+
+/// A party that replaces a participant on `side` inherits its place, but has not entered the moderator's PIN.
+pub(crate) fn on_new_party(core: &mut Core, side: MediaSide) {
+    if let Some(visit) = visit_mut(core, side.other()) {
+        (visit.at.is_moderator, visit.due) = (false, Instant::ORIGIN);
+    }
 }
 
 /// When [`update`] is due.

@@ -236,6 +236,20 @@ fn moderator_opens_a_full_room_and_mutes_and_removes_across_a_takeover() {
 }
 
 #[test]
+fn party_that_a_moderator_transfers_into_a_room_is_listed_as_itself() {
+    let mut world = office("", PINS);
+    dial(&mut world, 0, ROOM);
+    press(&mut world, 0, "222222#");
+    dial(&mut world, 1, DIRECT);
+    let target = format!("<sip:{ROOM}@192.0.2.100?Replaces={}>", world.agents[0].replaces());
+    world.act(ANN, |agent, now| agent.refer(now, &target));
+    world.run_for(SECOND * 3);
+    assert_eq!(present(&mut world, "room:board"), [1], "{}", world.trace());
+    assert!(status(&mut world, "room:board").visits.iter().all(|it| it.is_mixed && !it.is_moderator));
+    settle(world);
+}
+
+#[test]
 fn wrong_pins_are_limited_over_all_calls() {
     let mut world = office("", PINS);
     world.agents.truncate(1);
