@@ -196,7 +196,25 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
     if !is_streaming {
         core.media.set_stream(&mut core.out, None);
     }
+    if call.is_some() && core.transfer.is_none() {
+        fill_silence(core, env);
+    }
     core.media.update_playback(&mut core.out, env, call.is_some()).then_some(Event::Timer)
+}
+
+/// Plays silence during a mailbox's recording and between a placed call's prompts, because a peer may end a call that
+/// sends no RTP.
+fn fill_silence(core: &mut Core, env: &Env<'_>) {
+    for side in [MediaSide::A, MediaSide::B] {
+        let step = current(core, env, side);
+        let is_recording = matches!(&step, Some(Step::Mailbox(request)) if voicemail::tone(request).is_some());
+        let is_idle = side == MediaSide::A && core.is_placed() && matches!(step, None | Some(Step::Wait(_)));
+        // A prompt would replace the audio of a bridge.
+        let is_alone = !core.media.has_company() && core.leg(side.other()).is_some_and(|leg| !leg.is_local());
+        if (is_idle || (is_recording && is_alone)) && is_alone != core.media.has_prompt(side) {
+            core.media.set_prompt(&mut core.out, side, is_alone.then(|| "say:pause".into()), is_alone);
+        }
+    }
 }
 
 /// The end of the [`Step::Wait`] on `side`, once that has begun.

@@ -185,6 +185,8 @@ fn placed_call_ends_without_a_further_action() {
         world.assert_balanced_for(5);
         let row = world.node.rows.last().expect("a CDR");
         assert_eq!((&*row.reason, row.duration_ms / 1000), ("no further action", seconds));
+        let repeats = |it: &EngineRequest| matches!(it, EngineRequest::Play { playback: Some(it), .. } if it.repeats);
+        assert!(world.node.engine.iter().any(repeats), "no RTP while the call waits");
     }
 }
 

@@ -116,6 +116,8 @@ fn every_way_leads_to_one_recording_that_continues_after_a_takeover() {
         assert_says(&world, "leave-message");
         world.run_for(SECOND * 10);
         let Action::Record(take) = asked(&world) else { panic!("{}", world.trace()) };
+        world.run_for(SECOND * 2);
+        assert_says(&world, "pause");
         take_over(&mut world);
         assert_eq!((asked(&world), take.is_greeting), (Action::Record(take.clone()), false));
         world.act(0, Agent::hang_up);
