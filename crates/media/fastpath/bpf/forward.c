@@ -25,6 +25,8 @@
 
 // The longest that learnt headers are used, in nanoseconds.
 #define RELEARN_NS 1000000000ULL
+// How long a process may take to exit. The keeper learns of its death only after its memory is freed.
+#define EXIT_NS 10000000000ULL
 // The largest IP packet that is forwarded: the lowest path MTU that Linux accepts by default. It holds 60 ms of G.711.
 #define LARGEST 552
 // The bytes that are summed at a time when a checksum is verified.
@@ -282,7 +284,8 @@ static __always_inline int forward_packet(struct __sk_buff *skb, int is_v6)
         return NEXT;
     __u64 now = bpf_ktime_get_ns(), died = set->died;
     // Headers that expired while the process was exiting are still good, but not those from before a long stall.
-    if (now >= set->deadline || (died ? died - RELEARN_NS : now) >= flow->valid_until)
+    if (now >= set->deadline || !flow->valid_until ||
+        (died ? died >= flow->valid_until + EXIT_NS : now >= flow->valid_until))
         return NEXT;
 
     // Without CAP_PERFMON, the verifier requires this to be initialised.
