@@ -233,8 +233,8 @@ impl Target {
         self.trunk().is_some_and(|trunk| trunk.is_local_party())
     }
 
-    /// The account against whose `channels` a leg to this target counts. Of the local parties rooms count, and menus
-    /// and queues, so that they answer no caller for whom no phone could ring.
+    /// The account against whose `channels` a leg to this target counts. Of the local parties rooms and mailboxes
+    /// count, and menus and queues, so that they answer no caller for whom no phone could ring.
     #[must_use]
     pub fn counted_account(&self) -> Option<&Name> {
         self.as_origin()

@@ -303,7 +303,7 @@ impl Trunk {
     /// Whether a stand-in trunk of this name takes one of its account's `channels`.
     #[must_use]
     pub fn names_counted_party(name: &str) -> bool {
-        [Self::MENU, Self::QUEUE, Self::ROOM].iter().any(|prefix| name.starts_with(prefix))
+        [Self::MENU, Self::QUEUE, Self::ROOM, Self::VOICEMAIL].iter().any(|prefix| name.starts_with(prefix))
     }
 
     /// The name of the stand-in trunk through which a party reaches the other calls of a bridge.

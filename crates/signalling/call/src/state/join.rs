@@ -49,6 +49,7 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Party<'_>, into: Optio
     }
     steps::action::on_new_party(core, env, side);
     steps::visit::on_new_party(core, side);
+    steps::voicemail::on_new_party(core, env, side);
     let agent = attempt.filter(|it| it.plan.calls_agent()).and_then(|it| it.callee().user_name());
     core.end_visit(side, agent.as_deref());
     match attempt.filter(|attempt| attempt.plan.target.is_local_party()) {

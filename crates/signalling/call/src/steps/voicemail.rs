@@ -5,9 +5,10 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::effect::voicemail::{Action, Pin, Reply, Request, Take};
-use crate::effect::{Effect, MediaSide};
+use crate::effect::{Effect, MediaSide, Point};
 use crate::media::MailboxSession;
 use crate::stored::{MailboxPhase as Phase, StoredMailbox as Position};
+use crate::transfer::blind;
 use primitives::clock::Wall;
 use schema::{Name, Trunk, Voicemail};
 use transcoder::Digit;
@@ -38,6 +39,21 @@ pub(super) fn enter(core: &mut Core, attempt: &Try) {
     let at =
         Position { user: user.to_owned(), is_owner, caller: shown.take(MAX_CALLER).collect(), ..Position::default() };
     core.media.mailbox_mut(attempt.side()).at = at;
+}
+
+/// Starts a mailbox anew for a party that has replaced its caller on `side`, and inherits neither access nor caller ID.
+pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+    let Some(user) = core.trunk_at(side.other()).and_then(|trunk| trunk.voicemail()).map(str::to_owned) else { return };
+    // The other call of an attended transfer has applied its party's privacy.
+    let owner = env.view.user(&user).and_then(|row| row.account.as_deref());
+    let is_shown = core.party(side).is_none_or(|party| Some(&*party.account()) == owner);
+    let number = blind::number_of(core, env, side).filter(|it| is_shown && it != "anonymous").unwrap_or_default();
+    let caller = number.chars().filter(|sign| !sign.is_control()).take(MAX_CALLER).collect();
+    let session = core.media.mailbox_mut(side.other());
+    (session.at, session.sound) = (Position { user, caller, ..Position::default() }, None);
+    session.typed.clear();
+    core.out.push_back(Effect::Checkpoint(Point::C4));
+    super::begin(core, env, side.other(), Ok(()));
 }
 
 /// The step at a position.

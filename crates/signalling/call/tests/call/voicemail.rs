@@ -161,6 +161,23 @@ fn only_the_users_own_phone_needs_no_pin() {
 }
 
 #[test]
+fn party_that_replaces_the_owner_gets_only_the_greeting() {
+    let mut world = dial("to = 'trunk:pbx'", phone("alice"), "*97");
+    reply(&mut world, Action::Open, opened(false));
+    assert_says(&world, "you-have");
+    world.act(0, |agent, now| agent.refer(now, &format!("<sip:{DID}@192.0.2.100>")));
+    world.run_for(SECOND * 5);
+    reply(&mut world, Action::Open, opened(false));
+    assert_says(&world, "leave-message");
+}
+
+#[test]
+fn mailbox_takes_a_channel_of_its_account() {
+    let world = dial(TO_MAILBOX, Script::default(), DID);
+    assert!(world.node.calls.iter().flat_map(call::Call::accounts).any(|it| &**it == "acme"));
+}
+
+#[test]
 fn full_mailbox_records_nothing_and_three_wrong_pins_end_the_call() {
     let mut world = dial(TO_MAILBOX, Script::default(), DID);
     reply(&mut world, Action::Open, opened(true));

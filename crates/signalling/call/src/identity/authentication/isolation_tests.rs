@@ -36,7 +36,7 @@ trunk = [
   { name = 'bravo-login', account = 'bravo', ingress = { username = 'bravo', password = 'p', registers = true } },
 ]
 user = [
-  { name = 'alice', account = 'acme', password = 'p' },
+  { name = 'alice', account = 'acme', password = 'p', voicemail = true },
   { name = 'desk', account = 'bravo', password = 'p' },
   { name = 'bob@bravo.test', account = 'bravo', password = 'p' },
 ]
@@ -164,6 +164,7 @@ fn values(column: &Column, keys: &[RowKey]) -> Vec<Value> {
         _ if column.value.format == Some("e164") => vec![json!(ACME), json!(BRAVO), json!(MOBILE)],
         _ if column.value.format == Some("iso-3166-alpha-2") => vec![json!("GB"), json!("FR")],
         _ if column.value.format == Some("email") => vec![json!("a@acme.test")],
+        _ if column.key == "voicemail_pin" => vec![json!("2718"), json!("3141")],
         _ if column.value.format == Some("decimal") || column.key == "extension" => vec![json!("101"), json!("112")],
         _ if !column.value.keywords.is_empty() => column.value.keywords.iter().map(|word| json!(word)).collect(),
         _ if column.value.refers == Some(Refers::Destination) => {
