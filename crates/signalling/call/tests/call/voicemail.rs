@@ -24,6 +24,7 @@ trunk = [
 user = [
   { name = 'alice', account = 'acme', password = 'p', extension = '201', voicemail = true, caller = '+442071230000' },
   { name = 'bob', account = 'acme', password = 'p' },
+  { name = 'carol', account = 'acme', password = 'p', voicemail = true, record = true, caller = '+442071230000' },
 ]
 group = [{ name = 'all', members = ['user:bob'], on_failure = 'voicemail:alice' }]
 menu = [{ name = 'main', prompt = 'no-credit', on_failure = 'voicemail:alice' }]
@@ -162,7 +163,8 @@ fn only_the_users_own_phone_needs_no_pin() {
 
 #[test]
 fn party_that_replaces_the_owner_gets_only_the_greeting() {
-    let mut world = dial("to = 'trunk:pbx'", phone("alice"), "*97");
+    // The switch itself performs the transfers of a recorded call.
+    let mut world = dial("to = 'trunk:pbx'", phone("carol"), "*97");
     reply(&mut world, Action::Open, opened(false));
     assert_says(&world, "you-have");
     world.act(0, |agent, now| agent.refer(now, &format!("<sip:{DID}@192.0.2.100>")));
