@@ -100,7 +100,8 @@ fn a_row_is_created_read_patched_and_deleted() {
     assert_eq!((created.header("location"), created.header("x-tandem-revision")), ("/api/v1/users/carol", "2"));
     let expected = json!({
         "name": "carol", "account": "a", "external_id": "crm-7", "channels": 10, "digest": "MD5", "srtp": "off",
-        "record": false, "record_required": false,
+        "record": false, "record_required": false, "codecs": [], "transcode": false, "webrtc_video": false,
+        "voicemail": false, "voicemail_days": 90, "voicemail_messages": 50, "voicemail_seconds": 180,
     });
     assert_eq!((&created.body, &ask(&server, "GET users/carol").body), (&expected, &expected));
     send(&server, "POST users?account=b", user).fails(409, "already_exists", "name");
