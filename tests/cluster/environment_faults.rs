@@ -150,7 +150,7 @@ fn calls_that_end_without_a_majority_are_billed_to_their_end_though_their_node_i
     let offered = Instant::now();
     let calls = answered(&cluster, &pbx, ALONE);
     let up = Instant::now();
-    ["fra-1", "lon-1"].iter().for_each(|name| cluster.kill(name));
+    cluster.kill_together(&["fra-1", "lon-1"]);
     wait_until("it is left alone", WAIT, || {
         cluster.member(ALONE).status().is_some_and(|status| status["quorum"] == false)
     });

@@ -95,7 +95,7 @@ fn last_site_delivers_its_emergency_call_without_a_quorum() {
     let receiver = Receiver::start(&lab);
     let screen = "[[screen]]\nname = 'sos'\n[[screen.emergency]]\nnumber = '112'\ntrunks = ['alpha']\n";
     cluster.wait_revision(cluster.apply("fra-1", &(receiver.row() + screen)), WAIT);
-    ["fra-1", "lon-1"].into_iter().for_each(|name| cluster.kill(name));
+    cluster.kill_together(&["fra-1", "lon-1"]);
     let last = cluster.member("ams-1");
     wait_until("the node is isolated", WAIT, || last.log().contains("this node is isolated"));
     let call = pbx.dial(&last.sip(), "112", WAIT).expect("answered");

@@ -76,7 +76,7 @@ fn most_nodes_are_lost_for_good_and_the_one_that_is_left_goes_on_with_all_it_has
     wait_until("it has a copy of what one of them has", WAIT, || {
         cluster.member(FIRST).metric("tandem_cdr_kept", "") >= CALLS as f64
     });
-    OTHERS.iter().for_each(|name| cluster.kill(name));
+    cluster.kill_together(&OTHERS);
     for name in OTHERS {
         std::fs::remove_dir_all(&cluster.member(name).node().data_dir).expect("its folder");
     }

@@ -136,7 +136,7 @@ fn message_left_without_a_quorum_is_delivered_after_its_node_has_crashed() {
     let (node, sip) = (cluster.member("lon-1").node().clone(), cluster.member("lon-1").sip());
     let phone = Handset::bind(&lab, 10, PORT, Options::new(Pcma, TONE_HZ));
     enter(&phone, &sip, "");
-    ["fra-1", "ams-1"].into_iter().for_each(|name| cluster.kill(name));
+    cluster.kill_together(&["fra-1", "ams-1"]);
     phone.press("#", &[Dtmf::Events]);
     wait_until("the audio is stored", WAIT, || stored(&node.data_dir) >= 2);
     cluster.kill("lon-1");

@@ -242,6 +242,12 @@ impl<'lab> Cluster<'lab> {
         self.member_mut(name).kill();
     }
 
+    /// Kills running nodes at the same moment. One after the other, the second might still help to fence the first.
+    pub fn kill_together(&mut self, names: &[&str]) {
+        names.iter().for_each(|name| self.member(name).signal("KILL"));
+        names.iter().for_each(|name| self.kill(name));
+    }
+
     /// Starts a node, and does not wait for it.
     #[track_caller]
     pub fn start(&mut self, name: &str) {
