@@ -17,7 +17,7 @@ fn an_emergency_call_gets_the_reserved_media_ports() {
     let lab = Lab::shared();
     // Ports for 100 calls, of which 1% is reserved.
     let trial = Trial { lab: &lab, node: Node::start_with_ports(&lab, &Trial::tables(&lab), 400) };
-    let options = trial.options((CALLER, GATEWAY), 50.0, LIMIT);
+    let options = trial.options((CALLER, GATEWAY), 15.0, LIMIT);
     let calls = Generator::start(Options { calls: Some(105), hold: 3 * LIMIT, ..options }, load::run);
     let counts = || {
         let now = calls.progress.snapshot();
