@@ -19,15 +19,16 @@ table! {
         is_on: bool = FLAG.or(false).key("voicemail").since(20).customer_may_change(Right::Phones),
         /// 4 to 10 digits that open the mailbox from any phone. Without it, only the user's own phones can.
         pin: Option<Name> =
-            PASSWORD.read_by(pin).optional().key("voicemail_pin").customer_may_change(Right::Passwords),
+            PASSWORD.read_by(pin).optional().key("voicemail_pin").since(20).customer_may_change(Right::Passwords),
         /// The address to which each message is mailed.
-        email: Option<Name> = MAIL_ADDRESS.optional().key("voicemail_email").customer_may_change(Right::Forwarding),
+        email: Option<Name> =
+            MAIL_ADDRESS.optional().key("voicemail_email").since(20).customer_may_change(Right::Forwarding),
         /// The number of messages at which the mailbox is full.
-        max_messages: u32 = number(1..=200).or(50).key("voicemail_messages"),
+        max_messages: u32 = number(1..=200).or(50).key("voicemail_messages").since(20),
         /// The longest message or greeting.
-        max_seconds: u32 = seconds(5..=Voicemail::MAX_SECONDS).or(180).key("voicemail_seconds"),
+        max_seconds: u32 = seconds(5..=Voicemail::MAX_SECONDS).or(180).key("voicemail_seconds").since(20),
         /// The days after which a message is deleted, whether heard or not.
-        keep_days: u32 = number(1..=Voicemail::MAX_DAYS).or(90).key("voicemail_days"),
+        keep_days: u32 = number(1..=Voicemail::MAX_DAYS).or(90).key("voicemail_days").since(20),
     }
 }
 
