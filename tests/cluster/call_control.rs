@@ -1,12 +1,13 @@
 //! Calls that the API places and controls, judged by what their parties hear.
 
 use serde_json::{Value, json};
+use std::process::Command;
 use tests::audio::{self, G711::Pcmu};
 use tests::baresip::Baresip;
 use tests::handset::{Dtmf, Options};
 use tests::process::wait_until;
 use tests::tables::PORT;
-use tests::{Cluster, Handset, Lab, Node};
+use tests::{Cluster, Handset, Lab, Node, Page};
 
 use crate::bridges::is_mix;
 use crate::events::clients::Stream;
@@ -164,4 +165,18 @@ fn customer_collects_in_and_listens_to_its_own_call_whose_recording_is_announced
     assert!(stored["duration_ms"].as_u64() > Some(0));
     assert_eq!(acme.send(&format!("/{listening}/recording"), None).1["duration_ms"], stored["duration_ms"]);
     assert!(streams[1].events().is_empty());
+}
+
+#[test]
+fn example_of_the_manual_places_a_call() {
+    let lab = Lab::shared();
+    let node = Node::start_with(&lab, &tables(&lab, "", &[(10, ""), (20, "")]).with(&prompt(&lab)), "");
+    let callee = party(&lab, 20, Pcmu);
+    let example = Page::read("integrate/call-control.md").blocks("Place a call").remove(0);
+    let curl = example.replace("user:alice", "trunk:t10").replace("447700900123", &number_of(20));
+    // This node needs no token.
+    let curl = curl.replace("survey", "prompt").replace("-H \"Authorization: Bearer $TANDEM_TOKEN\"", "--noproxy '*'");
+    let output = Command::new("sh").args(["-c", &curl]).env("TANDEM_NODE", node.url()).output().expect("sh runs");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("call_id"), "{output:?}");
+    callee.wait_tone(tone_of(PROMPT));
 }
