@@ -113,8 +113,10 @@ impl Script {
     pub(crate) fn ownership(nodes: usize) -> Self {
         let (mut actions, mut at) = (Vec::new(), 0);
         for node in (1..nodes).rev() {
-            actions.extend([(at, FaultAction::Delay(5)), (at, FaultAction::Isolate(node))]);
-            at += 1200;
+            // After prompt renewals, a lease is over before its node is found dead. A short stall lengthens it.
+            actions.extend([(at, FaultAction::Delay(5)), (at, FaultAction::Stall(node))]);
+            actions.extend([(at + 350, FaultAction::Heal), (at + 1200, FaultAction::Isolate(node))]);
+            at += 2400;
             actions.extend([(at, FaultAction::Heal), (at, FaultAction::AwaitRecovery)]);
         }
         actions.push((at, FaultAction::Delay(250)));
