@@ -410,14 +410,7 @@ fn assemble(
     let (kept, stall) = (Arc::new(Store::default()), Arc::new(Stall::default()));
     let asking = (Arc::clone(&clients), resolver.clone());
     let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&kept), asking));
-    let registrar = Arc::new(Registrar {
-        push: events::PushGateways::default(),
-        updates: Default::default(),
-        contacts: contacts.clone(),
-        cluster: Arc::clone(&cluster),
-        contexts: Arc::clone(&contexts),
-        outlet: Arc::clone(&outlet),
-    });
+    let registrar = Arc::new(Registrar::new(contacts.clone(), Arc::clone(&contexts), Arc::clone(&outlet)));
     let credit = Arc::new(Credit::new(tables.clone(), Arc::clone(&cluster)));
     let collectors = (options.hep.clone().map(hep::Queue::new), options.otlp.clone().map(otlp::Queue::new));
     let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));

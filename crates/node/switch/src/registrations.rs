@@ -73,6 +73,13 @@ pub(crate) struct Registrar {
     pub(crate) push: events::PushGateways,
 }
 
+impl Registrar {
+    pub(crate) fn new(contacts: Contacts, contexts: Arc<Contexts>, outlet: Arc<Outlet>) -> Self {
+        let (updates, push) = Default::default();
+        Self { contacts, updates, cluster: Arc::clone(&outlet.cluster), contexts, outlet, push }
+    }
+}
+
 /// The entry point for REGISTERs.
 #[derive(Clone)]
 pub struct Registrations {
