@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A SIP user's new setup links. Whoever has one can read the password.
+/// A SIP user's new setup links. Each link reveals the password.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SetupLinks {
     /// The user's new password, for phones that are configured manually.

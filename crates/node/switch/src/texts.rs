@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Commits a change; `None` if that has failed, although it may still be applied.
 pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Option<Outcome> {
-    // A sender waits for the other changes, and is told of a failure.
+    // A sender waits for the other changes, and gets an error response if one fails.
     let attempts = if matches!(change, Change::Settle { .. } | Change::Delete { .. }) { ATTEMPTS } else { 1 };
     for left in (0..attempts).rev() {
         match tables.change_messaging(change.clone()).await {

@@ -17,7 +17,7 @@ const BACKLOG: usize = 4096;
 /// Where the outcome of a packet goes.
 pub(super) struct Output<'w> {
     pub(super) tally: &'w mut Tally,
-    /// Takes a packet that leaves through a shared socket. Whoever flushes it counts that packet.
+    /// Takes a packet that leaves through a shared socket. The worker counts it when flushing.
     pub(super) outbox: Option<&'w mut Outbox<Token>>,
 }
 

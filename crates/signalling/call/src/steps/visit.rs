@@ -217,7 +217,7 @@ pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &Connected) -> bool {
     false
 }
 
-/// The caller ID of whoever is now connected to the `venue` on `side`, unless the venue's account must not see it.
+/// The caller ID of the party now connected to the `venue` on `side`, unless the venue's account must not see it.
 fn caller_id(core: &Core, env: &Env<'_>, side: MediaSide, venue: &Callee) -> Option<String> {
     if core.paths.first()?.leg(side.other()).attempt < venue.attempt {
         return (!core.program(side)?.origin.is_hidden).then(|| venue.caller_out.to_string());

@@ -30,7 +30,7 @@ pub(super) fn is_on(core: &Core, side: MediaSide) -> bool {
 /// Moves to the start of the mailbox that has answered `attempt`, if one has.
 pub(super) fn enter(core: &mut Core, attempt: &Try) {
     let Some((user, caller)) = attempt.plan.target.voicemail().zip(core.caller.as_deref()) else { return };
-    // Only the digest password replaces the PIN. A caller ID can be forged, and a transfer brings in somebody else.
+    // Only the digest password replaces the PIN. A caller ID can be forged, and a transfer changes the party.
     let is_owner = attempt.requester.is_none()
         && *attempt.plan.called == *Trunk::VOICEMAIL_NUMBER
         && caller.source.user_name().as_deref() == Some(user);
@@ -41,7 +41,7 @@ pub(super) fn enter(core: &mut Core, attempt: &Try) {
     core.media.mailbox_mut(attempt.side()).at = at;
 }
 
-/// Starts a mailbox anew for a party that has replaced its caller on `side`, and inherits neither access nor caller ID.
+/// Restarts a mailbox for a party that has replaced its caller on `side`, and inherits neither access nor caller ID.
 pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
     let Some(user) = core.trunk_at(side.other()).and_then(|trunk| trunk.voicemail()).map(str::to_owned) else { return };
     // The other call of an attended transfer has applied its party's privacy.

@@ -43,7 +43,7 @@ impl Worker {
     }
 
     /// Restores what has been neither deleted, erased nor expired. It goes to the mailbox that it came from, or to one
-    /// that existed when `revision` restored the backup's tables. A later one of the same name is somebody else's.
+    /// that existed when `revision` restored the backup's tables. A later one of that name has another owner.
     pub(in crate::live) fn restore_voicemail(&self, backup: &Backup<'_>, revision: u64) -> io::Result<()> {
         self.jobs.progress("restoring voicemail".to_owned());
         let (tables, mut homeless) = (&self.control.parts.tables, 0);
