@@ -41,6 +41,14 @@ fn the_cluster_is_down_only_while_no_node_serves() {
 }
 
 #[test]
+fn a_node_that_fails_after_the_first_tick_of_a_new_cluster_leaves_no_gap() {
+    let began = |since, until| span(Subject::Cluster, Condition::Resumed, since, until);
+    let gaps = |next| Timeline::new([began(100, 100), next], at(200)).outages(at(0)..at(200)).count();
+    assert_eq!(gaps(began(101, 200)), 0, "another node began to measure");
+    assert_eq!(gaps(served(101, 200)), 1, "the only node restarted");
+}
+
+#[test]
 fn a_node_is_in_service_between_ticks_unless_it_stalls() {
     let mut uptime = Uptime::default();
     uptime.tick(clocks(100, 100), true, true);

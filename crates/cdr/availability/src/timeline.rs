@@ -6,6 +6,9 @@ use primitives::clock::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{AddAssign, Range};
 
+/// The interval at which a node extends its time in service.
+const TICK_MS: u64 = 1_000;
+
 /// The outages up to a moment.
 #[derive(Debug)]
 pub struct Timeline {
@@ -56,7 +59,12 @@ impl Timeline {
             outages.get(&Subject::Cluster).into_iter().flatten().filter(|it| it.condition == Condition::Resumed);
         let resumed: BTreeSet<Wall> = resumed.map(|span| span.since).collect();
         outages.values_mut().for_each(join);
-        let served = outages.remove(&Subject::Cluster).unwrap_or_default();
+        let mut served = outages.remove(&Subject::Cluster).unwrap_or_default();
+        // Each node begins to measure at its own tick. If the first fails before its next one, that leaves no gap.
+        let is_one_tick = |span: &Span| span.until.is_some_and(|until| until.0 < span.since.0 + TICK_MS);
+        while matches!(&served[..], [first, next, ..] if is_one_tick(first) && resumed.contains(&next.since)) {
+            served.remove(0);
+        }
         let gaps = served.iter().zip(served.iter().skip(1)).filter_map(|(before, after)| {
             let condition = if resumed.contains(&after.since) { Condition::NotMeasured } else { Condition::SwitchDown };
             Some(Span { subject: Subject::Cluster, condition, since: before.until?, until: Some(after.since) })
