@@ -85,6 +85,8 @@ pub struct CallTrace {
     correlation: Option<hep::Correlation>,
     /// Whether the call ended unanswered, or Tandem ended it.
     has_failed: bool,
+    /// Whether a message had a secret, which the call may pass on in a header such as Refer-To.
+    has_secret: bool,
 }
 
 impl CallTrace {
@@ -164,8 +166,10 @@ impl Traces {
         if !self.is_kept() && self.hep.is_none() {
             return;
         }
-        let may_have_secret = outline.is_none_or(|outline| outline.has_secret);
+        let may_have_secret =
+            trace.has_secret || outline.is_none_or(|it| it.has_secret || (it.code.is_none() && mask::is_to_app(bytes)));
         let masked = if may_have_secret { mask::masked(bytes) } else { None };
+        trace.has_secret |= masked.is_some();
         let bytes = masked.as_ref().unwrap_or(bytes);
         let mut unix_us = now.wall.0.saturating_mul(1_000);
         if let Some(entries) = self.entries(trace, now) {

@@ -1,11 +1,11 @@
-//! Masks a message's secrets: credentials in Authorization and Proxy-Authorization, and SRTP keys in SDP. Lengths are
-//! preserved, so Content-Length stays valid.
+//! Masks a message's secrets: credentials in Authorization and Proxy-Authorization, SRTP keys in SDP, and push tokens
+//! in URIs. Lengths are preserved, so Content-Length stays valid.
 //!
 //! A digest response would allow offline password guessing.
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
-use memchr::{memchr, memchr2_iter};
+use memchr::{memchr, memchr_iter, memchr2_iter};
 use std::sync::LazyLock;
 
 /// The replacement for each masked byte.
@@ -16,6 +16,8 @@ const SECRET: [&[u8]; 2] = [b"authorization", b"proxy-authorization"];
 const INLINE: &[u8] = b"inline:";
 /// Occurs in `a=crypto`, and in lines that wrap it, such as `a=acap` (RFC 5939).
 const KEY_LINE: &[u8] = b"crypto";
+/// The URI parameters with which an app can be woken (RFC 8599 §13). Older Linphone apps use `pn-tok`.
+const PUSH_PARAMETERS: [&[u8]; 3] = [b"pn-prid=", b"pn-param=", b"pn-tok="];
 
 /// Returns a copy of the message with its secrets masked, or `None` if it has none.
 pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
@@ -25,6 +27,7 @@ pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
         find_proofs(message, &mut secrets);
     }
     find_keys(message, &mut secrets);
+    secrets.extend(push_tokens(message));
     if secrets.is_empty() {
         return None;
     }
@@ -34,6 +37,21 @@ pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
 }
 
 type Range = std::ops::Range<usize>;
+
+/// Whether the Request-URI has a push token, as one from a binding or a dialog's remote target may.
+pub(super) fn is_to_app(request: &[u8]) -> bool {
+    push_tokens(&request[..memchr(b'\n', request).unwrap_or(request.len())]).next().is_some()
+}
+
+fn push_tokens(text: &[u8]) -> impl Iterator<Item = Range> {
+    memchr_iter(b';', text).filter_map(move |at| {
+        let rest @ [b'p' | b'P', ..] = &text[at + 1..] else { return None };
+        let is_next = |name: &&[u8]| rest.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name));
+        let start = at + 1 + PUSH_PARAMETERS.into_iter().find(is_next)?.len();
+        let length = text[start..].iter().position(|b| matches!(b, b';' | b'>' | b'"') || b.is_ascii_whitespace());
+        Some(start..length.map_or(text.len(), |length| start + length))
+    })
+}
 
 /// A fast case-insensitive check for "authorization", by its rarest letter. It runs on every message, and few match.
 fn may_prove(message: &[u8]) -> bool {
@@ -182,6 +200,20 @@ mod tests {
         // Some descriptions end with an empty line, as a message without a body does.
         for text in [text.to_owned(), format!("{text}\r\n"), text.replace("inline", "INLINE")] {
             assert_eq!(shown(&text), text.replace("d0RmdmcmVCspeEc3", "xxxxxxxxxxxxxxxx"));
+        }
+    }
+
+    #[test]
+    fn push_tokens_are_blanked_in_any_uri() {
+        let uri = "sip:a@h;pn-provider=apns;PN-Param=team.app;pn-prid=0A:voip&0B%3D";
+        for (text, is_target) in [
+            (format!("BYE {uri} SIP/2.0\r\nCall-ID: c\r\n\r\n"), true),
+            (format!("SIP/2.0 200 OK\r\nm: <{uri}>;expires=60\r\n\r\n"), false),
+            (format!("REFER sip:h;ob SIP/2.0\r\nRefer-To: <{uri}"), false),
+        ] {
+            assert_eq!(shown(&text), text.replace("team.app", "xxxxxxxx").replace("0A:voip&0B%3D", &"x".repeat(13)));
+            assert_eq!(is_to_app(text.as_bytes()), is_target);
+            (0..text.len()).for_each(|end| drop(masked(&text.as_bytes()[..end])));
         }
     }
 
