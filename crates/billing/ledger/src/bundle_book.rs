@@ -70,7 +70,7 @@ impl Ledger {
         let (terms, book) = (self.books.terms(account), self.books.book(&account.name));
         let balance = book.map_or_else(|| account.balance.map_or(Money::ZERO, Money::of_charge), Book::balance);
         terms.credit.is_none_or(|credit| balance + credit >= Money::ZERO)
-            && terms.daily.is_none_or(|daily| book.map_or(Money::ZERO, |book| book.charged_on(today)) < daily)
+            && terms.daily.is_none_or(|daily| book.map_or(Money::ZERO, |book| book.spent_on(today)) < daily)
     }
 
     /// The limits of the book `name`, which is the account's balance less its tax reserve, or one of its bundles.

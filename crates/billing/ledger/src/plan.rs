@@ -44,11 +44,12 @@ impl Ledger {
         self.post(&usage.account, credited, around, writes);
     }
 
-    /// Adds `amount` to a balance for usage that is counted elsewhere. `entry` is the new sum of that usage.
+    /// Adds `amount` to a balance for texts, and counts it against the daily limit. `entry` is their new sum.
     pub fn post_entry(&mut self, amount: Money, entry: LedgerEntry, around: ApplyContext<'_>) -> Writes {
         let (account, mut writes) = (entry.account.clone(), Writes::default());
         // A backup has the entries of the accounts that have a plan.
         self.plans.entry(account.clone()).or_default();
+        self.books.change(&account, |book, _| book.count_texts(entry.day, Money::ZERO - amount));
         self.post(&account, (amount, vec![entry]), around, &mut writes);
         writes
     }

@@ -53,7 +53,7 @@ pub struct Account {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "decimal"))]
     pub tax_reserve: Option<String>,
-    /// Call charges today, in the account's time zone.
+    /// Charges for calls and texts today, in the account's time zone.
     #[schemars(extend("format" = "decimal"))]
     pub spent_today: String,
     /// The cost so far of its active calls, which is not yet in `balance` or `spent_today`.

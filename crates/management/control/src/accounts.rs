@@ -68,7 +68,7 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
     let balance = books.book(&account.name).map_or(opening, ledger::credit::Book::balance);
     let today = Calendar::of(account.timezone.as_deref()).day(now);
-    let spent = books.book(&account.name).map_or(Money::ZERO, |book| book.charged_on(today));
+    let spent = books.book(&account.name).map_or(Money::ZERO, |book| book.spent_on(today));
     let written = |limit: Option<_>| limit.map(|limit| amount(Money::of_charge(limit), currency));
     let tax = ledger.tax_reserve(&account.name);
     // A postpaid account without a credit limit never runs out.
@@ -115,7 +115,7 @@ pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Mone
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
     let today = Calendar::of(account.timezone.as_deref()).day(now);
     let balance = terms.credit.map(|credit| book.map_or(opening, ledger::credit::Book::balance) + credit);
-    let of_day = terms.daily.map(|daily| daily - book.map_or(Money::ZERO, |book| book.charged_on(today)));
+    let of_day = terms.daily.map(|daily| daily - book.map_or(Money::ZERO, |book| book.spent_on(today)));
     balance.into_iter().chain(of_day).min()
 }
 

@@ -204,7 +204,7 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
         let left = terms.credit.map(|credit| Sample::new("tandem_account_left", &labels, units(balance + credit)));
         let of_day = terms.daily.map(|daily| {
             let today = Calendar::of(account.timezone.as_deref()).day(now);
-            let spent = book.map_or(Money::ZERO, |book| book.charged_on(today));
+            let spent = book.map_or(Money::ZERO, |book| book.spent_on(today));
             Sample::new("tandem_account_left_today", &labels, units(daily - spent))
         });
         let known = [

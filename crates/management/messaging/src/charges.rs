@@ -40,6 +40,14 @@ fn cost(price: Money, segments: u32) -> Money {
     Money(price.0.saturating_mul(segments.into()))
 }
 
+/// Credit that nodes hold for calls is not available.
+fn can_pay(account: &Account, books: &Books, day: Day, amount: Money) -> bool {
+    let (terms, book) = (books.terms(account), books.book(&account.name));
+    let free = book.map_or(Money::ZERO, Book::balance) - books.lent(&account.name);
+    let spent = book.map_or(Money::ZERO, |book| book.committed_on(day));
+    terms.credit.is_none_or(|credit| amount <= free + credit) && terms.daily.is_none_or(|most| spent + amount <= most)
+}
+
 impl Line {
     fn set(&mut self, account: &Account, segments: u32) -> Posting {
         let change = cost(self.price, self.segments) - cost(self.price, segments);
@@ -75,7 +83,7 @@ impl Usage {
         if counted > account.daily_messages.unwrap_or(Account::DAILY_MESSAGES) {
             return Err(Outcome::OverLimit);
         }
-        if price > Money::ZERO && !self.can_pay(account, books, day, cost(price, segments)) {
+        if price > Money::ZERO && !can_pay(account, books, day, cost(price, segments)) {
             return Err(Outcome::NoCredit);
         }
         (self.day, self.segments) = (day, counted);
@@ -89,16 +97,6 @@ impl Usage {
         let line = &mut self.lines[at];
         self.pending.push_front((id, segments, line.id));
         Ok(line.set(account, line.segments.saturating_add(segments)))
-    }
-
-    /// Credit that nodes hold for calls is not available.
-    fn can_pay(&self, account: &Account, books: &Books, day: Day, amount: Money) -> bool {
-        let (terms, book) = (books.terms(account), books.book(&account.name));
-        let free = book.map_or(Money::ZERO, Book::balance) - books.lent(&account.name);
-        let texts: Money = self.lines.iter().filter(|it| it.day == day).map(|it| cost(it.price, it.segments)).sum();
-        let spent = texts + book.map_or(Money::ZERO, |book| book.charged_on(day));
-        terms.credit.is_none_or(|credit| amount <= free + credit)
-            && terms.daily.is_none_or(|most| spent + amount <= most)
     }
 
     /// A refunded text still counts against the daily limit, because a silent carrier may have sent it.

@@ -1,7 +1,7 @@
 //! The store with its ledger and its disk, and the documents.
 
 use super::*;
-use ledger::credit::{Day, Entry, Money};
+use ledger::credit::{CreditRequest, Day, Entry, Funds, Money, Run};
 use ledger::{ApplyContext, Ledger};
 use primitives::clock::Wall;
 use schema::Tables;
@@ -64,6 +64,19 @@ impl World {
         self.apply(&Change::Charge { account: "acme".into(), id, day: Day(day), segments })
     }
 
+    /// Asks for a euro for a day's calls, and returns the cents that the daily limit allows.
+    fn allocate(&mut self, sequence: u64, day: i32) -> i64 {
+        let (run, lacks) = (Run { node: 1, number: 1 }, Funds::both(Money(1_000_000)));
+        let request = CreditRequest { run, sequence, day: Day(day), lacks, ..CreditRequest::default() };
+        let lend = ledger::Change::Enter(vec![Entry::Lend { account: "acme".into(), request }]);
+        self.ledger.apply(&lend, ApplyContext { tables: &self.tables, cluster: &self.cluster }, &[]);
+        self.ledger.books().standing(&self.tables.accounts()["acme"], run).allowance.today.0 / 10_000
+    }
+
+    fn settle(&mut self, id: u64, is_sent: bool) {
+        self.apply(&Change::Settle { account: "acme".into(), id, is_sent }).unwrap();
+    }
+
     /// The cents that texts have cost. The entries and the disk must agree.
     fn spent(&self) -> i64 {
         let mut restarted = Store::default();
@@ -120,6 +133,20 @@ fn refund_has_the_day_and_price_of_its_charge() {
         world.apply(&Change::Settle { account: "acme".into(), id, is_sent }).unwrap();
         assert_eq!(world.spent(), cents);
     }
+}
+
+#[test]
+fn texts_and_calls_share_the_daily_spend_limit() {
+    let mut world = World::new("message_price = '0.10'\ndaily_spend_limit = '0.50'");
+    world.charge(1, 9, 2).unwrap();
+    world.charge(2, 9, 1).unwrap();
+    assert_eq!(world.allocate(1, 9), 20);
+    assert_eq!(world.charge(3, 9, 1), Err(Outcome::NoCredit), "active calls may spend the rest");
+    world.settle(2, false);
+    assert_eq!(world.allocate(2, 9), 30);
+    world.charge(4, 10, 1).unwrap();
+    world.settle(1, false);
+    assert_eq!(world.allocate(3, 10), 40, "a refund belongs to the day of its charge");
 }
 
 #[test]

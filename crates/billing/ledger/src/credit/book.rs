@@ -34,6 +34,26 @@ impl Settled {
     }
 }
 
+/// The sums of two days, newest first.
+type RecentDays = [(Day, Money); 2];
+
+fn is_unused(days: &RecentDays) -> bool {
+    *days == RecentDays::default()
+}
+
+fn sum_on(days: &RecentDays, day: Day) -> Money {
+    days.iter().filter(|(known, _)| *known == day).map(|(_, amount)| *amount).sum()
+}
+
+fn add_on(days: &mut RecentDays, day: Day, amount: Money) {
+    if let Some((_, sum)) = days.iter_mut().find(|(known, _)| *known == day) {
+        *sum += amount;
+    } else if days[1].0 < day {
+        days[1] = (day, amount);
+        days.sort_by_key(|(day, _)| std::cmp::Reverse(*day));
+    }
+}
+
 /// One account's balance and credit allocations.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -47,7 +67,10 @@ pub struct Book {
     /// The total of all posted CDRs.
     charged: Money,
     /// The charges of the most recent days that had any, newest first.
-    days: [(Day, Money); 2],
+    days: RecentDays,
+    /// The same for texts, which are part of `paid` and need no allocation.
+    #[serde(skip_serializing_if = "is_unused")]
+    texts: RecentDays,
     /// The day to which the nodes' allocations under the daily spending limit apply.
     day: Day,
     /// A counter that increases when a node lacks credit, which makes the other nodes return their unused credit.
@@ -114,7 +137,28 @@ impl Book {
     /// The charges of one day, if it is one of the last two with any.
     #[must_use]
     pub fn charged_on(&self, day: Day) -> Money {
-        self.days.iter().filter(|(known, _)| *known == day).map(|(_, amount)| *amount).sum()
+        sum_on(&self.days, day)
+    }
+
+    /// The posted calls and the texts of a recent day, which count against its spending limit.
+    #[must_use]
+    pub fn spent_on(&self, day: Day) -> Money {
+        self.charged_on(day) + sum_on(&self.texts, day)
+    }
+
+    /// Like [`Self::spent_on`], with the credit that nodes hold for that day's calls.
+    #[must_use]
+    pub fn committed_on(&self, day: Day) -> Money {
+        self.charged_on(day).max(self.allocated_on(day)) + sum_on(&self.texts, day)
+    }
+
+    fn allocated_on(&self, day: Day) -> Money {
+        self.allocations.iter().filter(|allocation| allocation.day == day).map(|allocation| allocation.today).sum()
+    }
+
+    /// Counts the price of texts against a day's spending limit. A refund is negative.
+    pub(crate) fn count_texts(&mut self, day: Day, price: Money) {
+        add_on(&mut self.texts, day, price);
     }
 
     /// The last two days that had charges, with their sums.
@@ -124,12 +168,7 @@ impl Book {
 
     /// Counts an amount that is already within the balance towards a day's charges.
     pub(crate) fn date(&mut self, day: Day, amount: Money) {
-        if let Some((_, charged)) = self.days.iter_mut().find(|(known, _)| *known == day) {
-            *charged += amount;
-        } else if self.days[1].0 < day {
-            self.days[1] = (day, amount);
-            self.days.sort_by_key(|(day, _)| std::cmp::Reverse(*day));
-        }
+        add_on(&mut self.days, day, amount);
     }
 
     /// The opening balance plus payments, minus charges.
@@ -254,13 +293,7 @@ impl Book {
 
     /// The credit available for allocation, under the balance and the daily limit; `None` where there is no limit.
     fn free(&self, terms: &Terms, settled: &Settled) -> [Option<Money>; 2] {
-        let spent = || -> Money {
-            self.allocations
-                .iter()
-                .filter(|allocation| allocation.day == self.day)
-                .map(|allocation| allocation.today)
-                .sum()
-        };
+        let spent = || self.allocated_on(self.day) + sum_on(&self.texts, self.day);
         let balance = terms.credit.map(|credit| self.balance() + credit - self.lent(settled));
         [balance, terms.daily.map(|daily| daily - spent())]
     }
@@ -317,7 +350,7 @@ impl Book {
         };
         let [balance, today] = self.free(terms, settled);
         // Calls made before the account had a limit were charged without any allocation.
-        let is_day_spent = terms.daily.is_some_and(|daily| self.charged_on(self.day) >= daily);
+        let is_day_spent = terms.daily.is_some_and(|daily| self.spent_on(self.day) >= daily);
         let is_over = |free: Option<Money>| free.is_some_and(|free| free < Money::ZERO);
         let free = |free: Option<Money>| free.map_or(Money(i64::MAX), |free| free.max(Money::ZERO));
         Standing {
