@@ -1,25 +1,35 @@
-//! The Raft leader's duty of posting monthly fees.
+//! The Raft leader's duties of posting monthly fees, and of refunding the texts of failed nodes.
 
 use crate::clock::{Clock, Purpose};
 use ledger::Subscriptions;
 use raft_store::Handle;
+use schema::Name;
+use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The interval for checking whether the tables have changed or a minute has begun.
 const EVERY: Duration = Duration::from_secs(1);
 /// Months begin on a whole minute in every time zone.
 const MINUTE_MS: u64 = 60_000;
+/// The least time that a node has to settle a text. Its sender gives up by then (RFC 3261 §17.1.2.2).
+const TEXT_TIMEOUT: Duration = Duration::from_secs(32);
 
-/// Posts fees while this node leads, until it stops.
+/// Posts fees and refunds while this node leads, until it stops.
 pub(crate) async fn post(tables: &Handle, clock: &Clock) {
     let mut ticks = tokio::time::interval(EVERY);
     let (mut wanted, mut done) = (Subscriptions::default(), None);
+    let (mut unsettled, mut checked) = (BTreeSet::new(), Instant::now());
     loop {
         ticks.tick().await;
         let leads = tables.leadership().borrow().me;
         if !leads {
             done = None;
             continue;
+        }
+        if checked.elapsed() >= TEXT_TIMEOUT {
+            unsettled = expire_texts(tables, &unsettled).await;
+            checked = Instant::now();
         }
         let (view, Some(now)) = (tables.view(), clock.now(Purpose::Fees)) else { continue };
         let round = (view.revision, now.0 / MINUTE_MS, tables.ledger().restores());
@@ -34,4 +44,16 @@ pub(crate) async fn post(tables: &Handle, clock: &Clock) {
             Err(error) => tracing::debug!(%error, "ledger: failed to post monthly fees; retrying"),
         }
     }
+}
+
+/// Refunds the texts that were already unsettled at the `earlier` check, and returns those found by this one.
+async fn expire_texts(tables: &Handle, earlier: &BTreeSet<(Name, u64)>) -> BTreeSet<(Name, u64)> {
+    let unsettled = tables.messaging().unsettled();
+    for (account, id) in &unsettled & earlier {
+        if let Err(error) = tables.change_messaging(messaging::Change::Expire { account, id }).await {
+            tracing::debug!(%error, "ledger: failed to refund a text; retrying");
+            break;
+        }
+    }
+    unsettled
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// The most texts of one account that may await their carrier's response.
-const MAX_PENDING: usize = 256;
+pub(crate) const MAX_PENDING: usize = 256;
 
 /// An account's texts to carriers on its latest day.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -19,8 +19,19 @@ pub struct Usage {
     segments: u32,
     /// The ledger entries that can still change.
     lines: Vec<Line>,
-    /// The texts that are charged and not yet settled: ID, segments and the ID of the line.
-    pending: VecDeque<(u64, u32, u64)>,
+    /// Newest first.
+    pending: VecDeque<PendingText>,
+}
+
+/// A text whose node has not reported the result.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct PendingText {
+    id: u64,
+    segments: u32,
+    /// The ID of its [`Line`].
+    line: u64,
+    /// False once it has expired.
+    is_charged: bool,
 }
 
 /// The segments of one day at one price.
@@ -73,7 +84,7 @@ impl Usage {
         books: &Books,
         (id, day, segments): (u64, Day, u32),
     ) -> Result<Posting, Outcome> {
-        if self.pending.iter().any(|(known, ..)| *known == id) {
+        if self.pending.iter().any(|text| text.id == id) {
             return Ok(None);
         }
         let price = Money::of_charge(account.message_price.ok_or(Outcome::Unpriced)?);
@@ -86,24 +97,39 @@ impl Usage {
         if price > Money::ZERO && !can_pay(account, books, day, cost(price, segments)) {
             return Err(Outcome::NoCredit);
         }
+        if self.pending.len() >= MAX_PENDING {
+            let expired = self.pending.iter().rposition(|text| !text.is_charged).ok_or(Outcome::Full)?;
+            self.pending.remove(expired);
+        }
         (self.day, self.segments) = (day, counted);
-        // Only a node that fails leaves a text unsettled, and its carrier has probably received that text.
-        self.pending.truncate(MAX_PENDING - 1);
-        self.lines.retain(|line| line.day == day || self.pending.iter().any(|(.., of)| *of == line.id));
+        self.lines.retain(|line| line.day == day || self.pending.iter().any(|text| text.line == line.id));
         let at = self.lines.iter().position(|line| (line.day, line.price) == (day, price)).unwrap_or_else(|| {
             self.lines.push(Line { id, day, price, segments: 0 });
             self.lines.len() - 1
         });
         let line = &mut self.lines[at];
-        self.pending.push_front((id, segments, line.id));
+        self.pending.push_front(PendingText { id, segments, line: line.id, is_charged: true });
         Ok(line.set(account, line.segments.saturating_add(segments)))
     }
 
-    /// A refunded text still counts against the daily limit, because a silent carrier may have sent it.
+    /// The IDs of the texts that are charged, and whose result is unknown.
+    pub(crate) fn unsettled(&self) -> impl Iterator<Item = u64> {
+        self.pending.iter().filter(|text| text.is_charged).map(|text| text.id)
+    }
+
+    /// A refunded text still counts against `daily_messages`, because a silent carrier may have sent it.
     pub(crate) fn settle(&mut self, account: &Account, id: u64, is_sent: bool) -> Posting {
-        let at = self.pending.iter().position(|(known, ..)| *known == id)?;
-        let (_, segments, of) = self.pending.remove(at).filter(|_| !is_sent)?;
-        let line = self.lines.iter_mut().find(|line| line.id == of)?;
-        line.set(account, line.segments.saturating_sub(segments))
+        let posting = self.set_charged(account, id, is_sent);
+        self.pending.retain(|text| text.id != id);
+        posting
+    }
+
+    /// Refunds a pending text, or charges it again.
+    pub(crate) fn set_charged(&mut self, account: &Account, id: u64, is_charged: bool) -> Posting {
+        let text = self.pending.iter_mut().find(|text| text.id == id && text.is_charged != is_charged)?;
+        let line = self.lines.iter_mut().find(|line| line.id == text.line)?;
+        text.is_charged = is_charged;
+        let change = if is_charged { u32::saturating_add } else { u32::saturating_sub };
+        line.set(account, change(line.segments, text.segments))
     }
 }

@@ -5,7 +5,7 @@ use ledger::LedgerEntry;
 use ledger::credit::{Books, Day, Money};
 use schema::{Name, Tables};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The most texts that wait for one user.
@@ -55,6 +55,13 @@ pub enum Change {
         id: u64,
         /// Whether a carrier has accepted the text. If not, its price is refunded.
         is_sent: bool,
+    },
+    /// Refunds a [`Self::Charge`] whose node has not settled it in time. A late [`Self::Settle`] still decides.
+    Expire {
+        /// The payer.
+        account: Name,
+        /// The ID of the charge.
+        id: u64,
     },
 }
 
@@ -131,6 +138,12 @@ impl Store {
         self.texts.values().flat_map(BTreeMap::values)
     }
 
+    /// The account and ID of each [`Change::Charge`] that is neither settled nor expired.
+    #[must_use]
+    pub fn unsettled(&self) -> BTreeSet<(Name, u64)> {
+        self.usage.iter().flat_map(|(account, usage)| usage.unsettled().map(move |id| (account.clone(), id))).collect()
+    }
+
     /// What an external voicemail server last reported for a user.
     #[must_use]
     pub fn relayed(&self, user: &str) -> Option<Summary> {
@@ -163,6 +176,11 @@ impl Store {
                 let mut usage = self.usage.get(account).cloned().unwrap_or_default();
                 let posting = usage.charge(account_row(account)?, books, (*id, *day, *segments))?;
                 self.usage.insert(account.clone(), usage);
+                Applied { key: Some(Key::Usage(account.clone())), posting, notice: None }
+            }
+            Change::Expire { account, id } => {
+                let usage = self.usage.get_mut(account).ok_or(Outcome::NotFound)?;
+                let posting = usage.set_charged(account_row(account)?, *id, false);
                 Applied { key: Some(Key::Usage(account.clone())), posting, notice: None }
             }
             Change::Settle { account, id, is_sent } => {

@@ -150,6 +150,31 @@ fn texts_and_calls_share_the_daily_spend_limit() {
 }
 
 #[test]
+fn unsettled_text_is_refunded_unless_its_node_later_reports_it_as_sent() {
+    let mut world = World::new("message_price = '0.10'");
+    (1..=4).for_each(|id| world.charge(id, 9, 1).unwrap());
+    let unsettled = world.store.unsettled();
+    world.settle(1, true);
+    unsettled.into_iter().for_each(|(account, id)| world.apply(&Change::Expire { account, id }).unwrap());
+    assert_eq!((world.spent(), world.store.unsettled().len()), (10, 0));
+    world.settle(2, false);
+    assert_eq!(world.spent(), 10);
+    world.settle(3, true);
+    assert_eq!(world.spent(), 20);
+}
+
+#[test]
+fn burst_of_texts_displaces_no_refund() {
+    let (mut world, most) = (World::new("message_price = '0.10'\ndaily_messages = 999"), charges::MAX_PENDING as u64);
+    (0..most).for_each(|id| world.charge(id, 9, 1).unwrap());
+    assert_eq!(world.charge(most, 9, 1), Err(Outcome::Full));
+    world.apply(&Change::Expire { account: "acme".into(), id: 7 }).unwrap();
+    world.charge(most, 9, 1).unwrap();
+    (0..=most).for_each(|id| world.settle(id, false));
+    assert_eq!(world.spent(), 0);
+}
+
+#[test]
 fn segments_depend_on_the_alphabet() {
     for (letter, count, segments) in
         [("ü", 160, 1), ("a", 161, 2), ("a", 307, 3), ("€", 81, 2), ("я", 70, 1), ("😀", 36, 2)]

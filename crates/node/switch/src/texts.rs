@@ -26,7 +26,7 @@ pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Optio
     for left in (0..attempts).rev() {
         match tables.change_messaging(change.clone()).await {
             Ok(outcome) => {
-                if outcome == Outcome::Full {
+                if outcome == Outcome::Full && matches!(change, Change::Store(_)) {
                     metrics::counter!("tandem_texts_refused_total").increment(1);
                 }
                 return Some(outcome);

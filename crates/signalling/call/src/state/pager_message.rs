@@ -255,7 +255,8 @@ impl PagerMessage {
         let outcome = outcome.ok_or(if self.stage == Stage::Charging { (503, "") } else { UNAVAILABLE })?;
         if (outcome, self.stage) != (Outcome::Done, Stage::Charging) {
             self.charge = None;
-            return Err(status_of(outcome));
+            let is_congested = (outcome, self.stage) == (Outcome::Full, Stage::Charging);
+            return Err(if is_congested { (503, "Too Many Pending Texts") } else { status_of(outcome) });
         }
         self.reserve(core, env);
         Ok(())

@@ -56,6 +56,7 @@ fn text_to_a_carrier_is_charged_first_and_refunded_if_it_is_not_sent() {
         (Script::refuses(404), DONE, 404, [true, false], "refund"),
         (Script::default(), Some(Outcome::NoCredit), 402, [false; 2], ""),
         (Script::default(), Some(Outcome::OverLimit), 403, [false; 2], ""),
+        (Script::default(), Some(Outcome::Full), 503, [false; 2], ""),
         (Script::default(), None, 503, [false; 2], "refund"),
     ] {
         assert_eq!(send(&tables, MOBILE, first, outcome), (code, got, format!("acme pays 2;{end}")));
