@@ -157,6 +157,31 @@ fn complete_backup_restores_calls_recordings_and_credentials_to_an_empty_node() 
 }
 
 #[test]
+fn complete_backup_restores_waiting_texts_once() {
+    let lab = Lab::shared();
+    let config = format!("[backup]\ndirectory = '{}'", lab.path("backups").display());
+    let user = "[[user]]\nname = 'ann'\naccount = 'else'\npassword = 'ann-secret'";
+    let node = Node::start_with(&lab, &Tables::default().with(&format!("{OTHER}\n{user}")), &config);
+    wait_until("the scheduled backup", WAIT, || node.json(&["backup", "list"])["backups"][0].is_object());
+    let url = |node: &Node<'_>| format!("{}/api/v1/accounts/else/messages", node.url());
+    let waiting = |node: &Node<'_>| {
+        serde_json::from_str::<serde_json::Value>(&send("GET", &url(node), "", "").1).expect("JSON")["messages"].clone()
+    };
+    assert_eq!(send("POST", &url(&node), "application/json", r#"{"from":"ann","to":"ann","text":"hello"}"#).0, 200);
+    let (before, made) = (waiting(&node), node.json(&["backup", "now"]));
+    node.stop();
+    fs::remove_dir_all(lab.path("data")).expect("its disk is lost");
+
+    let fresh = Node::start_empty(&lab, &config);
+    done(fresh.cli(&["backup", "restore"]));
+    assert_eq!(waiting(&fresh), before);
+    let text = format!("{}/{}", url(&fresh), before[0]["id"].as_str().expect("an ID"));
+    assert_eq!(send("DELETE", &text, "application/json", "").0, 204);
+    done(fresh.cli(&["backup", "restore", made["backup"]["id"].as_str().expect("an ID")]));
+    assert_eq!(waiting(&fresh), serde_json::json!([]));
+}
+
+#[test]
 #[ignore = "a million rows, a minute or two: make cluster"]
 fn a_million_rows_come_back() {
     let lab = Lab::shared();

@@ -1,4 +1,4 @@
-//! The logins, API tokens and audit log as a part of a complete backup.
+//! The logins, API tokens, audit log and waiting texts: the part of a complete backup that only a lost cluster gets back.
 
 use super::Handle;
 use crate::Error;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// The associated data of the encryption.
 const CONTEXT: &[u8] = b"access";
 
-/// The credentials of a cluster, without sessions and revoked tokens.
+/// The credentials of a cluster, without sessions and revoked tokens, and its waiting texts.
 #[derive(Serialize, Deserialize)]
 pub struct AccessBackup {
     tokens: Vec<Token>,
@@ -19,6 +19,8 @@ pub struct AccessBackup {
     audit: Vec<(u64, Entry)>,
     #[serde(default)]
     policy: Policy,
+    #[serde(default)]
+    texts: Vec<messaging::Text>,
 }
 
 impl Handle {
@@ -29,7 +31,9 @@ impl Handle {
         let logins =
             self.logins().logins.values().map(|login| Login { sessions: Vec::new(), ..login.clone() }).collect();
         let policy = self.logins().policy.clone();
-        let backup = AccessBackup { tokens, logins, policy, audit: self.logins().audit.values().cloned().collect() };
+        let texts = self.messaging().all_texts().cloned().collect();
+        let backup =
+            AccessBackup { tokens, logins, policy, texts, audit: self.logins().audit.values().cloned().collect() };
         self.keys().encrypt(CONTEXT, serde_json::to_vec(&backup).expect("it has no maps"))
     }
 
@@ -43,7 +47,7 @@ impl Handle {
             .map_err(|_| "the backup's logins are unreadable".to_owned())
     }
 
-    /// Adds a backup's credentials, and returns those whose name is taken or whose account is gone. `by` is the audit
+    /// Adds a backup's credentials and texts, and returns warnings about those that are left out. `by` is the audit
     /// entry for each login.
     ///
     /// # Errors
@@ -51,10 +55,11 @@ impl Handle {
     pub async fn restore_access(&self, backup: AccessBackup, by: Entry) -> Result<Vec<String>, Error> {
         all_can_recover(&self.cluster())?;
         let mut skipped = Vec::new();
+        let warning = |name: String| format!("the {name} is not restored: its name is taken, or its account is gone");
         for token in backup.tokens {
             let name = format!("token {}", token.name);
             if self.change_tokens(tokens::Change::Create(token)).await? != tokens::Outcome::Done {
-                skipped.push(name);
+                skipped.push(warning(name));
             }
         }
         let known: BTreeSet<u64> = self.logins().audit.values().map(|(id, _)| *id).collect();
@@ -77,8 +82,16 @@ impl Handle {
             if self.change_logins(logins::Change { id: self.shared.draw(), entry, login, policy: None }).await?
                 != logins::Outcome::Done
             {
-                skipped.push(name);
+                skipped.push(warning(name));
             }
+        }
+        let mut left_out = 0;
+        for text in backup.texts {
+            let outcome = self.change_messaging(messaging::Change::Store(Box::new(text))).await?;
+            left_out += usize::from(outcome != messaging::Outcome::Done);
+        }
+        if left_out > 0 {
+            skipped.push(format!("{left_out} texts are not restored: their recipients are gone, or have no room"));
         }
         Ok(skipped)
     }

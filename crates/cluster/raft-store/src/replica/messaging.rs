@@ -1,4 +1,4 @@
-//! The messaging state, stored next to the rows. It is in no backup, so a restored cluster delivers no text again.
+//! The messaging state, stored next to the rows.
 
 use super::{Replica, State};
 use crate::Error;

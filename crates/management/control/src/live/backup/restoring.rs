@@ -118,14 +118,15 @@ impl Worker {
         Ok(())
     }
 
-    /// Restores credentials only once, and only those of a lost cluster, so that none returns after its revocation.
+    /// Restores credentials and texts only once, and only those of a lost cluster, so that none returns after its
+    /// revocation or delivery.
     fn restore_access(&self, manifest: &Manifest, access: AccessBackup, by: Signature) -> io::Result<()> {
         let (tables, cluster) = (self.control.parts.tables.clone(), manifest.cluster.clone());
         let is_of_lost_cluster = tables.ledger().restored_backup(&cluster).is_some();
         if !is_of_lost_cluster || tables.ledger().has_reached(&cluster, Stage::Access) {
             return Ok(());
         }
-        self.jobs.progress("restoring logins and tokens; calls are being served".to_owned());
+        self.jobs.progress("restoring logins, tokens and texts; calls are being served".to_owned());
         let (at, action) = (supervise::now().wall, "Restored the".to_owned());
         let entry = access::logins::Entry { at, by: by.token, address: String::new(), action };
         let skipped = self.wait(async move {
@@ -135,9 +136,7 @@ impl Worker {
                 .await
                 .map(|_| skipped)
         })?;
-        for name in skipped.map_err(failure)? {
-            self.jobs.warn(format!("the {name} is not restored: its name is taken, or its account is gone"));
-        }
+        skipped.map_err(failure)?.into_iter().for_each(|warning| self.jobs.warn(warning));
         Ok(())
     }
 
