@@ -164,7 +164,8 @@ impl PagerMessage {
     fn try_next(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Status> {
         // A retransmission could deliver the text a second time.
         core.tx.clients.iter_mut().filter(|client| client.is_needed()).for_each(|client| client.abandon());
-        if self.refused.is_some() || env.now.mono.since(self.attempt.since) >= FAILOVER {
+        let is_refused = self.refused.is_some() && !self.attempt.flags.is_emergency;
+        if is_refused || env.now.mono.since(self.attempt.since) >= FAILOVER {
             return Err(self.refused.map_or(UNAVAILABLE, |code| (code, "")));
         }
         let (forks, mut is_sent) = (!matches!(self.attempt.plan.target, Target::Trunk(_)), false);

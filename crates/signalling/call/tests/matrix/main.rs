@@ -9,6 +9,7 @@ mod features;
 mod media;
 mod scene;
 mod setup;
+mod texts;
 mod transfers;
 mod ways;
 
