@@ -174,6 +174,27 @@ fn party_that_replaces_the_owner_gets_only_the_greeting() {
 }
 
 #[test]
+fn attended_transfer_in_either_call_closes_the_open_mailbox() {
+    let (to_mailbox, to_pbx) = (0, 3);
+    for (referring, replaced) in [(to_mailbox, to_pbx), (to_pbx, to_mailbox)] {
+        let mut world = dial("to = 'trunk:pbx'", phone("alice"), "*97");
+        reply(&mut world, Action::Open, opened(false));
+        assert_says(&world, "you-have");
+        world.agents.push(Agent::new(([192, 0, 2, 4], 5060).into(), world.node.address, phone("alice")));
+        world.act(to_pbx, |agent, now| agent.call(now, DID));
+        world.run_for(SECOND * 3);
+        let target = format!("<sip:{DID}@192.0.2.100?Replaces={}>", world.agents[replaced].replaces());
+        world.act(referring, |agent, now| agent.refer(now, &target));
+        world.run_for(SECOND * 2);
+        assert!(world.agents[1].is_talking() && !world.agents[replaced].is_talking(), "{}", world.trace());
+        reply(&mut world, Action::Open, opened(false));
+        assert_says(&world, "leave-message");
+        press(&mut world, "*2718#");
+        assert_eq!(asked(&world), Action::Verify(Pin("2718".into())));
+    }
+}
+
+#[test]
 fn mailbox_takes_a_channel_of_its_account() {
     let world = dial(TO_MAILBOX, Script::default(), DID);
     assert!(world.node.calls.iter().flat_map(call::Call::accounts).any(|it| &**it == "acme"));
