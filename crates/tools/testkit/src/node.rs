@@ -12,11 +12,10 @@ pub use policy::Policy;
 use crate::net::Net;
 use crate::wire::Wire;
 use bytes::Bytes;
-use call::effect::{Event, MediaUpdate, Moved, Outcome, Point, Reservation, Stage};
+use call::effect::{Event, MediaUpdate, Moved, Outcome, Point, Stage};
 use call::input::Refused;
 use call::record::{Record, Row};
 use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, Locals, Settings};
-use ledger::bundle_book::{BundleBook, units};
 use ledger::credit::Money;
 use primitives::clock::{Instant, Now, Wall};
 use routing::{Target, View};
@@ -518,27 +517,6 @@ impl Node {
 
     fn edge_of(&self, party: SocketAddr) -> Option<u64> {
         self.policy.nat.filter(|(address, _)| *address == party).map(|(_, edge)| edge)
-    }
-
-    fn can_pay(&self, wants: &Reservation, legs: i64) -> bool {
-        self.credit(wants).is_none_or(|credit| wants.amount.least.0 * legs <= credit.0)
-            || wants.fallback.as_ref().is_some_and(|fallback| self.can_pay(fallback, legs))
-    }
-
-    fn credit(&self, wants: &Reservation) -> Option<Money> {
-        if wants.amount.limits == ledger::credit::Limits::Daily {
-            return self.policy.daily_credit;
-        }
-        if BundleBook::named(&wants.account).is_some() {
-            return Some(units(self.policy.bundle_seconds));
-        }
-        self.policy.credit.filter(|_| self.policy.credit_account.is_none_or(|account| *account == *wants.account))
-    }
-
-    fn reserve(&mut self, wants: &Reservation) -> Money {
-        let total = self.credit(wants).map_or(wants.amount.most, |credit| wants.amount.most.min(credit));
-        self.reserved.push(total);
-        total
     }
 
     fn update_media(&mut self, update: MediaUpdate) {

@@ -1,8 +1,10 @@
-//! Simulated media ports, channels and registrations.
+//! Simulated media ports, channels, credit and registrations.
 
 use super::Node;
-use call::effect::{AttemptFlags, Port, Wanted};
+use call::effect::{AttemptFlags, Port, Reservation, Wanted};
 use call::input::{Hop, Refused};
+use ledger::bundle_book::{BundleBook, units};
+use ledger::credit::Money;
 use routing::Target;
 use sip::{Flow, Transport};
 use smallvec::SmallVec;
@@ -20,6 +22,27 @@ impl Node {
         };
         let sides = |(stream, [a, b]): (usize, &[Port; 2])| [port(stream, 0, *a), port(stream, 1, *b)];
         wanted.iter().enumerate().map(sides).collect()
+    }
+
+    pub(super) fn can_pay(&self, wants: &Reservation, legs: i64) -> bool {
+        self.credit(wants).is_none_or(|credit| wants.amount.least.0 * legs <= credit.0)
+            || wants.fallback.as_ref().is_some_and(|fallback| self.can_pay(fallback, legs))
+    }
+
+    fn credit(&self, wants: &Reservation) -> Option<Money> {
+        if wants.amount.limits == ledger::credit::Limits::Daily {
+            return self.policy.daily_credit;
+        }
+        if BundleBook::named(&wants.account).is_some() {
+            return Some(units(self.policy.bundle_seconds));
+        }
+        self.policy.credit.filter(|_| self.policy.credit_account.is_none_or(|account| *account == *wants.account))
+    }
+
+    pub(super) fn reserve(&mut self, wants: &Reservation) -> Money {
+        let total = self.credit(wants).map_or(wants.amount.most, |credit| wants.amount.most.min(credit));
+        self.reserved.push(total);
+        total
     }
 
     fn registered(&self) -> Result<SmallVec<[Hop; 1]>, Refused> {
