@@ -217,9 +217,13 @@ impl Change {
         self.review.is_schedulable = later.is_some();
         let is_risky = !preview.losses.is_empty() || edits.permits.foreign;
         let lines = diff::lines(cx.view().tables(), &edits, &preview);
-        // The other losses concern the provider's limits and prices.
-        let is_shown = |loss: &String| cx.principal().account.is_none() || loss.contains("voicemail is");
-        let warnings: Vec<String> = preview.losses.into_iter().filter(is_shown).chain(warnings).collect();
+        let losses = if cx.principal().account.is_none() || preview.losses.is_empty() {
+            preview.losses
+        } else {
+            // The other losses concern the provider's limits and prices.
+            cx.view().tables().voicemail_losses(self.view_after(cx)?.tables())
+        };
+        let warnings = [losses, warnings].concat();
         let by = match is_previewed || !warnings.is_empty() {
             true => self.review.lines(lines).warnings(warnings).confirm(cx)?,
             false => cx.sign(&title),

@@ -31,11 +31,7 @@ impl Tables {
         changed(Kind::Account, (self.accounts(), after.accounts()), of_account, &mut lines);
         changed(Kind::Trunk, (self.trunks(), after.trunks()), of_trunk, &mut lines);
         changed(Kind::User, (self.users(), after.users()), of_user, &mut lines);
-        self.users().differences(after.users(), |name, was, now| {
-            if now.is_none() && was.is_some_and(|user| user.voicemail.is_some()) {
-                lines.push(format!("user {name}: its voicemail is irreversibly deleted"));
-            }
-        });
+        lines.extend(self.voicemail_losses(after));
         changed(Kind::Number, (self.numbers(), after.numbers()), of_number, &mut lines);
         self.realms(after, &mut lines);
         self.storage_losses(after, &mut lines);
@@ -55,6 +51,21 @@ impl Tables {
             lines.truncate(MOST);
             lines.push(format!("and {more} more"));
         }
+        lines
+    }
+
+    /// The part of [`Self::losses`] that deletes voicemail. A customer may see it.
+    #[must_use]
+    pub fn voicemail_losses(&self, after: &Self) -> Vec<String> {
+        let mut lines = Vec::new();
+        self.users().differences(after.users(), |name, was, now| {
+            let now = now.filter(|now| was.is_some_and(|was| was.account == now.account));
+            let [kept, keeps] = [was, now].map(|user| Some(user?.voicemail.as_ref()?.keep_days));
+            if keeps < kept {
+                let what = if keeps.is_some() { "older voicemail" } else { "voicemail" };
+                lines.push(format!("user {name}: its {what} is irreversibly deleted"));
+            }
+        });
         lines
     }
 
@@ -231,10 +242,7 @@ fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
 }
 
 fn of_user(was: &User, now: &User) -> Vec<&'static str> {
-    let [kept, keeps] = [was, now].map(|user| user.voicemail.as_ref().map(|mailbox| mailbox.keep_days));
     describe([
-        (kept.is_some() && (keeps.is_none() || was.account != now.account), "its voicemail is irreversibly deleted"),
-        (keeps.is_some() && keeps < kept, "its older voicemail is irreversibly deleted"),
         (was.location.is_some() && now.location.is_none(), "its emergency location is removed"),
         (was.plan.is_some() && now.plan.is_none(), "its own plan is removed"),
         (was.account.is_some() && now.account.is_none(), "its calls are no longer charged to an account"),
@@ -311,6 +319,18 @@ mod tests {
                           [[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [\"t\"]\n\
                           [[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"44\"\nrate = \"1\"\n\
                           [[screen]]\nname = \"s\"\nblock_called = [\"882\"]\nemergency = [{ number = \"112\", trunks = [\"t\"] }]\n";
+
+    #[test]
+    fn lost_voicemail_is_listed_apart_from_lost_limits() {
+        let user = "[[user]]\nname = 'u'\naccount = 'a'\npassword = 'secret'\n";
+        let with = after(&Tables::default(), &format!("{BEFORE}{user}voicemail = true\nchannels = 2"), Scope::Merge);
+        let without = after(&with, &format!("{user}channels = 0"), Scope::Merge);
+        let lost = "user u: its voicemail is irreversibly deleted";
+        assert_eq!(with.losses(&without), ["user u: the channel limit is removed", lost]);
+        assert_eq!(with.voicemail_losses(&without), [lost]);
+        assert_eq!(with.voicemail_losses(&Tables::default()), [lost]);
+        assert_eq!(without.voicemail_losses(&with), [""; 0]);
+    }
 
     #[test]
     fn one_rate_or_route_that_replaces_many_is_a_loss() {
