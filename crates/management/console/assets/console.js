@@ -40,16 +40,16 @@ function morph(old, fresh) {
   old.append(...freshes.slice(olds.length));
 }
 
-// Fetches a new copy of the page; null if that fails or the user has meanwhile asked for another one.
-async function fetchPage() {
-  const [url, offline] = [location.href, document.getElementById("offline")];
+// Fetches a page, by default this one; null if that fails or the user has meanwhile asked for another one.
+async function fetchPage(url = location.href) {
+  const [shown, offline] = [location.href, document.getElementById("offline")];
   try {
     const response = await fetch(url, { headers: { "X-Refresh": "true" }, signal: AbortSignal.timeout(20000) });
     // The session has ended.
     if (response.redirected) location.reload();
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     offline.hidden = response.ok;
-    return response.ok && url === location.href ? page : null;
+    return response.ok && shown === location.href ? page : null;
   } catch {
     offline.hidden = false;
     return null;
@@ -182,9 +182,8 @@ async function followCustomer(control) {
   if (selects.length === 0) return;
   const [url, account] = [new URL(location.href), control.value];
   url.searchParams.set("account", account);
-  const text = await fetch(url).then((response) => response.text()).catch(() => "");
-  if (account !== control.value) return;
-  const page = new DOMParser().parseFromString(text, "text/html");
+  const page = await fetchPage(url);
+  if (!page || account !== control.value) return;
   for (const select of selects) {
     const [fresh, chosen] = [page.getElementsByName(select.name)[0], select.selectedOptions[0]];
     if (!fresh) continue;
