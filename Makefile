@@ -53,7 +53,7 @@ release:
 	@scripts/install build kernel
 	@$(ENV); cargo build --release -p tandem --features kafka,kernel
 
-# The executable that is shipped and benchmarked, with link-time optimisation across all crates and, with BOLT=1, a
+# The executable that is shipped, with link-time optimisation across all crates and, with BOLT=1, a
 # profile-guided code layout.
 dist:
 	@scripts/install build dist
@@ -134,11 +134,13 @@ fix:
 	@$(ENV); cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	@$(ENV); cargo fmt --all
 
-# Runs all benchmarks, or those named in ARGS, on the shipped build or on the executable TANDEM_BIN.
-bench: $(if $(TANDEM_BIN),,dist)
-	@scripts/install build bench
-	@$(ENV); cargo run --release -p benches -- --tandem "$(or $(TANDEM_BIN),$$CARGO_TARGET_DIR/laid-out/tandem)" $(ARGS)
-	@$(ENV); $(if $(ARGS),true,ulimit -n 8192; cargo run --release -p relay --example conference)
+# Measures the manual's figures, or the benchmarks named in ARGS, on the release build or on the executable TANDEM_BIN.
+# Naming both packages gives the dependencies the features that they have in `make release`, whose build is then reused.
+bench: $(if $(TANDEM_BIN),,release)
+	@scripts/install build kernel bench
+	@$(ENV); cargo build --release -p tandem -p benches --features tandem/kafka,tandem/kernel --bin benches
+	@$(ENV); ulimit -n "$$(ulimit -Hn)"; \
+	"$$CARGO_TARGET_DIR/release/benches" --tandem "$(or $(TANDEM_BIN),$$CARGO_TARGET_DIR/release/tandem)" $(ARGS)
 
 pages: $(if $(TANDEM_BIN),,release)
 	@$(ENV); python3 -B benches/pages.py "$(or $(TANDEM_BIN),$$CARGO_TARGET_DIR/release/tandem)" $(ARGS)

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::core_meter::{self, Load};
+use crate::core_meter::{self, Load, SATURATED};
 use crate::figure::{self, Figure, Limit, Spread};
 use crate::link::{self, Link};
 use crate::node::{self, Node};
@@ -27,8 +27,6 @@ const SETUP: u64 = 250;
 const SETTLE: Duration = Duration::from_secs(1);
 /// The most that the core may be busy without a switch.
 const QUIET: f64 = 0.1;
-/// The most that it may be busy with one. On a saturated core, any switch costs the whole core divided by the load.
-const SATURATED: f64 = 0.95;
 /// How far the packet rates in a sample may be from the nominal one.
 const TOLERANCE: f64 = 0.05;
 /// How often a sample is tried. A stall of the machine can lose a packet.
@@ -78,7 +76,7 @@ impl MediaPath {
 /// Measures each wanted path, in turns with the peer.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let link = match Link::new(options.core).context("capacity needs root, `ip` and `ethtool`") {
-        Err(error) if options.what.contains(&Benchmark::All) => {
+        Err(error) if !options.what.contains(&Benchmark::Capacity) => {
             eprintln!("skipped: {error:#}");
             return Ok(Vec::new());
         }

@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 use crate::figure::Spread;
 
+/// The most that a core may be busy in a sample. Beyond it, any switch costs the whole core divided by the load.
+pub(crate) const SATURATED: f64 = 0.95;
 /// Longer than one turn of the loop, and shorter than any interrupt that handles a packet.
 const GAP_NS: u128 = 400;
 

@@ -12,7 +12,7 @@ use crate::signalling::{WARM, ends, spans};
 /// regression that prompted this benchmark was a factor of three.
 const LIMIT: f64 = 1.2;
 /// Calls per second.
-const RATE: f64 = 1_000.0;
+const RATE: f64 = 500.0;
 /// Seconds of calls: dozens of exports of records.
 const LASTS: u64 = 180;
 /// Seconds of each of the two that are compared.

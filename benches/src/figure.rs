@@ -52,6 +52,11 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
+    /// A figure without a peer.
+    pub(crate) fn alone(name: impl Into<String>, unit: &'static str, samples: &[f64], limit: Limit) -> Self {
+        Self { name: name.into(), unit, ours: Spread::of(samples), peer: None, peer_name: "", pairs: None, limit }
+    }
+
     /// Ours divided by the peer's.
     pub(crate) fn ratio(&self) -> Option<f64> {
         self.pairs.map(|pairs| pairs.median).or_else(|| Some(self.ours?.median / self.peer?.median))
@@ -73,7 +78,7 @@ impl Figure {
 /// One line a figure.
 pub(crate) fn table(figures: &[Figure]) -> String {
     let mut text = format!(
-        "\n{:<42} {:<12} {:>26} {:>26} {:>7} {:>8}\n",
+        "\n{:<50} {:<12} {:>26} {:>26} {:>7} {:>8}\n",
         "figure", "unit", "ours min/median/max", "peer min/median/max", "ratio", "limit"
     );
     for figure in figures {
@@ -89,13 +94,15 @@ pub(crate) fn table(figures: &[Figure]) -> String {
         };
         let ratio = figure.ratio().map_or_else(String::new, |ratio| format!("{ratio:.2}×"));
         let peer = if figure.peer.is_some() { figure.peer_name } else { "" };
+        let pairs = figure.pairs.map(|it| format!("; pairs {:.3} / {:.3} / {:.3}", it.min, it.median, it.max));
+        let pairs = pairs.unwrap_or_default();
         let _ = writeln!(
             text,
-            "{:<42} {:<12} {:>26} {:>26} {ratio:>7} {limit:>8} {verdict} {peer}",
+            "{:<50} {:<12} {:>26} {:>26} {ratio:>7} {limit:>8} {verdict} {peer}{pairs}",
             figure.name,
             figure.unit,
             spread(figure.ours),
-            spread(figure.peer)
+            if figure.peer_name.is_empty() { String::new() } else { spread(figure.peer) }
         );
     }
     text

@@ -3,18 +3,15 @@
 
 use anyhow::Result;
 
-use crate::Options;
-use crate::beside;
 use crate::figure::{Figure, Limit, Spread};
 use crate::node::{self, Node, Seen};
-use crate::signalling::{Switch, WARM};
+use crate::signalling::Switch;
+use crate::{Benchmark, Options, beside};
 
 /// A call may cost so many times what it costs without its ladder; and without metrics and spans as well.
 const LIMIT: f64 = 1.05;
 /// Calls per second through each node. All three must fit on one core, or each would cost a third of it.
-const RATE: f64 = 200.0;
-/// Seconds of calls that make one sample.
-const SAMPLE: u64 = 16;
+const RATE: f64 = 125.0;
 /// The nodes, in the order in which they are started and called.
 const NODES: [(&str, Seen); 3] =
     [("tandem", Seen::All), ("without a ladder", Seen::NoLadder), ("unseen", Seen::Nothing)];
@@ -26,6 +23,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         eprintln!("ladder: skipped, no tandem binary");
         return Ok(Vec::new());
     };
+    let rate = options.rate_of(Benchmark::Ladder, RATE);
     let mut samples = [const { Vec::new() }; NODES.len()];
     for turned in [false, true] {
         let folder = tempfile::tempdir()?;
@@ -37,20 +35,15 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
             node.apply(&node::tables("bypass", caller, callee))?;
             switches.push(Switch { name, process, address: node.sip() });
         }
-        beside::costs(&switches, RATE, WARM)?;
-        for _ in 0..options.repeat.max(1) {
-            let (mut costs, clean) = beside::costs(&switches, RATE, SAMPLE)?;
+        for mut costs in beside::sample(&switches, rate, 2 * options.seconds, options.repeat)? {
             if turned {
                 costs.reverse();
             }
-            let messages: Vec<String> =
-                NODES.iter().zip(&costs).map(|((name, _), cost)| format!("{name} {cost:.1} µs")).collect();
-            eprintln!("  at {RATE:.0}/s each: {} a call, clean: {clean}", messages.join(", "));
             samples.iter_mut().zip(costs).for_each(|(samples, cost)| samples.push(cost));
         }
     }
     let figure = |name: &str, peer: usize| Figure {
-        name: format!("{name} ({} × {RATE:.0}/s)", NODES.len()),
+        name: format!("{name} ({} × {rate:.0}/s)", NODES.len()),
         unit: "µs",
         ours: Spread::of(&samples[0]),
         peer: Spread::of(&samples[peer]),

@@ -6,6 +6,7 @@
 
 mod beside;
 mod capacity;
+mod conference;
 mod core_meter;
 mod endurance;
 mod figure;
@@ -15,6 +16,7 @@ mod link;
 mod memory;
 mod namespace;
 mod node;
+mod prefixes;
 mod priced;
 mod process;
 mod protection;
@@ -26,10 +28,11 @@ mod signalling;
 mod talk;
 mod tls;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Instant;
 
 /// What to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -43,6 +46,8 @@ enum Benchmark {
     Capacity,
     /// CPU and delay of transcoding, and CPU of announcements.
     Services,
+    /// CPU of a conference on one core.
+    Conference,
     /// CPU of a call without services, against the executable in `--before`.
     Regression,
     /// Calls over TLS, and new connections during calls.
@@ -61,34 +66,47 @@ enum Benchmark {
     Routing,
     /// Large clusters, many calls and registrations, and the loss of a site. Needs root.
     Scale,
+    /// The parts whose figures are in the manual.
+    Manual,
     /// All of them.
     All,
 }
 
 type Measure = fn(&Options) -> Result<Vec<figure::Figure>>;
 
-/// The benchmarks, in the order in which they run.
-const BENCHMARKS: [(Benchmark, Measure); 13] = [
-    (Benchmark::Signalling, signalling::measure),
-    (Benchmark::Setup, signalling::measure_relayed),
-    (Benchmark::Capacity, capacity::measure),
-    (Benchmark::Services, services::measure),
-    (Benchmark::Regression, |options| services::measure_without(options).map(Vec::from_iter)),
-    (Benchmark::Tls, tls::measure),
-    (Benchmark::Protection, protection::measure),
-    (Benchmark::Ladder, ladder::measure),
-    (Benchmark::Priced, priced::measure),
-    (Benchmark::Endurance, endurance::measure),
-    (Benchmark::Memory, memory::measure),
-    (Benchmark::Routing, routing::measure),
-    (Benchmark::Scale, scale::measure),
+/// The parts in the order in which they run, each with its benchmark, its name and the smallest set that includes it.
+const PARTS: &[(Benchmark, &str, Benchmark, Measure)] = &[
+    (Benchmark::Signalling, "CPU per call", Benchmark::Manual, signalling::measure),
+    (Benchmark::Signalling, "peak", Benchmark::All, signalling::peak),
+    (Benchmark::Setup, "CPU per relayed call", Benchmark::Manual, signalling::measure_relayed),
+    (Benchmark::Capacity, "CPU per packet", Benchmark::Manual, capacity::measure),
+    (Benchmark::Memory, "held calls", Benchmark::Manual, memory::measure),
+    (Benchmark::Conference, "one room", Benchmark::Manual, conference::measure),
+    (Benchmark::Services, "transcoding", Benchmark::Manual, services::transcoding),
+    (Benchmark::Services, "announcements", Benchmark::Manual, services::announcements),
+    (Benchmark::Regression, "CPU per call", Benchmark::Manual, services::measure_without),
+    (Benchmark::Tls, "CPU per call", Benchmark::Manual, tls::measure),
+    (Benchmark::Tls, "new connections", Benchmark::All, tls::connections),
+    (Benchmark::Protection, "CPU per call", Benchmark::Manual, protection::measure),
+    (Benchmark::Protection, "acknowledgements", Benchmark::All, protection::acknowledgements),
+    (Benchmark::Ladder, "CPU per call", Benchmark::Manual, ladder::measure),
+    (Benchmark::Priced, "CPU per call", Benchmark::Manual, priced::measure),
+    (Benchmark::Endurance, "CPU per call", Benchmark::All, endurance::measure),
+    (Benchmark::Routing, "lookups", Benchmark::Manual, prefixes::measure),
+    (Benchmark::Routing, "loading", Benchmark::All, routing::measure),
+    (Benchmark::Scale, "nodes", Benchmark::Manual, |options| scale::measure(options, scale::Part::Nodes)),
+    (Benchmark::Scale, "calls", Benchmark::Manual, |options| scale::measure(options, scale::Part::Calls)),
+    (Benchmark::Scale, "site", Benchmark::Manual, |options| scale::measure(options, scale::Part::Site)),
+    (Benchmark::Scale, "registrations", Benchmark::Manual, |options| {
+        scale::measure(options, scale::Part::Registrations)
+    }),
 ];
 
 /// Compares Tandem's capacity with its peers'.
 #[derive(Clone, Debug, Parser)]
 struct Options {
     /// What to measure: one or more benchmarks.
-    #[arg(value_enum, default_value = "all")]
+    #[arg(value_enum, default_value = "manual")]
     what: Vec<Benchmark>,
     /// The binary under test. Defaults to `target/release/tandem`, or the one next to this program.
     #[arg(long)]
@@ -96,13 +114,14 @@ struct Options {
     /// An earlier build with the same profile, to compare with.
     #[arg(long, required_if_eq("what", "regression"))]
     before: Option<PathBuf>,
-    /// Seconds of each measurement.
-    #[arg(long, default_value_t = 10)]
+    /// Seconds of each sample. Simultaneous comparisons of CPU per call take twice as long, `regression` three times.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
     /// How often each measurement is made.
     #[arg(long, default_value_t = 3)]
     repeat: usize,
-    /// Instead of searching for the peak, load both switches simultaneously at this CPS each. Repeatable.
+    /// The CPS per switch in `signalling`, which then searches for no peak, or in a simultaneous comparison that runs
+    /// alone. Repeatable for `signalling` and `setup`.
     #[arg(long)]
     rate: Vec<f64>,
     /// The concurrent calls of `capacity`, each with 100 packets per second.
@@ -114,6 +133,9 @@ struct Options {
     /// The calls held for the memory figure.
     #[arg(long, default_value_t = 20_000)]
     held: u64,
+    /// The participants of `conference`.
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(3..=2000))]
+    participants: u32,
     /// The prefixes of the plan that is loaded.
     #[arg(long, default_value_t = 1_000_000)]
     prefixes: u64,
@@ -128,6 +150,11 @@ struct Options {
 }
 
 impl Options {
+    /// The CPS of a comparison. `--rate` applies only if it runs alone, because it may be meant for `signalling`.
+    fn rate_of(&self, what: Benchmark, default: f64) -> f64 {
+        self.rate.first().copied().filter(|_| self.what == [what]).unwrap_or(default)
+    }
+
     /// The binary under test, where there is one.
     fn binary(&self) -> Option<PathBuf> {
         let beside = std::env::current_exe().ok().and_then(|own| Some(own.parent()?.join("tandem")));
@@ -138,18 +165,32 @@ impl Options {
 
 fn main() -> Result<ExitCode> {
     let options = Options::parse();
+    for path in options.tandem.iter().chain(&options.before) {
+        ensure!(path.is_file(), "{} is not a file; give the path of a tandem executable", path.display());
+    }
     load::pin_to_core(options.core + 1).context("the generator needs a core of its own beside the switch's")?;
     if options.binary().is_none() {
         eprintln!("no tandem binary (build it with `cargo build --release`, or name it with --tandem): peers alone");
     }
-    let wanted = |what| options.what.contains(&Benchmark::All) || options.what.contains(&what);
-    let (mut figures, mut failures) = (Vec::new(), Vec::new());
-    for (what, measure) in BENCHMARKS.into_iter().filter(|(what, _)| wanted(*what)) {
-        eprintln!("{what:?}:");
+    let (mut figures, mut failures, start) = (Vec::new(), Vec::new(), Instant::now());
+    for &(what, part, set, measure) in PARTS {
+        if ![what, set, Benchmark::All].iter().any(|name| options.what.contains(name)) {
+            continue;
+        }
+        let (name, began) = (format!("{what:?}, {part}"), Instant::now());
+        eprintln!("{name}:");
         // One failure must not cost the figures of the others.
         match measure(&options) {
-            Ok(measured) => figures.extend(measured),
-            Err(error) => failures.push(format!("{what:?} failed: {error:#}")),
+            Ok(measured) if measured.is_empty() => eprintln!("  skipped"),
+            Ok(measured) => {
+                eprintln!("{}{name} took {:.0?}\n", figure::table(&measured), began.elapsed());
+                figures.extend(measured);
+            }
+            Err(error) => {
+                let failure = format!("{name} FAILED after {:.0?}: {error:#}", began.elapsed());
+                eprintln!("{failure}\n");
+                failures.push(failure);
+            }
         }
     }
     if options.json {
@@ -158,6 +199,8 @@ fn main() -> Result<ExitCode> {
         print!("{}", figure::table(&figures));
     }
     failures.iter().for_each(|failure| eprintln!("{failure}"));
-    let has_passed = failures.is_empty() && !figures.iter().any(figure::Figure::is_over);
+    let missed = figures.iter().filter(|figure| figure.is_over()).count();
+    eprintln!("finished in {:.0?}; missed targets: {missed}, failed parts: {}", start.elapsed(), failures.len());
+    let has_passed = failures.is_empty() && missed == 0;
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,15 +1,15 @@
 //! Memory a held call, signalling and media together.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use load::Progress;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use local_cluster::holds_within;
+use std::time::Duration;
 
 use crate::Options;
-use crate::figure::{Figure, Limit, Spread};
+use crate::figure::{Figure, Limit};
 use crate::node::{self, Node};
 use crate::process::{Process, descriptors};
-use crate::signalling::ends;
+use crate::signalling::{Switch, ends};
 
 /// KB a call.
 const LIMIT: f64 = 14.0;
@@ -25,45 +25,33 @@ const SOCKETS: u64 = 4;
 
 /// The lower end of the step from which the cost of one more call is taken.
 const FEW: u64 = 1000;
-/// Runs of each size: memory varies little.
-const RUNS: usize = 2;
+
+/// What a node uses for all its held calls.
+struct Held {
+    kb: f64,
+    open_files: usize,
+}
 
 /// Holds many calls and looks at the node's proportional set size before and after.
 ///
-/// A relayed call needs four sockets, so sizes beyond the open file limit use shared sockets. The marginal cost of one
-/// call is reported too, which excludes one-time allocations.
+/// A relayed call needs four sockets, so only shared sockets can hold more calls than the open file limit allows. The
+/// marginal cost of one call is reported too, which excludes one-time allocations.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     if options.binary().is_none() {
         eprintln!("memory: skipped, no tandem binary");
         return Ok(Vec::new());
     }
     let fitting = options.held.min(descriptors().saturating_sub(1000) / SOCKETS);
-    let mut figures = Vec::new();
-    if fitting < options.held {
-        eprintln!(
-            "memory: {} calls with sockets of their own are not measured: they need {} descriptors, and the hard limit of open files here is \
-             {}; measured with {fitting}, and the cost of one more",
-            options.held,
-            options.held * SOCKETS,
-            descriptors()
-        );
-        figures.push(figure(&format!("{} held, relay", options.held), &[], Limit::AtMost(LIMIT)));
-    }
-    let many = held(options, fitting, "relay", "")?;
+    let many = held(options, fitting, "")?;
+    let mut figures = Vec::from(figures_of(&many, fitting, "own sockets"));
     if fitting > FEW {
-        let few = held(options, FEW, "relay", "")?;
-        let more = |(many, few): (&f64, &f64)| (many - few) / (fitting - FEW) as f64;
-        let marginal: Vec<f64> = many.iter().zip(&few).map(more).collect();
-        figures.push(figure(&format!("one more, {FEW} to {fitting} held, relay"), &marginal, Limit::AtMost(LIMIT)));
+        let marginal = (many.kb - held(options, FEW, "")?.kb) / (fitting - FEW) as f64;
+        let name = format!("memory of one more call, {FEW} to {fitting} held");
+        figures.push(Figure::alone(name, "KB PSS", &[marginal], Limit::AtMost(LIMIT)));
     }
-    let each = |total: &[f64], calls: u64| total.iter().map(|total| total / calls as f64).collect::<Vec<_>>();
-    figures.push(figure(&format!("{fitting} held, relay"), &each(&many, fitting), Limit::AtMost(LIMIT)));
-    if fitting < options.held && has_shared_sockets(options)? {
-        let shared = each(&held(options, options.held, "relay", node::SHARED_SOCKETS)?, options.held);
-        figures.push(figure(&format!("{} held, shared sockets", options.held), &shared, Limit::AtMost(LIMIT)));
+    if has_shared_sockets(options)? {
+        figures.extend(figures_of(&held(options, options.held, node::SHARED_SOCKETS)?, options.held, "shared sockets"));
     }
-    let without = held(options, options.held, "bypass", "")?;
-    figures.push(figure(&format!("{} held, bypass", options.held), &each(&without, options.held), Limit::None));
     Ok(figures)
 }
 
@@ -73,67 +61,48 @@ fn has_shared_sockets(options: &Options) -> Result<bool> {
     Ok(started.inspect_err(|error| eprintln!("memory: shared sockets are not measured: {error:#}")).is_ok())
 }
 
-fn figure(what: &str, samples: &[f64], limit: Limit) -> Figure {
-    let ours = Spread::of(samples);
-    Figure {
-        name: format!("memory a call, {what}"),
-        unit: "KB PSS",
-        ours,
-        peer: None,
-        peer_name: "",
-        pairs: None,
-        limit,
-    }
+fn figures_of(held: &Held, calls: u64, sockets: &str) -> [Figure; 2] {
+    let name = |what: &str| format!("{what}, {calls} held, {sockets}");
+    [
+        Figure::alone(name("memory per call"), "KB PSS", &[held.kb / calls as f64], Limit::AtMost(LIMIT)),
+        Figure::alone(name("open files"), "files", &[held.open_files as f64], Limit::None),
+    ]
 }
 
-/// KB of all calls together, in a new node each time. `keys` are added to its `[media]`.
-fn held(options: &Options, calls: u64, media: &str, keys: &str) -> Result<Vec<f64>> {
-    let (caller, callee) = ends();
-    let mut samples = Vec::new();
-    for _ in 0..options.repeat.min(RUNS) {
-        let Some(binary) = options.binary() else { bail!("the binary is gone") };
-        let folder = tempfile::tempdir()?;
-        let node = Node::with_media(binary, folder.path(), options.core, keys)?;
-        let process = node.start()?;
-        node.apply(&node::tables(media, caller, callee))?;
-        // A few calls first, so that what is allocated once is not counted.
-        hold(&process, 100)?;
-        let cost = hold(&process, calls)?;
-        eprintln!("  {:.1} KB a call at {calls} held ({media})", cost / calls as f64);
-        samples.push(cost);
-    }
-    Ok(samples)
+/// Takes one sample, because memory varies little, in a new node with these further `keys` in `[media]`.
+fn held(options: &Options, calls: u64, keys: &str) -> Result<Held> {
+    let (folder, binary) = (tempfile::tempdir()?, options.binary().context("the binary is gone")?);
+    let node = Node::with_media(binary, folder.path(), options.core, keys)?;
+    let process = node.start()?;
+    node.apply(&node::tables("relay", ends().0, ends().1))?;
+    // A few calls first, so that what is allocated once is not counted.
+    Switch::offer(node.sip(), 50.0, 2)?;
+    let held = hold(&process, calls);
+    process.kill();
+    held
 }
 
-/// KB while `calls` are open. Media is set up but on hold, so that no call reaches the media timeout.
-fn hold(process: &Process, calls: u64) -> Result<f64> {
+/// Measures while `calls` are open. They are on hold, so that none reaches the media timeout. A rejected one is replaced.
+fn hold(process: &Process, calls: u64) -> Result<Held> {
     let (caller, callee) = ends();
     let mut options = load::Options::new(caller, Some(callee), node::ADDRESS.parse()?);
-    options.rate = SETUP as f64;
-    options.calls = Some(calls);
-    options.duration = Duration::from_secs(calls / SETUP + 5);
-    options.hold = options.duration + Duration::from_secs(600);
-    options.on_hold = true;
-    let progress = Arc::new(Progress::default());
-    let shared = Arc::clone(&progress);
-    let before = process.pss_kb();
-    let generator = std::thread::spawn(move || load::run(&options, &shared));
-    let start = Instant::now();
-    while progress.snapshot().answered < calls {
-        let now = progress.snapshot();
-        if generator.is_finished() || now.failed > 0 || start.elapsed() > Duration::from_secs(calls / SETUP + 60) {
-            progress.stop();
-            // The next benchmark needs its addresses.
-            drop(generator.join());
-            bail!("the calls are not all answered: {now:?}");
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    std::thread::sleep(QUIET);
-    let cost = process.pss_kb() - before;
-    eprintln!("  {} calls with {} open files", progress.snapshot().in_flight, process.open_files());
-    progress.stop();
-    let Ok(report) = generator.join() else { bail!("the generator panicked") };
-    eprint!("{}", report?);
-    Ok(cost)
+    (options.rate, options.max_in_flight, options.on_hold) = (SETUP as f64, calls, true);
+    options.duration = Duration::from_secs(calls / SETUP + 60);
+    options.hold = options.duration + 2 * QUIET;
+    let (progress, before) = (Progress::default(), process.pss_kb());
+    std::thread::scope(|scope| {
+        let generator = scope.spawn(|| load::run(&options, &progress));
+        holds_within(options.duration, || progress.snapshot().answered >= calls || generator.is_finished());
+        std::thread::sleep(QUIET);
+        let (held, seen) =
+            (Held { kb: process.pss_kb() - before, open_files: process.open_files() }, progress.snapshot());
+        eprintln!(
+            "  {} calls: {:.0} KB, {} open files; {} failed in setup",
+            seen.in_flight, held.kb, held.open_files, seen.failed
+        );
+        progress.stop();
+        let report = generator.join().expect("the generator does not panic")?;
+        ensure!(seen.answered == calls && seen.in_flight == calls, "{calls} calls were not held: {seen:?}\n{report}");
+        Ok(held)
+    })
 }

@@ -6,6 +6,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use crate::process::{Process, pinned};
 
@@ -13,6 +14,8 @@ use crate::process::{Process, pinned};
 pub(crate) const ADDRESS: &str = "127.77.1.1:5060";
 /// The key of `[media]` that selects shared sockets.
 pub(crate) const SHARED_SOCKETS: &str = "shared_sockets = true\n";
+/// A Raft log that has not grown for this long shows that the leader has no more shards or voters to change.
+pub(crate) const SETTLED: Duration = Duration::from_secs(3);
 /// Nodes of a cluster, each in a site of its own.
 const SITES: u8 = 3;
 

@@ -5,12 +5,13 @@ use anyhow::Result;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 
-use crate::Options;
-use crate::beside;
 use crate::figure::Figure;
+use crate::{Benchmark, Options, beside};
 
 /// A call with prices and credit may cost so many times what it costs without.
 const LIMIT: f64 = 1.1;
+/// Calls per second through each node. Both must fit on one core.
+const RATE: f64 = 200.0;
 /// Codes of each price list: 44000, 44001 and so on.
 const CODES: u32 = 1_000;
 
@@ -21,7 +22,15 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         return Ok(Vec::new());
     };
     let nodes = [("priced", binary.clone()), ("without prices", binary)];
-    Ok(vec![beside::compare(options, "with prices and credit", nodes, |ends, which| tables(ends, which == 0), LIMIT)?])
+    let load = (options.rate_of(Benchmark::Priced, RATE), 2 * options.seconds);
+    Ok(vec![beside::compare(
+        options,
+        "with prices and credit",
+        nodes,
+        |ends, which| tables(ends, which == 0),
+        load,
+        LIMIT,
+    )?])
 }
 
 /// A customer and two carriers. With prices the customer pays in advance, and its calls go to the cheaper of them.

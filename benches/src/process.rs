@@ -7,8 +7,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// What the C library calls `sysconf(_SC_CLK_TCK)`: 100 on every Linux that matters.
-const TICKS_A_SECOND: f64 = 100.0;
 /// Descriptors for the switch: four ports for each of 20,000 calls, and room.
 const DESCRIPTORS: u64 = 200_000;
 
@@ -51,7 +49,7 @@ impl Process {
     /// Like [`Self::cpu_us`] for the present descendants, but quick enough to call between two packets.
     pub(crate) fn cpu_meter(&self) -> impl Fn() -> f64 {
         let family = self.family();
-        move || family.iter().filter_map(|&id| cpu_ticks(id)).sum::<u64>() as f64 * 1e6 / TICKS_A_SECOND
+        move || family.iter().filter_map(|&id| cpu_us(id)).sum::<f64>()
     }
 
     /// Ends it without waiting for its calls.
@@ -140,9 +138,15 @@ fn stat(id: u32) -> Option<Vec<String>> {
     Some(text.rsplit_once(')')?.1.split_whitespace().map(str::to_owned).collect())
 }
 
-fn cpu_ticks(id: u32) -> Option<u64> {
-    let stat = stat(id)?;
-    Some(stat.get(11)?.parse::<u64>().ok()? + stat.get(12)?.parse::<u64>().ok()?)
+/// Reads a process's CPU clock. The 10 ms ticks of `/proc` are too coarse for a short sample of an idle node.
+#[allow(unsafe_code, reason = "the standard library cannot read a CPU clock")]
+fn cpu_us(id: u32) -> Option<f64> {
+    let id = libc::pid_t::try_from(id).ok()?;
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: each call writes only to the local variable that it is given.
+    let is_read =
+        unsafe { libc::clock_getcpuclockid(id, &raw mut clock) == 0 && libc::clock_gettime(clock, &raw mut time) == 0 };
+    is_read.then_some(time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3)
 }
 
 fn pss_kb(id: u32) -> Option<f64> {

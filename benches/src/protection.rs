@@ -6,23 +6,20 @@
 //! idle cost is measured first and subtracted, because it does not grow with calls. The acknowledgement time is
 //! measured with only the cluster running.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::Options;
-use crate::beside;
 use crate::figure::{Figure, Limit, Spread};
 use crate::node::{self, Metrics, Node};
 use crate::process::Process;
 use crate::signalling::{self, WARM};
+use crate::{Benchmark, Options, beside};
 
 /// With checkpoints a call may cost so many times what it costs without.
 const LIMIT: f64 = 1.3;
 /// Calls per second for each group of nodes. Both groups must fit on one core, or the cluster loses its leases.
-const RATE: f64 = 250.0;
-/// Seconds of calls that make one sample.
-const SAMPLE: u64 = 16;
+const RATE: f64 = 150.0;
 /// A state is confirmed after the round trip, which is nothing here, and so many milliseconds.
 const CONFIRMED_MS: f64 = 5.0;
 /// A new cluster is one within this time.
@@ -61,6 +58,19 @@ impl Group {
         Ok(())
     }
 
+    /// Waits until the Raft log has stopped growing.
+    fn wait_until_settled(&self) -> Result<()> {
+        let (start, mut last) = (Instant::now(), None);
+        loop {
+            let entry = self.nodes[0].metrics()?.sum("tandem_raft_log_last");
+            if last.replace(entry) == Some(entry) {
+                return Ok(());
+            }
+            ensure!(start.elapsed() < FORMED, "the cluster has not settled in {FORMED:?}");
+            std::thread::sleep(node::SETTLED);
+        }
+    }
+
     /// CPU of the first node, and of the others together.
     fn cpu_us(&self) -> [f64; 2] {
         let (first, others) = self.processes.split_at(1);
@@ -81,6 +91,7 @@ struct Cost {
 /// affects the result by one or two percent.
 fn costs(binary: &Path, options: &Options, alone_first: bool) -> Result<Vec<Cost>> {
     let folder = tempfile::tempdir()?;
+    let rate = options.rate_of(Benchmark::Protection, RATE);
     let alone =
         || Group::start(vec![Node::beside_sites(binary, folder.path(), options.core)?], u16::from(!alone_first));
     let sites = || Group::start(Node::sites(binary, folder.path(), options.core)?, u16::from(alone_first));
@@ -99,26 +110,26 @@ fn costs(binary: &Path, options: &Options, alone_first: bool) -> Result<Vec<Cost
     if !alone_first {
         addresses.reverse();
     }
+    // A new cluster still moves shards, which must not count as its idle cost.
+    sites.wait_until_settled()?;
     let (before, start) = (spent(), Instant::now());
     std::thread::sleep(Duration::from_secs(options.seconds));
-    let idle = less(spent(), before, start.elapsed().as_secs_f64() * RATE);
-    beside::offer(&addresses, RATE, WARM)?;
+    let idle = less(spent(), before, start.elapsed().as_secs_f64());
+    beside::offer(&addresses, rate, WARM)?;
     let mut costs = Vec::new();
     for _ in 0..options.repeat.max(1) {
-        let before = spent();
-        let reports = beside::offer(&addresses, RATE, SAMPLE)?;
+        let (before, start) = (spent(), Instant::now());
+        let reports = beside::offer(&addresses, rate, 2 * options.seconds)?;
         let calls = reports.iter().map(|report| report.offered).sum::<u64>().max(1) as f64 / 2.0;
-        let cost = less(less(spent(), before, calls), idle, 1.0);
-        let cost = Cost { alone: cost[0][0], own: cost[1][0], others: cost[1][1] };
-        eprintln!(
-            "  at {RATE:.0}/s each: a node alone {:.1}, three nodes {:.1} + {:.1} µs a call, clean: {}",
-            cost.alone,
-            cost.own,
-            cost.others,
-            reports.iter().all(load::Report::is_clean)
-        );
-        costs.push(cost);
+        let seconds = start.elapsed().as_secs_f64();
+        let used = less(spent(), before, seconds);
+        let [[alone, _], [own, others]] = less(used, idle, calls / seconds);
+        eprintln!("  at {rate:.0}/s each: a node alone {alone:.1}, three nodes {own:.1} + {others:.1} µs per call");
+        if beside::counts(&reports, used.iter().flatten().sum::<f64>() / 1e6) {
+            costs.push(Cost { alone, own, others });
+        }
     }
+    ensure!(!costs.is_empty(), "no sample counted at {rate:.0} CPS; stop other work, or lower --rate");
     Ok(costs)
 }
 
@@ -148,12 +159,6 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     for alone_first in [true, false] {
         measured.extend(costs(&binary, options, alone_first)?);
     }
-    let (mut confirmed, mut late) = (Vec::new(), Vec::new());
-    for _ in 0..options.repeat {
-        let (within, too_late) = confirmations(&binary, options)?;
-        confirmed.push(within);
-        late.push(too_late);
-    }
     let of = |what: fn(&Cost) -> f64| measured.iter().map(what).collect::<Vec<_>>();
     let (alone, own, all) = (of(|cost| cost.alone), of(|cost| cost.own), of(|cost| cost.own + cost.others));
     let beside = |name: &str, ours: &[f64], limit| Figure {
@@ -165,20 +170,20 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         pairs: Spread::of_pairs(ours, &alone),
         limit,
     };
-    let describe = |name: &str, unit, ours: &[f64], limit| Figure {
-        name: name.into(),
-        unit,
-        ours: Spread::of(ours),
-        peer: None,
-        peer_name: "",
-        pairs: None,
-        limit,
-    };
     Ok(vec![
         beside("CPU a protected call, all three nodes", &all, Limit::Ratio(LIMIT)),
         beside("CPU a protected call, its own node", &own, Limit::None),
-        describe("a state confirmed by its backup, p99", "ms", &confirmed, Limit::AtMost(CONFIRMED_MS)),
-        describe("calls that did not wait for their backup", "calls", &late, Limit::AtMost(0.0)),
+    ])
+}
+
+/// Measures how long the other site takes to acknowledge a checkpoint.
+pub(crate) fn acknowledgements(options: &Options) -> Result<Vec<Figure>> {
+    let Some(binary) = options.binary() else { return Ok(Vec::new()) };
+    let samples = (0..options.repeat).map(|_| confirmations(&binary, options));
+    let (confirmed, late) = samples.collect::<Result<(Vec<f64>, Vec<f64>)>>()?;
+    Ok(vec![
+        Figure::alone("a state confirmed by its backup, p99", "ms", &confirmed, Limit::AtMost(CONFIRMED_MS)),
+        Figure::alone("calls that did not wait for their backup", "calls", &late, Limit::AtMost(0.0)),
     ])
 }
 

@@ -1,10 +1,8 @@
-//! Measures routing: the lookup in a plan of a million prefixes (in the `routing` crate), loading that plan
-//! from disk, and how long an INVITE waits while a change is applied.
+//! Measures loading a plan of a million prefixes from disk, and how long an INVITE waits while a change is applied.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use load::Progress;
 use std::fmt::Write;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::Options;
@@ -15,65 +13,14 @@ use crate::signalling::ends;
 /// Seconds from the start of the node to its readiness.
 const LIMIT: f64 = 5.0;
 
-/// Nanoseconds that the 99th percentile of an answer may take.
-const LOOKUP_LIMIT: f64 = 1000.0;
-
 /// Milliseconds that an INVITE may wait while a change is swapped in.
 const WAIT_LIMIT: f64 = 5.0;
 /// Calls per second while changes are applied, and the interval between the changes.
 const RATE: f64 = 200.0;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs all of it.
-pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
-    let mut figures = lookups(options)?;
-    figures.extend(loading(options)?);
-    Ok(figures)
-}
-
-/// The benchmark of the `routing` crate, whose lines of percentiles become figures.
-fn lookups(options: &Options) -> Result<Vec<Figure>> {
-    let mut found: Vec<(String, Vec<f64>)> = Vec::new();
-    for _ in 0..options.repeat {
-        let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["bench", "-p", "routing", "--bench", "prefix"])
-            .current_dir(env!("CARGO_MANIFEST_DIR"))
-            .stderr(std::process::Stdio::inherit())
-            .output()
-            .context("cargo bench -p routing")?;
-        if !output.status.success() {
-            bail!("cargo bench -p routing failed");
-        }
-        let text = String::from_utf8_lossy(&output.stdout);
-        eprint!("{text}");
-        for (name, p99) in text.lines().filter_map(percentile) {
-            match found.iter_mut().find(|(known, _)| known == name) {
-                Some((_, samples)) => samples.push(p99),
-                None => found.push((name.to_owned(), vec![p99])),
-            }
-        }
-    }
-    let figure = |(name, samples): (String, Vec<f64>)| Figure {
-        limit: if name.contains("clock") { Limit::None } else { Limit::AtMost(LOOKUP_LIMIT) },
-        name: format!("{name}, p99"),
-        unit: "ns",
-        ours: Spread::of(&samples),
-        peer: None,
-        peer_name: "",
-        pairs: None,
-    };
-    Ok(found.into_iter().map(figure).collect())
-}
-
-/// Reads `NAME: p50 A ns, p99 B ns, …`.
-fn percentile(line: &str) -> Option<(&str, f64)> {
-    let (name, rest) = line.split_once(": p50 ")?;
-    let p99 = rest.split_once(", p99 ")?.1.split(' ').next()?;
-    Some((name, p99.parse().ok()?))
-}
-
 /// From the start of a node that has the plan on disk to its readiness.
-fn loading(options: &Options) -> Result<Vec<Figure>> {
+pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let Some(binary) = options.binary() else {
         eprintln!("routing: loading is skipped, no tandem binary");
         return Ok(Vec::new());
@@ -155,15 +102,4 @@ fn longest_wait(options: &Options, node: &Node, changes: bool) -> Result<(f64, u
         bail!("calls failed while tables changed: {report}");
     }
     Ok((report.post_dial_delay_us.max as f64 / 1000.0, applied))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::percentile;
-
-    #[test]
-    fn a_line_of_percentiles_is_read() {
-        assert_eq!(percentile("longest prefix: p50 120 ns, p99 431 ns, p99.9 2 ns"), Some(("longest prefix", 431.0)));
-        assert_eq!(percentile("memory: 12.0 bytes a prefix"), None);
-    }
 }

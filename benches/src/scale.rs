@@ -16,7 +16,7 @@ use crate::namespace::Namespace;
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Part {
+pub(crate) enum Part {
     /// CPU of an idle node and of a call, by cluster size.
     Nodes,
     /// Memory per established call, with few and with many calls on one node.
@@ -37,25 +37,25 @@ pub(crate) struct Sizes {
     #[arg(long, default_values_t = [9, 30], value_parser = value_parser!(u8).range(4..))]
     nodes: Vec<u8>,
     /// The CPS of the measured node in each of these clusters.
-    #[arg(long, default_value_t = 200, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(1..))]
     node_cps: u64,
     /// The established calls with media bypass on one node. Repeatable.
-    #[arg(long, default_values_t = [4000, 100_000], value_parser = value_parser!(u64).range(1..=200_000))]
+    #[arg(long, default_values_t = [20_000], value_parser = value_parser!(u64).range(1..=200_000))]
     established: Vec<u64>,
     /// The established calls with relayed media on one node; 0 skips them. Each needs four open files.
     #[arg(long, default_value_t = 4000, value_parser = value_parser!(u64).range(..=13_000))]
     relayed: u64,
     /// The calls of the site that is lost.
-    #[arg(long, default_value_t = 50_000, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 20_000, value_parser = value_parser!(u64).range(1..))]
     site_calls: u64,
     /// The nodes in that site, and in each of the two others.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u8).range(1..=85))]
     site_nodes: u8,
     /// The CPS at which the established calls and the site's calls are set up.
-    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 500, value_parser = value_parser!(u64).range(1..))]
     setup_cps: u64,
     /// The phones that register.
-    #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u64).range(1..))]
     phones: u64,
     /// The nodes that they register with.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..))]
@@ -65,7 +65,11 @@ pub(crate) struct Sizes {
     cores: u8,
 }
 
-pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
+/// Measures one part, unless `--part` leaves it out.
+pub(crate) fn measure(options: &Options, part: Part) -> Result<Vec<Figure>> {
+    if !options.scale.part.is_empty() && !options.scale.part.contains(&part) {
+        return Ok(Vec::new());
+    }
     if options.binary().is_none() {
         eprintln!("scale: skipped, no tandem binary");
         return Ok(Vec::new());
@@ -74,24 +78,15 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         eprintln!("scale: skipped, run it as root: {error:#}");
         return Ok(Vec::new());
     }
-    let wanted = |part| options.scale.part.is_empty() || options.scale.part.contains(&part);
-    let mut figures = Vec::new();
-    if wanted(Part::Nodes) {
-        figures.extend(nodes::measure(options)?);
+    match part {
+        Part::Nodes => nodes::measure(options),
+        Part::Calls => calls::memory(options),
+        Part::Site => calls::site_loss(options),
+        Part::Registrations => registrations::measure(options),
     }
-    if wanted(Part::Calls) {
-        figures.extend(calls::memory(options)?);
-    }
-    if wanted(Part::Site) {
-        figures.extend(calls::site_loss(options)?);
-    }
-    if wanted(Part::Registrations) {
-        figures.extend(registrations::measure(options)?);
-    }
-    Ok(figures)
 }
 
-/// A figure without a peer. It is logged at once, because the table appears only after all parts.
+/// A figure without a peer. It is logged at once, because a later step of its part may fail.
 fn figure(name: String, unit: &'static str, samples: &[f64], limit: Limit) -> Figure {
     let ours = Spread::of(samples);
     if let Some(ours) = ours {

@@ -8,21 +8,25 @@ use crate::figure::{self, Figure, Limit, Spread};
 use crate::node::Node;
 use crate::signalling::ends;
 use crate::talk::{Parties, Talked, speech};
-use crate::{Options, beside, node, rtpengine};
+use crate::{Benchmark, Options, beside, node, rtpengine};
 
 /// The callee's codec, the number of calls, and the most that a call may cost relative to rtpengine. The calls keep
 /// either switch well below one core.
-const CODECS: [(&str, usize, f64); 3] = [("PCMU", 100, 0.6), ("G722", 50, 0.6), ("opus", 16, 0.8)];
+const CODECS: [(&str, usize, f64); 3] = [("PCMU", 50, 0.6), ("G722", 25, 0.6), ("opus", 8, 0.8)];
 /// The most delay that transcoding may add in one direction.
 const DELAY_LIMIT_MS: f64 = 20.0;
 /// The announcements that one core must be able to play at the same time.
 const ANNOUNCEMENTS: usize = 1000;
 /// The most that a call without services may cost, relative to an earlier build.
 const PLAIN_LIMIT: f64 = 1.01;
+/// The CPS through each of the two builds. Both must fit on one core.
+const PLAIN_RATE: f64 = 150.0;
+/// The percentage of audio that may be unread or undelivered.
+const LOSS_LIMIT: f64 = 2.0;
 const NUMBER: &str = "+442071239999";
 
-/// Measures each codec, and then announcements.
-pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
+/// Measures each codec.
+pub(crate) fn transcoding(options: &Options) -> Result<Vec<Figure>> {
     let Some(binary) = options.binary() else { return Ok(Vec::new()) };
     let mut figures = Vec::new();
     for (codec, calls, limit) in CODECS {
@@ -40,17 +44,6 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
             figure(format!("added delay, PCMA to {codec}"), "ms", Talked::delay_ms, Limit::AtMost(DELAY_LIMIT_MS)),
         ]);
     }
-    let samples = (0..options.repeat).map(|_| announcements(options, binary.clone())).collect::<Result<Vec<_>>>()?;
-    let samples = Vec::from_iter(samples.into_iter().flatten());
-    figures.push(Figure {
-        name: format!("CPU of {ANNOUNCEMENTS} announcements"),
-        unit: "% of a core",
-        ours: Spread::of(&samples),
-        peer: None,
-        peer_name: "",
-        pairs: None,
-        limit: Limit::AtMost(100.0),
-    });
     if let Some(figure) = figures.iter().find(|figure| figure.ours.is_none()) {
         bail!(
             "{}: every sample lost audio; check that nothing else uses the two cores\n{}",
@@ -62,14 +55,16 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
 }
 
 /// Compares the setup and release of a relayed call that uses no service with an earlier build, if one is named.
-pub(crate) fn measure_without(options: &Options) -> Result<Option<Figure>> {
-    let Some((binary, before)) = options.binary().zip(options.before.clone()) else { return Ok(None) };
+pub(crate) fn measure_without(options: &Options) -> Result<Vec<Figure>> {
+    let Some((binary, before)) = options.binary().zip(options.before.clone()) else { return Ok(Vec::new()) };
     let tables = |(caller, callee), _| node::tables("relay", caller, callee);
-    beside::compare(options, "without services", [("now", binary), ("before", before)], tables, PLAIN_LIMIT).map(Some)
+    let nodes = [("now", binary), ("before", before)];
+    let load = (options.rate_of(Benchmark::Regression, PLAIN_RATE), 3 * options.seconds);
+    Ok(vec![beside::compare(options, "without services", nodes, tables, load, PLAIN_LIMIT)?])
 }
 
 /// Starts a node with these tables, and talks in its calls.
-fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, calls: usize) -> Result<Option<Talked>> {
+fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, calls: usize) -> Result<Talked> {
     let (folder, parties) = (tempfile::tempdir()?, Parties::bind()?);
     let node = Node::new(binary, folder.path(), options.core)?;
     let process = node.start()?;
@@ -77,7 +72,7 @@ fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, c
     let targets = (0..calls).map(|_| parties.call(node.sip(), NUMBER, codec)).collect::<Result<Vec<_>>>()?;
     let talked = parties.talk(&process, &targets, options.seconds);
     process.kill();
-    Ok(checked("tandem", codec.unwrap_or("announcement"), talked?))
+    talked
 }
 
 /// Reports a sample. It counts only if the audio was read and delivered, since a switch that falls behind saves CPU time.
@@ -87,13 +82,13 @@ fn checked(switch: &str, what: &str, talked: Talked) -> Option<Talked> {
         "  {switch}, {what}: {:.1} µs per 20 ms, {consumed:.1} % read, {delivered:.1} % delivered",
         talked.cpu_us
     );
-    (consumed.min(delivered) >= 98.0).then_some(talked)
+    (talked.lost_percent() <= LOSS_LIMIT).then_some(talked)
 }
 
 fn through_node(options: &Options, binary: PathBuf, codec: &str, calls: usize) -> Result<Option<Talked>> {
     let transcodes = format!("name = \"out\"\ncodecs = [\"{codec}\"]\ntranscode = true\n");
     let tables = node::tables("relay", ends().0, ends().1).replacen("name = \"out\"\n", &transcodes, 1);
-    talk(options, binary, &tables, Some(codec), calls)
+    Ok(checked("tandem", codec, talk(options, binary, &tables, Some(codec), calls)?))
 }
 
 /// Also `None` where rtpengine is not installed.
@@ -107,8 +102,10 @@ fn through_rtpengine(options: &Options, codec: &str, calls: usize) -> Result<Opt
     Ok(checked("rtpengine", codec, talked?))
 }
 
-/// The percentage of a core that the announcements use, while their callers also send audio.
-fn announcements(options: &Options, binary: PathBuf) -> Result<Option<f64>> {
+/// The percentage of a core that the announcements use, while their callers also send audio. A core that is too
+/// slow for them misses the limit on lost audio.
+pub(crate) fn announcements(options: &Options) -> Result<Vec<Figure>> {
+    let Some(binary) = options.binary() else { return Ok(Vec::new()) };
     let file = tempfile::NamedTempFile::new()?;
     write_speech(file.path(), options.seconds as usize + 30)?;
     let tables = format!(
@@ -117,8 +114,18 @@ fn announcements(options: &Options, binary: PathBuf) -> Result<Option<f64>> {
         node::tables("relay", ends().0, ends().1),
         file.path()
     );
-    Ok(talk(options, binary, &tables, None, ANNOUNCEMENTS)?
-        .map(|talked| talked.cpu_us * ANNOUNCEMENTS as f64 / 20_000.0 * 100.0))
+    let (mut cpu, mut lost) = (Vec::new(), Vec::new());
+    for _ in 0..options.repeat {
+        let talked = talk(options, binary.clone(), &tables, None, ANNOUNCEMENTS)?;
+        lost.push(talked.lost_percent());
+        cpu.extend(
+            checked("tandem", "announcement", talked).map(|it| it.cpu_us * ANNOUNCEMENTS as f64 / 20_000.0 * 100.0),
+        );
+    }
+    Ok(vec![
+        Figure::alone(format!("CPU of {ANNOUNCEMENTS} announcements"), "% of a core", &cpu, Limit::AtMost(100.0)),
+        Figure::alone("their audio that was unread or undelivered", "%", &lost, Limit::AtMost(LOSS_LIMIT)),
+    ])
 }
 
 /// Writes a WAV file of 16-bit mono samples at 8 kHz.

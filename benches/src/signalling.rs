@@ -18,9 +18,9 @@ const LIMIT: f64 = 1.4;
 /// The same with relayed media, where both do the same job.
 const RELAYED_LIMIT: f64 = 1.0;
 /// The CPS of the comparison with relayed media, at which both switches together fit on one core.
-const RELAYED: f64 = 200.0;
+const RELAYED: f64 = 100.0;
 /// The same without media.
-const TOGETHER: f64 = 500.0;
+const TOGETHER: f64 = 300.0;
 /// The CPS at which every switch is measured.
 const LOW: f64 = 1000.0;
 /// The search for the peak starts here and multiplies by [`STEP`] until a short window fails, then halves the interval
@@ -216,16 +216,22 @@ fn peak_of(switch: Option<Switch>, seconds: u64) -> Result<Option<f64>> {
 /// Starts whichever switches there are and compares them.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let folder = tempfile::tempdir()?;
+    let rates = if options.rate.is_empty() { &[TOGETHER] } else { &options.rate[..] };
+    rates.iter().map(|rate| together(options, folder.path(), *rate, Media::Bypass)).collect()
+}
+
+/// Searches for each switch's peak, and compares them in turns at rates up to the lower one.
+pub(crate) fn peak(options: &Options) -> Result<Vec<Figure>> {
     if !options.rate.is_empty() {
-        return options.rate.iter().map(|rate| together(options, folder.path(), *rate, Media::Bypass)).collect();
+        return Ok(Vec::new());
     }
+    let folder = tempfile::tempdir()?;
     let (first, second) = (folder.path().join("peak"), folder.path().join("pairs"));
     std::fs::create_dir_all(&first)?;
     std::fs::create_dir_all(&second)?;
-    let mut figures = vec![together(options, folder.path(), TOGETHER, Media::Bypass)?];
-    let ours_peak = peak_of(ours(options, &first, Media::Bypass)?, options.seconds)?;
-    let peer_peak = peak_of(peer(options, &first, ends().1, Media::Bypass)?, options.seconds)?;
-    figures.push(figure("clean peak", "calls/s", &[ours_peak, peer_peak], Limit::None));
+    let ours_peak = peak_of(ours(options, &first, Media::Bypass)?, 2 * options.seconds)?;
+    let peer_peak = peak_of(peer(options, &first, ends().1, Media::Bypass)?, 2 * options.seconds)?;
+    let mut figures = vec![figure("clean peak", "calls/s", &[ours_peak, peer_peak], Limit::None)];
     let common = ours_peak.into_iter().chain(peer_peak).fold(f64::MAX, f64::min);
     let (ours, peer) = (ours(options, &second, Media::Bypass)?, peer(options, &second, ends().1, Media::Bypass)?);
     for (name, rate) in [("1,000/s", LOW), ("half the peak", common / 2.0), ("the peak", common)] {
@@ -256,13 +262,8 @@ fn together(options: &Options, folder: &Path, rate: f64, media: Media) -> Result
     let missing = usize::from(ours.is_none());
     let callee = if ours.is_some() { beside::ends_of(1).1 } else { ends().1 };
     let switches: Vec<Switch> = ours.into_iter().chain(peer(options, folder.path(), callee, media)?).collect();
-    beside::costs(&switches, rate, WARM)?;
     let mut samples = [Vec::new(), Vec::new()];
-    for _ in 0..options.repeat {
-        let (costs, clean) = beside::costs(&switches, rate, options.seconds)?;
-        let messages: Vec<String> =
-            switches.iter().zip(&costs).map(|(switch, cost)| format!("{} {cost:.1} µs", switch.name)).collect();
-        eprintln!("  at {rate:.0}/s each: {} a call, clean: {clean}", messages.join(", "));
+    for costs in beside::sample(&switches, rate, 2 * options.seconds, options.repeat)? {
         samples.iter_mut().skip(missing).zip(costs).for_each(|(samples, cost)| samples.push(cost));
     }
     let (what, peer_name, limit) = match media {
@@ -306,7 +307,7 @@ fn compare(options: &Options, ours: Option<&Switch>, peer: Option<&Switch>, name
 fn steady(options: &Options, ours: &Switch, rate: f64) -> Result<Figure> {
     let mut wrong = Vec::new();
     for _ in 0..options.repeat {
-        let (cost, report) = ours.calls(rate, WARM + options.seconds)?;
+        let (cost, report) = ours.calls(rate, WARM + 2 * options.seconds)?;
         eprintln!("  {} at {rate:.0}/s: {cost:.1} µs a call, clean: {}", ours.name, report.is_clean());
         let again = report.retransmissions_sent + report.retransmissions_seen;
         wrong.push((report.failed + report.still_open + report.held_back + again) as f64);

@@ -63,6 +63,11 @@ pub(crate) struct Talked {
 }
 
 impl Talked {
+    /// The percentage of the expected audio that was not read or not delivered, whichever is more.
+    pub(crate) fn lost_percent(&self) -> f64 {
+        (1.0 - self.consumed.min(self.delivered)).max(0.0) * 100.0
+    }
+
     /// The delay of the speech in one direction in milliseconds: half of the median round trip, with the look-ahead of
     /// codecs and filters.
     pub(crate) fn delay_ms(&self) -> f64 {

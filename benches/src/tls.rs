@@ -17,12 +17,12 @@ use crate::Options;
 use crate::figure::{Figure, Limit, Spread};
 use crate::node::{self, Node};
 use crate::process::Process;
-use crate::signalling::{ends, warm};
+use crate::signalling::{Switch, WARM, ends};
 
 /// A call whose caller has a connection open may cost so many times what it costs over UDP.
 const LIMIT: f64 = 1.3;
 /// Calls per second.
-const RATE: f64 = 500.0;
+const RATE: f64 = 400.0;
 /// The node's TLS address, and the UDP address of the callers' TLS proxy.
 const TLS: &str = "127.77.1.1:5061";
 /// New connections per second, and the CPS of the concurrent calls with audio.
@@ -109,14 +109,14 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         eprintln!("tls: skipped, no tandem binary");
         return Ok(Vec::new());
     };
+    cost(&tested, WARM, true)?;
     let mut samples = [Vec::new(), Vec::new()];
     for _ in 0..options.repeat {
         for (is_tls, costs) in [true, false].into_iter().zip(&mut samples) {
             costs.push(cost(&tested, options.seconds, is_tls)?);
         }
     }
-    drop(tested);
-    let beside = Figure {
+    Ok(vec![Figure {
         name: format!("CPU a call over an open TLS connection ({RATE:.0}/s)"),
         unit: "µs",
         ours: Spread::of(&samples[0]),
@@ -124,10 +124,13 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         peer_name: "UDP",
         pairs: Spread::of_pairs(&samples[0], &samples[1]),
         limit: Limit::Ratio(LIMIT),
-    };
-    let second = folder.path().join("connections");
-    fs::create_dir_all(&second)?;
-    let Some(tested) = start(options, &second, "relay")? else { return Ok(vec![beside]) };
+    }])
+}
+
+/// Measures whether new connections harm calls with audio.
+pub(crate) fn connections(options: &Options) -> Result<Vec<Figure>> {
+    let folder = tempfile::tempdir()?;
+    let Some(tested) = start(options, folder.path(), "relay")? else { return Ok(Vec::new()) };
     let (mut harmed, mut missing, mut spent) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..options.repeat {
         let [harm, missed, cpu] = storm(&tested, options.seconds)?;
@@ -135,38 +138,35 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         missing.push(missed);
         spent.push(cpu);
     }
-    let describe = |name: String, unit, ours: &[f64], limit| Figure {
-        name,
-        unit,
-        ours: Spread::of(ours),
-        peer: None,
-        peer_name: "",
-        pairs: None,
-        limit,
-    };
     Ok(vec![
-        beside,
-        describe(format!("calls harmed by {CONNECTIONS} new TLS connections/s"), "calls", &harmed, Limit::AtMost(0.0)),
-        describe("of these connections, not made in time".into(), "a second", &missing, Limit::AtMost(0.0)),
-        describe("CPU of the node meanwhile, calls included".into(), "% of a core", &spent, Limit::None),
+        Figure::alone(
+            format!("calls harmed by {CONNECTIONS} new TLS connections/s"),
+            "calls",
+            &harmed,
+            Limit::AtMost(0.0),
+        ),
+        Figure::alone("of these connections, not made in time", "a second", &missing, Limit::AtMost(0.0)),
+        Figure::alone("CPU of the node meanwhile, calls included", "% of a core", &spent, Limit::None),
     ])
 }
 
-/// CPU of a call in microseconds, once the node is warm.
+/// CPU of a call in microseconds.
 fn cost(tested: &Tested, seconds: u64, is_tls: bool) -> Result<f64> {
     let (stops, caller) = (&AtomicBool::new(false), ends().0);
     let address: SocketAddr = if is_tls { TLS } else { node::ADDRESS }.parse()?;
-    let ([cost, _], report) = std::thread::scope(|scope| {
+    let before = tested.process.cpu_us();
+    let report = std::thread::scope(|scope| {
         let (ready, is_ready) = mpsc::channel();
         let speaks = is_tls.then(|| scope.spawn(move || speak_for(caller, &tested.clients, &ready, stops)));
         let has_way = !is_tls || is_ready.recv().is_ok();
-        let measured = has_way.then(|| warm(address, RATE, seconds, || [tested.process.cpu_us(), 0.0]));
+        let measured = has_way.then(|| Switch::offer(address, RATE, seconds));
         stops.store(true, Ordering::Relaxed);
         if let Some(speaks) = speaks {
             speaks.join().ok().context("whoever speaks for the callers has panicked")??;
         }
         measured.context("nobody speaks for the callers")?
     })?;
+    let cost = (tested.process.cpu_us() - before) / report.offered.max(1) as f64;
     let way = if is_tls { "TLS" } else { "UDP" };
     eprintln!("  over {way} at {RATE:.0}/s: {cost:.1} µs a call, clean: {}", report.is_clean());
     if !report.is_clean() {

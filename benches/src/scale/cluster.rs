@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::holds_within;
 use crate::Options;
 use crate::namespace::Namespace;
-use crate::node::{self, Metrics, Node};
+use crate::node::{self, Metrics, Node, SETTLED};
 use crate::process::Process;
 
 pub(super) const SITES: u8 = 3;
@@ -25,8 +25,6 @@ pub(super) const CALLERS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(
 pub(super) const CALLEES: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(198, 18, 0, 3)), 5060);
 /// The time that a cluster may take to settle after its last node has started.
 const SETTLING: Duration = Duration::from_secs(60);
-/// A Raft log that has not grown for this long shows that the leader has no more shards or voters to change.
-const SETTLED: Duration = Duration::from_secs(3);
 
 pub(super) struct Cluster {
     pub(super) members: Vec<Member>,

@@ -3,7 +3,7 @@
 //! A cluster of three keeps running beside each larger one, and one node of each gets the same calls at the same time.
 //! Both then share the cores and their caches with equally many other nodes. A node's idle cost is subtracted.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use load::{Progress, Report};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,13 +18,21 @@ use crate::signalling::WARM;
 const IDLE_LIMIT: f64 = 2.0;
 /// The CPU time per call on its own node, relative to a cluster of three.
 const CALL_LIMIT: f64 = 1.15;
+/// The share of the cores that idle nodes may use. With more, nodes would starve and drain.
+const IDLE_SHARE: f64 = 0.7;
 
 pub(super) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let small = Cluster::start(options, SITES, "bypass")?;
     let mut figures = idle(&small, options.seconds)?;
+    let idle_percent = figures[0].ours.map_or(0.0, |percent| percent.median);
     for &size in &options.scale.nodes {
+        let needed = idle_percent / 100.0 * (f64::from(size) + f64::from(SITES));
+        let start = || {
+            ensure!(needed <= IDLE_SHARE * f64::from(options.scale.cores), "idle, they would use {needed:.1} cores");
+            Cluster::start(options, size, "bypass")
+        };
         // Too few cores for a large cluster must not cost the figures of the others.
-        match Cluster::start(options, size, "bypass").and_then(|large| compare(options, &small, &large)) {
+        match start().and_then(|large| compare(options, &small, &large)) {
             Ok(measured) => figures.extend(measured),
             Err(error) => {
                 eprintln!("scale: {size} nodes are not measured; they may need more --cores: {error:#}");

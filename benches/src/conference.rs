@@ -1,16 +1,19 @@
-//! Mixes one conference room of G.711 participants on one thread, through UDP sockets, and prints its CPU time.
+//! Mixes one conference room of G.711 participants on one core, through UDP sockets and without signalling.
 //!
-//! `cargo run --release -p relay --example conference -- [PARTICIPANTS] [SECONDS]`. Everybody sends all the time: three
-//! a constant level, and the others faint noise. So each received packet shows whether it has the right speakers. The
-//! generator is another thread, whose time is not counted. The program fails if over 1 % of the audio is wrong or lost.
-#![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
+//! Everybody sends all the time: three a constant level, and the others faint noise. So each received packet shows
+//! whether it has the right speakers.
 
-use relay::{EngineCommand, Options, Relay, Side, Update};
-use std::error::Error;
+use anyhow::Result;
+use relay::{EngineCommand, Relay, Side, Update};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
 use transcoder::{Codec, Encoding, FRAME_SAMPLES, Leg, Plan, RoomLeg, from_ulaw, to_ulaw};
 
+use crate::Options;
+use crate::figure::{Figure, Limit};
+
+/// The percentage of packets that may be wrong or lost.
+const LOSS_LIMIT: f64 = 1.0;
 const FRAME: Duration = Duration::from_millis(20);
 const WARM_UP_FRAMES: u32 = 100;
 const SPEAKERS: [i16; 3] = [1000, 2000, 4000];
@@ -26,7 +29,7 @@ struct Participant {
 }
 
 impl Participant {
-    fn join(relay: &Relay, index: usize) -> Result<Self, Box<dyn Error>> {
+    fn join(relay: &Relay, index: usize) -> Result<Self> {
         let (handle, socket) = (relay.handle(), UdpSocket::bind((Ipv4Addr::new(127, 0, 8, 100), 0))?);
         let session = handle.allocate(1, Box::new(drop))?;
         socket.connect(session.local[0][0])?;
@@ -57,13 +60,20 @@ impl Participant {
     }
 }
 
-fn main() -> Result<(), Box<dyn Error>> {
-    let mut arguments = std::env::args().skip(1).map(|text| text.parse::<u32>());
-    let mut next = |default| arguments.next().unwrap_or(Ok(default));
-    let (count, seconds) = (next(500)?.max(SPEAKERS.len() as u32), next(20)?.max(1));
-    let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 8, 1).into()], 20000..=29999);
+/// Starts a relay whose threads inherit the affinity to `core`.
+fn start(core: usize) -> Result<Relay> {
+    let mut options = relay::Options::new(vec![Ipv4Addr::new(127, 0, 8, 1).into()], 20000..=29999);
     (options.workers, options.engine_workers) = (1, 1);
-    let relay = Relay::start(options)?;
+    load::pin_to_core(core)?;
+    let relay = Relay::start(options);
+    load::pin_to_core(core + 1)?;
+    Ok(relay?)
+}
+
+/// Takes one long sample, because a median would hide lost audio.
+pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
+    let (count, seconds) = (options.participants, u32::try_from(4 * options.seconds)?);
+    let relay = start(options.core)?;
     let mut all = (0..count as usize).map(|index| Participant::join(&relay, index)).collect::<Result<Vec<_>, _>>()?;
     let (began, mut cpu_before, mut right) = (Instant::now(), Duration::ZERO, 0);
     for frame in 0..WARM_UP_FRAMES + seconds * 50 {
@@ -77,10 +87,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     let cpu_percent = (relay.handle().gauges().cpu - cpu_before).as_secs_f64() * 100.0 / f64::from(seconds);
-    let right_percent = f64::from(right) * 100.0 / f64::from(count * seconds * 50);
+    let wrong_percent = (100.0 - f64::from(right) * 100.0 / f64::from(count * seconds * 50)).max(0.0);
     relay.stop();
-    println!(
-        "conference of {count}: {cpu_percent:.1} % of one core, {right_percent:.2} % of packets with the right mix"
-    );
-    if right_percent < 99.0 { Err("the mixer did not keep up".into()) } else { Ok(()) }
+    Ok(vec![
+        Figure::alone(format!("CPU of a conference of {count}"), "% of a core", &[cpu_percent], Limit::AtMost(100.0)),
+        Figure::alone("its packets that were wrong or lost", "%", &[wrong_percent], Limit::AtMost(LOSS_LIMIT)),
+    ])
 }

@@ -2,8 +2,8 @@
 //!
 //! We measure the percentiles by reading the clock around each lookup, so they include the
 //! clock's own cost, which is printed too.
-#![allow(clippy::print_stdout, missing_docs, reason = "a benchmark reports on its standard output")]
 
+use anyhow::Result;
 use primitives::clock::Wall;
 use routing::index::PrefixIndex;
 use routing::{Origin, Query, View};
@@ -13,6 +13,11 @@ use std::collections::BTreeSet;
 use std::hint::black_box;
 use std::time::Instant;
 
+use crate::Options;
+use crate::figure::{Figure, Limit};
+
+/// Nanoseconds that a lookup may take at the 99th percentile.
+const LIMIT: Limit = Limit::AtMost(1000.0);
 const PREFIXES: usize = 1_000_000;
 const LOOKUPS: usize = 200_000;
 
@@ -55,8 +60,8 @@ fn numbers(prefixes: &[Prefix]) -> Vec<String> {
         .collect()
 }
 
-/// Nanoseconds at the 50th, 99th and 99.9th percentile of what `look` takes.
-fn percentiles(what: &str, numbers: &[String], mut look: impl FnMut(&str)) {
+/// Logs percentiles of the time that `look` takes, and returns the 99th in nanoseconds.
+fn percentiles(what: &str, numbers: &[String], look: &dyn Fn(&str)) -> f64 {
     let mut times: Vec<u128> = numbers
         .iter()
         .map(|number| {
@@ -69,7 +74,8 @@ fn percentiles(what: &str, numbers: &[String], mut look: impl FnMut(&str)) {
         .collect();
     times.sort_unstable();
     let at = |share: f64| times[((times.len() - 1) as f64 * share) as usize];
-    println!("{what}: p50 {} ns, p99 {} ns, p99.9 {} ns", at(0.5), at(0.99), at(0.999));
+    eprintln!("  {what}: p50 {} ns, p99 {} ns, p99.9 {} ns", at(0.5), at(0.99), at(0.999));
+    at(0.99) as f64
 }
 
 fn rows(prefixes: &[Prefix]) -> Vec<Vec<u8>> {
@@ -114,26 +120,31 @@ fn load(stored: &[Vec<u8>]) -> Tables {
 fn timed<T>(what: &str, work: impl FnOnce() -> T) -> T {
     let start = Instant::now();
     let done = work();
-    println!("{what}: {} ms", start.elapsed().as_millis());
+    eprintln!("  {what}: {} ms", start.elapsed().as_millis());
     done
 }
 
-fn main() {
+pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let prefixes = prefixes();
     let numbers = numbers(&prefixes);
     let index = timed("build the index of 1,000,000 prefixes", || {
         PrefixIndex::build(prefixes.iter().map(|prefix| (*prefix, 1)))
     });
-    println!("memory: {:.1} bytes a prefix", index.heap_bytes() as f64 / index.len() as f64);
+    eprintln!("  memory: {:.1} bytes a prefix", index.heap_bytes() as f64 / index.len() as f64);
     let stored = rows(&prefixes);
     let tables = timed("load 1,000,000 routes from stored rows", || load(&stored));
     let view = timed("build the view", || View::build(&tables, 1));
     timed("validate", || tables.validate().expect("valid"));
 
-    percentiles("the clock alone", &numbers, |number| {
+    let mut figures = Vec::new();
+    let mut sample = |what: &str, limit: Limit, look: &dyn Fn(&str)| {
+        let samples = Vec::from_iter((0..options.repeat).map(|_| percentiles(what, &numbers, look)));
+        figures.push(Figure::alone(format!("{what}, p99"), "ns", &samples, limit));
+    };
+    sample("the clock alone", Limit::None, &|number| {
         black_box(number);
     });
-    percentiles("longest prefix", &numbers, |number| {
+    sample("longest prefix", LIMIT, &|number| {
         black_box(index.longest(Prefix::leading(number)));
     });
     let origin = Trunk {
@@ -153,7 +164,8 @@ fn main() {
         black_box(view.plan(&query)).is_ok()
     };
     assert!(numbers.iter().all(|number| plan(number)));
-    percentiles("a whole call planned", &numbers, |number| {
+    sample("a whole call planned", LIMIT, &|number| {
         black_box(plan(number));
     });
+    Ok(figures)
 }
