@@ -64,11 +64,8 @@ fn assert_silence(cluster: &Cluster<'_>, parties: [&Handset; 2], failed: Instant
 fn the_audio_of_a_killed_node_continues_for_a_bounded_time() {
     with_call(|cluster, parties| {
         let before = parties.map(|party| party.packets().len() - 1);
-        let signalled = Instant::now();
-        cluster.kill(OWNER);
         let killed = Instant::now();
-        // The keeper starts once the process has exited, which can take over a second on a busy machine.
-        let while_exiting = (killed - signalled).as_millis() / 20;
+        cluster.kill(OWNER);
         wait_fenced(cluster);
         let last = |party: &Handset| party.packets().last().expect("it heard the call").at;
         wait_until("the audio has ended", AFTER_CRASH + WAIT, || {
@@ -80,7 +77,7 @@ fn the_audio_of_a_killed_node_continues_for_a_bounded_time() {
             let lost = steps.max().unwrap_or(1) - 1;
             report(&format!("the audio lasted {lasted:.2?}; at most {lost} packets in a row were lost"));
             assert!(lasted.abs_diff(AFTER_CRASH) < Duration::from_secs(2), "{lasted:?}");
-            assert!(u128::from(lost) < 50 + while_exiting, "{lost} packets in a row were lost");
+            assert!(lost < 50, "{lost} packets in a row were lost");
             testenv::timing::target(lost < 5, &format!("{lost} packets in a row were lost"));
         }
     });

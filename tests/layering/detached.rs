@@ -19,6 +19,7 @@ const DETACHED: &[(&str, usize, &str)] = &[
     ("cdr/cdr-log/src/feed.rs", 1, "a scoped thread that reads one batch"),
     ("cluster/raft-store/src/priority.rs", 1, "a probe that is joined at once"),
     ("cluster/raft-store/src/raft/writer.rs", 1, "Raft's log writer; without it, Raft's next write fails"),
+    ("media/fastpath/src/lifeline.rs", 1, "it only holds a lock, whose release signals the death of the process"),
     ("media/relay/src/start.rs", 1, "a worker reports its exit to its actor"),
     ("node/tandem/src/cluster_runtime.rs", 1, "a heartbeat that must depend on nothing but the runtime"),
     ("node/tandem/src/watchdog.rs", 3, "it must work when the actors hang"),

@@ -25,7 +25,7 @@
 
 // The longest that learnt headers are used, in nanoseconds.
 #define RELEARN_NS 1000000000ULL
-// How long a process may take to exit. The keeper learns of its death only after its memory is freed.
+// How late the keeper may learn of a crash. A core dump is written first.
 #define EXIT_NS 10000000000ULL
 // The largest IP packet that is forwarded: the lowest path MTU that Linux accepts by default. It holds 60 ms of G.711.
 #define LARGEST 552
@@ -89,6 +89,8 @@ struct settings {
     __u64 deadline;
     // When the node died, or 0 while it runs.
     __u64 died;
+    // Whether the dead process has closed its sockets.
+    __u64 has_exited;
     __u32 first_port, last_port;
 };
 
@@ -300,7 +302,7 @@ static __always_inline int forward_packet(struct __sk_buff *skb, int is_v6)
 
     // A port that a restarted node has bound may belong to another call. With a full ring, the socket applies its own
     // limit and counts any loss.
-    if (died ? has_socket(skb, is_v6, &old) : !report(flow, &tuple, now, rtp, length))
+    if (died ? set->has_exited && has_socket(skb, is_v6, &old) : !report(flow, &tuple, now, rtp, length))
         return NEXT;
 
     struct headers new __attribute__((aligned(8))) = flow->headers;

@@ -4,36 +4,42 @@
 //! but would stay forever unless a privileged process removed it.
 
 use crate::layout::{self, Tuple};
+use crate::lifeline::{self, Lifeline};
 use crate::{AFTER_CRASH, drop_capabilities, now};
 use aya::maps::{Array, HashMap, Map, MapData};
 use rustix::io::retry_on_intr;
+use rustix::net::sockopt::socket_peercred;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
     recvmsg, sendmsg,
 };
+use rustix::process::getppid;
 use std::ffi::{CStr, OsStr};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, Stdio};
+use std::time::Duration;
 
 /// The keeper's `argv[0]` and process name.
 const NAME: &CStr = c"rtp-keeper";
+/// How often the keeper checks whether the dead node has finished exiting.
+const POLL: Duration = Duration::from_millis(10);
 
 /// A running keeper. Dropping it ends the process.
 pub(crate) struct Keeper {
     child: Child,
-    /// The other end is the keeper's standard input, which therefore ends with this process.
-    socket: UnixStream,
+    _lifeline: Lifeline,
 }
 
 impl Keeper {
     /// Starts this executable as a keeper of `descriptors`: the maps `settings` and `flows`, and then the links.
     pub(crate) fn start<'d>(descriptors: impl Iterator<Item = BorrowedFd<'d>>) -> io::Result<Self> {
         let (socket, input) = UnixStream::pair()?;
+        let (lifeline, memory) = Lifeline::hold()?;
         // This path still works after an upgrade has replaced the file.
         let child = Command::new("/proc/self/exe")
             .arg0(OsStr::from_bytes(NAME.to_bytes()))
@@ -43,12 +49,10 @@ impl Keeper {
             .current_dir("/")
             .process_group(0)
             .spawn()?;
-        let keeper = Self { child, socket };
+        let keeper = Self { child, _lifeline: lifeline };
+        send(&socket, memory.as_fd())?;
         for descriptor in descriptors {
-            let (rights, mut space) = ([descriptor], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
-            let mut control = SendAncillaryBuffer::new(&mut space);
-            control.push(SendAncillaryMessage::ScmRights(&rights));
-            sendmsg(&keeper.socket, &[IoSlice::new(&[0])], &mut control, SendFlags::NOSIGNAL)?;
+            send(&socket, descriptor)?;
         }
         Ok(keeper)
     }
@@ -76,21 +80,37 @@ fn keep() -> Result<(), Box<dyn std::error::Error>> {
     // Root and an executable with file capabilities regain them on exec.
     drop_capabilities();
     rustix::thread::set_name(NAME)?;
-    let (Some(settings), Some(flows)) = (receive()?, receive()?) else { return Ok(()) };
+    let node = socket_peercred(io::stdin())?.pid;
+    let (Some(memory), Some(settings), Some(flows)) = (receive()?, receive()?, receive()?) else { return Ok(()) };
     let mut settings: Array<_, layout::Settings> = Map::Array(MapData::from_fd(settings)?).try_into()?;
     let flows: HashMap<_, Tuple, layout::Flow> = Map::HashMap(MapData::from_fd(flows)?).try_into()?;
     let _links = std::iter::from_fn(|| receive().transpose()).collect::<io::Result<Vec<_>>>()?;
     // A node that stops in order leaves no flows.
-    if flows.keys().next().is_some() {
-        let (died, last) = (now(), settings.get(&0, 0)?);
-        let [died_ns, deadline_ns] = [died, died + AFTER_CRASH].map(layout::nanos);
-        settings.set(0, layout::Settings { deadline_ns, died_ns, ..last }, 0)?;
-        std::thread::sleep(AFTER_CRASH);
+    if !lifeline::wait(memory.as_fd())? || flows.keys().next().is_none() {
+        return Ok(());
     }
+    let (died, last, mut has_exited) = (now(), settings.get(&0, 0)?, false);
+    let deadline = died + AFTER_CRASH;
+    let [died_ns, deadline_ns] = [died, deadline].map(layout::nanos);
+    // The write is repeated, because a thread of the node may still be in the middle of its own.
+    while !has_exited && now() < deadline {
+        has_exited = getppid() != Some(node);
+        settings.set(0, layout::Settings { deadline_ns, died_ns, has_exited: has_exited.into(), ..last }, 0)?;
+        std::thread::sleep(POLL);
+    }
+    std::thread::sleep(deadline.saturating_sub(now()));
     Ok(())
 }
 
-/// Waits for the node's next descriptor. Returns `None` when the node has ended.
+fn send(socket: &UnixStream, descriptor: BorrowedFd<'_>) -> io::Result<()> {
+    let (rights, mut space) = ([descriptor], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&rights));
+    sendmsg(socket, &[IoSlice::new(&[0])], &mut control, SendFlags::NOSIGNAL)?;
+    Ok(())
+}
+
+/// Waits for the node's next descriptor. Returns `None` after the last.
 fn receive() -> io::Result<Option<OwnedFd>> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);

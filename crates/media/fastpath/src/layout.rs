@@ -29,6 +29,7 @@ pub(crate) struct Flow {
 pub(crate) struct Settings {
     pub(crate) deadline_ns: u64,
     pub(crate) died_ns: u64,
+    pub(crate) has_exited: u64,
     pub(crate) ports: [u32; 2],
 }
 

@@ -21,6 +21,8 @@ mod keeper;
 #[cfg(feature = "ebpf")]
 mod layout;
 #[cfg(feature = "ebpf")]
+mod lifeline;
+#[cfg(feature = "ebpf")]
 mod loaded;
 #[cfg(feature = "ebpf")]
 mod steering;

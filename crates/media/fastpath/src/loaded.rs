@@ -155,7 +155,8 @@ impl FastPath {
 
     /// Lets all flows forward until `deadline`, by [`crate::now`]. Later packets go to the sockets.
     pub fn set_deadline(&self, deadline: Duration) {
-        let settings = layout::Settings { deadline_ns: layout::nanos(deadline), died_ns: 0, ports: self.ports };
+        let settings =
+            layout::Settings { deadline_ns: layout::nanos(deadline), died_ns: 0, has_exited: 0, ports: self.ports };
         // Writing an existing array element cannot fail.
         let _ = self.settings.lock().set(0, settings, 0);
     }
