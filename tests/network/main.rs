@@ -8,6 +8,7 @@ mod life_cycle;
 mod multihomed;
 mod outcome;
 mod readiness;
+mod silent_site;
 mod sites;
 mod trial;
 

@@ -9,6 +9,7 @@ use crate::context::Locals;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::source::Source;
 use crate::state::State;
+use primitives::clock::Instant;
 use routing::Target;
 use sip::{Flow, Transport};
 
@@ -61,6 +62,12 @@ impl Call {
             })
         };
         SIDES.into_iter().filter_map(tied).collect()
+    }
+
+    /// When an answered call reaches its duration limit, on whichever node it runs. `None` with an emergency service.
+    #[must_use]
+    pub fn duration_limit(&self) -> Option<Instant> {
+        self.state.answered().filter(|_| !self.has_emergency_service()).map(|call| call.until)
     }
 
     /// Prepares an answered call for moving off `node`: legs that need that node's sockets keep signalling through it,

@@ -28,7 +28,7 @@ use ::call::{Call, CallId, Effect, Input};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use ractor::{ActorRef, ActorStatus};
-use sip::{Builder, Flow, Message, Method, Outline};
+use sip::{Builder, Flow, Message, Outline};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -265,15 +265,7 @@ impl Turn<'_> {
         self.abandon();
         self.here.contexts.with(|cx| self.call.give_up(cx, now));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
-        let teardown = |effect| {
-            let Effect::Send { bytes, to, outline, .. } = effect else { return None };
-            let ends = match outline.code {
-                Some(code) => outline.method == Method::Invite && code >= 300,
-                None => matches!(outline.method, Method::Bye | Method::Cancel),
-            };
-            (ends && !to.is_between_calls()).then_some(StoredTeardown { bytes, to })
-        };
-        let teardowns = unsent.into_iter().filter_map(teardown).collect();
+        let teardowns = unsent.into_iter().filter_map(StoredTeardown::of).collect();
         self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), teardowns);
     }
 

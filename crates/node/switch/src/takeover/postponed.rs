@@ -4,11 +4,13 @@
 //! call is only a checkpoint whose channels are counted: it sends nothing in its dialogs and has no CDR row here. So if
 //! its node returns with the call, dropping the checkpoint lets that node resume it and bill its true duration.
 //!
-//! No timeout can tell a partition from a dead site, so none ends the call.
+//! No timeout can tell a partition from a dead site, so none shortens the call. Past its duration limit it is over
+//! in either case, and its parties get a BYE. Its CDR still waits, because only its node knows how long it lasted.
 
 use super::TIMEOUT;
 use super::claim::{Restored, count_channels};
 use super::probes::{self, Found};
+use super::reclaim::{self, StoredTeardown};
 use super::records::others;
 use crate::calls::Calls;
 use crate::calls::message::CallMessage;
@@ -22,7 +24,7 @@ use bytes::Bytes;
 use mesh::Kind;
 use parking_lot::Mutex;
 use placement::Liveness;
-use primitives::clock::Instant;
+use primitives::clock::{Instant, Now};
 use rustc_hash::FxHashMap;
 use sip::Flow;
 use std::collections::BTreeMap;
@@ -55,6 +57,8 @@ struct Waiting {
     renewed: Instant,
     /// The number of its parties that have not been found.
     missing: usize,
+    /// When its parties get a BYE; `None` once they have.
+    limit: Option<Instant>,
 }
 
 /// The search for the parties of one fenced node.
@@ -114,7 +118,8 @@ impl Postponed {
         let (slot, missing) = (Arc::new(CallSlot::new(None)), parties.len());
         count_channels(here, &slot, call);
         here.replication.renew(here, id, &slot, entry, entry.alive);
-        state.calls.insert(id, Waiting { former, entry: entry.clone(), slot, since: now, renewed: now, missing });
+        let (entry, limit) = (entry.clone(), call.duration_limit().map(|limit| limit + GRACE));
+        state.calls.insert(id, Waiting { former, entry, slot, since: now, renewed: now, missing, limit });
         let search = state.searches.entry(former).or_insert_with(|| {
             supervise::spawn(watch(Arc::clone(here), former));
             Search::default()
@@ -163,6 +168,24 @@ impl Postponed {
         }
     }
 
+    /// Sends BYE to the parties of the calls that have passed their duration limit, so that no carrier goes on charging.
+    fn hang_up_expired(&self, here: &Arc<Calls>, former: NodeIncarnation) {
+        let now = supervise::now();
+        let expire = |call: &mut Waiting| {
+            call.limit.take_if(|limit| call.former == former && *limit <= now.mono).map(|_| call.entry.clone())
+        };
+        let expired: Vec<Entry> = self.0.lock().calls.values_mut().filter_map(expire).collect();
+        for entry in expired {
+            let mut call = restore(here, &entry, now);
+            // This copy only writes the messages. Its other effects are dropped with it.
+            here.contexts.with(|cx| {
+                call.take_over(cx, now, now.mono.since(entry.alive));
+                call.give_up(cx, now);
+            });
+            reclaim::send(here, std::iter::from_fn(|| call.poll_effect()).filter_map(StoredTeardown::of).collect());
+        }
+    }
+
     /// Renews replicas and releases channels when due. Returns whether any call of `former` still waits.
     fn maintain(&self, here: &Arc<Calls>, former: NodeIncarnation) -> bool {
         let (mut state, now, mut has_calls) = (self.0.lock(), supervise::now().mono, false);
@@ -192,8 +215,7 @@ impl State {
             return false;
         }
         let Some(Waiting { former, mut entry, slot, since, .. }) = self.calls.remove(&id) else { return false };
-        let restored = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now);
-        let mut call = Box::new(restored.expect("the checkpoint was readable when the call was postponed"));
+        let mut call = restore(here, &entry, now);
         call.mark_postponed(since);
         if let Some(answered) = call.answered_at() {
             entry.alive = entry.alive.max(now.mono.min(answered + Duration::from_millis(duration_ms)));
@@ -204,6 +226,11 @@ impl State {
         here.takeover.claims.enqueue(here, former, Restored { call, slot, first }, &entry, false);
         true
     }
+}
+
+fn restore(here: &Calls, entry: &Entry, now: Now) -> Box<Call> {
+    let restored = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now);
+    Box::new(restored.expect("the checkpoint was readable when the call was postponed"))
 }
 
 /// The parties for which the takeover of a call must wait.
@@ -262,6 +289,7 @@ async fn look(here: &Arc<Calls>, former: NodeIncarnation, evidence: &mut Evidenc
     if member.liveness != Liveness::Fenced {
         return ask_returned(here, former).await;
     }
+    postponed.hang_up_expired(here, former);
     // After a long partition, only the fenced node knows how long its calls have lasted.
     let is_recent = |call: &Waiting| now.since(call.since) < ABSENCE;
     let is_down = evidence.down_since.is_some_and(|since| now.since(since) >= GRACE);

@@ -11,14 +11,14 @@ use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
 use crate::cluster::Wire as _;
 use crate::replication::wire::{Holding, Known, LOCATES, Located, Message, NodeIncarnation};
-use ::call::CallId;
+use ::call::{CallId, Effect};
 use bytes::Bytes;
 use mesh::Kind;
 use parking_lot::Mutex;
 use placement::{Liveness, Member, NodeId};
 use primitives::backoff::Backoff;
 use primitives::clock::Instant;
-use sip::Flow;
+use sip::{Flow, Method};
 use siphasher::sip::SipHasher13;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,8 +41,20 @@ const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(
 
 /// A stored BYE, CANCEL or failure response that would end one leg of a call that another node has taken over.
 pub(crate) struct StoredTeardown {
-    pub(crate) bytes: Bytes,
-    pub(crate) to: Flow,
+    bytes: Bytes,
+    to: Flow,
+}
+
+impl StoredTeardown {
+    /// The message that `effect` sends, if it ends a party's leg.
+    pub(crate) fn of(effect: Effect) -> Option<Self> {
+        let Effect::Send { bytes, to, outline, .. } = effect else { return None };
+        let ends = match outline.code {
+            Some(code) => outline.method == Method::Invite && code >= 300,
+            None => matches!(outline.method, Method::Bye | Method::Cancel),
+        };
+        (ends && !to.is_between_calls()).then_some(Self { bytes, to })
+    }
 }
 
 /// A predicate that selects the cluster members whose response to a query about calls is not required.
@@ -157,7 +169,7 @@ impl Reclaim {
     /// Records the leg of `message` as reached if it is a BYE or the response to one. This covers a party that hangs up
     /// before the takeover has connected both.
     pub(crate) fn note_hangup(&self, call: CallId, message: Bytes) {
-        let Some(bye) = sip::Message::parse(message).ok().filter(|it| it.method() == sip::Method::Bye) else {
+        let Some(bye) = sip::Message::parse(message).ok().filter(|it| it.method() == Method::Bye) else {
             return;
         };
         let (mut connected, closed) = (self.connected.lock(), leg(bye.call_id()));
@@ -283,7 +295,7 @@ fn leg(call_id: &str) -> u64 {
     SipHasher13::new().hash(call_id.as_bytes())
 }
 
-fn send(here: &Arc<Calls>, mut teardowns: Vec<StoredTeardown>) {
+pub(super) fn send(here: &Arc<Calls>, mut teardowns: Vec<StoredTeardown>) {
     if teardowns.is_empty() {
         return;
     }
