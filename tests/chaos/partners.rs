@@ -74,8 +74,8 @@ impl Partners {
         self.progress.snapshot()
     }
 
-    /// Injects a fault while every call is ringing or answered. A call is lost if its node dies between the 100 Trying
-    /// and the first checkpoint, which is a documented limitation.
+    /// Injects a fault while every call is ringing or answered. An INVITE whose node dies before the first checkpoint
+    /// gets no response, and would count as a failed call.
     pub(crate) fn between_setups<T>(&self, fault: impl FnOnce() -> T) -> T {
         self.progress.pause();
         // A call that never rings is left to the verdict, which names it.

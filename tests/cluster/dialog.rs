@@ -86,6 +86,54 @@ fn a_call_survives_a_crash_right_after_its_100_trying() {
     assert!(pbx.receive_start("SIP/2.0 200", WAIT).is_some(), "{}", cluster.logs());
 }
 
+#[test]
+fn a_forwarded_invite_starts_anew_unless_its_call_was_taken_over() {
+    const ONE_WAY: Duration = Duration::from_millis(40);
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving_apart(&lab, ONE_WAY);
+    let (pbx, carrier) = (Datagrams::bind(&lab, PBX, 5060), Datagrams::bind(&lab, ALPHA, CARRIER_PORT));
+    let (status, output) = cluster.member("fra-1").cli(&["cluster", "drain", "fra-1"]);
+    assert_eq!(status, Some(0), "{output}");
+    let sip = cluster.member("fra-1").sip();
+    let invite = |call: &str| {
+        pbx.send(&sip, request("INVITE", &sip, pbx.address(), call).replace("441234", "4420123456").as_bytes());
+    };
+    let complete = |call: &str| {
+        wait_until("a final response", WAIT, || {
+            invite(call);
+            let mut responses = std::iter::from_fn(|| pbx.receive_start("SIP/2.0 ", Duration::from_millis(200)));
+            responses.any(|it| it.contains(&format!("z9hG4bK{call}")) && !it.starts_with("SIP/2.0 1"))
+        });
+    };
+
+    let sent = std::time::Instant::now();
+    invite("stored");
+    pbx.receive_start("SIP/2.0 100", WAIT).expect("100 Trying");
+    assert!(sent.elapsed() >= 3 * ONE_WAY, "the 100 did not wait for a standby");
+    let dialled = carrier.receive_start("INVITE", WAIT).expect("the carrier is called");
+    let taker = ["lon-1", "ams-1"].into_iter().find(|node| dialled.contains(&cluster.member(node).sip()));
+    let (taker, (_, headers)) = (taker.expect("its Via names a node"), dialled.split_once('\n').expect("a request"));
+    carrier.send(&cluster.member(taker).sip(), format!("SIP/2.0 180 Ringing\r\n{headers}").as_bytes());
+    wait_replicated(&cluster, 1);
+    drop(carrier);
+    let _carrier = Agent::bind(&lab, ALPHA, CARRIER_PORT);
+
+    // The two nodes get new calls in turn, so one of these is lost without a checkpoint.
+    let passed = |cluster: &Cluster<'_>| cluster.member("fra-1").metric("tandem_calls_passed_total", "");
+    cluster.pause(taker);
+    invite("one");
+    invite("two");
+    wait_until("they are forwarded", WAIT, || passed(&cluster) >= 2.0);
+    cluster.kill(taker);
+    complete("one");
+    complete("two");
+
+    let before = passed(&cluster);
+    invite("stored");
+    complete("last");
+    assert!(passed(&cluster) <= before + 1.0, "a call that was taken over started again\n{}", cluster.logs());
+}
+
 /// Waits until so many calls have a standby.
 #[track_caller]
 fn wait_replicated(cluster: &Cluster<'_>, calls: usize) {

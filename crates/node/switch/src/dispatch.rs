@@ -210,7 +210,8 @@ impl Dispatcher {
             Entry::Call(id, call) => return self.hand(id, &call, bytes, arrival),
             Entry::Vacant(place) => place,
         };
-        if self.elsewhere.follow(&calls.cluster, key, bytes, flow) || calls.takeover.invites.absorbs(peek, bytes, flow)
+        if self.elsewhere.follow_invite(calls, key, peek, bytes, flow)
+            || calls.takeover.invites.absorbs(peek, bytes, flow)
         {
             return;
         }

@@ -4,13 +4,17 @@
 //! The call gets its ID only on the node that takes it. Retransmissions of the INVITE and its CANCEL are therefore
 //! routed by the INVITE's key, for as long as a call may ring.
 
+use crate::calls::Calls;
 use crate::calls::directory::InviteKey;
 use crate::cluster::Cluster;
+use crate::replication::wire::NodeIncarnation;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use sip::Flow;
+use sip::peek::Peek;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -22,6 +26,8 @@ const MOST: usize = 200_000;
 const REMEMBERED: Duration = Duration::from_secs(300);
 /// The interval for removing expired entries from the table of forwarded calls.
 const SWEEP: Duration = Duration::from_secs(10);
+/// The longest wait for the takeover of a failed node's calls. Callers retransmit for 32 s (RFC 3261 §17.1.1.2).
+const RECALL: Duration = Duration::from_secs(10);
 
 /// Forwards new calls to other nodes, and remembers which node took each INVITE so that its retransmissions and CANCEL
 /// follow it.
@@ -36,13 +42,18 @@ pub(crate) struct InviteForwarder {
 #[derive(Default)]
 struct ForwardedInvites {
     of: FxHashMap<InviteKey, ForwardedInvite>,
+    /// The failed nodes about whose INVITEs the others are being asked.
+    recalling: FxHashSet<NodeIncarnation>,
     /// When expired entries were last removed.
     swept: Option<Instant>,
 }
 
+#[derive(Clone, Copy)]
 struct ForwardedInvite {
-    node: NodeId,
+    taker: NodeIncarnation,
     since: Instant,
+    /// The taker has failed, and the others have been asked whether they took the call over.
+    is_recalled: bool,
 }
 
 impl ForwardedInvites {
@@ -74,6 +85,8 @@ impl InviteForwarder {
         tried: &[NodeId],
     ) -> bool {
         let now = supervise::now().mono;
+        let incarnation = cluster.replicated().member(node).map_or(0, |member| member.incarnation);
+        let taker = NodeIncarnation { node, incarnation };
         {
             let mut ways = self.ways.lock();
             ways.sweep(now);
@@ -81,30 +94,66 @@ impl InviteForwarder {
                 metrics::counter!("tandem_queue_full_total", "queue" => "calls_elsewhere").increment(1);
                 return false;
             }
-            ways.of.insert(key, ForwardedInvite { node, since: now });
+            ways.of.insert(key, ForwardedInvite { taker, since: now, is_recalled: false });
             self.len.store(ways.of.len(), Ordering::Relaxed);
         }
         let is_passed = cluster.carry(node, bytes, flow, tried);
         if is_passed {
             metrics::counter!("tandem_calls_passed_total").increment(1);
+        } else {
+            self.ways.lock().of.remove(&key);
         }
         is_passed
     }
 
-    /// Forwards a retransmitted INVITE or a CANCEL to the node that the INVITE with this `key` was forwarded to.
+    /// Forwards a CANCEL to the node that the INVITE with this `key` was forwarded to.
     /// Returns `false` if that INVITE was not forwarded or the message cannot be sent.
     pub(crate) fn follow(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
-        if self.len.load(Ordering::Relaxed) == 0 {
-            return false;
-        }
-        let node = {
-            let mut ways = self.ways.lock();
-            ways.sweep(supervise::now().mono);
-            self.len.store(ways.of.len(), Ordering::Relaxed);
-            ways.of.get(&key).map(|way| way.node)
-        };
-        node.is_some_and(|node| cluster.carry(node, bytes, flow, &[]))
+        self.find(key).is_some_and(|way| cluster.carry(way.taker.node, bytes, flow, &[]))
     }
+
+    /// Like [`Self::follow`], for a retransmitted INVITE. If its node has failed, it is dropped until the call is known
+    /// not to have been taken over. Only then is the result `false`, so that it starts the call anew.
+    pub(crate) fn follow_invite(
+        &self,
+        here: &Arc<Calls>,
+        key: InviteKey,
+        peek: &Peek<'_>,
+        bytes: &[u8],
+        flow: Flow,
+    ) -> bool {
+        let Some(ForwardedInvite { taker, is_recalled, .. }) = self.find(key) else { return false };
+        let carry = || here.cluster.carry(taker.node, bytes, flow, &[]);
+        if is_recalled {
+            // A node that returns from a partition may still have the call.
+            return here.takeover.invites.absorbs(peek, bytes, flow) || here.cluster.is_up(taker.node) && carry();
+        }
+        let is_carried = !taker.is_over(&here.cluster.replicated()) && carry();
+        if !is_carried && self.ways.lock().recalling.insert(taker) {
+            supervise::spawn(recall(Arc::clone(here), taker));
+        }
+        true
+    }
+
+    fn find(&self, key: InviteKey) -> Option<ForwardedInvite> {
+        if self.len.load(Ordering::Relaxed) == 0 {
+            return None;
+        }
+        let mut ways = self.ways.lock();
+        ways.sweep(supervise::now().mono);
+        self.len.store(ways.of.len(), Ordering::Relaxed);
+        ways.of.get(&key).copied()
+    }
+}
+
+/// Finds out which of the INVITEs that were forwarded to a `failed` node have been taken over.
+async fn recall(here: Arc<Calls>, failed: NodeIncarnation) {
+    let began = supervise::now().mono;
+    let ask = tokio::time::timeout(RECALL, here.takeover.invites.recall_from(&here, failed));
+    supervise::catch_panic("takeover", ask).await;
+    let mut ways = here.elsewhere.ways.lock();
+    ways.recalling.remove(&failed);
+    ways.of.values_mut().filter(|way| way.taker == failed && way.since <= began).for_each(|way| way.is_recalled = true);
 }
 
 /// The nodes that can take a call, preferring this site. The call's trunks are not known yet, so a node comes last if

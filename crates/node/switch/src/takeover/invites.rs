@@ -2,6 +2,7 @@
 //!
 //! A node may die after a call's first checkpoint and before its 100 Trying, so the caller still retransmits. A node
 //! that starts therefore asks the others which INVITEs they have taken over, and holds new ones back until it knows.
+//! So does a node that had forwarded INVITEs to the failed one.
 
 use super::records::others;
 use crate::calls::Calls;
@@ -80,10 +81,19 @@ impl Invites {
     }
 
     pub(super) fn reply(&self, here: &Calls, asker: NodeIncarnation) -> TakenInvites {
-        let kept = &here.replication.kept;
-        let mut earlier = kept.incarnations().into_iter().filter(|it| it.node == asker.node && *it != asker);
-        let is_complete = !earlier.any(|it| kept.is_first_of(it, |node| !here.cluster.is_up(node)));
+        let is_complete = has_passed_on(here, asker);
         TakenInvites { hashes: self.state.lock().taken.keys().copied().collect(), is_complete }
+    }
+
+    /// Returns once `failed` is fenced or has restarted, and the INVITEs that were taken over from it are known here.
+    pub(crate) async fn recall_from(&self, here: &Calls, failed: NodeIncarnation) {
+        let next = || {
+            let replicated = here.cluster.replicated();
+            let current = replicated.member(failed.node).map_or(0, |member| member.incarnation);
+            let next = NodeIncarnation { incarnation: current.max(failed.incarnation + 1), ..failed };
+            (failed.is_over(&replicated) && has_passed_on(here, next)).then_some(next)
+        };
+        collect(here, next).await;
     }
 
     /// Holds INVITEs back until the other nodes have replied. Call it before the SIP sockets are read.
@@ -95,13 +105,7 @@ impl Invites {
         self.is_active.store(true, Ordering::Release);
         let (here, dispatcher) = (Arc::clone(here), Arc::clone(dispatcher));
         supervise::spawn(async move {
-            let ask = async {
-                while !ask_all(&here).await {
-                    tokio::time::sleep(PAUSE).await;
-                }
-                // A call may have moved to a node that had already replied.
-                ask_all(&here).await
-            };
+            let ask = collect(&here, || Some(NodeIncarnation::of(&here.cluster)));
             supervise::catch_panic("takeover", tokio::time::timeout(TIMEOUT, ask)).await;
             let held = here.takeover.invites.state.lock().held.take();
             held.into_iter().flatten().for_each(|invite| dispatcher.carried(invite));
@@ -109,12 +113,33 @@ impl Invites {
     }
 }
 
+/// Whether this node has no calls left to pass on from the incarnations before `next`.
+fn has_passed_on(here: &Calls, next: NodeIncarnation) -> bool {
+    let kept = &here.replication.kept;
+    let mut earlier = kept.incarnations().into_iter().filter(|it| it.node == next.node && *it != next);
+    !earlier.any(|it| kept.is_first_of(it, |node| !here.cluster.is_up(node)))
+}
+
+/// Adds all INVITEs that were taken over from a node before its `next` incarnation. Waits while that is `None`.
+async fn collect(here: &Calls, next: impl Fn() -> Option<NodeIncarnation>) {
+    loop {
+        if let Some(next) = next()
+            && ask_all(here, next).await
+        {
+            // A call may have moved to a node that had already replied.
+            ask_all(here, next).await;
+            return;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
 /// Adds the INVITEs that the other nodes have taken over, and returns whether those are all.
-async fn ask_all(here: &Calls) -> bool {
+async fn ask_all(here: &Calls, incarnation: NodeIncarnation) -> bool {
     let (replicated, mut asked, mut is_complete) = (here.cluster.replicated(), JoinSet::new(), true);
     for member in others(here, &replicated).filter(|it| it.liveness != Liveness::Fenced && it.protocol >= POSTPONES) {
         let (cluster, node) = (Arc::clone(&here.cluster), member.id);
-        let question = Message::FindInvites { incarnation: NodeIncarnation::of(&cluster) };
+        let question = Message::FindInvites { incarnation };
         asked.spawn(async move {
             TakenInvites::decode(&cluster.ask(node, Kind::Checkpoint, question, super::TIMEOUT).await?)
         });

@@ -2,6 +2,7 @@
 //! its timeout (RFC 3261 §17.1.1.2), so a call that was lost after it would never get a final response.
 
 use super::Turn;
+use crate::replication::wire::POSTPONES;
 use ::call::Effect;
 use ::call::effect::Point;
 use primitives::clock::{Instant, Now};
@@ -15,8 +16,10 @@ impl Turn<'_> {
     /// Keeps `effect` if it is the first 100 Trying, and returns any other. The 100 still precedes all other messages.
     pub(super) fn hold_trying(&mut self, now: Now, effect: Effect) -> Option<Effect> {
         let Effect::Send { outline, to, .. } = &effect else { return Some(effect) };
-        // A node that has forwarded the INVITE would pass its retransmission to a third node if this one failed.
-        let is_first = outline.code == Some(100) && to.edge == 0 && self.slot.fresh_invite().is_some();
+        // An older node that has forwarded the INVITE would start a second call from its retransmission.
+        let is_upgraded = || self.here.cluster.replicated().members().values().all(|it| it.protocol >= POSTPONES);
+        let is_first =
+            outline.code == Some(100) && (to.edge == 0 || is_upgraded()) && self.slot.fresh_invite().is_some();
         if is_first && (self.here.replication.has_backup(self.id) || self.is_standalone()) {
             self.memory.trying.get_or_insert_with(|| Box::new((effect, now.mono + TIMEOUT)));
             return None;
