@@ -10,6 +10,11 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// How long the commands of ordinary calls may wait for a worker that has just handled some. A call has five, and
+/// waking the worker costs more than any of them.
+const BATCH_DELAY: Duration = Duration::from_millis(4);
 
 /// For each stream and side, an optional endpoint that replaces the current one or starts a new stream.
 pub(crate) type Changes = SmallVec<[[Option<Endpoint>; 2]; 1]>;
@@ -67,6 +72,11 @@ impl Command {
         }
     }
 
+    /// Whether the command may wait for [`BATCH_DELAY`]. It still precedes every packet that the worker reads later.
+    const fn can_wait(&self) -> bool {
+        matches!(self, Self::Open(_) | Self::Update(..) | Self::Watch(_) | Self::Release(_))
+    }
+
     /// Whether the command is queued even under overload: there are few per session, and losing one would leak the
     /// session, lose its recording or live audio, or record during a pause.
     fn is_essential(&self) -> bool {
@@ -87,9 +97,18 @@ impl Command {
     }
 }
 
+#[derive(Default)]
+struct Waiting {
+    commands: VecDeque<Command>,
+    /// The worker returns within [`BATCH_DELAY`] without a wakeup.
+    is_batching: bool,
+    /// The worker has been woken for these commands.
+    is_woken: bool,
+}
+
 /// One worker's command queue. It outlives the thread, so a restarted worker resumes where the previous one stopped.
 pub(crate) struct Queue {
-    waiting: Mutex<VecDeque<Command>>,
+    waiting: Mutex<Waiting>,
     limit: usize,
     refused: AtomicU64,
     stopped: AtomicBool,
@@ -99,7 +118,7 @@ pub(crate) struct Queue {
 impl Queue {
     pub(crate) fn new(limit: usize) -> Result<Self, Error> {
         Ok(Self {
-            waiting: Mutex::new(VecDeque::new()),
+            waiting: Mutex::default(),
             limit,
             refused: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
@@ -110,23 +129,29 @@ impl Queue {
     /// Queues a command, or returns it if the queue is full and the command is not essential.
     pub(crate) fn push(&self, command: Command) -> Result<(), Command> {
         let mut waiting = self.waiting.lock();
-        if waiting.len() >= self.limit && !command.is_essential() {
+        if waiting.commands.len() >= self.limit && !command.is_essential() {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return Err(command);
         }
-        let was_empty = waiting.is_empty();
-        waiting.push_back(command);
+        let is_batched = waiting.is_batching && command.can_wait();
+        // The worker drains the whole queue, so one wakeup is enough.
+        let must_wake = !is_batched && !std::mem::replace(&mut waiting.is_woken, true);
+        waiting.commands.push_back(command);
         drop(waiting);
-        // The worker drains the whole queue, so only the first new command needs to wake it.
-        if was_empty {
+        if must_wake {
             self.wakeup.wake();
         }
         Ok(())
     }
 
-    /// Moves all queued commands into `into`, which must be empty.
-    pub(crate) fn take(&self, into: &mut VecDeque<Command>) {
-        std::mem::swap(&mut *self.waiting.lock(), into);
+    /// Moves all queued commands into `into`, which must be empty. Returns how soon the worker must call this again even
+    /// without a wakeup.
+    pub(crate) fn take(&self, into: &mut VecDeque<Command>) -> Option<Duration> {
+        let mut waiting = self.waiting.lock();
+        std::mem::swap(&mut waiting.commands, into);
+        waiting.is_woken = false;
+        waiting.is_batching = into.iter().any(Command::can_wait);
+        waiting.is_batching.then_some(BATCH_DELAY)
     }
 
     /// The number of commands rejected because the queue was full.
@@ -165,5 +190,21 @@ mod tests {
         let mut taken = VecDeque::new();
         queue.take(&mut taken);
         assert_eq!(taken.len(), 2);
+    }
+
+    #[test]
+    fn a_command_wakes_the_worker_unless_it_can_join_a_batch() {
+        let (queue, id) = (Queue::new(8).expect("eventfd"), SessionId::new(0, 1));
+        let wakes = |command| {
+            assert!(queue.push(command).is_ok());
+            rustix::io::read(queue.wakeup.fd(), &mut [0_u8; 8]).is_ok()
+        };
+        let take = || queue.take(&mut VecDeque::new());
+        assert!(wakes(Command::Watch(id)));
+        assert_eq!(take(), Some(BATCH_DELAY));
+        assert!(!wakes(Command::Watch(id)));
+        assert!(wakes(Command::Measure(id)));
+        assert_eq!([take(), take()], [Some(BATCH_DELAY), None]);
+        assert!(wakes(Command::Release(id)));
     }
 }

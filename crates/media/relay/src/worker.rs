@@ -52,6 +52,8 @@ pub(crate) struct Worker {
     sharing: Option<Sharing>,
     slots: Slots,
     commands: VecDeque<Command>,
+    /// When the next batch of commands must be taken.
+    next_batch: Option<Instant>,
     tally: Tally,
     cpu: Duration,
     next_tick: Instant,
@@ -79,6 +81,7 @@ impl Worker {
             sharing,
             slots,
             commands,
+            next_batch: None,
             tally,
             cpu,
             next_tick,
@@ -112,11 +115,11 @@ impl Worker {
             if now.since(std::mem::replace(&mut last_round, now)) > STALL && self.handle.shared.lease.has_ended() {
                 self.skip_backlog(now, &mut buffer);
             }
-            // Commands first, so that they apply to the packets of this round. One queued later waits for the next.
             if ready.tokens().any(|token| token == Token::WAKEUP) {
                 self.shard().queue.wakeup.clear();
-                self.handle_commands(now);
             }
+            // Commands first, so that they apply to the packets of this round. One queued later waits for the next.
+            self.handle_commands(now);
             self.handle_ready(now, round, &ready, &mut buffer);
             self.share_changed(now, &mut buffer);
             let has_more = self.read_shared(now, &ready) || ready.is_full();
@@ -166,11 +169,12 @@ impl Worker {
         &self.handle.shared.shards[self.index]
     }
 
-    /// The epoll timeout: none without sessions, otherwise until the next tick or deadline.
+    /// The epoll timeout: until the next batch of commands or, with sessions, the next tick or deadline.
     fn timeout(&self, now: Instant) -> Option<Duration> {
         let deadlines = [self.deadlines.first(), self.timers.first(), self.next_drain(now)];
         let next = deadlines.into_iter().flatten().fold(self.next_tick, Instant::min);
-        (!self.slots.is_empty()).then(|| next.since(now))
+        let next = (!self.slots.is_empty()).then_some(next);
+        next.into_iter().chain(self.next_batch).min().map(|next| next.since(now))
     }
 
     /// Forwards packets from all ready sockets. A token may predate the commands just handled; its slot is then empty
@@ -194,7 +198,7 @@ impl Worker {
     }
 
     fn handle_commands(&mut self, now: Instant) {
-        self.handle.shared.shards[self.index].queue.take(&mut self.commands);
+        self.next_batch = self.handle.shared.shards[self.index].queue.take(&mut self.commands).map(|delay| now + delay);
         // Pop one at a time, so that the remaining commands can still be released if an event sink panics.
         while let Some(command) = self.commands.pop_front() {
             command.session().into_iter().for_each(|id| self.withdraw(id));
