@@ -3,9 +3,11 @@
 use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::AsFd;
 use std::time::Duration;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 
 /// The default DSCP of SIP: CS5 (RFC 4594 §4.2).
 pub const SIP_DSCP: u8 = 40;
@@ -33,6 +35,17 @@ pub(super) fn datagrams(address: SocketAddr, shared: bool, dscp: u8) -> io::Resu
     mark(&SockRef::from(&socket), address, dscp);
     let _ = may_be_cut(&socket, address);
     Ok(socket)
+}
+
+/// A UDP socket that the runtime watches only for reading. Watching it for writing too, as tokio's own socket does,
+/// wakes the runtime after every datagram sent.
+pub(super) type Registered = AsyncFd<UdpSocket>;
+
+/// Registers a non-blocking socket with the current runtime.
+#[allow(unsafe_code, reason = "tokio has no safe way to register a socket only for reading")]
+pub(super) fn register(socket: UdpSocket) -> io::Result<Registered> {
+    // SAFETY: the socket owns its descriptor, and is never replaced inside the `AsyncFd`.
+    Ok(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?)
 }
 
 /// Allows IP fragmentation. Linux forbids it by default, and the loss goes unnoticed if a firewall drops ICMP.

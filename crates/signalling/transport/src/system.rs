@@ -1,6 +1,7 @@
 //! OS sockets for SIP over UDP.
 
 use crate::net::{Datagrams, Net, Received, Segments};
+use crate::socket::Registered;
 use crate::wildcard::WildcardSocket;
 use crate::{backlog, socket};
 use net::pktinfo;
@@ -42,13 +43,13 @@ impl Net for System {
     }
 }
 
-impl Datagrams for UdpSocket {
+impl Datagrams for Registered {
     fn local(&self) -> io::Result<SocketAddr> {
-        self.local_addr()
+        self.get_ref().local_addr()
     }
 
     fn has_address(&self) -> bool {
-        self.local_addr().is_ok_and(is_assigned)
+        self.get_ref().local_addr().is_ok_and(is_assigned)
     }
 
     fn queue_delay(&self) -> Duration {
@@ -56,11 +57,11 @@ impl Datagrams for UdpSocket {
     }
 
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_recv_ready(cx)
+        self.poll_read_ready(cx).map_ok(|mut guard| guard.retain_ready())
     }
 
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        self.try_recv_from(buffer)
+        self.try_io(Interest::READABLE, |socket| socket.recv_from(buffer))
     }
 
     fn try_receive_many(&self, buffers: &mut [Vec<u8>], received: &mut Vec<Received>) -> io::Result<()> {
@@ -70,8 +71,8 @@ impl Datagrams for UdpSocket {
         }
         let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(buffers.len(), None);
         let mut slices: Vec<_> = buffers.iter_mut().map(|buffer| [IoSliceMut::new(buffer)]).collect();
-        self.try_io(Interest::READABLE, || {
-            for message in recvmmsg(self.as_raw_fd(), &mut headers, &mut slices, MsgFlags::empty(), None)? {
+        self.try_io(Interest::READABLE, |socket| {
+            for message in recvmmsg(socket.as_raw_fd(), &mut headers, &mut slices, MsgFlags::empty(), None)? {
                 let source = message.address.as_ref().and_then(internet_address);
                 received.push((message.bytes, source.ok_or(io::ErrorKind::InvalidData)?, None));
             }
@@ -80,14 +81,14 @@ impl Datagrams for UdpSocket {
     }
 
     fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
-        self.try_send_to(bytes, to)
+        self.get_ref().send_to(bytes, to)
     }
 
     fn try_send_segments(&self, bytes: &[u8], Segments { to, from, length }: Segments) -> io::Result<usize> {
         // A kernel without this option would ignore the control message and send one long datagram.
         getsockopt(self, UdpGsoSegment)?;
         let segments = Some(ControlMessage::UdpGsoSegments(&length));
-        self.try_io(Interest::WRITABLE, || pktinfo::send_with(self, bytes, to, from, segments))
+        pktinfo::send_with(self, bytes, to, from, segments)
     }
 }
 
@@ -131,7 +132,7 @@ fn is_assigned(address: SocketAddr) -> bool {
 fn open(address: SocketAddr, shared: bool, dscp: u8) -> io::Result<Box<dyn Datagrams>> {
     let socket = socket::datagrams(address, shared, dscp)?;
     socket.bind(&address.into())?;
-    let socket = UdpSocket::from_std(socket.into())?;
+    let socket = socket::register(socket.into())?;
     if address.ip().is_unspecified() { Ok(Box::new(WildcardSocket::new(socket)?)) } else { Ok(Box::new(socket)) }
 }
 
@@ -142,11 +143,12 @@ mod tests {
     #[tokio::test]
     async fn a_batch_keeps_the_order_and_source_of_its_datagrams() {
         for host in ["127.0.0.1:0", "[::1]:0"] {
-            let (socket, peer) = (UdpSocket::bind(host).await.unwrap(), std::net::UdpSocket::bind(host).unwrap());
+            let (socket, peer) =
+                (open(host.parse().unwrap(), false, 0).unwrap(), std::net::UdpSocket::bind(host).unwrap());
             for text in ["a", "bb", "ccc"] {
-                peer.send_to(text.as_bytes(), socket.local_addr().unwrap()).unwrap();
+                peer.send_to(text.as_bytes(), socket.local().unwrap()).unwrap();
             }
-            socket.readable().await.unwrap();
+            crate::net::readable(socket.as_ref()).await.unwrap();
             let (mut buffers, mut received) = (vec![vec![0; 4]; 2], Vec::new());
             socket.try_receive_many(&mut buffers, &mut received).unwrap();
             assert_eq!(received, [1, 2].map(|length| (length, peer.local_addr().unwrap(), None)));
@@ -157,9 +159,8 @@ mod tests {
     #[tokio::test]
     async fn segments_arrive_as_separate_datagrams() {
         for host in ["127.0.0.1:0", "[::1]:0"] {
-            let (socket, peer) = (UdpSocket::bind(host).await.unwrap(), UdpSocket::bind(host).await.unwrap());
-            let (to, from) = (peer.local_addr().unwrap(), socket.local_addr().unwrap().ip());
-            socket.writable().await.unwrap();
+            let (socket, peer) = (open(host.parse().unwrap(), false, 0).unwrap(), UdpSocket::bind(host).await.unwrap());
+            let (to, from) = (peer.local_addr().unwrap(), socket.local().unwrap().ip());
             assert_eq!(socket.try_send_segments(b"aabbcc", Segments { to, from, length: 2 }).unwrap(), 6);
             for expected in [b"aa", b"bb", b"cc"] {
                 let mut buffer = [0; 8];

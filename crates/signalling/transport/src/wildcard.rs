@@ -3,6 +3,7 @@
 
 use super::backlog;
 use super::net::{Datagrams, Segments};
+use super::socket::Registered;
 use net::pktinfo;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -10,21 +11,20 @@ use std::os::fd::AsFd;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::Interest;
-use tokio::net::UdpSocket;
 
 /// A wildcard UDP socket that replies from the address that was contacted.
-pub(super) struct WildcardSocket(UdpSocket);
+pub(super) struct WildcardSocket(Registered);
 
 impl WildcardSocket {
-    pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
-        pktinfo::prepare(&socket, socket.local_addr()?.is_ipv4())?;
+    pub(super) fn new(socket: Registered) -> io::Result<Self> {
+        pktinfo::prepare(&socket, socket.local()?.is_ipv4())?;
         Ok(Self(socket))
     }
 }
 
 impl Datagrams for WildcardSocket {
     fn local(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
+        self.0.local()
     }
 
     fn queue_delay(&self) -> Duration {
@@ -32,24 +32,23 @@ impl Datagrams for WildcardSocket {
     }
 
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.poll_recv_ready(cx)
+        self.0.poll_readable(cx)
     }
 
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        self.0.try_recv_from(buffer)
+        self.0.try_receive(buffer)
     }
 
     fn try_receive_at(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr, Option<IpAddr>)> {
-        self.0.try_io(Interest::READABLE, || pktinfo::receive(&self.0, buffer))
+        self.0.try_io(Interest::READABLE, |socket| pktinfo::receive(socket, buffer))
     }
 
     fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
-        self.0.try_send_to(bytes, to)
+        self.0.try_send(bytes, to)
     }
 
     fn try_send_from(&self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> io::Result<usize> {
-        let sent = self.0.try_io(Interest::WRITABLE, || pktinfo::send(&self.0, bytes, to, from));
-        match sent {
+        match pktinfo::send(&self.0, bytes, to, from) {
             Ok(length) => Ok(length),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
             // The source address was removed from this machine, or belonged to another node.
