@@ -113,7 +113,8 @@ impl Folder {
             Self::Disk(folder) => {
                 let mut file = fs::File::open(path(folder, number))?;
                 file.seek(SeekFrom::Start(from))?;
-                let mut bytes = Vec::new();
+                let length = to.min(file.metadata()?.len()).saturating_sub(from);
+                let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
                 file.take(to.saturating_sub(from)).read_to_end(&mut bytes)?;
                 Ok(bytes)
             }

@@ -28,8 +28,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) const HEADER: &[u8; 8] = b"tandemr\x01";
 /// The size of an entry's length and checksum.
 const HEAD: usize = 8;
-/// Initial buffer capacity, enough for most entries.
-const TYPICAL: usize = 512;
+/// Room for the numbers and lengths in most entries, in bytes.
+const FRAMING: usize = 48;
 /// The most bytes of CDR changes buffered in memory while disk writes fail.
 const RECENT: usize = 256 << 20;
 /// Above this many buffered bytes, new calls are rejected even without a disk error. The rest of the buffer is reserved
@@ -466,7 +466,7 @@ pub(crate) fn number_of(value: &[u8]) -> u64 {
 }
 
 fn encode(number: u64, synced: u64, changes: &[Op]) -> Result<Bytes, Error> {
-    let mut entry = Vec::with_capacity(TYPICAL);
+    let mut entry = Vec::with_capacity(HEAD + FRAMING + changes.iter().map(Op::size).sum::<usize>());
     entry.extend([0; HEAD]);
     let mut entry = postcard::to_extend(&(number, synced, changes), entry).map_err(failed)?;
     let length = u32::try_from(entry.len() - HEAD).map_err(failed)?;
@@ -478,11 +478,11 @@ fn encode(number: u64, synced: u64, changes: &[Op]) -> Result<Bytes, Error> {
 
 /// A decoded log entry.
 #[derive(Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct Entry<C = Op> {
     number: u64,
     /// Entries below this number were synced when this one was written.
     synced: u64,
-    pub(crate) changes: Vec<Op>,
+    pub(crate) changes: Vec<C>,
 }
 
 /// Iterates over entries up to the first incomplete one.
@@ -513,12 +513,9 @@ impl<'b> Entries<'b> {
     pub(crate) const fn at(&self) -> usize {
         self.at
     }
-}
 
-impl Iterator for Entries<'_> {
-    type Item = Entry;
-
-    fn next(&mut self) -> Option<Entry> {
+    /// The next entry, with its changes decoded as `C`.
+    pub(crate) fn decode<C: Deserialize<'b>>(&mut self) -> Option<Entry<C>> {
         let (length, rest) = self.bytes.get(self.at..)?.split_first_chunk()?;
         let (sum, rest) = rest.split_first_chunk()?;
         let content = rest.get(..u32::from_le_bytes(*length) as usize)?;
@@ -528,6 +525,14 @@ impl Iterator for Entries<'_> {
         let entry = postcard::from_bytes(content).ok()?;
         self.at += HEAD + content.len();
         Some(entry)
+    }
+}
+
+impl Iterator for Entries<'_> {
+    type Item = Entry;
+
+    fn next(&mut self) -> Option<Entry> {
+        self.decode()
     }
 }
 

@@ -29,6 +29,23 @@ pub(crate) enum Op {
     DeleteRange(#[serde(with = "serde_bytes")] Vec<u8>, #[serde(with = "serde_bytes")] Vec<u8>),
 }
 
+/// An [`Op`] that is decoded without copying, for readers, which skip most changes.
+#[derive(Deserialize)]
+#[allow(dead_code, reason = "all fields must be decoded to find the next change")]
+pub(crate) enum OpRef<'b> {
+    Put(&'b [u8], &'b [u8]),
+    Delete(&'b [u8]),
+    DeleteRange(&'b [u8], &'b [u8]),
+}
+
+impl OpRef<'_> {
+    /// As [`Op::finished`].
+    pub(crate) fn finished(&self) -> Option<(u64, &[u8])> {
+        let Self::Put(key, value) = *self else { return None };
+        Some((row_number(key)?, value))
+    }
+}
+
 /// Open and finished rows have keys in `ROWS..ROWS_END`.
 pub(crate) const ROWS: &[u8] = b"o";
 /// The exclusive end of the key range of open and finished rows; see [`ROWS`].
@@ -52,6 +69,14 @@ impl Op {
     pub(crate) fn is_of_file(&self) -> bool {
         let (Self::Put(key, _) | Self::Delete(key) | Self::DeleteRange(_, key)) = self;
         file_number(key).is_some()
+    }
+
+    /// The bytes of its keys and value.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Put(first, second) | Self::DeleteRange(first, second) => first.len() + second.len(),
+            Self::Delete(key) => key.len(),
+        }
     }
 
     /// Returns the same operation with `prefix` prepended to its keys.
@@ -155,6 +180,8 @@ mod tests {
         let written = postcard::to_allocvec(&ops).expect("written");
         assert_eq!(written, [0, 2, 7, 200, 1, 3, 1, 1, 8, 2, 0, 2, 9, 255]);
         assert_eq!(postcard::from_bytes::<[Op; 3]>(&written).expect("reads"), ops);
+        let borrowed = postcard::from_bytes::<[OpRef<'_>; 3]>(&written).expect("reads");
+        assert!(matches!(borrowed, [OpRef::Put([7, 200], [3]), OpRef::Delete([8]), OpRef::DeleteRange([], [9, 255])]));
     }
 
     #[test]

@@ -8,7 +8,7 @@
 use super::{Outbox, State};
 use crate::error::{Error, failed};
 use crate::log::{Entries, HEADER, cursor_key};
-use crate::op::{Batch, Op};
+use crate::op::{Batch, OpRef};
 use std::io;
 
 /// Bytes read from a segment at a time, unless one entry is longer.
@@ -44,8 +44,8 @@ impl Reader {
     }
 
     /// Consumes the rows of one entry; returns `false` if reading should stop.
-    fn take(&mut self, changes: &[Op], bound: u64, mut wants: impl FnMut(u64, &[u8]) -> bool) -> bool {
-        for (number, value) in changes.iter().filter_map(Op::finished) {
+    fn take(&mut self, changes: &[OpRef<'_>], bound: u64, mut wants: impl FnMut(u64, &[u8]) -> bool) -> bool {
+        for (number, value) in changes.iter().filter_map(OpRef::finished) {
             if number < self.next {
                 continue;
             }
@@ -108,7 +108,7 @@ impl Outbox {
                 bytes => (bytes.map_err(failed)?, true),
             };
             let (begin, mut entries) = (reader.byte, Entries::new(&bytes));
-            while let Some(entry) = entries.next() {
+            while let Some(entry) = entries.decode::<OpRef<'_>>() {
                 let wants = |number, value: &[u8]| withdrawn.contains(&number) || take(number, value);
                 if !reader.take(&entry.changes, bound, wants) {
                     return Ok(());
