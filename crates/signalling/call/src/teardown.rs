@@ -17,7 +17,7 @@ use crate::records::charging::{self, Callee, Ending};
 use crate::setup::final_response;
 use crate::state::Clearing;
 use crate::tail::{Tail, write_block};
-use crate::takeover::checkpoint::{caller_part, invites, leg_part};
+use crate::takeover::checkpoint::{caller_part, invites, leg_part, serialise};
 use crate::takeover::extension::Extension;
 use crate::takeover::format::{CallerPart, LegPart, Out, VERSION};
 use crate::takeover::restore::{restore_caller, restore_leg, restore_target};
@@ -68,7 +68,7 @@ impl Call {
             targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
             extension: Extension { ruled_legs: core.ruled_legs(), ..Extension::default() },
         };
-        postcard::to_extend(&teardown, Vec::with_capacity(1_024)).ok()
+        serialise(&teardown)
     }
 
     /// The open CDR row of an unanswered call. It has no end and no egress Call-ID, which marks it as provisional.

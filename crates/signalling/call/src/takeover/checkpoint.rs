@@ -35,11 +35,7 @@ impl Checkpoint {
     /// Serialises the checkpoint for [`crate::Call::restore`]. Empty if that fails, which is not known to happen.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        ROOM.with_borrow_mut(|room| {
-            room.clear();
-            let written = postcard::serialize_with_flavor(&self.0, Writer(room));
-            written.map_or_else(|_| Vec::new(), |()| room.as_slice().to_vec())
-        })
+        serialise(&self.0).unwrap_or_default()
     }
 
     /// Updates a serialised checkpoint for the caller's ACK of the answer, as [`Point::C3`] specifies.
@@ -74,6 +70,15 @@ thread_local! {
     /// A reusable buffer for serialising checkpoints of unknown size. Reuse keeps it in the CPU cache and avoids
     /// reallocation.
     static ROOM: RefCell<Vec<u8>> = RefCell::default();
+}
+
+/// Serialises `value` into a vector without spare capacity.
+pub(crate) fn serialise(value: &impl serde::Serialize) -> Option<Vec<u8>> {
+    ROOM.with_borrow_mut(|room| {
+        room.clear();
+        postcard::serialize_with_flavor(value, Writer(room)).ok()?;
+        Some(room.as_slice().to_vec())
+    })
 }
 
 /// Writes a serialised checkpoint into a reusable buffer. Optimised for a checkpoint's hundred or so numbers of one or
