@@ -69,7 +69,7 @@ impl Actor for CallActor {
 
     async fn handle(&self, _: ActorRef<Mail>, mail: Mail, held: &mut Held) -> Result<(), ActorProcessingErr> {
         let taken = match mail {
-            Mail::Call(message) => held.turns().take(message),
+            Mail::Call(message) => held.turns().take(*message),
             Mail::Failed(why) => Taken::Failed(why),
         };
         held.me.slot.taken();

@@ -38,9 +38,9 @@ impl CallRef {
             metrics::counter!("tandem_queue_full_total", "queue" => "call").increment(1);
             return Err(None);
         }
-        let sent = self.actor.cast(Mail::Call(message));
+        let sent = self.actor.cast(Mail::Call(Box::new(message)));
         sent.inspect_err(|_| self.slot.taken()).map_err(|error| match error {
-            MessagingErr::SendErr(Mail::Call(message)) => Some(message),
+            MessagingErr::SendErr(Mail::Call(message)) => Some(*message),
             MessagingErr::SendErr(Mail::Failed(_)) | MessagingErr::ChannelClosed | MessagingErr::InvalidActorType => {
                 None
             }

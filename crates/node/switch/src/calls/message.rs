@@ -69,8 +69,8 @@ pub enum Move {
 
 /// A message to a call's actor.
 pub enum Mail {
-    /// A message for the call.
-    Call(CallMessage),
+    /// A message for the call. Boxed, because every idle actor has room for several of its messages.
+    Call(Box<CallMessage>),
     /// The call panicked with this message while running outside its actor, so the actor must fail.
     Failed(String),
 }
