@@ -25,6 +25,18 @@ pub(super) const QUIET: Duration = Duration::from_secs(4);
 const WRITTEN: usize = 2 << 10;
 /// Approximate fixed overhead of a trace, with its place in the archive's partly filled index and queue.
 const FRAME: usize = size_of::<Entries>() + 160;
+/// Text that most traces contain, as a preset dictionary for LZ4. Its blocks stay in memory, so it may change freely.
+const DICTIONARY: &[u8] = b"SIP/2.0 100 Trying\r\nSIP/2.0 180 Ringing\r\nSIP/2.0 183 Session Progress\r\n\
+    SIP/2.0 200 OK\r\nACK sip:INVITE sip:+;user=phone SIP/2.0\r\n\
+    Via: SIP/2.0/UDP :5060;branch=z9hG4bK;rport=5060;received=\r\nMax-Forwards: 70\r\n\
+    From: <sip:+;user=phone>;tag=\r\nTo: <sip:+>\r\nCall-ID: \r\nCSeq: 1 INVITE\r\n\
+    P-Asserted-Identity: <sip:+\r\nRecord-Route: <sip:\r\nContact: <sip::5060>\r\n\
+    Allow: INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, MESSAGE, NOTIFY, REFER\r\n\
+    Supported: timer, replaces, join\r\nSession-Expires: 1800;refresher=uas\r\nServer: Tandem\r\nMin-SE: 90\r\n\
+    User-Agent: Tandem\r\nContent-Type: application/sdp\r\nContent-Length: 0\r\n\r\n\
+    v=0\r\no=tandem 1 IN IP4 \r\ns=-\r\nc=IN IP4 \r\nt=0 0\r\nm=audio RTP/AVP 8 0 101\r\n\
+    a=rtpmap:8 PCMA/8000\r\na=rtpmap:0 PCMU/8000\r\na=rtpmap:101 telephone-event/8000\r\na=fmtp:101 0-15\r\n\
+    a=ptime:20\r\na=sendrecv\r\n";
 
 /// The compressed part of a trace.
 struct Packed {
@@ -272,11 +284,11 @@ fn pack(section: &Section) -> Box<[u8]> {
     // Plain values always serialise.
     let room = Vec::with_capacity(section.message_bytes() + WRITTEN);
     let written = postcard::to_extend(section, room).expect("a trace can always be written");
-    lz4_flex::compress_prepend_size(&written).into_boxed_slice()
+    lz4_flex::block::compress_prepend_size_with_dict(&written, DICTIONARY).into_boxed_slice()
 }
 
 fn unpack(block: &[u8]) -> Section {
-    let written = lz4_flex::decompress_size_prepended(block).expect("it was packed here");
+    let written = lz4_flex::block::decompress_size_prepended_with_dict(block, DICTIONARY).expect("it was packed here");
     postcard::from_bytes(&written).expect("it was packed here")
 }
 
