@@ -82,7 +82,7 @@ enum Fit {
     Exact,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Learn {
     /// The address in the SDP. It is kept while the side signals no address.
     signalled: Option<SocketAddr>,
@@ -90,34 +90,56 @@ pub(super) struct Learn {
     port: Option<u16>,
     /// The host from which the party's SIP comes.
     sip: Option<IpAddr>,
-    /// The public address of the host in the party's SDP, as seen from here. It was learnt by latching before the party
-    /// signalled another port.
-    outside: Option<IpAddr>,
-    /// The destination selected by ICE. The party may send from other addresses.
-    chosen: Option<SocketAddr>,
     /// The latched source.
     source: Option<SocketAddr>,
-    /// The previously latched source address, while `source` is only a provisional replacement. The next packet from it
-    /// latches it again.
-    former: Option<SocketAddr>,
-    /// The source before the SDP address changed. Its packets still in flight are forwarded but do not latch.
-    left: Option<SocketAddr>,
     /// The party sent from its SDP address and has since moved to another host.
     has_gone: bool,
     /// The party receives our packets at both the latched and the SDP address, so sending to the latched one is enough.
     is_reached: bool,
     /// The highest cumulative packet loss that the party has reported by RTCP since latching.
     lost: i32,
-    /// The source address of a keepalive or RTCP packet that arrived before any media. We send there until media
-    /// arrives.
-    sign: Option<SocketAddr>,
     last: Option<Numbers>,
     heard: Instant,
     /// The time of the last SDP change or of the answer.
     signalled_at: Instant,
+    extra: Option<Box<Extra>>,
+}
+
+/// The addresses that most parties never have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Extra {
+    /// The public address of the host in the party's SDP, as seen from here. It was learnt by latching before the party
+    /// signalled another port.
+    outside: Option<IpAddr>,
+    /// The destination selected by ICE. The party may send from other addresses.
+    chosen: Option<SocketAddr>,
+    /// The previously latched source address, while [`Learn::source`] is only a provisional replacement. The next packet from it
+    /// latches it again.
+    former: Option<SocketAddr>,
+    /// The source before the SDP address changed. Its packets still in flight are forwarded but do not latch.
+    left: Option<SocketAddr>,
+    /// The source address of a keepalive or RTCP packet that arrived before any media. We send there until media
+    /// arrives.
+    sign: Option<SocketAddr>,
+}
+
+impl Extra {
+    const NONE: Self = Self { outside: None, chosen: None, former: None, left: None, sign: None };
 }
 
 impl Learn {
+    fn extra(&self) -> &Extra {
+        self.extra.as_deref().unwrap_or(&Extra::NONE)
+    }
+
+    /// Allocates only for the first address.
+    fn set_extra(&mut self, extra: Extra) {
+        match &mut self.extra {
+            Some(held) => **held = extra,
+            None => self.extra = (extra != Extra::NONE).then(|| Box::new(extra)),
+        }
+    }
+
     /// Sets the party's expected host, unless one is already known.
     pub(super) fn expect(&mut self, host: IpAddr) {
         if !host.is_unspecified() {
@@ -128,7 +150,7 @@ impl Learn {
     /// Sets the source host of the party's SIP. A different host means that it has changed networks.
     pub(super) fn meet(&mut self, host: IpAddr) {
         if self.sip.replace(host).is_some_and(|former| former != host) {
-            self.outside = None;
+            self.set_extra(Extra { outside: None, ..*self.extra() });
         }
     }
 
@@ -141,13 +163,11 @@ impl Learn {
             (self.signalled, self.port, self.signalled_at) = (Some(address), None, now);
         } else if self.signalled != Some(address) {
             let is_same_host = Some(address.ip()) == self.signalled_ip();
-            *self = Self {
-                signalled: Some(address),
-                outside: self.bound_ip().or(self.outside).filter(|_| is_same_host),
-                source: self.source.filter(|source| *source == address),
-                left: self.source.filter(|source| *source != address),
-                ..self.restarted(now)
-            };
+            let outside = self.bound_ip().or(self.extra().outside).filter(|_| is_same_host);
+            let left = self.source.filter(|source| *source != address);
+            let source = self.source.filter(|source| *source == address);
+            *self = Self { signalled: Some(address), source, ..self.restarted(now) };
+            self.set_extra(Extra { outside, left, ..Extra::NONE });
         }
     }
 
@@ -175,8 +195,8 @@ impl Learn {
     }
 
     /// Sets the destination selected by ICE (RFC 8445 §8.1.1).
-    pub(super) const fn choose(&mut self, address: Option<SocketAddr>) {
-        self.chosen = address;
+    pub(super) fn choose(&mut self, address: Option<SocketAddr>) {
+        self.set_extra(Extra { chosen: address, ..*self.extra() });
     }
 
     /// Whether `source` is on one of the party's known hosts.
@@ -186,7 +206,8 @@ impl Learn {
 
     /// Whether `source` is on a known host or on the latched one.
     pub(super) fn is_at(&self, source: SocketAddr) -> bool {
-        self.knows(source) || [self.bound_ip(), self.chosen.map(|chosen| chosen.ip())].contains(&Some(source.ip()))
+        self.knows(source)
+            || [self.bound_ip(), self.extra().chosen.map(|chosen| chosen.ip())].contains(&Some(source.ip()))
     }
 
     /// The host from which the party's SIP comes.
@@ -224,10 +245,10 @@ impl Learn {
     /// Before any packet arrives, we send to the host's address outside its NAT. Most NATs preserve the port, and a
     /// party that waits for our first packet would otherwise wait forever.
     pub(super) fn places(&self) -> Option<SendTargets> {
-        if let Some(chosen) = self.chosen {
+        if let Some(chosen) = self.extra().chosen {
             return Some((chosen, None));
         }
-        let Some(source) = self.source.or(self.sign) else { return self.expected() };
+        let Some(source) = self.source.or(self.extra().sign) else { return self.expected() };
         let is_elsewhere = |named: &SocketAddr| {
             let is_other_host = named.ip() != source.ip();
             let is_same_socket = named.port() == source.port() && named.ip().is_loopback() && source.ip().is_loopback();
@@ -242,7 +263,7 @@ impl Learn {
             let host = self.sip?;
             return Some((SocketAddr::new(host, self.port?), None));
         };
-        let outside = self.outside.or(self.sip.filter(|host| Realm::hides(named.ip(), *host)));
+        let outside = self.extra().outside.or(self.sip.filter(|host| Realm::hides(named.ip(), *host)));
         Some(match outside.filter(|host| *host != named.ip()).map(|host| SocketAddr::new(host, named.port())) {
             Some(outside) if Realm::hides(named.ip(), outside.ip()) => (outside, None),
             outside => (named, outside),
@@ -258,7 +279,7 @@ impl Learn {
         probation: &mut Probation,
     ) -> bool {
         // With ICE, the packet has already been authenticated with the party's keys.
-        let is_its = self.chosen.is_some() || self.accept(now, source, Some(numbers), probation);
+        let is_its = self.extra().chosen.is_some() || self.accept(now, source, Some(numbers), probation);
         if is_its {
             self.last = Some(numbers);
         }
@@ -280,16 +301,16 @@ impl Learn {
     /// Whether an RTCP report or keepalive (RFC 6263 §4) comes from the party. Such packets only locate a party that
     /// has not sent media yet.
     pub(super) fn accept_sign(&mut self, source: SocketAddr, probation: &mut Probation) -> bool {
-        if self.chosen.is_some() {
+        if self.extra().chosen.is_some() {
             return true;
         }
         if self.source.is_some() {
             return self.source == Some(source) || self.signalled == Some(source);
         }
         let fit = self.fit(source);
-        let is_its = self.sign == Some(source) || fit > Fit::Stranger || probation.confirms(source, fit, None);
+        let is_its = self.extra().sign == Some(source) || fit > Fit::Stranger || probation.confirms(source, fit, None);
         if is_its {
-            self.sign = Some(source);
+            self.set_extra(Extra { sign: Some(source), ..*self.extra() });
         }
         is_its
     }
@@ -302,7 +323,8 @@ impl Learn {
         probation: &mut Probation,
     ) -> bool {
         if self.source != Some(source) {
-            let is_late = self.source.is_none() && self.left == Some(source) && now < self.signalled_at + WINDOW;
+            let is_late =
+                self.source.is_none() && self.extra().left == Some(source) && now < self.signalled_at + WINDOW;
             if is_late || !self.follow(now, source, numbers, probation) {
                 return is_late;
             }
@@ -326,7 +348,7 @@ impl Learn {
                 && self.bind(source, None);
         };
         let quiet = now.since(self.heard);
-        if fit == Fit::Exact || self.former == Some(source) {
+        if fit == Fit::Exact || self.extra().former == Some(source) {
             return self.bind(source, None);
         }
         if goes_on && quiet >= PAUSE {
@@ -341,7 +363,7 @@ impl Learn {
         let is_signalled = self.heard < self.signalled_at && now < self.signalled_at + WINDOW;
         (is_there || is_signalled)
             && probation.confirms(source, fit, numbers)
-            && self.bind(source, self.former.or(Some(bound)))
+            && self.bind(source, self.extra().former.or(Some(bound)))
     }
 
     fn bind(&mut self, source: SocketAddr, former: Option<SocketAddr>) -> bool {
@@ -350,7 +372,8 @@ impl Learn {
         if self.source.is_some_and(|bound| bound != source) {
             (self.is_reached, self.lost) = (false, i32::MIN);
         }
-        (self.source, self.former) = (Some(source), former);
+        self.source = Some(source);
+        self.set_extra(Extra { former, ..*self.extra() });
         true
     }
 
@@ -360,7 +383,7 @@ impl Learn {
             Fit::Exact
         } else if self.signalled_ip() == host || self.signalled.is_some_and(|named| is_unbound(named, source)) {
             Fit::Host
-        } else if [self.sip, self.outside].contains(&host) {
+        } else if [self.sip, self.extra().outside].contains(&host) {
             Fit::Known
         } else {
             Fit::Stranger
