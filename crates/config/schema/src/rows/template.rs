@@ -81,12 +81,13 @@ fn file_name(value: &Value<'_>) -> Read<Name> {
 }
 
 fn content(value: &Value<'_>) -> Read<String> {
-    let content = text(value)?;
+    // Browsers and Windows editors add these, which must not make it another file.
+    let content = text(value)?.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     if content.is_empty() || content.len() > Template::CONTENT_MAX {
         let hint = "write the settings that differ from the phone's defaults";
         return problem(value, "the template is empty, or larger than 64 KiB", hint);
     }
-    let Err(line) = Template::fill(content, |_| String::new()) else { return Ok(content.to_owned()) };
+    let Err(line) = Template::fill(&content, |_| String::new()) else { return Ok(content) };
     let hint = format!("write {{{{NAME}}}} with one of {}", Placeholder::WORDS.join(", "));
     problem(value, format!("line {line} of the template has an invalid placeholder"), hint)
 }

@@ -48,7 +48,7 @@ fn own_template_is_validated_and_filled_for_a_user_in_a_domain() {
         let (status, text) = server.ask("POST", "/api/v1/templates", Some(template(content)));
         assert!(status == 422 && text.contains("line 2 of the template"), "{text}");
     }
-    change(&server, "POST", "templates", template("{{ user }} {{domain}}\n{{srtp off=0 required=2}}"));
+    change(&server, "POST", "templates", template("\u{feff}{{ user }} {{domain}}\r\n{{srtp off=0 required=2}}"));
     let (_, path) = link(&server, "desk@rival.example", "yealink.cfg");
     assert_eq!(server.ask("GET", &path, None), (200, "desk rival.example\n0".to_owned()));
 }
