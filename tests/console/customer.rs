@@ -43,6 +43,10 @@ fn set_up_voicemail(demo: &Demo<'_>) {
     browser.expect("too easy to guess");
     submit(browser, &[("Voicemail PIN", "271828"), ("Mail voicemail to", "tom@tailor.example")], &["Preview"]);
     browser.expect("tom@tailor.example");
+    // The preview posts the typed PIN again, in a hidden field.
+    assert!(!browser.text().contains("271828"));
+    browser.click("Apply");
+    browser.expect("The settings are changed");
     browser.expect_no("271828");
     assert_eq!(browser.fetch("/portal/voicemail/alice").0, 404);
     demo.sign_in_as("admin", None);
