@@ -8,7 +8,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tests::datagram::{Datagrams, request};
 use tests::process::{Process, wait_until};
-use tests::{Cluster, Lab, Tool};
+use tests::tables::Tables;
+use tests::{Cluster, Lab, Node, Tool};
 
 const WAIT: Duration = Duration::from_secs(20);
 const SERVER: u8 = 140;
@@ -114,5 +115,33 @@ fn subscriptions_and_stored_texts_survive_their_site() {
         ann.shows("cat offline");
         assert_eq!(cat.process.output().lines().filter(|line| line.starts_with("text")).collect::<Vec<_>>(), [text]);
         assert_eq!(send("cat", "second").0, 200);
+    }
+}
+
+#[test]
+fn text_is_refunded_after_its_node_crashes() {
+    let lab = Lab::shared();
+    let [pbx, carrier] = [141, 142].map(|host| Datagrams::bind(&lab, host, 5060));
+    let rows = format!(
+        "[[account]]\nname = 'office'\ncurrency = 'EUR'\nmessage_price = '0.05'\n\
+         [[plan]]\nname = 'all'\nroute = [{{ prefix = '44', trunks = ['carrier'] }}]\n\
+         [[trunk]]\nname = 'pbx'\naccount = 'office'\n\
+         ingress = {{ from = ['{}'], plan = 'all', caller_policy = 'pass' }}\n\
+         [[trunk]]\nname = 'carrier'\nmessages = true\negress.gateways = ['{}']",
+        pbx.address().ip(),
+        carrier.address()
+    );
+    let mut node = Node::start(&lab, &Tables::default().with(&rows));
+    let empty = request("MESSAGE", &node.sip(), pbx.address(), "text").replace("441234", "+447700900123");
+    let text = empty.replace("Content-Length: 0", "Content-Type: text/plain\r\nContent-Length: 2") + "hi";
+    pbx.send(&node.sip(), text.as_bytes());
+    assert!(carrier.receive_start("MESSAGE", WAIT).is_some(), "{}", node.log());
+    node.kill();
+    node.restart();
+    for (balance, spent) in [("-0.05", "0.05"), ("0.00", "0.00")] {
+        wait_until(&format!("a balance of {balance}"), WAIT * 6, || {
+            let account = node.json(&["accounts"])["accounts"][0].clone();
+            account["balance"] == balance && account["spent_today"] == spent
+        });
     }
 }

@@ -218,6 +218,18 @@ mod tests {
     }
 
     #[test]
+    fn request_to_an_app_is_traced_without_its_token() {
+        let (traces, mut trace) =
+            (crate::Traces::new(crate::Options::default(), None, None), crate::CallTrace::default());
+        let address = std::net::SocketAddr::from(([192, 0, 2, 1], 5060));
+        let to = &sip::Flow::new(sip::Transport::Udp, address, address);
+        let bytes = &Bytes::from_static(b"BYE sip:a@h;pn-prid=token SIP/2.0\r\nCall-ID: c\r\n\r\n");
+        let sent = crate::Sent { bytes, to, outline: sip::Outline::request(sip::Method::Bye, bytes), handed: true };
+        traces.sent(call::CallId { shard: 1, epoch: 1, call: 1 }, &mut trace, Default::default(), sent);
+        assert!(format!("{:?}", traces.live(&trace)).contains(";pn-prid=xxxxx SIP/2.0"));
+    }
+
+    #[test]
     fn no_message_panics() {
         let whole =
             "INVITE sip:h SIP/2.0\r\nAuthorization: Digest x=1, response = \"ab\"\r\n y\r\n\r\na=crypto:1 inline:k";
