@@ -181,8 +181,9 @@ pub(crate) fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
 /// Whether a row is in one of the [`CALL_LOGS`] of an account.
 fn is_logged(kind: &str, account: &str, row: &Cdr) -> bool {
     let incoming = row.incoming(account);
+    let is_own_wait = row.service() == Some("queue") && row.get(Column::EgressAccount) == account;
     // The answered legs of a transfer are each charged.
-    let is_outgoing = row.incoming_did(account).is_none() && (row.is_final() || row.is_answered());
+    let is_outgoing = row.incoming_did(account).is_none() && (row.is_final() || (row.is_answered() && !is_own_wait));
     match kind {
         "incoming" => incoming.is_some(),
         "missed" => incoming.is_some_and(|call| call.is_missed),
@@ -245,6 +246,18 @@ mod tests {
 
     fn search(parameters: &serde_json::Value, limit: usize, customer: Option<&str>) -> Result<CdrPage, Problem> {
         page(&store(), &serde_json::from_value(parameters.clone()).unwrap(), limit, customer)
+    }
+
+    #[test]
+    fn wait_in_an_own_queue_is_logged_only_if_the_call_ends_there() {
+        let wait = Cdr::default().with(&[
+            (Column::IngressAccount, "acme"),
+            (Column::EgressAccount, "acme"),
+            (Column::EgressTrunk, "queue:support"),
+            (Column::Answered, "2026-01-01T00:00:00.000Z"),
+        ]);
+        let logged = ["false", "true"].map(|last| is_logged("outgoing", "acme", &wait.with(&[(Column::Final, last)])));
+        assert_eq!(logged, [false, true]);
     }
 
     #[test]

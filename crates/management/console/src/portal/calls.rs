@@ -129,7 +129,7 @@ fn direction(cdr: &Cdr) -> &'static str {
 }
 
 fn caller(cdr: &Cdr) -> &str {
-    match column(cdr, &["caller_in"]) {
+    match column(cdr, &["caller_in", "ingress_user"]) {
         "" => "Unknown",
         "anonymous" => "Withheld",
         number => number,
@@ -235,12 +235,15 @@ async fn searched(cx: &Cx, kind: &str, fields: Markup, hint: &str) -> Result<Mar
 
 pub(super) async fn show(cx: Cx) -> Reply {
     let id = cx.param("id");
-    // A trace expires long before its CDR, and a live call has no CDR yet.
+    // A trace expires long before its CDR, and a live call has CDRs only of its earlier parts.
     let call = visible::call(cx.control(), &cx.view(), cx.principal(), id, true).await.ok();
     let asked = CdrSearch { call_id: Some(id.to_owned()), ..CdrSearch::default() };
     let rows = search(&cx, asked, BATCH).await.map(|page| page.cdrs).unwrap_or_default();
     let with = |name: &str| rows.iter().find(|cdr| !column(cdr, &[name]).is_empty());
-    let (title, facts) = match (with("missed").or(with("answered")).or(rows.first()), &call) {
+    let answered = rows.iter().filter(|cdr| !column(cdr, &["answered"]).is_empty());
+    let longest = answered.max_by_key(|cdr| column(cdr, &["duration_ms"]).parse::<u64>().ok());
+    let is_live = call.as_ref().is_some_and(|call| call.ended.is_none());
+    let (title, facts) = match (with("missed").or(longest).or(rows.first()).filter(|_| !is_live), &call) {
         (Some(cdr), _) if is_incoming(cdr) => (format!("Call from {}", caller(cdr)), cdr_facts(&cx, cdr)),
         (Some(cdr), _) => (format!("Call to {}", called(cdr)), cdr_facts(&cx, cdr)),
         (None, Some(call)) if call.called.is_empty() => ("Incoming call".to_owned(), call_facts(&cx, call)),
@@ -265,10 +268,10 @@ pub(super) async fn show(cx: Cx) -> Reply {
         @if with("answered").is_some() && cx.has(Right::Recordings) { (recording::card(&cx, id).await) }
         (ui::card_with("SIP messages of your equipment", pcap, trace))
     };
-    let is_live = call.is_some_and(|call| call.ended.is_none()) && cx.has(Right::CallControl);
+    let may_control = is_live && cx.has(Right::CallControl);
     cx.page_with(
         title,
-        html! { @if is_live { (ui::primary_link(page_url(&cx, "live", id), "Control this call")) } },
+        html! { @if may_control { (ui::primary_link(page_url(&cx, "live", id), "Control this call")) } },
         body,
     )
 }
