@@ -86,11 +86,8 @@ fn pin(value: &Value<'_>) -> Read<Name> {
     let is_valid =
         |pin: &&str| (4..=Voicemail::MAX_PIN).contains(&pin.len()) && pin.bytes().all(|it| it.is_ascii_digit());
     let Some(pin) = text(value).ok().filter(is_valid) else {
-        return problem(
-            value,
-            "the PIN is not a string of 4 to 10 digits",
-            "write only digits, in quotes in TOML and JSON",
-        );
+        let hint = if text(value).is_ok() { "use 4 to 10 digits" } else { "write 4 to 10 digits in quotes" };
+        return problem(value, "the PIN is not valid", hint);
     };
     let has_step = |step: u8| pin.as_bytes().windows(2).all(|pair| pair[0].wrapping_add(step) == pair[1]);
     if [0, 1, u8::MAX].into_iter().any(has_step) {

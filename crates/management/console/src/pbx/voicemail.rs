@@ -1,6 +1,7 @@
 //! An account's mailboxes, with their messages, greetings and settings.
 
 use super::owner::{Owner, manages};
+use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::row_form::RowForm;
 use crate::ui::{self, Tone};
@@ -80,7 +81,11 @@ fn messages(cx: &Cx, url: &str, messages: &[VoiceMessage]) -> Result<Markup, Hal
 async fn show(cx: Cx) -> Reply {
     let (mailbox, url) = requested(&cx)?;
     let mailbox = mailbox.describe();
-    let days = cx.view().user(&mailbox.user).and_then(|user| user.voicemail.as_ref()).map_or(0, |it| it.keep_days);
+    let (days, has_pin) = cx
+        .view()
+        .user(&mailbox.user)
+        .and_then(|user| user.voicemail.as_ref())
+        .map_or((0, false), |it| (it.keep_days, it.pin.is_some()));
     let greeting = html! {
         @if let Some(own) = &mailbox.greeting {
             div.row { (player(&url, own)) (button(&cx, &url, own, "delete", "Delete")) }
@@ -93,8 +98,13 @@ async fn show(cx: Cx) -> Reply {
         @if mailbox.full { (ui::notice(Tone::Warn, "The mailbox is full. Delete messages to get new ones.")) }
         @if mailbox.locked { (ui::notice(Tone::Warn, "Too many wrong PINs have locked the PIN. Set another one.")) }
         p.muted {
-            "Dial " (Trunk::VOICEMAIL_NUMBER) " to listen on this phone. From another, press * during the greeting "
-            "and enter the PIN. Messages are kept for " (days) @if days == 1 { " day." } @else { " days." }
+            "Dial " (Trunk::VOICEMAIL_NUMBER) " to listen on this phone. "
+            @if has_pin {
+                "From another, press * during the greeting and enter the PIN. "
+            } @else {
+                "No PIN is set, so you cannot listen from another. "
+            }
+            "Messages are kept for " (days) @if days == 1 { " day." } @else { " days." }
         }
         (ui::card("Messages", messages(&cx, &url, &mailbox.messages)?))
         (ui::card("Greeting", greeting))
@@ -113,12 +123,20 @@ async fn change_settings(cx: Cx) -> Reply {
 }
 
 async fn audio(cx: Cx) -> Reply {
-    let (mailbox, _) = requested(&cx)?;
+    let (mailbox, url) = requested(&cx)?;
+    // Back and Reload on the confirmation of a deletion lead here.
+    if cx.value("action").is_some() && cx.problem.is_none() {
+        return cx.redirect(url, "");
+    }
     Ok(mailbox.download(cx.control(), cx.param("message"), cx.auditor(), &cx.headers, WAV).await?)
 }
 
 async fn change_message(cx: Cx) -> Reply {
     let ((mailbox, url), id) = (requested(&cx)?, cx.param("message"));
+    if cx.value("action") == Some("delete") {
+        let warning = "this cannot be undone".to_owned();
+        Review::new("Delete a recording").warnings(vec![warning]).button("Delete").without_comment().confirm(&cx)?;
+    }
     // A deletion writes its own entry.
     cx.skip_audit();
     let notice = match cx.required("action")? {
