@@ -1,4 +1,4 @@
-//! A dead site whose phones do not fail over, which the other sites cannot tell from a partition.
+//! Calls behind NAT at a site that is dead or partitioned, which the other sites cannot tell apart.
 
 use std::time::{Duration, Instant};
 
@@ -37,10 +37,49 @@ fn carrier_gets_a_bye_at_the_duration_limit() {
 
     network.heal();
     wait_formed(&mut servers);
+    let billed = billed(&servers);
+    assert!(matches!(billed[..], [one] if one <= talked + Duration::from_secs(1)), "{billed:?} for {talked:?}");
+}
+
+#[test]
+fn call_that_ends_in_a_partition_is_billed_in_full_after_its_phone_fails_over() {
+    if !tests::has(Tool::Namespaces) {
+        return;
+    }
+    let (lab, network) = (Lab::shared(), Network::default());
+    let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
+    let carrier = sites::carrier(&lab, &network);
+    let phone = KINDS[1].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[LON, FRA]);
+    wait_formed(&mut servers);
+    servers[0].apply(&sites::tables(), &servers);
+    phone.register();
+    let dialled = Instant::now();
+    talk("call", [&phone, &carrier], OUTSIDE, LON);
+    let answered = Instant::now();
+    wait_until("the call has lasted a second", WAIT, || carrier.legs("call")[0].audio.len() > 10);
+
+    network.cut(&[LON], &[FRA, AMS]);
+    let majority = |metric: &str| servers[0].metric(metric) + servers[2].metric(metric);
+    wait_until("the takeover is postponed", WAIT, || majority("tandem_takeover_waiting") > 0.0);
+    let least = answered.elapsed();
+    phone.hang_up("call");
+    wait_until("the carrier gets a BYE", WAIT, || carrier.legs("call")[0].state == CallState::ByeReceived);
+    let most = dialled.elapsed();
+    network.cut(&[LON], &[OFFICE]);
+    let is_asked = || std::fs::read_to_string(lab.path("carrier.sip")).is_ok_and(|log| log.contains("SIP/2.0 481"));
+    wait_until("another site finds the phone, and asks the carrier about the call", WAIT, is_asked);
+
+    network.heal();
+    wait_formed(&mut servers);
+    let billed = billed(&servers);
+    assert!(matches!(billed[..], [one] if (least..=most).contains(&one)), "{billed:?} for {least:?} to {most:?}");
+}
+
+/// The durations of the answered calls, once every CDR is final.
+fn billed(servers: &[Server<'_>]) -> Vec<Duration> {
     let rows = || servers.iter().flat_map(Server::cdrs).filter(|row| row.last && row.is_answered());
     let open = ["tandem_calls_active", "tandem_cdr_undecided", "tandem_cdr_pending"];
     let is_idle = |server: &Server<'_>| open.iter().all(|metric| server.metric(metric) == 0.0);
     wait_until("the CDR is written", WAIT, || rows().count() > 0 && servers.iter().all(is_idle));
-    let billed: Vec<_> = rows().map(|row| Duration::from_millis(row.duration_ms.unwrap_or(0))).collect();
-    assert!(matches!(billed[..], [one] if one <= talked + Duration::from_secs(1)), "{billed:?} for {talked:?}");
+    rows().map(|row| Duration::from_millis(row.duration_ms.unwrap_or(0))).collect()
 }

@@ -6,12 +6,14 @@
 
 use crate::call::Call;
 use crate::context::Locals;
+use crate::core::trunk_rules;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::source::Source;
 use crate::state::State;
+use bytes::Bytes;
 use primitives::clock::Instant;
 use routing::Target;
-use sip::{Flow, Transport};
+use sip::{Flow, Method, Transport};
 
 /// How a call depends on the sockets of another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -62,6 +64,26 @@ impl Call {
             })
         };
         SIDES.into_iter().filter_map(tied).collect()
+    }
+
+    /// Each remote party of a restored call, with its flow on the previous node and the one that a takeover would use.
+    #[must_use]
+    pub fn party_flows(&self, locals: &Locals) -> Vec<(MediaSide, Flow, Flow)> {
+        let flows = |side| {
+            let leg = self.core.leg(side).filter(|leg| !leg.gone && !leg.is_local())?;
+            let mut moved = leg.clone();
+            moved.take_over(&locals.for_trunk(self.core.trunk_at(side).map(|trunk| &**trunk)), 0, false);
+            Some((side, leg.flow, moved.flow))
+        };
+        SIDES.into_iter().filter_map(flows).collect()
+    }
+
+    /// An UPDATE without an offer (RFC 3311), whose response shows whether a party still has the restored call. Its CSeq
+    /// lies between the previous node's and the takeover's, so a party that accepts it must be taken over.
+    pub fn session_probe(&mut self, side: MediaSide, via: &str, contact: &str) -> Option<Bytes> {
+        let mut dialog = self.core.leg(side)?.dialog.clone();
+        dialog.take_over(0);
+        Some(trunk_rules::sent(&mut self.core, dialog.request(Method::Update, via, Some(contact), 70).finish()))
     }
 
     /// When an answered call reaches its duration limit, on whichever node it runs. `None` with an emergency service.

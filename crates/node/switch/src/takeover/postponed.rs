@@ -4,6 +4,8 @@
 //! call is only a checkpoint whose channels are counted: it sends nothing in its dialogs and has no CDR row here. So if
 //! its node returns with the call, dropping the checkpoint lets that node resume it and bill its true duration.
 //!
+//! The call may end there meanwhile. So parties that are found are first asked whether they still have it.
+//!
 //! No timeout can tell a partition from a dead site, so none shortens the call. Past its duration limit it is over
 //! in either case, and its parties get a BYE. Its CDR still waits, because only its node knows how long it lasted.
 
@@ -43,12 +45,25 @@ const RENEWAL: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(100);
 /// How often its SIP address is probed.
 const PROBE: Duration = Duration::from_secs(1);
-/// The interval between the first searches for two parties.
+/// The interval between the first probes for two parties or calls.
 const STAGGER: Duration = Duration::from_micros(250);
 /// The most calls listed in one query.
 const PAGE: usize = 1_024;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// A party is missing.
+    Searching,
+    /// The parties are being asked whether they still have the call.
+    Asking,
+    /// One may have it, and would now reject the former node's CSeq. The takeover waits only for this node's lease.
+    Due,
+    /// All have left. Only the former node knows when, so the CDR waits for it.
+    Ended,
+}
+
 struct Waiting {
+    stage: Stage,
     /// The node that may still have the call.
     former: NodeIncarnation,
     entry: Entry,
@@ -57,7 +72,9 @@ struct Waiting {
     renewed: Instant,
     /// The number of its parties that have not been found.
     missing: usize,
-    /// When its parties get a BYE; `None` once they have.
+    /// The former and the new flow of those that have.
+    found: Vec<(Flow, Flow)>,
+    /// When its parties get a BYE; `None` if they need none any more.
     limit: Option<Instant>,
 }
 
@@ -119,7 +136,8 @@ impl Postponed {
         count_channels(here, &slot, call);
         here.replication.renew(here, id, &slot, entry, entry.alive);
         let (entry, limit) = (entry.clone(), call.duration_limit().map(|limit| limit + GRACE));
-        state.calls.insert(id, Waiting { former, entry, slot, since: now, renewed: now, missing, limit });
+        let (stage, found) = (Stage::Searching, Vec::new());
+        state.calls.insert(id, Waiting { stage, former, entry, slot, since: now, renewed: now, missing, found, limit });
         let search = state.searches.entry(former).or_insert_with(|| {
             supervise::spawn(watch(Arc::clone(here), former));
             Search::default()
@@ -140,15 +158,13 @@ impl Postponed {
         let mut state = self.0.lock();
         let request = || CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
         // Later, only the fenced node knows whether the time since was silent or must be billed.
-        let is_recent = |call: &Waiting| supervise::now().mono.since(call.since) < ABSENCE;
-        state.calls.get(&id).is_some_and(is_recent) && state.take_over(here, id, Some(request()), 0)
+        let may_move = |call: &Waiting| call.stage != Stage::Ended && supervise::now().mono.since(call.since) < ABSENCE;
+        state.calls.get(&id).is_some_and(may_move) && state.take_over(here, id, Some(request()), 0)
     }
 
     /// Leaves a call and its CDR to its former node.
     pub(super) fn remove(&self, here: &Arc<Calls>, id: CallId) {
-        let Some(call) = self.0.lock().calls.remove(&id) else { return };
-        here.replication.release(here, id, &call.slot);
-        here.effects.give_back(&call.slot);
+        self.0.lock().remove(here, id);
     }
 
     /// Drops all calls after this node was fenced. Their standbys continue the wait.
@@ -206,6 +222,12 @@ impl Postponed {
 }
 
 impl State {
+    fn remove(&mut self, here: &Arc<Calls>, id: CallId) {
+        let Some(call) = self.calls.remove(&id) else { return };
+        here.replication.release(here, id, &call.slot);
+        here.effects.give_back(&call.slot);
+    }
+
     /// Queues a call for takeover, with the `request` that has caused that, and returns whether it did. The former node
     /// is known to have carried it for `duration_ms`.
     fn take_over(&mut self, here: &Arc<Calls>, id: CallId, request: Option<CallMessage>, duration_ms: u64) -> bool {
@@ -246,7 +268,7 @@ fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<Ti
     parties
 }
 
-/// Searches for a party after `delay`, and takes over the calls that wait only for it.
+/// Searches for a party after `delay`, and checks the calls that wait only for it.
 async fn find(here: Arc<Calls>, former: NodeIncarnation, party: TiedParty, delay: Duration) {
     let (postponed, began, mut found) = (&here.takeover.postponed, supervise::now().mono, None);
     let waited = || supervise::now().mono.since(began);
@@ -256,14 +278,40 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: TiedParty, delay
         found = probes::search(&here, former.node, &party, waited()).await;
     }
     let mut state = postponed.0.lock();
-    let (Some(found), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
+    let (Some((found, flow)), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
     search.failed_over += usize::from(found == Found::FailedOver);
-    for id in search.missing.remove(&party.flow).unwrap_or_default() {
+    for (index, id) in (0_u32..).zip(search.missing.remove(&party.flow).unwrap_or_default()) {
         let Some(call) = state.calls.get_mut(&id) else { continue };
         call.missing = call.missing.saturating_sub(1);
-        if call.missing == 0 {
-            state.take_over(&here, id, None, 0);
+        call.found.push((party.flow, flow));
+        if call.missing == 0 && call.stage == Stage::Searching {
+            call.stage = Stage::Asking;
+            supervise::spawn(take_over_unless_ended(Arc::clone(&here), id, STAGGER * index));
         }
+    }
+}
+
+/// Asks a call's parties after `delay`. Taking over an ended call would bill it only until its node was last heard.
+async fn take_over_unless_ended(here: Arc<Calls>, id: CallId, delay: Duration) {
+    tokio::time::sleep(delay).await;
+    let postponed = &here.takeover.postponed;
+    let waiting = postponed.0.lock().calls.get(&id).map(|call| (call.entry.clone(), call.found.clone()));
+    let Some((entry, found)) = waiting else { return };
+    let ask = async {
+        let now = supervise::now();
+        let mut call = restore(&here, &entry, now);
+        here.cluster.holds_lease(now.mono) && probes::has_ended(&here, &mut call, &found).await
+    };
+    let has_ended = supervise::catch_panic("takeover", ask).await == Some(true);
+    let mut state = postponed.0.lock();
+    let Some(call) = state.calls.get_mut(&id) else { return };
+    if has_ended {
+        (call.stage, call.limit) = (Stage::Ended, None);
+        call.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
+        tracing::info!(call = %id, "takeover: a call has ended on a fenced node; its CDR waits for that node");
+    } else {
+        call.stage = Stage::Due;
+        state.take_over(&here, id, None, 0);
     }
 }
 
@@ -293,7 +341,8 @@ async fn look(here: &Arc<Calls>, former: NodeIncarnation, evidence: &mut Evidenc
     // After a long partition, only the fenced node knows how long its calls have lasted.
     let is_recent = |call: &Waiting| now.since(call.since) < ABSENCE;
     let is_down = evidence.down_since.is_some_and(|since| now.since(since) >= GRACE);
-    postponed.take_over_all(here, former, |call| is_recent(call) && (is_down || call.missing == 0));
+    let is_due = |call: &Waiting| call.stage == Stage::Due || (is_down && call.stage == Stage::Searching);
+    postponed.take_over_all(here, former, |call| is_recent(call) && is_due(call));
     if evidence.probed.is_none_or(|at| now.since(at) >= PROBE) && !postponed.select(former, is_recent).is_empty() {
         let is_running = here.effects.probes.is_running(member).await;
         let is_deserted = postponed.0.lock().searches.get(&former).is_some_and(Search::shows_failure);
@@ -309,9 +358,15 @@ async fn ask_returned(here: &Arc<Calls>, former: NodeIncarnation) {
         let question = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
         let answer = here.cluster.ask(former.node, Kind::Checkpoint, question, TIMEOUT).await;
         let Some(known) = answer.as_deref().and_then(Known::decode) else { return };
-        known.present.iter().for_each(|id| postponed.remove(here, *id));
         for (index, id) in calls.iter().enumerate() {
-            postponed.0.lock().take_over(here, *id, None, known.durations_ms.get(index).copied().unwrap_or(0));
+            let mut state = postponed.0.lock();
+            match state.calls.get(id).map(|call| call.stage) {
+                None | Some(Stage::Asking) => {}
+                Some(Stage::Searching | Stage::Ended) if known.present.contains(id) => state.remove(here, *id),
+                Some(_) => {
+                    state.take_over(here, *id, None, known.durations_ms.get(index).copied().unwrap_or(0));
+                }
+            }
         }
     }
 }

@@ -1,12 +1,13 @@
-//! Finds out whether this node reaches a party of a fenced node, and whether that node still runs.
+//! Finds out whether this node reaches a party of a fenced node, whether its call has ended, and whether that node
+//! still runs.
 
 use crate::calls::Calls;
 use crate::clients::Clients;
 use crate::cluster::SipProbe;
 use crate::transport::net::Net;
 use crate::{random, registrations};
-use ::call::TiedParty;
-use ::call::effect::Absent;
+use ::call::effect::{Absent, MediaSide};
+use ::call::{Call, TiedParty};
 use placement::{Member, NodeId};
 use sip::{Builder, Flow, Method, Name};
 use std::future::pending;
@@ -17,6 +18,8 @@ use std::time::Duration;
 const SEARCH: Duration = Duration::from_secs(8);
 /// How often a new OPTIONS is sent. Its retransmissions would soon be too rare to notice a reopened NAT.
 const AGAIN: Duration = Duration::from_secs(2);
+/// How long a takeover waits for a party to say whether it still has the call: three transmissions over UDP.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a party was found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,7 +30,7 @@ pub(super) enum Found {
     FailedOver,
 }
 
-/// Sends OPTIONS to parties and to other nodes.
+/// Sends probes to parties and to other nodes.
 pub(crate) struct Probes {
     clients: Arc<Clients>,
     nodes: SipProbe,
@@ -43,9 +46,22 @@ impl Probes {
         self.nodes.is_running(member.sip.first()?).await
     }
 
-    /// Returns once the party has sent any response. The request is outside its dialog, where a higher CSeq would make
+    /// Whether a party says that it has left the call. OPTIONS would not do: many answer it without regard to the dialog.
+    async fn has_left(&self, call: &mut Call, side: MediaSide, flow: Flow) -> bool {
+        let (us, branch, transport) =
+            (self.clients.host(&flow), self.clients.routed_branch(), flow.transport.via_token());
+        let via = format!("SIP/2.0/{transport} {us};branch={branch};rport");
+        let contact = format!("<sip:{us};transport={}>", transport.to_ascii_lowercase());
+        let Some(request) = call.session_probe(side, &via, &contact) else { return false };
+        let response = tokio::time::timeout(SESSION_TIMEOUT, self.clients.request(&branch, request, flow)).await;
+        let Ok(Ok(response)) = response else { return false };
+        // PJSIP sends 500 while its BYE transaction lingers. A party that is only busy adds Retry-After (RFC 3311 §5.2).
+        matches!((response.code(), response.retry_after()), (Some(481), _) | (Some(500), None))
+    }
+
+    /// Returns the flow once the party has responded. The request is outside its dialog, where a higher CSeq would make
     /// the party reject the requests that the fenced node forwards (RFC 3261 §12.2.2).
-    async fn await_response(&self, party: &TiedParty) {
+    async fn await_response(&self, party: &TiedParty) -> Flow {
         let Some(flow) = party.direct else { return pending().await };
         let (us, transport) = (self.clients.outlet.locals.advertised(&flow), flow.transport.via_token());
         loop {
@@ -59,32 +75,49 @@ impl Probes {
                 .header(Name::CSeq, "1 OPTIONS")
                 .finish();
             if let Ok(Ok(_)) = tokio::time::timeout_at(next, self.clients.request(&branch, request, flow)).await {
-                return;
+                return flow;
             }
             tokio::time::sleep_until(next).await;
         }
     }
 }
 
+/// Whether every party says that it has left a restored call. `found` has the former and the new flow of those that
+/// were missing. They are asked first, so that a carrier gets no extra request for a call that continues.
+pub(super) async fn has_ended(here: &Calls, call: &mut Call, found: &[(Flow, Flow)]) -> bool {
+    let new_flow = |former: Flow| found.iter().find(|flows| flows.0 == former).map(|flows| flows.1);
+    let mut parties = call.party_flows(&here.contexts.locals);
+    parties.sort_by_key(|(_, former, _)| new_flow(*former).is_none());
+    for (side, former, flow) in parties {
+        let Some(flow) = here.cluster.usable_flow(new_flow(former).unwrap_or(flow)) else { return false };
+        if !here.effects.probes.has_left(call, side, flow).await {
+            return false;
+        }
+    }
+    true
+}
+
 /// Looks for a flow to a party that avoids the `fenced` node, for a few seconds. The longer the call has `waited`, the
 /// less often the registrar is asked.
-pub(super) async fn search(here: &Calls, fenced: NodeId, party: &TiedParty, waited: Duration) -> Option<Found> {
+pub(super) async fn search(here: &Calls, fenced: NodeId, party: &TiedParty, waited: Duration) -> Option<(Found, Flow)> {
     tokio::select! {
         biased;
         Some(found) = registration(here, fenced, party, waited) => Some(found),
-        () = here.effects.probes.await_response(party) => Some(Found::Reachable),
+        flow = here.effects.probes.await_response(party) => Some((Found::Reachable, flow)),
         () = tokio::time::sleep(SEARCH) => None,
     }
 }
 
-async fn registration(here: &Calls, fenced: NodeId, party: &TiedParty, waited: Duration) -> Option<Found> {
+async fn registration(here: &Calls, fenced: NodeId, party: &TiedParty, waited: Duration) -> Option<(Found, Flow)> {
     let edge = if party.flow.edge == 0 { fenced } else { party.flow.edge };
     let (contact, tried) = (party.contact.clone(), vec![Flow { edge, ..party.flow }]);
     let mut absent = Absent { mark: 0, party: party.registrant.clone()?, contact, tried, waited, timeout: SEARCH };
     for (timeout, found) in [(Duration::ZERO, Found::Reachable), (SEARCH, Found::FailedOver)] {
         absent.timeout = timeout;
-        if registrations::returned(&here.effects.registrar, &absent).await.is_some_and(|flow| flow.edge != fenced) {
-            return Some(found);
+        if let Some(flow) =
+            registrations::returned(&here.effects.registrar, &absent).await.filter(|flow| flow.edge != fenced)
+        {
+            return Some((found, flow));
         }
     }
     None
