@@ -1,7 +1,7 @@
 //! The registration with a carrier follows failures of sites and routes.
 
 use std::net::{IpAddr, UdpSocket};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tests::cluster::{BETA, CARRIER_PORT};
 use tests::timing::eventually;
@@ -13,9 +13,12 @@ const WAIT: Duration = Duration::from_secs(40);
 /// A registrar that challenges, and answers only while a test waits for it.
 struct Carrier {
     socket: UdpSocket,
-    /// Contacts with their source, the latest last. They never expire.
-    bindings: Vec<(String, IpAddr)>,
+    /// Contacts with the end of their granted time, the latest last. They are kept beyond it.
+    bindings: Vec<(String, Instant)>,
     max_bindings: usize,
+    granted: Duration,
+    /// The number of answered requests without a Contact.
+    fetches: usize,
 }
 
 impl Carrier {
@@ -27,7 +30,7 @@ impl Carrier {
         let gateways = format!("[{{ address = '{at}', ping_seconds = 0 }}]");
         let trunk = format!("[[trunk]]\nname = 'itsp'\n[trunk.egress]\ngateways = {gateways}\nregister = {register}\n");
         cluster.wait_revision(cluster.apply("fra-1", &trunk), WAIT);
-        Self { socket, bindings: Vec::new(), max_bindings }
+        Self { socket, bindings: Vec::new(), max_bindings, granted: Duration::from_secs(4), fetches: 0 }
     }
 
     /// Answers the waiting requests. Returns the source of the last that has added or refreshed a binding.
@@ -38,20 +41,28 @@ impl Carrier {
             let contact = request.header("Contact");
             let head = if request.header("Authorization").is_empty() {
                 "401 Unauthorized\r\nWWW-Authenticate: Digest realm=\"itsp\", nonce=\"1\""
+            } else if contact.is_empty() {
+                self.fetches += 1;
+                "200 OK"
             } else {
                 self.bindings.retain(|(known, _)| known != contact);
                 match request.header("Expires") {
                     "0" => "200 OK",
                     _ if self.bindings.len() == self.max_bindings => "403 Too Many Contacts",
                     _ => {
-                        self.bindings.push((contact.to_owned(), from.ip()));
+                        self.bindings.push((contact.to_owned(), Instant::now() + self.granted));
                         bound = Some(from.ip());
-                        "200 OK\r\nExpires: 4"
+                        "200 OK"
                     }
                 }
             };
+            let listed = self.bindings.iter().map(|(contact, end)| {
+                let left = end.saturating_duration_since(Instant::now());
+                format!("Contact: {contact};expires={}", left.as_millis().div_ceil(1000))
+            });
+            let head = std::iter::once(head.to_owned()).chain(listed).collect::<Vec<_>>().join("\r\n");
             // A cut link makes this fail.
-            let _ = self.socket.send_to(request.response(head, "r", "").as_bytes(), from);
+            let _ = self.socket.send_to(request.response(&head, "r", "").as_bytes(), from);
         }
         bound
     }
@@ -82,6 +93,33 @@ fn a_dead_site_s_binding_is_replaced_and_the_last_site_registers_without_quorum(
     cluster.kill(&second);
     carrier.wait_holder(&cluster, &second);
     assert_eq!(carrier.bindings.len(), 2, "without a quorum, the other binding may be the majority's");
+}
+
+#[test]
+fn an_isolated_site_leaves_the_registration_with_the_majority() {
+    if !tests::has(Tool::Nft) {
+        return;
+    }
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let mut carrier = Carrier::new(&lab, &cluster, 2);
+    let holder = carrier.wait_holder(&cluster, "");
+    carrier.granted = Duration::from_secs(300);
+    assert!(eventually(WAIT, || carrier.serve().is_some()));
+    let isolated = if holder == "fra-1" { "ams-1" } else { "fra-1" };
+    let source = cluster.member(isolated).node().ip();
+    let others: Vec<_> = cluster.members().iter().map(|it| it.node().ip()).filter(|ip| *ip != source).collect();
+    for other in others {
+        cluster.cut_from(isolated, other);
+    }
+    // The isolated node decides on its second fetch.
+    let is_renewed = eventually(WAIT, || {
+        let (has_decided, bound) = (carrier.fetches >= 2, carrier.serve());
+        assert_ne!(bound, Some(source), "the isolated node has registered");
+        has_decided && bound.is_some()
+    });
+    assert!(is_renewed, "{} fetches\n{}", carrier.fetches, cluster.logs());
+    assert_eq!(carrier.bindings.len(), 1);
 }
 
 #[test]

@@ -14,6 +14,7 @@ pub(crate) mod reach;
 mod registrant;
 mod service_route;
 mod share;
+mod standby;
 mod supervisor;
 mod trouble;
 mod trunk_actor;

@@ -19,7 +19,7 @@ pub(super) struct Fencings(Mutex<Seen>);
 #[derive(Default)]
 struct Seen {
     /// A summary of the cluster state at the last check, to detect changes.
-    stamp: (u64, u64, u64, Vec<NodeId>, Option<usize>),
+    stamp: (u64, u64, u64, Vec<NodeId>, usize, bool),
     /// Each member's current incarnation (membership period). A member whose incarnation has ended is omitted.
     incarnations: BTreeMap<NodeId, u64>,
     ended: Vec<(NodeId, u64, Instant)>,
@@ -30,10 +30,9 @@ impl Fencings {
     pub(super) fn follow(&self, cluster: &Cluster) -> bool {
         let (replicated, now) = (cluster.replicated(), supervise::now().mono);
         let up = replicated.members().keys().copied().filter(|node| cluster.is_up(*node)).collect();
-        // Without a quorum, nothing but these changes when another node fails.
-        let dead =
-            cluster.is_alone().then(|| replicated.members().keys().filter(|node| cluster.is_dead(**node)).count());
-        let stamp = (replicated.version, cluster.incarnation(), cluster.acting(now), up, dead);
+        // Without a quorum, nothing but this changes when another node fails.
+        let dead = replicated.members().keys().filter(|node| !cluster.is_up(**node) && cluster.is_dead(**node)).count();
+        let stamp = (replicated.version, cluster.incarnation(), cluster.acting(now), up, dead, cluster.is_alone());
         let mut seen = self.0.lock();
         let changed = seen.stamp != stamp;
         seen.stamp = stamp;

@@ -1,6 +1,7 @@
 //! The two requests that a trunk's actor sends: OPTIONS to a gateway and REGISTER to a carrier.
 
 use super::service_route::{self, Binding};
+use super::standby::Listing;
 use super::trouble::Trouble;
 use crate::clients::Clients;
 use crate::transport::resolver::Resolver;
@@ -39,6 +40,8 @@ pub(crate) struct Credentials {
     contact: Option<Arc<str>>,
     /// Another node's Contact URI, to remove before the next REGISTER.
     pub(super) replaces: Option<Arc<str>>,
+    /// The bindings in the last 2xx response.
+    pub(super) listing: Listing,
 }
 
 impl Credentials {
@@ -52,6 +55,7 @@ impl Credentials {
             flow: None,
             contact: None,
             replaces: None,
+            listing: Listing::default(),
         }
     }
 
@@ -177,6 +181,26 @@ impl Prober {
         credentials: &mut Credentials,
         expires: u32,
     ) -> (Answer, Trouble) {
+        self.ask_registrar(trunk, credentials, Some(expires)).await
+    }
+
+    /// Fetches the bindings into [`Credentials::listing`] (RFC 3261 §10.2.3), and returns whether that succeeded.
+    pub(super) async fn fetch(&self, trunk: &Trunk, credentials: &mut Credentials) -> bool {
+        for _ in 0..=MAX_CHALLENGES {
+            let (answer, _) = self.ask_registrar(trunk, credentials, None).await;
+            if answer != Answer::Challenged {
+                return matches!(answer, Answer::Accepted { .. });
+            }
+        }
+        false
+    }
+
+    async fn ask_registrar(
+        &self,
+        trunk: &Trunk,
+        credentials: &mut Credentials,
+        expires: Option<u32>,
+    ) -> (Answer, Trouble) {
         let mut last = (Answer::Silence, Trouble::Silent);
         let Some(row) = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()) else { return last };
         let Some(registrar) = hops::registrar(trunk) else { return last };
@@ -212,12 +236,12 @@ impl Prober {
         trunk: &Trunk,
         row: &Registration,
         credentials: &mut Credentials,
-        expires: u32,
+        expires: Option<u32>,
         way: &RequestPath,
     ) -> (Answer, u16) {
-        if let Some(contact) = credentials.replaces.clone().filter(|_| expires > 0) {
+        if let Some(contact) = credentials.replaces.clone().filter(|_| expires.is_some_and(|seconds| seconds > 0)) {
             for _ in 0..=MAX_CHALLENGES {
-                if self.bind(trunk, row, credentials, (&contact, 0), way).await.0 != Answer::Challenged {
+                if self.bind(trunk, row, credentials, (&contact, Some(0)), way).await.0 != Answer::Challenged {
                     break;
                 }
             }
@@ -228,13 +252,13 @@ impl Prober {
         self.bind(trunk, row, credentials, (&contact, expires), way).await
     }
 
-    /// Sends one REGISTER, and returns the answer with its status code.
+    /// Sends one REGISTER, and returns the answer with its status code. Without `expires`, it changes no binding.
     async fn bind(
         &self,
         trunk: &Trunk,
         row: &Registration,
         credentials: &mut Credentials,
-        (contact, expires): (&str, u32),
+        (contact, expires): (&str, Option<u32>),
         way: &RequestPath,
     ) -> (Answer, u16) {
         let branch = self.clients.branch(random::seed());
@@ -249,12 +273,14 @@ impl Prober {
             .header(Name::Contact, format_args!("<{contact}>"))
             // An edge proxy may refuse a client that does not support its Path header (RFC 3327 §5.2).
             .header(Name::Supported, "path")
-            .header(Name::Expires, expires);
+            .header(Name::Expires, expires.unwrap_or(0));
         let Ok(request) = Message::parse(rewrite_probe(Some(trunk), builder.finish())) else {
             return (Answer::Silence, 0);
         };
         let contact = request.contact().map_or(contact, |contact| contact.uri);
-        let mut builder = Builder::reopen(&request, &[]);
+        // A fetch drops its Contact only now, because the registrar lists ours as the trunk's rules wrote it.
+        let omitted: &[Name] = if expires.is_some() { &[] } else { &[Name::Contact, Name::Expires] };
+        let mut builder = Builder::reopen(&request, omitted);
         // Once challenged, send credentials pre-emptively, to save a round trip on every refresh.
         for challenge in &mut credentials.challenges {
             let value =
@@ -277,6 +303,7 @@ fn answer(response: &Message, credentials: &mut Credentials, contact: &str, flow
     match response.code().unwrap_or(0) {
         200..300 => {
             (credentials.way, credentials.flow) = (service_route::in_answer(response), Some(flow));
+            credentials.listing = listing(response, contact);
             Answer::Accepted { expires: granted(response, contact) }
         }
         401 | 407 => Challenge::choose(response).map_or_else(refused, |challenge| {
@@ -293,6 +320,17 @@ fn answer(response: &Message, credentials: &mut Credentials, contact: &str, flow
             credentials.challenges.clear();
             refused()
         }
+    }
+}
+
+/// The cluster's bindings in a response. All nodes use the same user part, unlike other devices on the account.
+fn listing(response: &Message, contact: &str) -> Listing {
+    let listed = || response.values(Name::Contact).filter_map(NameAddr::parse);
+    let others = listed().filter(|addr| addr.uri != contact && addr.uri.split('@').next() == contact.split('@').next());
+    let longest = others.filter_map(|addr| addr.params.get("expires").map(expires_seconds)).max();
+    Listing {
+        has_ours: listed().any(|addr| addr.uri == contact),
+        others_end: longest.map(|seconds| supervise::now().mono + Duration::from_secs(seconds.into())),
     }
 }
 

@@ -3,8 +3,10 @@
 use super::probe::{self, Credentials};
 use super::registrant::registers;
 use super::service_route::Binding;
+use super::standby::{self, Standby};
 use super::trouble::Trouble;
 use super::{Gate, Trunks};
+use crate::cluster::Lease;
 use crate::{hops, random};
 use ::trunk::gateway::{self, State as Health};
 use ::trunk::quota;
@@ -27,6 +29,8 @@ pub(crate) enum Ask {
     Pinged(Arc<str>, probe::Shown),
     /// A REGISTER has completed. The [`Trouble`] applies only if it failed.
     Registered(registration::Answer, Trouble, Box<Credentials>),
+    /// A fetch of the registrar's bindings has completed. A REGISTER for `expires` seconds waits for it.
+    Fetched { expires: u32, is_listed: bool, credentials: Box<Credentials> },
     /// Another node holds a registration with the carrier.
     RegisteredElsewhere,
     /// The connection over which we registered has closed.
@@ -57,6 +61,12 @@ pub(super) struct State {
     leads: bool,
     /// The sum of the members' incarnations, which changes when one returns from a partition.
     incarnations: u64,
+    /// The number of dead members, any of which may only be partitioned.
+    absent: usize,
+    /// When `absent` last changed.
+    absent_changed: Option<Instant>,
+    /// Set while this node is isolated.
+    standby: Option<Standby>,
     registration: Option<Registration>,
     credentials: Box<Credentials>,
     timer: Option<(Instant, JoinHandle<()>)>,
@@ -85,6 +95,9 @@ impl Actor for TrunkActor {
             gate,
             leads: false,
             incarnations: 0,
+            absent: 0,
+            absent_changed: None,
+            standby: None,
             registration: None,
             credentials,
             timer: None,
@@ -138,11 +151,12 @@ impl Actor for TrunkActor {
                 state.answered(now, answer, trouble);
                 if let registration::Answer::Accepted { .. } = answer {
                     state.watch_connection(myself.clone());
-                    if state.is_registered(now) {
-                        // After a turn of another node, the state machine may never have seen the binding end.
-                        state.gate.registered.lock().get_or_insert(now);
-                    }
+                    state.accepted(now);
                 }
+            }
+            Ask::Fetched { expires, is_listed, credentials } => {
+                state.credentials = credentials;
+                state.fetched(now, expires, is_listed, &myself);
             }
             Ask::RegisteredElsewhere => state.registered_elsewhere(now).await,
             Ask::Disconnected => {
@@ -213,6 +227,52 @@ impl State {
         }
     }
 
+    fn accepted(&mut self, now: Instant) {
+        if !self.is_registered(now) {
+            return;
+        }
+        // After a turn of another node, the state machine may never have seen the binding end.
+        self.gate.registered.lock().get_or_insert(now);
+        if let Some(standby) = &mut self.standby {
+            standby.registered(self.credentials.listing);
+        } else if let Some((registration, changed)) = self.registration.as_mut().zip(self.absent_changed) {
+            registration.refresh(standby::next_renewal(changed, now));
+        }
+    }
+
+    /// Sends the REGISTER that waited for a fetch, or postpones it in favour of another node's binding.
+    fn fetched(&mut self, now: Instant, expires: u32, is_listed: bool, myself: &ActorRef<Ask>) {
+        if !self.leads {
+            return self.configure();
+        }
+        let listing = is_listed.then_some(self.credentials.listing);
+        let Some(next) = self.standby.as_mut().and_then(|standby| standby.fetched(now, listing)) else {
+            return self.register(expires, false, myself);
+        };
+        self.registration = Some(Registration::new(expires, next, random::seed()));
+        if listing.is_some_and(|listing| !listing.has_ours) {
+            *self.gate.registered.lock() = None;
+        }
+    }
+
+    /// Contacts the registrar as soon as a partition may have begun or ended. On healing, the majority thus renews its
+    /// binding without waiting for the returning node to withdraw one.
+    fn follow_partition(&mut self, now: Instant) {
+        let cluster = &self.trunks.cluster;
+        let absent = cluster.replicated().members().values().filter(|it| !it.witness && cluster.is_dead(it.id)).count();
+        let is_alone = cluster.lease(now) == Lease::Alone;
+        if (absent, is_alone) == (self.absent, self.standby.is_some()) {
+            return;
+        }
+        if std::mem::replace(&mut self.absent, absent) != absent {
+            self.absent_changed = Some(now);
+        }
+        self.standby = is_alone.then(|| self.standby.take().unwrap_or_default());
+        if let Some(registration) = self.registration.as_mut().filter(|it| it.failures() == 0) {
+            registration.refresh(now);
+        }
+    }
+
     /// Starts or stops allocating the trunk's quota and registering with the carrier, as the cluster's state requires.
     async fn follow(&mut self) {
         // Use the limits from the tables, which may be newer than this actor's row.
@@ -223,6 +283,9 @@ impl State {
         let incarnations = cluster.replicated().members().values().map(|member| member.incarnation).sum();
         if std::mem::replace(&mut self.incarnations, incarnations) != incarnations {
             self.reassert(now);
+        }
+        if registers(&self.trunk) {
+            self.follow_partition(now);
         }
         self.lead(leads).await;
     }
@@ -322,30 +385,43 @@ impl State {
     }
 
     fn settle_registration(&mut self, now: Instant, myself: &ActorRef<Ask>) -> Option<Instant> {
-        let registration = self.registration.as_mut().filter(|_| self.leads)?;
-        registration.handle_timeout(now);
-        while let Some(effect) = registration.poll_effect() {
+        self.registration.as_mut().filter(|_| self.leads)?.handle_timeout(now);
+        while let Some(effect) = self.registration.as_mut()?.poll_effect() {
             match effect {
-                registration::Effect::Register { expires, challenged } => {
-                    let (trunks, trunk, myself) = (Arc::clone(&self.trunks), Arc::clone(&self.trunk), myself.clone());
-                    let (gate, mut credentials) = (Arc::clone(&self.gate), self.credentials.clone());
-                    credentials.replaces = gate.replaced_contact(&trunks.cluster).filter(|_| !challenged);
-                    supervise::spawn(async move {
-                        let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
-                        if let registration::Answer::Accepted { .. } = answer {
-                            // Do this before notifying the actor, since the next call may already be arriving.
-                            gate.guided(&trunks.cluster, credentials.binding(trunks.cluster.me()));
-                        }
-                        let _ = myself.cast(Ask::Registered(answer, trouble, credentials));
-                    });
+                registration::Effect::Register { expires, challenged: false } if self.standby.is_some() => {
+                    self.fetch(expires, myself);
                 }
+                registration::Effect::Register { expires, challenged } => self.register(expires, challenged, myself),
                 registration::Effect::Changed { registered } => {
                     *self.gate.registered.lock() = registered.then_some(now);
                     tracing::info!(trunk = %self.trunk.name, registered, "trunk: registration with the carrier changed state");
                 }
             }
         }
-        registration.poll_timeout()
+        self.registration.as_ref()?.poll_timeout()
+    }
+
+    fn fetch(&self, expires: u32, myself: &ActorRef<Ask>) {
+        let (prober, trunk, myself) = (self.trunks.prober.clone(), Arc::clone(&self.trunk), myself.clone());
+        let mut credentials = self.credentials.clone();
+        supervise::spawn(async move {
+            let is_listed = prober.fetch(&trunk, &mut credentials).await;
+            let _ = myself.cast(Ask::Fetched { expires, is_listed, credentials });
+        });
+    }
+
+    fn register(&self, expires: u32, challenged: bool, myself: &ActorRef<Ask>) {
+        let (trunks, trunk, myself) = (Arc::clone(&self.trunks), Arc::clone(&self.trunk), myself.clone());
+        let (gate, mut credentials) = (Arc::clone(&self.gate), self.credentials.clone());
+        credentials.replaces = gate.replaced_contact(&trunks.cluster).filter(|_| !challenged);
+        supervise::spawn(async move {
+            let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
+            if let registration::Answer::Accepted { .. } = answer {
+                // Do this before notifying the actor, since the next call may already be arriving.
+                gate.guided(&trunks.cluster, credentials.binding(trunks.cluster.me()));
+            }
+            let _ = myself.cast(Ask::Registered(answer, trouble, credentials));
+        });
     }
 
     /// Unregisters on a best-effort basis, retrying only once for an expired nonce.
