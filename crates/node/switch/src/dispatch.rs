@@ -129,6 +129,8 @@ impl Dispatcher {
 
     fn request(&self, method: Method, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
         let (directory, flow) = (&self.calls.directory, arrival.flow);
+        // A new call needs all of the values, so they are found in one pass.
+        let peek = &if matches!(method, Method::Invite | Method::Message) { peek.whole() } else { *peek };
         let tag = peek.to_tag();
         if method == Method::Subscribe && Subscriptions::is_ours(tag) {
             return self.alone(method, bytes, flow);
@@ -204,7 +206,7 @@ impl Dispatcher {
     }
 
     fn invite(&self, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
-        let (calls, flow, peek) = (&self.calls, arrival.flow, &peek.whole());
+        let (calls, flow) = (&self.calls, arrival.flow);
         let key = calls.directory.key(peek);
         let place = match calls.directory.entry(key) {
             Entry::Call(id, call) => return self.hand(id, &call, bytes, arrival),
