@@ -51,7 +51,9 @@ impl Dispatcher {
         let random = (key.bits() >> 32) as u32;
         let retry_after_s = if is_call { CALL_RETRY_S } else { 1 + random % REGISTRATION_RETRY_S };
         // Responses of equal length can be batched.
-        let tag = format!("{TAG}{random:08x}");
+        let mut tag = String::with_capacity(TAG.len() + 8);
+        tag.push_str(TAG);
+        tag.extend((0..8_u32).rev().filter_map(|digit| char::from_digit((random >> (4 * digit)) & 0xf, 16)));
         let rejection = Rejection { tag: &tag, retry_after_s, loss_percent, now: supervise::now().wall };
         if let (Some(method), Some((response, flow))) = (peek.method, peek.reject(arrival.flow, rejection)) {
             let outlet = &self.calls.effects.outlet;
